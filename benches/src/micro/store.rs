@@ -75,7 +75,7 @@ impl Fixture {
 fn puts(keys: Keys) -> Vec<Command> {
     let value = value(256);
     let put = |index| {
-        Command::internal(Request::Put(pb::PutRequest {
+        Command::new(Request::Put(pb::PutRequest {
             key: keys.key(index),
             value: value.clone(),
             ..Default::default()

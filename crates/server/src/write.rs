@@ -51,7 +51,7 @@ impl Server {
     /// Replicates a request without validation.
     pub(crate) async fn propose(&self, request: Request) -> Result<Outcome, Status> {
         let _pending = self.metrics.pending_proposal();
-        let proposed = self.node.propose(Command::internal(request)).await;
+        let proposed = self.node.propose(Command::new(request)).await;
         proposed.map_err(|error| {
             self.metrics.proposals_failed.inc();
             to_status(error)
@@ -87,10 +87,10 @@ impl Server {
     /// Raises this member's NOSPACE alarm when writes through other members have filled its
     /// database, which may be larger than theirs. Runs until the member stops.
     pub(crate) async fn monitor_quota(&self) {
-        let mut checked = self.reader.quota_writes();
+        let mut checked = self.reader.quota_write_count();
         loop {
             self.runtime.clock.sleep(QUOTA_CHECK_INTERVAL).await;
-            let writes = self.reader.quota_writes();
+            let writes = self.reader.quota_write_count();
             if writes != checked && !self.has_space_for(0) {
                 let _status_for_client = self.raise_no_space().await;
             }

@@ -258,7 +258,7 @@ mod tests {
             .apply(Entry {
                 position: Position { term: 9, index: 99 },
                 membership: Some("the old one".into()),
-                commands: requests.into_iter().map(Command::internal).collect(),
+                commands: requests.into_iter().map(Command::new).collect(),
             })
             .unwrap();
         assert!(outcomes.iter().all(|outcome| outcome.result.is_ok()));

@@ -209,7 +209,7 @@ fn engine(requests: &[Request]) -> Arc<dyn Backend> {
                 index: index as u64,
             },
             membership: (index == 0).then(|| Bytes::from_static(b"membership")),
-            commands: vec![Command::internal(request.clone())],
+            commands: vec![Command::new(request.clone())],
         };
         store.apply(entry).expect("the requests are valid");
     }
@@ -272,7 +272,7 @@ fn files() -> Vec<Vec<u8>> {
 fn commands() -> Vec<Vec<u8>> {
     let encoded: Vec<Bytes> = requests()
         .into_iter()
-        .map(|request| Command::internal(request).encode())
+        .map(|request| Command::new(request).encode())
         .collect();
     let mut seeds: Vec<Vec<u8>> = encoded
         .iter()

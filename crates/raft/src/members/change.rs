@@ -211,7 +211,7 @@ pub(super) async fn apply_plan(
     let (batch_id, mut outcomes) = shared.applier.pending.register();
     let commands = match plan.record {
         Some(record) => {
-            let command = Command::internal(Request::Member(record)).encode();
+            let command = Command::new(Request::Member(record)).encode();
             batch::encode(batch_id, std::iter::once(&command))
         }
         None => EncodedBatch::default(),

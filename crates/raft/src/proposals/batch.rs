@@ -129,7 +129,7 @@ mod tests {
 
     fn commands() -> Vec<Command> {
         ["1.0.0", "2.0.0", "3.0.0"]
-            .map(|version| Command::internal(Request::ClusterVersion(version.to_owned())))
+            .map(|version| Command::new(Request::ClusterVersion(version.to_owned())))
             .to_vec()
     }
 

@@ -392,7 +392,7 @@ fn bootstrap(membership: &Membership) -> catena_store::Command {
         client_urls: Vec::new(),
         is_learner: !voters.contains(id),
     };
-    catena_store::Command::internal(Request::Member(MemberChange::Bootstrap {
+    catena_store::Command::new(Request::Member(MemberChange::Bootstrap {
         cluster_id: id::cluster_id(&voters),
         members: membership.nodes().map(member).collect(),
     }))

@@ -150,7 +150,7 @@ pub fn examples() -> Vec<(Message, Bytes)> {
     let joint = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
     let membership = Membership::new(joint, peers).expect("every voter is a peer");
     let commands = ["3.6.0", "3.7.0"].map(|version| {
-        Command::internal(catena_store::Request::ClusterVersion(version.to_owned())).encode()
+        Command::new(catena_store::Request::ClusterVersion(version.to_owned())).encode()
     });
     let batch_id = batch::BatchId {
         proposer_id: 3,

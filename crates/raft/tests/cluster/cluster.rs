@@ -194,7 +194,7 @@ async fn start_with_retry(runtime: Runtime, network: Arc<dyn Network>, config: C
 }
 
 pub(crate) fn put(key: &str, value: &str) -> Command {
-    Command::internal(Request::Put(pb::PutRequest {
+    Command::new(Request::Put(pb::PutRequest {
         key: Bytes::copy_from_slice(key.as_bytes()),
         value: Bytes::copy_from_slice(value.as_bytes()),
         ..Default::default()
@@ -202,7 +202,7 @@ pub(crate) fn put(key: &str, value: &str) -> Command {
 }
 
 pub(crate) fn publish(id: u64, name: &str) -> Command {
-    Command::internal(Request::Member(MemberChange::Publish {
+    Command::new(Request::Member(MemberChange::Publish {
         id,
         name: name.to_owned(),
         client_urls: vec![format!("http://{name}:2379")],

@@ -151,7 +151,7 @@ async fn defragmentation_finishes_a_compaction_first() {
         revision: 10,
         physical: false,
     };
-    let compact = Command::internal(Request::Compact(compact));
+    let compact = Command::new(Request::Compact(compact));
     node.propose(compact).await.unwrap();
     node.defragment().await.unwrap();
     let done = node.reader().compaction_done(10).now_or_never();

@@ -134,7 +134,7 @@ impl TestCluster {
 }
 
 pub(crate) fn put(key: &str, value: impl Into<Bytes>) -> Command {
-    Command::internal(Request::Put(pb::PutRequest {
+    Command::new(Request::Put(pb::PutRequest {
         key: Bytes::copy_from_slice(key.as_bytes()),
         value: value.into(),
         ..Default::default()

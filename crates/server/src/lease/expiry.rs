@@ -122,7 +122,7 @@ async fn check_leases(server: &Server) {
 async fn revoke(server: &Server, term: u64, expired: &[i64]) {
     let revoke = |&id: &i64| {
         let request = pb::LeaseRevokeRequest { id };
-        Command::internal(Request::LeaseRevoke(request))
+        Command::new(Request::LeaseRevoke(request))
     };
     let commands: Vec<Command> = expired.iter().map(revoke).collect();
     match server.node.propose_as_leader(term, &commands).await {
@@ -139,7 +139,7 @@ async fn checkpoint(
     term: u64,
     checkpoints: &[LeaseCheckpoint],
 ) -> Result<(), ProposeError> {
-    let command = Command::internal(Request::LeaseCheckpoint(checkpoints.to_vec()));
+    let command = Command::new(Request::LeaseCheckpoint(checkpoints.to_vec()));
     let proposed = server.node.propose_as_leader(term, &[command]).await;
     server.lessor.checkpoints_stored(checkpoints);
     proposed.map(drop)
@@ -189,7 +189,7 @@ pub(crate) async fn clear_checkpoints(
             remaining_ttl_secs: 0,
         };
         let cleared = part.iter().map(clear).collect();
-        let command = Command::internal(Request::LeaseCheckpoint(cleared));
+        let command = Command::new(Request::LeaseCheckpoint(cleared));
         server.node.propose_as_leader(term, &[command]).await?;
         server.lessor.checkpoints_cleared(part);
     }

@@ -167,7 +167,7 @@ impl Server {
                     self.metrics.leases_renewed.inc();
                     return Ok(ttl);
                 }
-                Renewal::Checkpointed => self.clear_checkpoints(term, &[id]).await?,
+                Renewal::MustClearCheckpoint => self.clear_checkpoints(term, &[id]).await?,
                 // The expiry task has not been notified of the lease yet.
                 Renewal::Unknown => self.add_to_lessor(id),
                 Renewal::CheckpointPending | Renewal::Expired => {

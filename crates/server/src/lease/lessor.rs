@@ -132,7 +132,7 @@ pub(crate) enum Renewal {
     /// Renewed for this many seconds.
     Renewed(i64),
     /// The store contains a checkpoint, which must be cleared first.
-    Checkpointed,
+    MustClearCheckpoint,
     /// A checkpoint is being written. Try again.
     CheckpointPending,
     /// The deadline has passed, and the lease is being revoked.
@@ -263,7 +263,9 @@ impl Lessor {
         match timer.checkpoint {
             _ if timer.deadline <= now => Renewal::Expired,
             CheckpointState::Pending { until } if until > now => Renewal::CheckpointPending,
-            CheckpointState::Pending { .. } | CheckpointState::Stored => Renewal::Checkpointed,
+            CheckpointState::Pending { .. } | CheckpointState::Stored => {
+                Renewal::MustClearCheckpoint
+            }
             CheckpointState::None => {
                 timer.deadline = now + timer.ttl;
                 timer.checkpoint_at = now

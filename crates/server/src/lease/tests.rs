@@ -112,7 +112,7 @@ fn lease_expires_once_after_many_renewals() {
 #[test]
 fn checkpoint_is_cleared_before_a_renewal() {
     let lessor = primary(&[lease(1, 10, 5)]);
-    assert_eq!(lessor.renew(after(1.0), 1), Renewal::Checkpointed);
+    assert_eq!(lessor.renew(after(1.0), 1), Renewal::MustClearCheckpoint);
     lessor.checkpoints_cleared(&lessor.checkpointed(after(1.0), &[1]));
     assert_eq!(lessor.renew(after(1.0), 1), Renewal::Renewed(10));
 }
@@ -133,7 +133,7 @@ fn checkpoint_that_is_written_while_another_is_cleared_is_cleared_too() {
         remaining_ttl_secs: 0,
     };
     lessor.apply(now, cleared);
-    assert_eq!(lessor.renew(now, 1), Renewal::Checkpointed);
+    assert_eq!(lessor.renew(now, 1), Renewal::MustClearCheckpoint);
     lessor.checkpoints_cleared(&lessor.checkpointed(now, &[1]));
     assert_eq!(lessor.renew(now, 1), Renewal::Renewed(60));
 }
@@ -162,10 +162,10 @@ fn pending_checkpoint_delays_a_renewal() {
     let checkpoints = lessor.due_checkpoints(after(5.0), after(12.0), 9);
     assert_eq!(lessor.renew(after(5.0), 1), Renewal::CheckpointPending);
     assert_eq!(lessor.checkpointed(after(5.0), &[1]), []);
-    assert_eq!(lessor.renew(after(12.0), 1), Renewal::Checkpointed);
+    assert_eq!(lessor.renew(after(12.0), 1), Renewal::MustClearCheckpoint);
     assert_eq!(lessor.checkpointed(after(12.0), &[1]).len(), 1);
     lessor.checkpoints_stored(&checkpoints);
-    assert_eq!(lessor.renew(after(5.0), 1), Renewal::Checkpointed);
+    assert_eq!(lessor.renew(after(5.0), 1), Renewal::MustClearCheckpoint);
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn reconcile_removes_and_adds_leases() {
     let lessor = primary(&[lease(1, 10, 0), lease(2, 10, 0)]);
     lessor.reconcile(after(4.0), &[lease(2, 10, 3), lease(3, 20, 0)]);
     assert_eq!(lessor.renew(after(4.0), 1), Renewal::Unknown);
-    assert_eq!(lessor.renew(after(4.0), 2), Renewal::Checkpointed);
+    assert_eq!(lessor.renew(after(4.0), 2), Renewal::MustClearCheckpoint);
     assert_eq!(lessor.remaining_secs(after(4.5), 3), Some((7, Some(19))));
 }
 

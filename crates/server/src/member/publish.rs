@@ -86,7 +86,7 @@ async fn update_cluster_version(server: &Server) -> bool {
         return false;
     };
     let command = Request::ClusterVersion(CLUSTER_VERSION.to_owned());
-    let command = catena_store::Command::internal(command);
+    let command = catena_store::Command::new(command);
     match server.node.propose_as_leader(term, &[command]).await {
         Ok(_) => {
             tracing::info!(

@@ -249,7 +249,7 @@ mod tests {
     fn accepted_transaction_can_be_decoded_from_the_log() {
         let deepest = nested(TXN_DEPTH_MAX);
         assert_eq!(txn(&deepest, usize::MAX), Ok(()));
-        let command = Command::internal(Request::Txn(deepest));
+        let command = Command::new(Request::Txn(deepest));
         assert_eq!(Command::decode(&command.encode()).unwrap(), command);
         for depth in [TXN_DEPTH_MAX + 1, 200, 1000] {
             assert_eq!(txn(&nested(depth), usize::MAX), Err(Error::TooManyOps));

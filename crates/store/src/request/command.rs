@@ -187,8 +187,8 @@ enum EncodedRequest {
 const ENCODING_OVERHEAD_BYTES: usize = 16;
 
 impl Command {
-    /// A command that a member proposes itself.
-    pub fn internal(request: Request) -> Self {
+    /// A command without an authenticated user.
+    pub fn new(request: Request) -> Self {
         Self {
             auth: None,
             request,
@@ -363,7 +363,7 @@ mod tests {
             ),
         ];
         for (request, bytes) in commands {
-            let command = Command::internal(request);
+            let command = Command::new(request);
             assert_eq!(command.encode(), bytes, "{command:?}");
             let decoded = Command::decode(&Bytes::from_static(bytes)).unwrap();
             assert_eq!(decoded, command);
@@ -373,7 +373,7 @@ mod tests {
     #[test]
     fn commands_on_intervals_may_take_long() {
         let end = Bytes::from_static(b"z");
-        let takes_long = |request| Command::internal(request).may_take_long();
+        let takes_long = |request| Command::new(request).may_take_long();
         let range = |range_end: &Bytes| {
             Op::RequestRange(pb::RangeRequest {
                 range_end: range_end.clone(),

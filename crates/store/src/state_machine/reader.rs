@@ -219,8 +219,8 @@ impl Reader {
 
     /// Number of writes that this member has applied since its start and that count against the
     /// storage quota; see [`quota::cost`](crate::quota::cost).
-    pub fn quota_writes(&self) -> usize {
-        self.shared.quota_writes.load(Ordering::Relaxed)
+    pub fn quota_write_count(&self) -> usize {
+        self.shared.quota_write_count.load(Ordering::Relaxed)
     }
 
     /// Returns unused space to the file system. Takes long, so it must not run on an async thread.

@@ -46,7 +46,7 @@ pub(crate) struct SharedState {
     /// Bytes of changes that are frozen and not flushed.
     pub(crate) frozen_bytes: AtomicUsize,
     /// Number of applied writes that count against the storage quota.
-    pub(crate) quota_writes: AtomicUsize,
+    pub(crate) quota_write_count: AtomicUsize,
     /// Held while a batch is written to the engine, or while the view of the engine is replaced.
     pub(crate) flush_lock: Mutex<()>,
 }
@@ -80,7 +80,7 @@ impl SharedState {
             hashes: Mutex::default(),
             pending_bytes: AtomicUsize::new(0),
             frozen_bytes: AtomicUsize::new(0),
-            quota_writes: AtomicUsize::new(0),
+            quota_write_count: AtomicUsize::new(0),
             flush_lock: Mutex::new(()),
             state: ArcSwap::from_pointee(State { metadata, records }),
         }

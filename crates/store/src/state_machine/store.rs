@@ -149,7 +149,9 @@ impl Store {
                 Err(ReadError::Fatal(fatal)) => return Err(fatal),
             };
             if result.is_ok() && quota::cost(&command.request) > 0 {
-                self.shared.quota_writes.fetch_add(1, Ordering::Relaxed);
+                self.shared
+                    .quota_write_count
+                    .fetch_add(1, Ordering::Relaxed);
             }
             outcomes.push(Outcome {
                 result,

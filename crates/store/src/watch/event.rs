@@ -171,7 +171,7 @@ mod tests {
         let engine = backend::open(Engine::Memory, &disk, Path::new("unused")).unwrap();
         let mut store = Store::open(engine, Options::default()).unwrap();
         let commands = [10_000, 1, 1].map(|bytes| {
-            Command::internal(Request::Put(pb::PutRequest {
+            Command::new(Request::Put(pb::PutRequest {
                 key: "k".into(),
                 value: vec![7; bytes].into(),
                 ..Default::default()

@@ -17,7 +17,7 @@ fn put(store: &mut Store, index: u64) {
     let entry = Entry {
         position: Position { term: 1, index },
         membership: None,
-        commands: vec![Command::internal(Request::Put(put))],
+        commands: vec![Command::new(Request::Put(put))],
     };
     store.apply(entry).unwrap();
 }

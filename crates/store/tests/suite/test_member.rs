@@ -45,7 +45,7 @@ impl TestMember {
             index: self.next_index,
         };
         self.next_index += 1;
-        let commands = requests.into_iter().map(Command::internal).collect();
+        let commands = requests.into_iter().map(Command::new).collect();
         let entry = Entry {
             position,
             membership,
