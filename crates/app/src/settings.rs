@@ -86,7 +86,7 @@ static KEYS: [Key; 20] = [
         set: |settings, text| Ok(settings.id(text)) },
     Key { name: "insecure", value: "BOOL", help: "Allow access from other machines without authentication",
         set: |settings, text| Ok(settings.insecure(boolean(text)?)) },
-    Key { name: "auth", value: "FILE", help: "Require a token for requests, with the settings in the table [auth] of this file; `store` reads them from the documents of the application auth",
+    Key { name: "auth", value: "FILE", help: "Require a token for requests, with the settings in the table [auth] of this file; with `store` instead of a file, the settings are in the configuration documents of the application named `auth`",
         set: |settings, text| Ok(settings.auth(AuthSource::parse(text))) },
     Key { name: "tls-cert", value: "FILE", help: "Certificate for HTTPS and gRPC over TLS, in PEM format. A renewed certificate needs no restart. This program also presents it to services that require a certificate",
         set: |mut settings, text| { settings.tls.certificate = readable(text)?; Ok(settings) } },

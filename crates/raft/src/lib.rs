@@ -82,8 +82,9 @@
 //! - [`identity`], [`restore`] and [`log_contents`] read and create data directories.
 //! - [`transport`] carries messages between members over gRPC. Any other
 //!   [`catena_runtime::Network`] works too.
-//! - Below the trait `consensus::Consensus`, code is generic over [`types::TypeConfig`], so that a
-//!   simulation can run openraft on virtual time. Above it nothing has a type parameter.
+//! - The code that implements the trait `consensus::Consensus` is generic over
+//!   [`types::TypeConfig`], so that a simulation can run openraft on virtual time. The code that
+//!   calls the trait has no type parameter.
 //!
 //! Not part of this crate: leases and watches, which `server` implements on [`Node::leadership`]
 //! and the store's reader; validation of requests; error texts for clients; TLS between members.

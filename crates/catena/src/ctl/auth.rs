@@ -68,7 +68,8 @@ pub(super) enum Command {
         /// How long the token is valid
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = catena_text::duration)]
         ttl: Duration,
-        /// The settings with the key: a file, or `store` for the documents of the application auth
+        /// The settings with the key: a file, or `store` for the configuration documents of the
+        /// application named `auth`
         #[arg(long, value_name = "FILE", default_value = "store")]
         auth: String,
         /// File with the keys that decrypt sealed values in documents

@@ -37,7 +37,7 @@ pub(crate) struct UpOptions {
     #[arg(long, value_name = "ENGINE", default_value = "redb", value_parser = ["redb", "sled"])]
     pub(super) storage_engine: String,
 
-    /// Client port of the first member; the next members use ports 20000, 30000, … above it, and
+    /// Client port of the first member; the next members use this port + 20000, + 30000, …, and
     /// each peer port is the client port plus 1
     #[arg(
         long,
@@ -68,7 +68,8 @@ pub(crate) struct UpOptions {
     pub(super) tls: bool,
 
     /// Require a token for requests to the services, with the settings in this file (`catena ctl
-    /// auth init` creates one); `store` reads them from the documents of the application auth
+    /// auth init` creates one); with `store` instead of a file, the settings are in the
+    /// configuration documents of the application named `auth`
     #[arg(long, value_name = "FILE", conflicts_with = "members_only")]
     pub(super) auth: Option<String>,
 

@@ -36,8 +36,8 @@ use crate::{
 /// bounds the memory for this state, and the log that is applied again after a crash.
 const UNFLUSHED_BYTES_MAX: usize = 64 << 20;
 
-/// Applies entries to the store, and has the signals between the store and the other tasks of a
-/// member.
+/// Applies entries to the store. Also holds the channels and notifications that the store shares
+/// with the other tasks of a member.
 pub(crate) struct EntryApplier {
     pub(crate) runtime: Runtime,
     pub(crate) wal: Wal,
@@ -54,10 +54,11 @@ pub(crate) struct EntryApplier {
     /// Signals that a batch was flushed to the engine.
     pub(super) engine_flushed: Notify,
     pub(super) durable: watch::Sender<DurableState>,
+    /// Counts applied proposals and bytes, to decide when the log is purged.
     pub(crate) meter: Mutex<LogMeter>,
     /// Which storage engine is used.
     pub(super) engine: Engine,
-    /// The files of the engine. A received snapshot replaces it.
+    /// The open storage engine. It is replaced when a snapshot is installed.
     pub(super) backend: Mutex<Arc<dyn Backend>>,
     pub(super) snap_dir: PathBuf,
     pub(super) compaction_pause: Duration,

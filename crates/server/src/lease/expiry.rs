@@ -176,8 +176,8 @@ async fn checkpoint_all(server: &Server) {
     }
 }
 
-/// Clears the checkpoints of leases that are about to be renewed. If this fails, the checkpoints
-/// are assumed to be stored.
+/// Clears the checkpoints of leases that are about to be renewed. If this fails, the lessor assumes
+/// that they are still in the store.
 pub(crate) async fn clear_checkpoints(
     server: &Server,
     term: u64,

@@ -47,7 +47,7 @@ struct Primary {
     expiry_checks: BTreeSet<(Duration, i64)>,
     /// Scheduled checks whether a checkpoint is due, ordered by time.
     checkpoint_checks: BTreeSet<(Duration, i64)>,
-    /// The latest time for which expired leases were collected. They are being revoked.
+    /// The time of the last expiry check. Leases with an earlier deadline can no longer be renewed.
     expired_until: Duration,
 }
 
@@ -98,8 +98,8 @@ impl Timer {
         self.deadline < self.checks.expiry || self.checkpoint_at < self.checks.checkpoint
     }
 
-    /// Called with the remaining TTL that the store contained at some time. The caller may be late,
-    /// so 0 does not prove that there is no newer checkpoint.
+    /// Called with the remaining TTL that the store contained at some time. The value may be out of
+    /// date, so 0 does not prove that there is no newer checkpoint.
     fn found_in_store(&mut self, remaining_ttl_secs: i64) {
         if remaining_ttl_secs > 0 && self.checkpoint == CheckpointState::None {
             self.checkpoint = CheckpointState::Stored;
@@ -181,7 +181,7 @@ impl Lessor {
     }
 
     /// Applies a change of the store. Changes that are older than the known state have no effect,
-    /// since a renewal may have been faster.
+    /// since a renewal may already have added the lease.
     pub(crate) fn apply(&self, now: Duration, change: LeaseChange) {
         let mut guard = self.primary.lock();
         let Some(primary) = guard.as_mut() else {

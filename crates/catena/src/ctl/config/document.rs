@@ -25,8 +25,8 @@ pub(super) const FORMATS: [&str; 5] = ["toml", "yaml", "json", "properties", "te
 pub(in crate::ctl) enum Command {
     /// List the documents of an application
     Ls {
-        /// The application; `_shared` for documents of all applications, `APP@PROFILE` for programs
-        /// that use `catena-config` with this profile
+        /// The application; `_shared` for documents of all applications, a name such as
+        /// `order@prod` for documents that only programs with the profile (environment) `prod` use
         app: String,
     },
     /// Print a document, or an old version of it
@@ -120,8 +120,8 @@ pub(in crate::ctl) enum Command {
 /// Arguments that identify a document.
 #[derive(clap::Args, Clone, Debug)]
 pub(in crate::ctl) struct DocumentArgs {
-    /// The application; `_shared` for documents of all applications, `APP@PROFILE` for programs
-    /// that use `catena-config` with this profile
+    /// The application; `_shared` for documents of all applications, a name such as `order@prod`
+    /// for documents that only programs with the profile (environment) `prod` use
     app: String,
     /// Name of the document, such as app.toml
     doc: String,

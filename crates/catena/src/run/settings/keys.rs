@@ -113,7 +113,7 @@ pub(crate) static KEYS: &[SettingKey] = &[
     SettingKey { name: INSECURE, flag: "insecure", kind: ValueKind::Bool, default: "false", value: "BOOL", topic: "Services",
         about: "Allow access from other machines without authentication, with any Host header" },
     SettingKey { name: AUTH, flag: "auth", kind: ValueKind::Text, default: "", value: "FILE", topic: "Services",
-        about: "Require a token for requests, with the settings in the table [auth] of this file; `store` reads them from the documents of the application auth" },
+        about: "Require a token for requests, with the settings in the table [auth] of this file; with `store` instead of a file, the settings are in the configuration documents of the application named `auth`" },
     SettingKey { name: REGISTRY, flag: "registry", kind: ValueKind::OneOf(&[EMBEDDED, ETCD]), default: ETCD, value: "STORE", topic: "Store",
         about: "Store to register in; etcd: the cluster at --endpoints, which can be Catena or etcd; embedded: a store member in this process, configured by the flags of `catena server`" },
     SettingKey { name: ENDPOINTS, flag: "endpoints", kind: ValueKind::Endpoints, default: "http://127.0.0.1:2379", value: "URLS", topic: "Store",
