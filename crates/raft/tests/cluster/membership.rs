@@ -1,9 +1,24 @@
 //! Membership changes.
 
-use catena_raft::{LinearizableReadError, MemberError, Role, StopCause};
+use std::time::{Duration, Instant};
+
+use catena_raft::{LinearizableReadError, MemberError, MoveError, Node, Role, StopCause};
 use catena_store::backend::Engine;
 
-use crate::cluster::{Cluster, get, publish, put_with_retry, url, wait_until};
+use crate::cluster::{Cluster, WAIT_MAX, get, publish, put_with_retry, url, wait_until};
+
+/// Waits until the leader has made a new member a voter, and transfers leadership to that member.
+///
+/// The role of the new member does not show whether it votes: until it has received the first
+/// entries of the log, it reports the role of a follower.
+async fn move_leader_to_new_voter(leader: &Node, id: u64) {
+    let begin = Instant::now();
+    while let Err(error) = leader.move_leader(id).await {
+        assert_eq!(error, MoveError::BadTransferee);
+        assert!(begin.elapsed() < WAIT_MAX, "the new member does not vote");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
 
 #[tokio::test]
 async fn added_member_votes_when_it_has_caught_up() {
@@ -25,11 +40,7 @@ async fn added_member_votes_when_it_has_caught_up() {
     .await;
     put_with_retry(cluster.node(member.id), "together", "1").await;
     cluster.wait_equal().await;
-    wait_until("the new member to vote", || {
-        cluster.node(member.id).status().role == Role::Follower
-    })
-    .await;
-    cluster.node(first).move_leader(member.id).await.unwrap();
+    move_leader_to_new_voter(cluster.node(first), member.id).await;
     cluster.shutdown().await;
 }
 
@@ -41,12 +52,7 @@ async fn first_member_reads_with_a_quorum_after_a_restart() {
     let first = cluster.ids[0];
     let (second, _) = cluster.node(first).add_member(vec![url(1)]).await.unwrap();
     cluster.start(second.id).await;
-    wait_until("the new member to vote", || {
-        let status = cluster.node(second.id).status();
-        // Without a leader, it does not know its role yet.
-        status.leader.is_some() && status.role == Role::Follower
-    })
-    .await;
+    move_leader_to_new_voter(cluster.node(first), second.id).await;
     cluster.stop(first).await;
     cluster.start(first).await;
     let leader = cluster.leader().await;
