@@ -106,7 +106,7 @@ impl Sessions {
             let is_replaced = self.kv.txn(txn).await?.succeeded;
             // The lease without a key would stay in the store until it expires.
             let unused_lease = if is_replaced { kv.lease } else { new_lease };
-            let _expires = self.kv.lease_revoke(unused_lease).await;
+            let _ignored = self.kv.lease_revoke(unused_lease).await;
             if is_replaced {
                 return Ok(RefreshOutcome::Session(session));
             }
@@ -180,7 +180,7 @@ async fn delete(kv: &dyn Kv, key: impl Into<Bytes>) -> Result<()> {
     let deleted = kv.delete_range(delete).await?;
     if let Some(found) = deleted.prev_kvs.first() {
         // Without the key, the lease would stay in the store until it expires.
-        let _expires = kv.lease_revoke(found.view().lease).await;
+        let _ignored = kv.lease_revoke(found.view().lease).await;
     }
     Ok(())
 }

@@ -119,7 +119,7 @@ impl Records {
             Err(error) => {
                 if job.is_none() {
                     // The store may have created the record, but no request runs.
-                    let _expires = self.kv.lease_revoke(lease).await;
+                    let _ignored = self.kv.lease_revoke(lease).await;
                 }
                 return Err(store_error(error));
             }

@@ -145,7 +145,7 @@ impl JobStore {
         };
         if let Err(error) = self.kv.txn(txn).await {
             // The store may have the job, but its client is told to send the request again.
-            let _expires = self.kv.lease_revoke(lease).await;
+            let _ignored = self.kv.lease_revoke(lease).await;
             return Err(store_error(error));
         }
         Ok(())
@@ -315,7 +315,7 @@ impl JobStore {
             true => job.lease,
             false => lease,
         };
-        let _expires = self.kv.lease_revoke(unused).await;
+        let _ignored = self.kv.lease_revoke(unused).await;
         Ok(())
     }
 

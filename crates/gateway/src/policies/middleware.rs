@@ -111,7 +111,7 @@ impl Policies {
 
     /// The policy that also applies to a request for another service, because its path has encoded
     /// slashes, which the service may treat as plain ones. `None` if it is `policy`.
-    pub(crate) fn find_second(
+    pub(crate) fn find_for_plain_slashes(
         &self,
         request: &Request<Body>,
         policy: &Arc<Policy>,
@@ -162,7 +162,7 @@ impl Policies {
     /// Whether a request can run as a job. Jobs have only one policy.
     pub(crate) fn permits_job(&self, request: &Request<Body>) -> bool {
         let policy = self.find(request);
-        policy.permits_jobs() && self.find_second(request, &policy).is_none()
+        policy.permits_jobs() && self.find_for_plain_slashes(request, &policy).is_none()
     }
 
     /// Accepts a request as a job, if it is within the rate limits. It needs no worker yet.
@@ -202,7 +202,7 @@ impl Policies {
         let admission = loop {
             // The settings can change while the job waits.
             let policy = self.find(&request);
-            if let Ok(admission) = policy.try_admit(&self.0.shedder).await {
+            if let Ok(admission) = policy.wait_for_admission(&self.0.shedder).await {
                 break admission;
             }
             sleep(JOB_PAUSE).await;

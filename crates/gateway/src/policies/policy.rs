@@ -124,7 +124,7 @@ impl Policy {
 
     /// Waits until the request may run.
     pub(crate) async fn admit(&self, shedder: &Arc<LoadShedder>) -> Result<Admission> {
-        let admission = self.try_admit(shedder).await;
+        let admission = self.wait_for_admission(shedder).await;
         let admission = admission.map_err(|reason| self.refuse(reason, RETRY_AFTER))?;
         let time_left = Deadline::current().map(Deadline::remaining);
         match time_left.is_some_and(|left| left.is_zero()) {
@@ -135,7 +135,7 @@ impl Policy {
     }
 
     /// Waits until a request or a job may run. Does not count a refusal, because a job tries again.
-    pub(crate) async fn try_admit(
+    pub(crate) async fn wait_for_admission(
         &self,
         shedder: &Arc<LoadShedder>,
     ) -> Result<Admission, &'static Reason> {
@@ -203,8 +203,8 @@ mod tests {
             let labels = ["/work", "QUEUE_FULL"];
             metrics.refused.with_label_values(&labels).get()
         };
-        let _running = policy.try_admit(&shedder).await.ok().unwrap();
-        let reason = policy.try_admit(&shedder).await.err().unwrap();
+        let _running = policy.wait_for_admission(&shedder).await.ok().unwrap();
+        let reason = policy.wait_for_admission(&shedder).await.err().unwrap();
         assert_eq!((reason.name, refused()), ("QUEUE_FULL", 0));
         let error = policy.admit(&shedder).await.err().unwrap();
         assert!(error.is(&QUEUE_FULL));
@@ -218,17 +218,17 @@ mod tests {
         let shedder = Arc::new(LoadShedder::new());
         let tasks = TaskTracker::new();
         let (finish, work) = oneshot::channel::<()>();
-        let admission = policy.try_admit(&shedder).await.ok().unwrap();
+        let admission = policy.wait_for_admission(&shedder).await.ok().unwrap();
         let request = admission.run(async {
             let task = tasks.spawn(Admission::move_to_task(work));
             task.await.is_ok()
         });
         // The request is dropped while the task runs.
         assert!(request.now_or_never().is_none());
-        assert!(policy.try_admit(&shedder).await.is_err());
+        assert!(policy.wait_for_admission(&shedder).await.is_err());
         finish.send(()).unwrap();
         tasks.close();
         tasks.wait().await;
-        assert!(policy.try_admit(&shedder).await.is_ok());
+        assert!(policy.wait_for_admission(&shedder).await.is_ok());
     }
 }

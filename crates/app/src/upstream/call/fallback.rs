@@ -13,7 +13,7 @@ use tonic::body::Body;
 
 use super::{
     Call, RepeatableRequest, RequestSender,
-    outcome::{grpc_code, is_answer},
+    outcome::{grpc_code, is_not_failure},
     recorded_body::{RecordedBody, Recording},
 };
 use crate::upstream::response_cache::{RequestKey, ResponseCache};
@@ -32,7 +32,7 @@ impl<S: RequestSender> Call<'_, S> {
             None => call.await,
         };
         let failure = match result {
-            Ok(response) if is_answer(S::PROTOCOL, &response) => {
+            Ok(response) if is_not_failure(S::PROTOCOL, &response) => {
                 return Ok(self.record(response, key, cache));
             }
             failure => failure,

@@ -11,7 +11,7 @@ use http::Response;
 use tokio::time::sleep;
 use tonic::body::Body;
 
-use super::{Call, RepeatableRequest, RequestSender, outcome::is_answer};
+use super::{Call, RepeatableRequest, RequestSender, outcome::is_not_failure};
 use crate::upstream::metrics::Refusal;
 
 impl<S: RequestSender> Call<'_, S> {
@@ -65,5 +65,5 @@ impl<S: RequestSender> Call<'_, S> {
 
 fn is_answered<S: RequestSender>(result: &Result<Response<Body>>) -> bool {
     let response = result.as_ref();
-    response.is_ok_and(|response| is_answer(S::PROTOCOL, response))
+    response.is_ok_and(|response| is_not_failure(S::PROTOCOL, response))
 }

@@ -66,7 +66,7 @@ impl Outcome {
 }
 
 /// Whether the service has processed the request. That includes errors that the caller has caused.
-pub(super) fn is_answer(protocol: Protocol, response: &Response<Body>) -> bool {
+pub(super) fn is_not_failure(protocol: Protocol, response: &Response<Body>) -> bool {
     let outcome = Outcome::of_head(protocol, response);
     matches!(outcome, None | Some(Outcome::Success))
 }
