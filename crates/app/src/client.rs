@@ -131,7 +131,8 @@ impl ServiceClient {
     ///
     /// The time limit is the remaining time of the request that is being handled, if it has a
     /// deadline. If the extensions of the request contain [`CallOptions`], these select the
-    /// instance.
+    /// instance. A [`ResponseDeadline`](crate::ResponseDeadline) there limits the time until the
+    /// response begins.
     pub async fn forward(
         &self,
         mut request: Request<axum::body::Body>,

@@ -93,5 +93,5 @@ pub use plain_errors::ForwardedResponse;
 pub use process_state::ProcessState;
 pub use service::{RunningService, Service};
 pub use settings::Settings;
-pub use upstream::{BREAKER_OPEN, UpstreamSettings};
+pub use upstream::{BREAKER_OPEN, ResponseDeadline, UpstreamSettings};
 pub use {axum, tonic};

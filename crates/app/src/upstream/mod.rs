@@ -52,7 +52,7 @@ mod tests;
 mod upstream;
 mod upstreams;
 
-pub use call::BREAKER_OPEN;
+pub use call::{BREAKER_OPEN, ResponseDeadline};
 pub(crate) use call::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender, retry_after};
 pub use settings::UpstreamSettings;
 pub(crate) use upstream::Upstream;

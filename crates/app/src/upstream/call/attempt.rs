@@ -1,12 +1,12 @@
 //! Sends a request once, if the circuit breaker and the concurrency limit allow it.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{mem, pin::pin, sync::Arc, time::Duration};
 
 use catena_middleware::{Deadline, Error, Reason, Result, protocol::Protocol, reasons};
 use http::{Request, Response};
 use tonic::body::Body;
 
-use super::{Call, Outcome, RequestSender, observed_body::ObservedBody};
+use super::{Call, Outcome, RequestSender, ResponseDeadline, observed_body::ObservedBody};
 use crate::upstream::{method::MethodState, metrics::Refusal, state::BreakerPermit};
 
 /// The circuit breaker refuses calls, because too many have failed.
@@ -39,7 +39,12 @@ impl<S: RequestSender> Call<'_, S> {
             let error = Error::of(&reasons::OVERLOADED).with_source(cause);
             return Err(error.with_retry_after(OVERLOAD_RETRY_AFTER));
         };
-        let result = self.sender.send_once(request).await;
+        let response_deadline = request.extensions().get::<ResponseDeadline>().copied();
+        let response = pin!(self.sender.send_once(request));
+        let result = match response_deadline {
+            Some(deadline) => deadline.enforce(response).await.flatten(),
+            None => response.await,
+        };
         // The rest of the response is not limited, because a stream may last for hours.
         drop(permit);
         match result {

@@ -9,6 +9,7 @@ mod observed_body;
 mod outcome;
 mod recorded_body;
 mod request;
+mod response_deadline;
 mod retry;
 mod steps;
 
@@ -17,5 +18,6 @@ pub(crate) use client::{ProtectedClient, RequestSender};
 pub(crate) use idempotency::IDEMPOTENCY_KEY;
 use outcome::Outcome;
 use request::{BufferedRequest, RepeatableRequest};
+pub use response_deadline::ResponseDeadline;
 pub(crate) use retry::retry_after;
 use steps::Call;

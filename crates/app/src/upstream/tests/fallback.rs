@@ -1,15 +1,21 @@
 //! Cached responses that replace failed calls.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::SeqCst},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
 };
 
+use catena_middleware::reasons;
 use http::Request;
 use serde_json::json;
+use tokio::time::Instant;
 use tonic::{Code, body::Body};
 
 use super::fake_service::{Answer, GrpcService, HttpService, read, request};
+use crate::{BREAKER_OPEN, ResponseDeadline};
 
 fn get(path: &str, user: &str) -> Request<Body> {
     // The trace differs in each call.
@@ -83,4 +89,30 @@ async fn only_read_only_grpc_methods_have_a_fallback() {
     assert_eq!(call("/shop.Shop/Put").await, fresh);
     assert_eq!(call("/shop.Shop/Get").await, ("user".to_owned(), true));
     assert_eq!(call("/shop.Shop/Put").await, (String::new(), false));
+}
+
+#[tokio::test]
+async fn service_that_never_responds_gets_a_fallback_and_opens_the_breaker() {
+    let service = HttpService::new(|number| match number {
+        0 => Answer::Content("order"),
+        _ => Answer::Never,
+    });
+    let client = service.client(json!({"fallback": "1h", "breaker": "classic"}));
+    let call = async |path: &str| {
+        let mut request = get(path, "alice");
+        let deadline = Instant::now() + Duration::from_millis(10);
+        request.extensions_mut().insert(ResponseDeadline(deadline));
+        client.send(request).await
+    };
+    for is_stale in [false, true] {
+        let response = read(call("/orders/7").await.unwrap()).await;
+        assert_eq!(response, ("order".to_owned(), is_stale));
+    }
+    // The breaker opens after five failures in a row.
+    for _ in 0..4 {
+        let error = call("/orders/8").await.unwrap_err();
+        assert!(error.is(&reasons::DEADLINE_EXCEEDED), "{error:?}");
+    }
+    let error = call("/orders/8").await.unwrap_err();
+    assert!(error.is(&BREAKER_OPEN), "{error:?}");
 }

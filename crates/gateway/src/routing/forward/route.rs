@@ -3,17 +3,18 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::body::Body;
-use catena_app::ForwardedResponse;
+use catena_app::{ForwardedResponse, ResponseDeadline};
 use catena_middleware::{
     admit::target::decode,
     chain::RouteRules,
+    deadline::MARGIN,
     error::{Error, Result, reasons},
     observe::StreamedBody,
     protocol::Protocol,
 };
 use catena_registry::channel::CallOptions;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header, uri::PathAndQuery};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -90,7 +91,7 @@ impl Route {
     /// Responds to a request. The middleware enforces the time limit of the route.
     pub(in crate::routing) async fn respond(
         &self,
-        request: Request<Body>,
+        mut request: Request<Body>,
     ) -> Result<Response<Body>> {
         match &self.settings.target {
             Target::Grpc(method) => self.transcode(method, request).await,
@@ -103,6 +104,12 @@ impl Route {
                 Protocol::Grpc => self.forward(request).await,
                 Protocol::Http => {
                     let limit = self.settings.timeout.unwrap_or(RESPONSE_TIMEOUT);
+                    if self.settings.timeout.is_none() {
+                        // The call ends a little earlier than the request, so that the circuit
+                        // breaker sees the failure, and a cached response can be returned.
+                        let deadline = Instant::now() + RESPONSE_TIMEOUT - MARGIN;
+                        request.extensions_mut().insert(ResponseDeadline(deadline));
+                    }
                     let response = timeout(limit, self.forward(request)).await;
                     response.unwrap_or_else(|_late| Err(Error::of(&reasons::DEADLINE_EXCEEDED)))
                 }
