@@ -7,11 +7,14 @@ use std::{
 
 use catena_middleware::Result;
 use futures_util::future::{Either, select};
-use http::Response;
+use http::{Response, StatusCode};
 use tokio::time::sleep;
-use tonic::body::Body;
+use tonic::{Code, body::Body};
 
-use super::{Call, RepeatableRequest, RequestSender, outcome::is_not_failure};
+use super::{
+    Call, RepeatableRequest, RequestSender,
+    outcome::{grpc_code, is_not_failure},
+};
 use crate::upstream::metrics::Refusal;
 
 impl<S: RequestSender> Call<'_, S> {
@@ -26,7 +29,8 @@ impl<S: RequestSender> Call<'_, S> {
             Some(delay) => self.hedge_after(delay, request).await,
             None => self.attempt(request.to_request()).await,
         };
-        if is_answered::<S>(&result) {
+        let response = result.as_ref();
+        if response.is_ok_and(|response| is_not_failure(S::PROTOCOL, response)) {
             // If the hedge was faster, the latency of the first request is unknown. The elapsed
             // time is recorded instead: like the real latency, it is above the 95th percentile.
             latencies.record(started.elapsed());
@@ -34,7 +38,11 @@ impl<S: RequestSender> Call<'_, S> {
         result
     }
 
-    /// Sends a second request after `delay`, and returns the first answer.
+    /// Sends a second request after `delay`, and returns the first successful response.
+    ///
+    /// An error does not end the other request, because the other request may be its cause. For
+    /// example, a service refuses an idempotency key with 409 while it is in use, and a second
+    /// `DELETE` gets 404.
     async fn hedge_after(
         &self,
         delay: Duration,
@@ -56,14 +64,17 @@ impl<S: RequestSender> Call<'_, S> {
         counters.count_hedge();
         let second = pin!(self.attempt(request.to_request()));
         let (result, other) = select(first, second).await.factor_first();
-        if is_answered::<S>(&result) {
-            return result;
+        match is_successful(&result) {
+            true => result,
+            false => other.await,
         }
-        other.await
     }
 }
 
-fn is_answered<S: RequestSender>(result: &Result<Response<Body>>) -> bool {
-    let response = result.as_ref();
-    response.is_ok_and(|response| is_not_failure(S::PROTOCOL, response))
+/// Whether the head of a response has arrived, and shows no error.
+fn is_successful(result: &Result<Response<Body>>) -> bool {
+    result.as_ref().is_ok_and(|response| {
+        let code = grpc_code(response.headers());
+        response.status() < StatusCode::BAD_REQUEST && code.is_none_or(|code| code == Code::Ok)
+    })
 }

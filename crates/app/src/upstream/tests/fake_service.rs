@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -30,6 +31,8 @@ pub(super) enum Answer {
     Grpc(Code),
     /// The connection breaks.
     Lost,
+    /// Status 200 with this content, after the service has received the next request.
+    AfterNextRequest(&'static str),
     /// No answer.
     Never,
 }
@@ -94,6 +97,12 @@ impl<const GRPC: bool> RequestSender for FakeService<GRPC> {
                     reason: String::new(),
                 };
                 Err(Error::of(&reasons::UPSTREAM_UNAVAILABLE).with_source(error))
+            }
+            Answer::AfterNextRequest(text) => {
+                while self.requests() == number + 1 {
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                }
+                Ok(content(text, GRPC))
             }
             Answer::Never => pending().await,
         }

@@ -108,3 +108,20 @@ async fn slow_call_is_hedged() {
     }
     assert!(service.requests() > SLOW + 1);
 }
+
+/// The service refuses the second request, because it is still executing the first one.
+#[tokio::test]
+async fn refused_hedge_does_not_cancel_the_first_request() {
+    const SLOW: usize = 100;
+    let service = HttpService::new(|number| match number {
+        ..SLOW => Answer::Content("created"),
+        SLOW => Answer::AfterNextRequest("created"),
+        _ => Answer::Http(409, ("retry-after", "1")),
+    });
+    let client = service.client(json!({"hedge": true}));
+    for _ in 0..=SLOW {
+        let request = request("POST", "/orders", &[("idempotency-key", "7")]);
+        assert_eq!(client.send(request).await.unwrap().status(), 200);
+    }
+    assert_eq!(service.requests(), SLOW + 2);
+}
