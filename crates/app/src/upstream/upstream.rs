@@ -12,7 +12,8 @@ use super::{
 };
 
 /// The most methods of a service that have their own state and metrics. Services have far fewer
-/// methods, but a client that calls methods which do not exist must not fill the memory.
+/// methods, but a client that calls methods which do not exist must not fill the memory. Methods
+/// that the settings mention always get their own state.
 const METHODS_MAX: usize = 100;
 
 /// The name under which all further methods are counted.
@@ -57,7 +58,7 @@ impl Upstream {
             let name = match methods.by_name.len() < METHODS_MAX {
                 true => name,
                 false if methods.by_name.contains_key(name) => name,
-                false => OTHER,
+                false => methods.settings.configured_name(name).unwrap_or(OTHER),
             };
             if let Some(method) = methods.by_name.get(name) {
                 return method.clone();

@@ -41,10 +41,20 @@ impl ServiceSettings {
         self.concurrency.unwrap_or(CONCURRENCY)
     }
 
+    /// The name under which the settings mention a method: its full name or the last part of it.
+    /// `None` if they do not mention the method.
+    pub(crate) fn configured_name<'a>(&self, name: &'a str) -> Option<&'a str> {
+        let is_mentioned = |name: &&str| {
+            let lists = self.read_only.iter().chain(&self.idempotent);
+            lists.chain(self.methods.keys()).any(|known| known == name)
+        };
+        [name, short_name(name)].into_iter().find(is_mentioned)
+    }
+
     /// The settings for a method: `GET` for HTTP, `example.UserService/GetUser` for gRPC. In the
     /// settings, the name of a gRPC method may be the last part alone.
     pub(crate) fn method(&self, name: &str) -> MethodSettings {
-        let short = name.rsplit('/').next().unwrap_or(name);
+        let short = short_name(name);
         let is_in = |names: &[String]| names.iter().any(|known| known == name || known == short);
         let idempotency = if is_in(&self.read_only) {
             IdempotencyLevel::ReadOnly
@@ -62,6 +72,11 @@ impl ServiceSettings {
         };
         MethodSettings::new(idempotency, method.copied().unwrap_or_default(), service)
     }
+}
+
+/// The name of a gRPC method without its service: `GetUser` for `example.UserService/GetUser`.
+fn short_name(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or(name)
 }
 
 fn concurrency<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::fake_service::upstream;
-use crate::upstream::{Upstreams, method::MethodState};
+use crate::upstream::{Upstreams, method::MethodState, settings::IdempotencyLevel};
 
 #[test]
 fn change_keeps_the_state_that_it_does_not_concern() {
@@ -35,6 +35,20 @@ fn number_of_methods_is_limited() {
     assert_eq!(upstream.methods().len(), 101);
     assert!(Arc::ptr_eq(&upstream.method("0"), &first));
     assert_eq!(&*upstream.method("999").name, "other");
+}
+
+#[test]
+fn calls_of_unknown_methods_do_not_displace_configured_ones() {
+    let settings = json!({"read-only": ["Get"], "methods": {"shop.Orders/Put": {"retries": 5}}});
+    let upstream = upstream(&Upstreams::default(), settings);
+    for number in 0..1000 {
+        upstream.method(&format!("shop.Orders/Unknown{number}"));
+        upstream.method(&format!("shop.Unknown{number}/Get"));
+    }
+    let get = upstream.method("shop.Orders/Get");
+    assert_eq!(get.settings.idempotency, IdempotencyLevel::ReadOnly);
+    assert_eq!(upstream.method("shop.Orders/Put").settings.retries, 5);
+    assert_eq!(upstream.methods().len(), 103);
 }
 
 #[test]
