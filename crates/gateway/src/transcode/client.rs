@@ -1,10 +1,13 @@
 //! Calls gRPC methods with encoded messages.
 
-use std::time::Duration;
+use std::{future::ready, time::Duration};
 
 use bytes::Bytes;
 use catena_middleware::{Deadline, Error, RequestContext, Transport, reasons};
-use futures_util::{Stream, TryFutureExt, stream::BoxStream};
+use futures_util::{
+    Stream, TryFutureExt, TryStreamExt,
+    stream::{BoxStream, once},
+};
 use http::uri::PathAndQuery;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Status, Streaming, client::Grpc};
@@ -14,8 +17,8 @@ use super::codec::EncodedCodec;
 /// The largest message that a service may send, in bytes. It is the default of most gRPC libraries.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
-/// The end of tonic's error for a message above [`MESSAGE_BYTES_MAX`]. The text is compared, because
-/// the code of the error would mean that the request is invalid.
+/// The end of tonic's error for a message above [`MESSAGE_BYTES_MAX`]. tonic reports it with the code
+/// `OUT_OF_RANGE`, which services also use for invalid requests, so the text identifies the error.
 const TOO_LARGE: &str = "the limit is: 4194304 bytes";
 
 /// The time limit of a call with one response, if the request to the gateway has none.
@@ -31,20 +34,35 @@ pub(super) async fn call(
     message: Bytes,
 ) -> Result<Bytes, Status> {
     let mut client = client(transport).await?;
-    // A service can refuse such a request with the same error.
-    let is_large_request = message.len() > MESSAGE_BYTES_MAX;
+    let request_bytes = message.len();
     let mut request = Request::new(message);
     if Deadline::current().is_none() {
         request.set_timeout(CALL_TIMEOUT);
     }
     match client.unary(request, path, EncodedCodec).await {
         Ok(response) => Ok(response.into_inner()),
-        Err(status) if status.message().ends_with(TOO_LARGE) && !is_large_request => {
-            let error = Error::of(&reasons::BAD_UPSTREAM_RESPONSE);
-            Err(error.with_source(status).into())
-        }
-        Err(status) => Err(status),
+        Err(status) => Err(map_too_large(status, request_bytes)),
     }
+}
+
+/// Calls a method with one message, and returns its stream of responses. The call begins when the
+/// stream is polled.
+pub(super) fn server_stream(transport: Transport, path: PathAndQuery, message: Bytes) -> Messages {
+    let request_bytes = message.len();
+    let messages = stream(transport, path, once(ready(message)));
+    Box::pin(messages.map_err(move |status| map_too_large(status, request_bytes)))
+}
+
+/// Converts the error for a response that is too large to status 502. Other errors are unchanged.
+///
+/// If the request was too large, the service may have sent this error. It then stays an error of
+/// the client.
+fn map_too_large(status: Status, request_bytes: usize) -> Status {
+    if !status.message().ends_with(TOO_LARGE) || request_bytes > MESSAGE_BYTES_MAX {
+        return status;
+    }
+    let error = Error::of(&reasons::BAD_UPSTREAM_RESPONSE);
+    error.with_source(status).into()
 }
 
 /// Calls a method with a stream of messages. The call begins when the returned stream is polled,

@@ -6,7 +6,6 @@ use catena_middleware::{
     admit::body,
     error::{Error, Result},
 };
-use futures_util::{future::ready, stream};
 use http::{HeaderMap, Request, uri::PathAndQuery};
 use prost_reflect::MethodDescriptor;
 use tokio_util::sync::CancellationToken;
@@ -85,7 +84,7 @@ impl TranscodedService {
         if method.is_server_streaming() {
             let permit = long_requests::acquire_permit()?;
             let as_events = event_stream::accepts_events(&parts.headers);
-            let messages = client::stream(transport, path, stream::once(ready(message)));
+            let messages = client::server_stream(transport, path, message);
             return event_stream::respond(messages, format, as_events, closing, permit).await;
         }
         format.unary_response(client::call(transport, path, message).await?)

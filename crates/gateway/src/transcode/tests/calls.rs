@@ -91,9 +91,16 @@ async fn errors_of_the_service_are_returned() {
 
 #[tokio::test]
 async fn a_reply_that_is_too_large_is_not_an_error_of_the_client() {
-    let request = empty(get("customer_name=everybody"));
-    let error = call("Echo", &Bodies::default(), request).await.unwrap_err();
-    assert!(error.is(&reasons::BAD_UPSTREAM_RESPONSE), "{error:?}");
+    for method in ["Echo", "Watch"] {
+        let request = empty(get("customer_name=everybody"));
+        // A stream that has begun before its first message ends with the error.
+        let reason = match call(method, &Bodies::default(), request).await {
+            Ok(response) => text(response).await,
+            Err(error) => error.reason().to_owned(),
+        };
+        let expected = reasons::BAD_UPSTREAM_RESPONSE.name;
+        assert!(reason.contains(expected), "{method}: {reason}");
+    }
 }
 
 #[tokio::test]

@@ -82,6 +82,7 @@ async fn watch(request: Request<Bytes>) -> Result<Response<Orders>, Status> {
     let order = request.into_inner();
     Ok(Response::new(match customer(&order).as_str() {
         "nobody" => return Err(Status::not_found("no such order")),
+        "everybody" => stream::iter([Ok(vec![0_u8; 5 << 20].into())]).boxed(),
         "silent" => stream::pending().boxed(),
         "broken" => stream::iter([Ok(order), Err(Status::unavailable("stopping"))]).boxed(),
         _ => stream::iter([Ok(order.clone()), Ok(order)]).boxed(),
