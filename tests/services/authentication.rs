@@ -276,6 +276,18 @@ async fn grpc_methods_cannot_be_called_with_a_preflight_request() {
     secured.stop().await;
 }
 
+/// `curl --http2` and Java's HTTP client send such requests.
+#[tokio::test]
+async fn public_page_needs_no_token_if_the_client_offers_http2() {
+    let gateway = FullGateway::with_authentication().await;
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
+    for (protocol, status) in [("h2c", 200), ("WebSocket", 401)] {
+        let headers = [("connection", "upgrade"), ("upgrade", protocol)];
+        let response = client.call_with("GET", "/chat", &headers, "").await;
+        assert_eq!(response.status, status, "{protocol}");
+    }
+}
+
 #[tokio::test]
 async fn public_pages_of_the_gateway_are_not_public_in_other_services() {
     let gateway = FullGateway::with_authentication().await;

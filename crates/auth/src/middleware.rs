@@ -8,7 +8,11 @@ use axum::{
     extract::State,
     middleware::{Next, from_fn_with_state},
 };
-use catena_middleware::{Error, RequestContext, Result, chain::RouteRules, protocol::Protocol};
+use catena_middleware::{
+    Error, RequestContext, Result,
+    chain::RouteRules,
+    protocol::{Protocol, is_websocket},
+};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 
 use crate::{
@@ -115,7 +119,7 @@ impl AuthMiddleware {
     fn required_scopes(&self, request: &Request<Body>, path: &str) -> Option<Vec<String>> {
         match self.access(request, path) {
             Access::Public => None,
-            Access::PublicPage => is_websocket(request).then(Vec::new),
+            Access::PublicPage => is_websocket(request.headers()).then(Vec::new),
             Access::Token { scopes } => Some(scopes),
         }
     }
@@ -136,10 +140,6 @@ impl AuthMiddleware {
             .or_else(default)
             .unwrap_or(Access::Token { scopes: Vec::new() })
     }
-}
-
-fn is_websocket(request: &Request<Body>) -> bool {
-    request.headers().contains_key(header::UPGRADE)
 }
 
 /// Whether this is a CORS preflight request for another service. Browsers send it without a token.
@@ -205,7 +205,7 @@ fn token_in_query(request: &Request<Body>) -> Option<&str> {
     let accepted = request.headers().get(header::ACCEPT);
     let is_event_stream =
         accepted.is_some_and(|accepted| accepted.as_bytes().starts_with(b"text/event-stream"));
-    if !is_websocket(request) && !is_event_stream {
+    if !is_websocket(request.headers()) && !is_event_stream {
         return None;
     }
     let mut pairs = request.uri().query()?.split('&');

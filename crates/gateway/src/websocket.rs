@@ -8,19 +8,14 @@ use axum::extract::{
 };
 use catena_middleware::{
     error::{Error, Result},
+    protocol::is_websocket,
     validate::Violation,
 };
-use http::{HeaderMap, header, request::Parts};
+use http::request::Parts;
 use tokio::time::timeout;
 
 /// Time limit for the closing handshake.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Whether the headers request or accept a WebSocket.
-pub(crate) fn is_websocket(headers: &HeaderMap) -> bool {
-    let protocol = headers.get(header::UPGRADE);
-    protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"))
-}
 
 /// The WebSocket handshake, if the client requested one.
 pub(crate) struct Upgrade(pub(crate) Option<WebSocketUpgrade>);

@@ -15,11 +15,10 @@ use catena_app::{App, balanced_transport};
 use catena_middleware::{
     Outbound, RequestContext,
     error::{Error, Result, reasons},
+    protocol::is_websocket,
 };
 use catena_registry::channel::Channel;
 use http::{HeaderMap, HeaderValue, Request, header};
-
-use crate::websocket::is_websocket;
 
 use super::{
     Bodies, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, methods::Methods,

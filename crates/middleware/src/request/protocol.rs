@@ -71,6 +71,12 @@ impl Protocol {
     }
 }
 
+/// Whether the headers request or accept a WebSocket.
+pub fn is_websocket(headers: &HeaderMap) -> bool {
+    let protocol = headers.get(header::UPGRADE);
+    protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"))
+}
+
 /// The gRPC code in a response's headers or trailers. If the headers have no code, it follows in
 /// the trailers.
 pub(crate) fn grpc_code(headers: &HeaderMap) -> Option<Code> {

@@ -1,14 +1,17 @@
 //! WebSockets between a client and a service.
 
 use axum::body::Body;
-use catena_middleware::error::{Error, Result, reasons};
+use catena_middleware::{
+    error::{Error, Result, reasons},
+    protocol::is_websocket,
+};
 use http::{Method, Request, Response, StatusCode, Version};
 use hyper::upgrade::{OnUpgrade, on};
 use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
 use tokio_util::sync::CancellationToken;
 
-use crate::{long_requests, websocket::is_websocket};
+use crate::long_requests;
 
 /// The client's part of a handshake, which the service accepts or refuses.
 pub(super) struct Handshake {
