@@ -88,7 +88,11 @@ pub(crate) fn verify<'a>(
             }
             continue;
         }
-        return check_claims(claims, issuer, now);
+        // The settings can list an issuer several times, with different audiences.
+        if has_audience(&claims, issuer) {
+            return check_claims(claims, issuer, now);
+        }
+        refused = InvalidToken::Claim("aud");
     }
     Err(refused)
 }
@@ -99,13 +103,18 @@ pub(super) fn parse<T: DeserializeOwned>(part: &str) -> Option<T> {
     serde_json::from_slice(&json).ok()
 }
 
+/// Whether the token is meant for one of the audiences that are accepted for the issuer.
+fn has_audience(claims: &Claims, issuer: &Issuer) -> bool {
+    claims.aud.iter().any(|name| issuer.audience.contains(name))
+}
+
 /// Checks the claims of a token that the issuer has signed.
 pub(crate) fn check_claims(
     claims: Claims,
     issuer: &Issuer,
     now: i64,
 ) -> Result<Identity, InvalidToken> {
-    if !claims.aud.iter().any(|name| issuer.audience.contains(name)) {
+    if !has_audience(&claims, issuer) {
         return Err(InvalidToken::Claim("aud"));
     }
     if claims.sub.is_empty() {
@@ -177,6 +186,18 @@ mod tests {
             let identity = check_claims(claims, &settings.issuers[0], now()).unwrap();
             assert_eq!(identity.scopes(), ["read", "write"], "{names:?}");
         }
+    }
+
+    #[test]
+    fn issuer_can_be_listed_once_for_each_audience() {
+        let token = settings(&["one"]).sign("ann", &[], Duration::from_secs(60));
+        let token = token.unwrap();
+        let mut issuers = settings(&["one", "one"]).issuers.to_vec();
+        issuers[0].audience = vec!["blog".to_owned()];
+        let keys = || issuers.iter().map(|issuer| (issuer, &issuer.keys[0]));
+        assert_eq!(verify(&token, keys(), now()).unwrap().subject(), "ann");
+        let refused = verify(&token, keys().take(1), now());
+        assert_eq!(refused, Err(InvalidToken::Claim("aud")));
     }
 
     #[test]
