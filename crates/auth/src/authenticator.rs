@@ -251,7 +251,7 @@ impl State {
             Ok::<_, InvalidToken>((identity, now))
         };
         let (mut identity, at) = self.verified.get_or_insert_with(token, verify)?;
-        // The clock may have been set back.
+        // Old results are verified again. `abs_diff` also covers a clock that was set back.
         if now.abs_diff(at) > VERIFIED_SECS_MAX {
             self.verified.remove(token);
             (identity, _) = self.verified.get_or_insert_with(token, verify)?;
@@ -283,7 +283,7 @@ impl State {
             key_read_at.set(read_at);
             (issuer, key)
         });
-        // This tries no more keys after the one that has signed the token.
+        // `verify` stops at the key that it accepts, so `key_read_at` then has the time of that key.
         let identity = verify(token, keys, now)?;
         Ok((identity, key_read_at.get()))
     }

@@ -25,8 +25,8 @@ pub struct SavedIdentity {
 }
 
 impl Authenticator {
-    /// Converts an identity to a form that the caller can store. Returns `None` if this process
-    /// cannot sign tokens of the identity's issuer.
+    /// Converts an identity to a form that the caller can store. Returns `None` unless the identity
+    /// has the issuer for which this process signs tokens: the first one with a private key.
     pub fn save(&self, identity: &Identity) -> Option<SavedIdentity> {
         let settings = self.settings().ok()?;
         let (issuer, _key) = settings.signing_key()?;
@@ -55,7 +55,7 @@ impl Authenticator {
         let identity = self.verify(&token).await?;
         if identity.issuer() != saved.issuer {
             // The new token has another issuer, for which the same name can mean another person.
-            let cause = "the settings no longer have a private key of the issuer";
+            let cause = "the settings now sign tokens for another issuer";
             return Err(Error::of(&TOKEN_INVALID).with_source(cause));
         }
         let authorization = HeaderValue::try_from(format!("Bearer {token}"));

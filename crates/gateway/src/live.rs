@@ -86,7 +86,7 @@ impl LiveFeatures {
 
     /// Creates the function that responds to requests. It applies the policies, then the configured
     /// routes, and passes all other requests on to `router`, which has the gateway's own routes.
-    /// The handlers of `router` must record their routes.
+    /// Each handler of `router` must call [`record_route`], which sets the route for logs and metrics.
     ///
     /// Also starts to run jobs, which use the same routes.
     pub(crate) fn handler(&self, router: Router) -> RequestHandler {

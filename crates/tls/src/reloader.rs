@@ -19,7 +19,7 @@ use tracing::warn;
 pub struct Reloader<T, E> {
     files: Vec<PathBuf>,
     read: Box<dyn Fn() -> Result<T, E> + Send + Sync>,
-    /// Locked while files are read, by threads that may block.
+    /// The lock is held while files are read, so only threads that may block must take it.
     loaded: Mutex<Option<Loaded<T>>>,
 }
 

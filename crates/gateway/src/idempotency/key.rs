@@ -24,7 +24,7 @@ pub(super) fn read(headers: &HeaderMap) -> Result<String> {
     let mut headers = Headers::new(headers.clone());
     let key = headers.text(&KEY).unwrap_or_default();
     headers.finish()?;
-    // The draft requires quotes around the key, but many clients omit them.
+    // The IETF draft for `Idempotency-Key` requires quotes around the key, but many clients omit them.
     let quoted = key.strip_prefix('"').and_then(|key| key.strip_suffix('"'));
     let key = quoted.unwrap_or(&key);
     // There may be nothing between the quotes.

@@ -118,7 +118,8 @@ impl Jobs {
             Method::POST | Method::PUT | Method::PATCH | Method::DELETE
         );
         let has_configured_route = request.extensions().get::<RouteRules>().is_some();
-        // Without authentication, only the service knows this token, and it must not be stored.
+        // Without `--auth`, the header `Authorization` is a credential for the service. The gateway must
+        // not store it, and cannot sign a new one.
         let has_token_of_service = has_configured_route
             && self.0.authenticator.is_none()
             && headers.contains_key(header::AUTHORIZATION);

@@ -45,7 +45,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Runner {
     store: Arc<JobStore>,
     executor: Arc<Executor>,
-    /// The lease of the next claim. A job that is claimed takes it.
+    /// The lease for the next claim. After a successful claim, it moves into the task of that job.
     session: Option<Session>,
     running: JoinSet<()>,
     /// The users of the running jobs.

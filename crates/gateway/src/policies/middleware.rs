@@ -159,7 +159,8 @@ impl Policies {
         response
     }
 
-    /// Whether a request can run as a job. Jobs have only one policy.
+    /// Whether a request can run as a job. It cannot if an encoded slash makes a second policy apply,
+    /// because a job is checked against only one policy.
     pub(crate) fn permits_job(&self, request: &Request<Body>) -> bool {
         let policy = self.find(request);
         policy.permits_jobs() && self.find_for_plain_slashes(request, &policy).is_none()

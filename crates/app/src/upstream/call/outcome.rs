@@ -65,7 +65,8 @@ impl Outcome {
     }
 }
 
-/// Whether the service has processed the request. That includes errors that the caller has caused.
+/// Whether a response does not count as a failure of the service. Errors that the caller has caused,
+/// such as status 404, do not count.
 pub(super) fn is_not_failure(protocol: Protocol, response: &Response<Body>) -> bool {
     let outcome = Outcome::of_head(protocol, response);
     matches!(outcome, None | Some(Outcome::Success))
@@ -77,7 +78,7 @@ pub(super) fn grpc_code(headers: &HeaderMap) -> Option<Code> {
     Some(Code::from_bytes(code.as_bytes()))
 }
 
-/// The error of the channel behind an error.
+/// Finds a [`channel::Error`] among the sources of an error.
 pub(super) fn channel_error(error: &Error) -> Option<&channel::Error> {
     let mut cause = StdError::source(error);
     while let Some(error) = cause {

@@ -35,7 +35,8 @@ pub(crate) enum IdempotencyLevel {
 /// The settings that apply to a method.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct MethodSettings {
-    /// What the settings declare. The protocol may promise more.
+    /// The level from `read-only` or `idempotent`. The HTTP method or an `Idempotency-Key` of a request
+    /// can raise it.
     pub(crate) idempotency: IdempotencyLevel,
     pub(crate) breaker: BreakerSettings,
     /// The most retries of a call.

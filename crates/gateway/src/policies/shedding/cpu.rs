@@ -20,7 +20,7 @@ enum Source {
     Group {
         /// The file whose first number is the CPU time that was used.
         usage: PathBuf,
-        /// The number of these units in a second.
+        /// Units of the number in `usage` per second: 1e6 in cgroup v2, and 1e9 in v1.
         units_per_sec: f64,
         /// The quota, in CPUs.
         cpus: f64,
@@ -102,8 +102,8 @@ fn group_with_quota(root: &Path, line: &str) -> Option<Source> {
     let (controllers, path) = (fields.next()?, fields.next()?.trim_start_matches('/'));
     let mount = root.join("sys/fs/cgroup");
     let is_v1 = controllers.split(',').any(|name| name == "cpu");
-    // The last group is the root. In a container, the process is in that group, although the path
-    // can be that of the host.
+    // The path and its parents up to the root are tried. In a container, the path can be that of the
+    // host, while the container's group is mounted as the root.
     let mut groups = Path::new(path).ancestors();
     groups.find_map(|path| match controllers {
         "" => {

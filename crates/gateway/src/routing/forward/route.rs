@@ -154,7 +154,7 @@ impl Route {
         {
             response.headers_mut().insert(header::LOCATION, location);
         }
-        // The version is that of the connection to the service.
+        // The client's connection may use another HTTP version than the connection to the service.
         *response.version_mut() = Version::default();
         // Without this extension, errors in plain text would be converted to JSON.
         response.extensions_mut().insert(ForwardedResponse);

@@ -37,9 +37,8 @@ impl Handshake {
 /// If the service has accepted a WebSocket, copies its bytes until one side ends or `closing` is
 /// cancelled. Fails if there are too many WebSockets.
 ///
-/// The permit for a WebSocket also releases the worker of the request, so it is taken only after
-/// the service has accepted. Otherwise, the headers of a handshake would bypass the limit on
-/// workers.
+/// `acquire_permit` frees the pool worker of the request, so it is called only after the service has
+/// responded with 101. Otherwise, any request could avoid the pool by sending `Upgrade: websocket`.
 pub(super) fn relay(
     handshake: Option<Handshake>,
     response: &mut Response<Body>,

@@ -40,7 +40,7 @@ impl Rewrite {
         parts.collect()
     }
 
-    /// The path before it was rewritten, for a path of the service, which can have a query. `None`
+    /// Converts a path of the service back to the path that clients use, and keeps its query. `None`
     /// unless the rewrite and the path of the route differ only before their first parameter.
     pub(in crate::routing) fn undo(&self, route: &PathPattern, rewritten: &str) -> Option<String> {
         let original = parts(route.as_str())?;
