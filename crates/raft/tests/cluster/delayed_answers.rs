@@ -4,7 +4,7 @@ use std::{pin::pin, time::Duration};
 
 use bytes::Bytes;
 use catena_api::etcd::etcdserverpb as pb;
-use catena_raft::{Node, ProposeError};
+use catena_raft::{Node, PeerStatus, ProposeError};
 use futures_util::poll;
 
 use crate::cluster::{Cluster, put, put_with_retry, wait_until};
@@ -100,6 +100,15 @@ async fn late_answers_do_not_confirm_a_former_leader() {
     let node = cluster.node(former).clone();
     let others = cluster.ids.iter().copied().filter(|id| *id != former);
     let others: Vec<u64> = others.collect();
+    // Until a follower has confirmed the leader's last entry, the leader sends one request at a time.
+    // A delayed answer would then keep it from sending the next entry.
+    put_with_retry(&node, "a", "0").await;
+    wait_until("both followers to confirm all entries", || {
+        let status = node.status();
+        let has_all = |peer: &&PeerStatus| peer.matched == Some(status.last_index);
+        status.peers.iter().filter(has_all).count() == others.len()
+    })
+    .await;
     for other in &others {
         cluster.network.delay_answers(former, *other);
     }
