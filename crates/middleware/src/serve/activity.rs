@@ -1,12 +1,14 @@
-//! Counts the requests of a connection that are being handled, and closes upgraded connections.
+//! [`Activity`]: whether a connection has requests in progress, and for how long it has been idle.
+//! Also closes upgraded connections.
 
 use std::{
     pin::Pin,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
+    time::Duration,
 };
 
 use axum::body::Body;
@@ -14,7 +16,7 @@ use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use http::{Response, StatusCode};
 use http_body::{Body as _, Frame, SizeHint};
-use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
 
 use super::CloseSignal;
 
@@ -24,11 +26,13 @@ use super::CloseSignal;
 pub(super) struct Activity {
     /// Requests whose response has not ended.
     active: AtomicUsize,
-    /// All requests so far.
-    requests: AtomicUsize,
-    idle_timeout_reached: Notify,
-    /// The reader's waker. The reader has to restart its idle timer when the last response has
-    /// ended, and hyper does not poll it at that time.
+    /// Whether the client is sending the headers of a request. On HTTP/2, this is only true until
+    /// the preface has arrived.
+    is_reading_head: AtomicBool,
+    opened: Instant,
+    /// When the last response ended, in microseconds after `opened`.
+    last_response_micros: AtomicU64,
+    /// Wakes the task that reads from an upgraded connection when the connection must be closed.
     reader: AtomicWaker,
     /// Completes when the upgraded connection must be closed.
     close_signal: OnceLock<CloseSignal>,
@@ -40,8 +44,9 @@ impl Activity {
     pub(super) fn new() -> Self {
         Self {
             active: AtomicUsize::new(0),
-            requests: AtomicUsize::new(0),
-            idle_timeout_reached: Notify::new(),
+            is_reading_head: AtomicBool::new(true),
+            opened: Instant::now(),
+            last_response_micros: AtomicU64::new(0),
             reader: AtomicWaker::new(),
             close_signal: OnceLock::new(),
             must_close: AtomicBool::new(false),
@@ -52,23 +57,43 @@ impl Activity {
         self.active.load(Ordering::Acquire) > 0
     }
 
-    pub(super) fn requests(&self) -> usize {
-        self.requests.load(Ordering::Relaxed)
+    pub(super) fn is_reading_head(&self) -> bool {
+        self.is_reading_head.load(Ordering::Relaxed)
     }
 
-    /// Sets the task that is woken when no request is left, or when the connection must be closed.
+    pub(super) fn set_reading_head(&self, is_reading: bool) {
+        self.is_reading_head.store(is_reading, Ordering::Relaxed);
+    }
+
+    /// Sets the task that is woken when the connection must be closed.
     pub(super) fn register_reader(&self, cx: &Context<'_>) {
         self.reader.register(cx.waker());
     }
 
-    /// Reports that the connection was idle for too long.
-    pub(super) fn report_idle_timeout(&self) {
-        self.idle_timeout_reached.notify_one();
+    /// Waits until the connection has been idle for `limit`.
+    ///
+    /// Requests do not restart the timer, because that would need a wake-up of the connection's task
+    /// after each response. When the timer expires, it is set again for the remaining time.
+    pub(super) async fn idle_timeout(&self, limit: Duration) {
+        let mut remaining = limit;
+        loop {
+            sleep(remaining).await;
+            remaining = match self.idle_time() {
+                Some(idle) if idle >= limit => return,
+                Some(idle) => limit - idle,
+                None => limit,
+            };
+        }
     }
 
-    /// Waits until the connection was idle for too long.
-    pub(super) async fn idle_timeout(&self) {
-        self.idle_timeout_reached.notified().await;
+    /// The time since the last response ended. `None` if a request is arriving or being handled.
+    fn idle_time(&self) -> Option<Duration> {
+        if self.is_responding() || self.is_reading_head() {
+            return None;
+        }
+        let last_response =
+            Duration::from_micros(self.last_response_micros.load(Ordering::Relaxed));
+        Some(self.opened.elapsed().saturating_sub(last_response))
     }
 
     /// Whether the upgraded connection must be closed. Its stream must then fail, so that the
@@ -90,7 +115,7 @@ impl Activity {
     /// Counts a new request.
     pub(super) fn start_request(self: &Arc<Self>) -> ActiveRequest {
         self.active.fetch_add(1, Ordering::Relaxed);
-        self.requests.fetch_add(1, Ordering::Relaxed);
+        self.set_reading_head(false);
         ActiveRequest(self.clone())
     }
 }
@@ -126,9 +151,12 @@ impl ActiveRequest {
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        if self.0.active.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.0.reader.wake();
-        }
+        let activity = &self.0;
+        let now = u64::try_from(activity.opened.elapsed().as_micros()).unwrap_or(u64::MAX);
+        activity
+            .last_response_micros
+            .fetch_max(now, Ordering::Relaxed);
+        activity.active.fetch_sub(1, Ordering::Release);
     }
 }
 
@@ -154,5 +182,43 @@ impl http_body::Body for TrackedBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(60);
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_time_counts_from_the_end_of_the_last_response() {
+        let activity = Arc::new(Activity::new());
+        let mut idle = pin!(activity.idle_timeout(LIMIT));
+        assert!(
+            timeout(LIMIT * 2, &mut idle).await.is_err(),
+            "reading the head"
+        );
+        let stream = activity.start_request();
+        drop(activity.start_request());
+        assert!(
+            timeout(LIMIT * 5 / 2, &mut idle).await.is_err(),
+            "responding"
+        );
+        drop(stream);
+        assert!(
+            timeout(LIMIT * 9 / 10, &mut idle).await.is_err(),
+            "idle for a short time"
+        );
+        drop(activity.start_request());
+        assert!(
+            timeout(LIMIT * 9 / 10, &mut idle).await.is_err(),
+            "idle again"
+        );
+        assert!(timeout(LIMIT * 2 / 10, &mut idle).await.is_ok());
     }
 }

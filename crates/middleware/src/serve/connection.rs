@@ -110,7 +110,7 @@ pub(super) async fn serve_connection<S>(
         let mut connection = std::pin::pin!(connection);
         tokio::select! {
             result = connection.as_mut() => result,
-            () = shutdown_requested(&stopping, &activity) => {
+            () = shutdown_requested(&stopping, &activity, limits.idle) => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }
@@ -127,10 +127,14 @@ pub(super) async fn serve_connection<S>(
 }
 
 /// Waits until the server is stopped or the connection was idle for too long.
-async fn shutdown_requested(stopping: &CancellationToken, activity: &Activity) {
+async fn shutdown_requested(
+    stopping: &CancellationToken,
+    activity: &Activity,
+    idle_limit: Duration,
+) {
     tokio::select! {
         () = stopping.cancelled() => {}
-        () = activity.idle_timeout() => {}
+        () = activity.idle_timeout(idle_limit) => {}
     }
 }
 

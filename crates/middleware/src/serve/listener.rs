@@ -141,7 +141,9 @@ async fn run<S>(
         };
         match accepted {
             Ok((stream, peer)) => {
-                let (service, tls, stopping) = (service.clone(), tls.clone(), stopping.clone());
+                let (service, tls) = (service.clone(), tls.clone());
+                // A token is locked whenever its connection is polled, so each connection gets its own.
+                let stopping = stopping.child_token();
                 let connection = serve_connection(stream, peer, service, limits, tls, stopping);
                 connections.spawn(async move {
                     let _permit = permit;

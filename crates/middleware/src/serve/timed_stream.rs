@@ -1,4 +1,4 @@
-//! [`TimedStream`]: the time limits for requests on a connection.
+//! [`TimedStream`]: the time limit for the headers of requests. A connection has these phases:
 //!
 //! ```text
 //!   connected ──► reading head ──► responding ──► idle ──first byte──► reading head …
@@ -10,6 +10,7 @@
 //!   upgraded connection, such as a WebSocket, stays in this phase. A
 //!   [`CloseSignal`](super::CloseSignal) can close it.
 //! - **Idle**: the connection is closed gracefully after [`ConnectionLimits::idle`].
+//!   [`Activity`] measures this time.
 //!
 //! HTTP/2 clients also send control frames between requests, so on HTTP/2 only the idle limit
 //! applies.
@@ -20,12 +21,11 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Instant, Sleep, sleep_until},
+    time::{Instant, Sleep, sleep, sleep_until},
 };
 use tokio_util::sync::DropGuard;
 
@@ -35,32 +35,16 @@ use crate::error::reasons;
 /// The start of an HTTP/2 connection.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0";
 
-/// What the connection is doing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    /// The client is sending the headers of a request.
-    ReadingHead,
-    /// No request is in progress.
-    Idle,
-    /// Requests are being handled.
-    Responding,
-}
-
 pub(super) struct TimedStream<S> {
     stream: S,
     activity: Arc<Activity>,
     limits: ConnectionLimits,
-    phase: Phase,
     /// The part of [`HTTP2_PREFACE`] that the client has not sent yet. `None` if the connection does not
     /// begin with the preface, so it is HTTP/1.1.
     missing_preface: Option<&'static [u8]>,
-    /// [`Activity::requests`] at the last update of `phase`.
-    requests: usize,
-    /// When the time of the phase ends. `None` until the stream waits in this phase.
-    deadline: Option<Instant>,
-    /// Expires at `deadline` or earlier: moving it to a later time with every request would cost
-    /// more than letting it expire now and then.
-    timer: Pin<Box<Sleep>>,
+    /// The time limit for the headers of the latest request. After the first request, the timer is
+    /// created only if the headers do not arrive at once.
+    head_timer: Option<Pin<Box<Sleep>>>,
     /// Reports the end of the connection when the stream is dropped. After an upgrade, that happens
     /// later than the end of hyper's connection.
     _closed: DropGuard,
@@ -79,11 +63,8 @@ impl<S> TimedStream<S> {
             stream,
             activity,
             limits,
-            phase: Phase::ReadingHead,
             missing_preface: Some(HTTP2_PREFACE),
-            requests: 0,
-            deadline: Some(head_deadline),
-            timer: Box::pin(sleep_until(head_deadline)),
+            head_timer: Some(Box::pin(sleep_until(head_deadline))),
             _closed: closed,
         }
     }
@@ -95,31 +76,17 @@ impl<S> TimedStream<S> {
             let matches = bytes[..length] == missing[..length];
             self.missing_preface = matches.then_some(&missing[length..]);
         }
-        if self.phase == Phase::Idle && !self.is_http2() {
-            self.enter(Phase::ReadingHead);
+        if self.is_http2() {
+            self.activity.set_reading_head(false);
+        } else if !self.activity.is_responding() && !self.activity.is_reading_head() {
+            // These are the first bytes of the next request.
+            self.activity.set_reading_head(true);
+            self.head_timer = None;
         }
     }
 
     fn is_http2(&self) -> bool {
         self.missing_preface.is_some_and(<[u8]>::is_empty)
-    }
-
-    /// Updates the phase from the state of the connection's requests.
-    fn update_phase(&mut self) {
-        let requests = self.activity.requests();
-        let is_new = requests != std::mem::replace(&mut self.requests, requests);
-        if self.activity.is_responding() {
-            self.enter(Phase::Responding);
-        } else if is_new || self.phase == Phase::Responding || self.is_http2() {
-            self.enter(Phase::Idle);
-        }
-    }
-
-    fn enter(&mut self, phase: Phase) {
-        if self.phase != phase {
-            self.phase = phase;
-            self.deadline = None;
-        }
     }
 
     /// Fails if the upgraded connection must be closed.
@@ -129,27 +96,6 @@ impl<S> TimedStream<S> {
             false => Ok(()),
         }
     }
-
-    fn timeout(&self) -> Option<Duration> {
-        match self.phase {
-            Phase::ReadingHead => Some(self.limits.head),
-            Phase::Idle => Some(self.limits.idle),
-            Phase::Responding => None,
-        }
-    }
-}
-
-/// Waits until `deadline` with a timer that may be set to another time.
-fn poll_until(deadline: Instant, mut timer: Pin<&mut Sleep>, cx: &mut Context<'_>) -> Poll<()> {
-    if timer.deadline() > deadline {
-        timer.as_mut().reset(deadline);
-    }
-    ready!(timer.as_mut().poll(cx));
-    if timer.deadline() < deadline {
-        timer.as_mut().reset(deadline);
-        return timer.poll(cx);
-    }
-    Poll::Ready(())
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TimedStream<S> {
@@ -161,28 +107,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TimedStream<S> {
         let this = &mut *self;
         let before = buf.filled().len();
         this.check_open()?;
-        this.update_phase();
         if let Poll::Ready(read) = Pin::new(&mut this.stream).poll_read(cx, buf) {
             this.received(&buf.filled()[before..]);
             return Poll::Ready(read);
         }
-        if this.phase == Phase::Responding {
+        if !this.activity.is_reading_head() {
             this.activity.register_reader(cx);
-            // The state may have changed before the waker was registered.
+            // The signal may have arrived before the waker was registered.
             this.check_open()?;
-            this.update_phase();
-        }
-        let Some(limit) = this.timeout() else {
-            return Poll::Pending;
-        };
-        let deadline = *this.deadline.get_or_insert_with(|| Instant::now() + limit);
-        ready!(poll_until(deadline, this.timer.as_mut(), cx));
-        if this.phase == Phase::Idle {
-            this.activity.report_idle_timeout();
-            // The connection is about to be closed.
-            this.deadline = None;
             return Poll::Pending;
         }
+        let limit = this.limits.head;
+        let timer = this
+            .head_timer
+            .get_or_insert_with(|| Box::pin(sleep(limit)));
+        ready!(timer.as_mut().poll(cx));
         // The connection is closed in any case, even if this write fails.
         let response = early_response(&reasons::REQUEST_TIMEOUT);
         let _written = Pin::new(&mut this.stream).poll_write(cx, response.as_bytes());
