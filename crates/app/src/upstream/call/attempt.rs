@@ -26,7 +26,8 @@ const OVERLOAD_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 impl<S: RequestSender> Call<'_, S> {
     pub(super) async fn attempt(&self, request: Request<Body>) -> Result<Response<Body>> {
-        let attempt = Attempt::start(&self.method)?;
+        let response_deadline = request.extensions().get::<ResponseDeadline>().copied();
+        let attempt = Attempt::start(&self.method, response_deadline)?;
         let service = &self.method.service;
         let Some(permit) = service.limit.acquire().await else {
             attempt.end(Outcome::Unknown);
@@ -39,10 +40,15 @@ impl<S: RequestSender> Call<'_, S> {
             let error = Error::of(&reasons::OVERLOADED).with_source(cause);
             return Err(error.with_retry_after(OVERLOAD_RETRY_AFTER));
         };
-        let response_deadline = request.extensions().get::<ResponseDeadline>().copied();
         let response = pin!(self.sender.send_once(request));
         let result = match response_deadline {
-            Some(deadline) => deadline.enforce(response).await.flatten(),
+            Some(deadline) => match deadline.enforce(response).await {
+                Ok(result) => result,
+                Err(timeout) => {
+                    attempt.end(Outcome::Timeout);
+                    return Err(timeout);
+                }
+            },
             None => response.await,
         };
         // The rest of the response is not limited, because a stream may last for hours.
@@ -70,7 +76,10 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    fn start(method: &Arc<MethodState>) -> Result<Self> {
+    fn start(
+        method: &Arc<MethodState>,
+        response_deadline: Option<ResponseDeadline>,
+    ) -> Result<Self> {
         let now = method.service.clock.now();
         let permit = method.breaker.admit(now, rand::random).map_err(|after| {
             method.counters.count_refusal(Refusal::Breaker);
@@ -79,12 +88,18 @@ impl Attempt {
             error.with_retry_after(after)
         })?;
         let deadline = Deadline::current();
+        let times_left = [
+            deadline.map(Deadline::remaining),
+            response_deadline.map(ResponseDeadline::remaining),
+        ];
         Ok(Self {
             method: method.clone(),
             permit,
             deadline,
-            counts_timeout: deadline
-                .is_none_or(|deadline| deadline.remaining() >= COUNTED_TIMEOUT_MIN),
+            counts_timeout: times_left
+                .into_iter()
+                .flatten()
+                .all(|left| left >= COUNTED_TIMEOUT_MIN),
             has_ended: false,
         })
     }

@@ -29,8 +29,7 @@ impl<S: RequestSender> Call<'_, S> {
             Some(delay) => self.hedge_after(delay, request).await,
             None => self.attempt(request.to_request()).await,
         };
-        let response = result.as_ref();
-        if response.is_ok_and(|response| is_not_failure(S::PROTOCOL, response)) {
+        if !has_failed::<S>(&result) {
             // If the hedge was faster, the latency of the first request is unknown. The elapsed
             // time is recorded instead: like the real latency, it is above the 95th percentile.
             latencies.record(started.elapsed());
@@ -38,11 +37,12 @@ impl<S: RequestSender> Call<'_, S> {
         result
     }
 
-    /// Sends a second request after `delay`, and returns the first successful response.
+    /// Sends a second request after `delay`, and returns the first response that is not a failure of
+    /// the service.
     ///
-    /// An error does not end the other request, because the other request may be its cause. For
-    /// example, a service refuses an idempotency key with 409 while it is in use, and a second
-    /// `DELETE` gets 404.
+    /// If the call is a write, a client error does not cancel the other request, because that request
+    /// may be the cause. For example, a service refuses an idempotency key with 409 while the key is
+    /// in use, and the later of two `DELETE` requests gets 404.
     async fn hedge_after(
         &self,
         delay: Duration,
@@ -63,12 +63,22 @@ impl<S: RequestSender> Call<'_, S> {
         }
         counters.count_hedge();
         let second = pin!(self.attempt(request.to_request()));
-        let (result, other) = select(first, second).await.factor_first();
-        match is_successful(&result) {
-            true => result,
+        let (earlier, other) = select(first, second).await.factor_first();
+        let is_final = match request.is_read_only() {
+            true => !has_failed::<S>(&earlier),
+            false => is_successful(&earlier),
+        };
+        match is_final {
+            true => earlier,
             false => other.await,
         }
     }
+}
+
+/// Whether a request got no response, or a response that counts as a failure of the service.
+fn has_failed<S: RequestSender>(result: &Result<Response<Body>>) -> bool {
+    let response = result.as_ref();
+    !response.is_ok_and(|response| is_not_failure(S::PROTOCOL, response))
 }
 
 /// Whether the head of a response has arrived, and shows no error.

@@ -9,7 +9,8 @@ use http_body::Frame;
 use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
 use tonic::body::Body;
 
-use crate::upstream::response_cache::RequestKey;
+use super::ResponseDeadline;
+use crate::upstream::{response_cache::RequestKey, settings::IdempotencyLevel};
 
 /// The longest body that is kept to be sent again. The channel has the same limit.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -25,16 +26,17 @@ pub(super) enum BufferedRequest {
 pub(super) struct RepeatableRequest {
     parts: Parts,
     body: Bytes,
+    level: IdempotencyLevel,
 }
 
 impl BufferedRequest {
-    pub(super) fn new(request: Request<Body>) -> Self {
+    pub(super) fn new(request: Request<Body>, level: IdempotencyLevel) -> Self {
         let (mut parts, body) = request.into_parts();
         match read(body) {
             Ok(body) => {
                 // All attempts share it, so that each uses another instance.
                 parts.extensions.insert(UsedInstances::default());
-                Self::Complete(RepeatableRequest { parts, body })
+                Self::Complete(RepeatableRequest { parts, body, level })
             }
             Err(body) => Self::Streamed(Request::from_parts(parts, body)),
         }
@@ -56,6 +58,14 @@ impl RepeatableRequest {
 
     pub(super) fn method(&self) -> &http::Method {
         &self.parts.method
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.level == IdempotencyLevel::ReadOnly
+    }
+
+    pub(super) fn response_deadline(&self) -> Option<ResponseDeadline> {
+        self.parts.extensions.get().copied()
     }
 
     pub(super) fn key(&self) -> RequestKey {

@@ -1,5 +1,7 @@
 //! [`ResponseDeadline`]: the time by which a response must have begun.
 
+use std::time::Duration;
+
 use catena_middleware::{Error, Result, reasons};
 use tokio::time::{Instant, timeout_at};
 
@@ -7,12 +9,18 @@ use tokio::time::{Instant, timeout_at};
 /// by which the head of the response must have arrived. Unlike the deadline of a request, it does not
 /// limit the body of the response, and is not sent to the service.
 ///
-/// If this time passes, the call fails with status 504. The circuit breaker counts the failure, and
-/// a fallback can replace it.
+/// If this time passes, the call fails with status 504, and a fallback can replace it. The circuit
+/// breaker counts the timeout only for calls that may be repeated. The body of any other call is sent
+/// while it arrives, so a slow client may be the cause.
 #[derive(Clone, Copy, Debug)]
 pub struct ResponseDeadline(pub Instant);
 
 impl ResponseDeadline {
+    /// The remaining time.
+    pub(super) fn remaining(self) -> Duration {
+        self.0.saturating_duration_since(Instant::now())
+    }
+
     /// Waits for the head of a response until this deadline.
     pub(super) async fn enforce<F: Future>(self, response: F) -> Result<F::Output> {
         let response = timeout_at(self.0, response).await;

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use tonic::{Code, Status, body::Body};
 
 use super::{
-    Call, RepeatableRequest, RequestSender,
+    Call, RepeatableRequest, RequestSender, ResponseDeadline,
     outcome::{channel_error, grpc_code},
 };
 use crate::upstream::{metrics::Refusal, state::backoff};
@@ -28,7 +28,7 @@ impl<S: RequestSender> Call<'_, S> {
         let mut retries = 0;
         loop {
             let result = self.with_hedge(request).await;
-            let Some(wait) = self.retry_wait(request.method(), &result, retries) else {
+            let Some(wait) = self.retry_wait(request, &result, retries) else {
                 return result;
             };
             drop(result);
@@ -41,10 +41,11 @@ impl<S: RequestSender> Call<'_, S> {
     /// How long to wait before the next retry. `None` if there is none.
     fn retry_wait(
         &self,
-        method: &Method,
+        request: &RepeatableRequest,
         result: &Result<Response<Body>>,
         retries: u32,
     ) -> Option<Duration> {
+        let method = request.method();
         if retries == self.method.settings.retries || !is_temporary(S::PROTOCOL, method, result) {
             return None;
         }
@@ -53,7 +54,9 @@ impl<S: RequestSender> Call<'_, S> {
             Err(_) => Duration::ZERO,
         };
         let wait = requested.max(backoff(retries, rand::random()));
-        if wait >= Deadline::current().map_or(WAIT_MAX, Deadline::remaining) {
+        let time_left = Deadline::current().map_or(WAIT_MAX, Deadline::remaining);
+        let is_too_late = |deadline: ResponseDeadline| wait >= deadline.remaining();
+        if wait >= time_left || request.response_deadline().is_some_and(is_too_late) {
             return None;
         }
         let service = &self.method.service;

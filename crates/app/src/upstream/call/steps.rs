@@ -1,12 +1,12 @@
 //! [`Call`]: selects the steps of a call.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use catena_middleware::Result;
 use http::{Request, Response};
 use tonic::body::Body;
 
-use super::{BufferedRequest, RequestSender, idempotency::idempotency_level};
+use super::{BufferedRequest, RequestSender, ResponseDeadline, idempotency::idempotency_level};
 use crate::upstream::{method::MethodState, settings::IdempotencyLevel};
 
 /// A call to a method. Each step is in a file of its own.
@@ -20,11 +20,11 @@ impl<S: RequestSender> Call<'_, S> {
         let declared = self.method.settings.idempotency;
         let level = idempotency_level(S::PROTOCOL, &request, declared);
         if level == IdempotencyLevel::Unknown {
-            return self.attempt(request).await;
+            return self.without_retries(request).await;
         }
-        let request = match BufferedRequest::new(request) {
+        let request = match BufferedRequest::new(request, level) {
             BufferedRequest::Complete(request) => request,
-            BufferedRequest::Streamed(request) => return self.attempt(request).await,
+            BufferedRequest::Streamed(request) => return self.without_retries(request).await,
         };
         match &self.method.cache {
             // After a failed write, a cached response would report a success.
@@ -32,6 +32,17 @@ impl<S: RequestSender> Call<'_, S> {
                 self.with_fallback(&request, cache).await
             }
             Some(_) | None => self.with_retries(&request).await,
+        }
+    }
+
+    /// Sends a request whose body may still be arriving. Its [`ResponseDeadline`] is enforced outside
+    /// the attempt, so that a slow upload does not count as a failure of the service.
+    async fn without_retries(&self, mut request: Request<Body>) -> Result<Response<Body>> {
+        let deadline = request.extensions_mut().remove::<ResponseDeadline>();
+        let attempt = pin!(self.attempt(request));
+        match deadline {
+            Some(deadline) => deadline.enforce(attempt).await.flatten(),
+            None => attempt.await,
         }
     }
 }

@@ -91,7 +91,7 @@ async fn only_read_only_grpc_methods_have_a_fallback() {
     assert_eq!(call("/shop.Shop/Put").await, (String::new(), false));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn service_that_never_responds_gets_a_fallback_and_opens_the_breaker() {
     let service = HttpService::new(|number| match number {
         0 => Answer::Content("order"),
@@ -100,7 +100,7 @@ async fn service_that_never_responds_gets_a_fallback_and_opens_the_breaker() {
     let client = service.client(json!({"fallback": "1h", "breaker": "classic"}));
     let call = async |path: &str| {
         let mut request = get(path, "alice");
-        let deadline = Instant::now() + Duration::from_millis(10);
+        let deadline = Instant::now() + Duration::from_secs(60);
         request.extensions_mut().insert(ResponseDeadline(deadline));
         client.send(request).await
     };
@@ -115,4 +115,18 @@ async fn service_that_never_responds_gets_a_fallback_and_opens_the_breaker() {
     }
     let error = call("/orders/8").await.unwrap_err();
     assert!(error.is(&BREAKER_OPEN), "{error:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn uploads_and_short_response_deadlines_do_not_open_the_breaker() {
+    let client = HttpService::new(|_| Answer::Never).client(json!({"breaker": "classic"}));
+    for (method, millis) in [("POST", 60_000), ("GET", 10)] {
+        for _ in 0..10 {
+            let mut request = request(method, "/orders", &[]);
+            let deadline = Instant::now() + Duration::from_millis(millis);
+            request.extensions_mut().insert(ResponseDeadline(deadline));
+            let error = client.send(request).await.unwrap_err();
+            assert!(error.is(&reasons::DEADLINE_EXCEEDED), "{method}: {error:?}");
+        }
+    }
 }

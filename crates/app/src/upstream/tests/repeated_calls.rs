@@ -5,9 +5,13 @@ use std::time::{Duration, Instant};
 use catena_middleware::Deadline;
 use futures_util::future::join_all;
 use serde_json::json;
+use tokio::time::timeout;
 use tonic::Code;
 
-use super::fake_service::{Answer, FakeService, GrpcService, HttpService, read, request};
+use super::{
+    TIMEOUT,
+    fake_service::{Answer, FakeService, GrpcService, HttpService, read, request},
+};
 
 const UNAVAILABLE: Answer = Answer::Http(503, ("retry-after", "0"));
 
@@ -121,7 +125,22 @@ async fn refused_hedge_does_not_cancel_the_first_request() {
     let client = service.client(json!({"hedge": true}));
     for _ in 0..=SLOW {
         let request = request("POST", "/orders", &[("idempotency-key", "7")]);
-        assert_eq!(client.send(request).await.unwrap().status(), 200);
+        let response = timeout(TIMEOUT, client.send(request)).await.unwrap();
+        assert_eq!(response.unwrap().status(), 200);
     }
     assert_eq!(service.requests(), SLOW + 2);
+}
+
+#[tokio::test]
+async fn client_error_ends_a_hedged_read() {
+    const SLOW: usize = 100;
+    let service = HttpService::new(|number| match number {
+        SLOW => Answer::Never,
+        _ => Answer::Http(404, ("x", "")),
+    });
+    let client = service.client(json!({"hedge": true}));
+    for _ in 0..=SLOW {
+        let response = timeout(TIMEOUT, client.send(request("GET", "/orders/7", &[])));
+        assert_eq!(response.await.unwrap().unwrap().status(), 404);
+    }
 }
