@@ -136,7 +136,7 @@ async fn respond(state: Arc<ServiceState>, request: Request) -> Response {
     let handler = |request| routing::respond(request, router);
     let policies = &state.policies;
     let policy = policies.find(&request);
-    match policies.find_for_plain_slashes(&request, &policy) {
+    match policies.find_with_slashes_decoded(&request, &policy) {
         None => policies.protect(policy, request, handler).await,
         Some(second) => {
             // Both policies must allow the request.

@@ -19,7 +19,7 @@ use tracing::warn;
 pub struct Reloader<T, E> {
     files: Vec<PathBuf>,
     read: Box<dyn Fn() -> Result<T, E> + Send + Sync>,
-    /// The lock is held while files are read, so only threads that may block must take it.
+    /// The lock is held while files are read, so it must not be taken on an async thread.
     loaded: Mutex<Option<Loaded<T>>>,
 }
 

@@ -12,8 +12,8 @@ use super::{
 };
 
 /// The most methods of a service that have their own state and metrics. Services have far fewer
-/// methods, but a client that calls methods which do not exist must not fill the memory. Methods
-/// that the settings mention always get their own state.
+/// methods, but a client that calls methods which do not exist must not fill the memory. Beyond
+/// this number, only the method names in the settings get their own state.
 const METHODS_MAX: usize = 100;
 
 /// The name under which all further methods are counted.

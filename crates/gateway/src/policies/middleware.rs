@@ -111,7 +111,7 @@ impl Policies {
 
     /// The policy that also applies to a request for another service, because its path has encoded
     /// slashes, which the service may treat as plain ones. `None` if it is `policy`.
-    pub(crate) fn find_for_plain_slashes(
+    pub(crate) fn find_with_slashes_decoded(
         &self,
         request: &Request<Body>,
         policy: &Arc<Policy>,
@@ -163,7 +163,7 @@ impl Policies {
     /// because a job is checked against only one policy.
     pub(crate) fn permits_job(&self, request: &Request<Body>) -> bool {
         let policy = self.find(request);
-        policy.permits_jobs() && self.find_for_plain_slashes(request, &policy).is_none()
+        policy.permits_jobs() && self.find_with_slashes_decoded(request, &policy).is_none()
     }
 
     /// Accepts a request as a job, if it is within the rate limits. It needs no worker yet.

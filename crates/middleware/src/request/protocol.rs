@@ -71,7 +71,7 @@ impl Protocol {
     }
 }
 
-/// Whether the headers request or accept a WebSocket.
+/// Whether a request or a response has the header `Upgrade: websocket`.
 pub fn is_websocket(headers: &HeaderMap) -> bool {
     let protocol = headers.get(header::UPGRADE);
     protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"))

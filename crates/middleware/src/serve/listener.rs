@@ -142,7 +142,8 @@ async fn run<S>(
         match accepted {
             Ok((stream, peer)) => {
                 let (service, tls) = (service.clone(), tls.clone());
-                // A token is locked whenever its connection is polled, so each connection gets its own.
+                // Polling `cancelled()` locks the mutex of the token. With a child token, connections do
+                // not compete for one mutex.
                 let stopping = stopping.child_token();
                 let connection = serve_connection(stream, peer, service, limits, tls, stopping);
                 connections.spawn(async move {

@@ -93,7 +93,7 @@ async fn errors_of_the_service_are_returned() {
 async fn a_reply_that_is_too_large_is_not_an_error_of_the_client() {
     for method in ["Echo", "Watch"] {
         let request = empty(get("customer_name=everybody"));
-        // A stream that has begun before its first message ends with the error.
+        // If the head of the response was already sent, the error is in the body.
         let reason = match call(method, &Bodies::default(), request).await {
             Ok(response) => text(response).await,
             Err(error) => error.reason().to_owned(),
