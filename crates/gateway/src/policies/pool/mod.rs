@@ -1,8 +1,10 @@
 //! Pools: a limited number of workers with a short queue.
 //!
 //! - `workers.rs`: [`Pool`], in which requests wait for a worker;
-//! - `queue.rs`: which request is served next.
+//! - `queue.rs`: which request is served next;
+//! - `overload.rs`: whether so many requests arrive that most of them should not wait.
 
+mod overload;
 mod queue;
 mod workers;
 

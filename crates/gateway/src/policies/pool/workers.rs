@@ -9,11 +9,15 @@ use catena_telemetry::metrics::prometheus::{Histogram, IntGauge};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::timeout};
 
-use super::queue::Queue;
+use super::{overload::OverloadDetector, queue::Queue};
 use crate::policies::{metrics::PolicyMetrics, settings::PoolSettings};
 
 /// The longest time that a request waits for a worker.
 const WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// The most requests that wait while the pool is overloaded. One request is enough to keep the workers
+/// busy, because the next one arrives soon.
+const OVERLOADED_QUEUE_MAX: usize = 1;
 
 /// The workers and the queue of a policy.
 pub(crate) struct Pool {
@@ -28,10 +32,24 @@ struct State {
     /// empty.
     busy: usize,
     queue: Queue<oneshot::Sender<Worker>>,
+    overload: OverloadDetector,
+}
+
+impl State {
+    /// The most requests that may wait.
+    fn queue_max(&self, now: Instant) -> usize {
+        match self.overload.is_overloaded(now) {
+            true => self.settings.queue.min(OVERLOADED_QUEUE_MAX),
+            false => self.settings.queue,
+        }
+    }
 }
 
 /// The right to run a request. When it is dropped, the next request runs.
-pub(crate) struct Worker(Arc<Pool>);
+pub(crate) struct Worker {
+    pool: Arc<Pool>,
+    started: Instant,
+}
 
 /// The reasons for which a request gets no worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +68,7 @@ impl Pool {
                 settings,
                 busy: 0,
                 queue: Queue::new(),
+                overload: OverloadDetector::new(Instant::now()),
             }),
             queue_length: metrics.queue_length.with_label_values(&[policy]),
             queue_seconds: metrics.queue_seconds.with_label_values(&[policy]),
@@ -58,20 +77,21 @@ impl Pool {
 
     /// Waits for a worker.
     pub(crate) async fn worker(self: &Arc<Self>) -> Result<Worker, NoWorker> {
-        let (start, id, turn) = {
+        let start = Instant::now();
+        let (id, turn) = {
             let mut state = self.state.lock();
+            state.overload.count_arrival();
             if state.busy < state.settings.workers {
                 state.busy += 1;
-                return Ok(Worker(self.clone()));
+                return Ok(self.new_worker(start));
             }
-            if state.queue.len() >= state.settings.queue {
+            if state.queue.len() >= state.queue_max(start) {
                 return Err(NoWorker::QueueFull);
             }
             let (sender, turn) = oneshot::channel();
-            let start = Instant::now();
             let id = state.queue.push(sender, start);
             self.update_length(&state);
-            (start, id, turn)
+            (id, turn)
         };
         let _waiting = QueueGuard { pool: self, id };
         let turn = timeout(WAIT_MAX, turn).await;
@@ -96,16 +116,26 @@ impl Pool {
             return None;
         }
         state.busy += 1;
-        Some(Worker(self.clone()))
+        Some(self.new_worker(Instant::now()))
     }
 
-    /// Passes the worker that has become free to the next request.
-    fn serve_next(self: &Arc<Self>) {
+    fn new_worker(self: &Arc<Self>, started: Instant) -> Worker {
+        Worker {
+            pool: self.clone(),
+            started,
+        }
+    }
+
+    /// Passes a worker that has become free to the next request. It was busy since `started`.
+    fn serve_next(self: &Arc<Self>, started: Instant) {
+        let now = Instant::now();
         let next = {
             let mut state = self.state.lock();
-            let next = match state.busy > state.settings.workers {
+            let workers = state.settings.workers;
+            state.overload.count_finished(started, now, workers);
+            let next = match state.busy > workers {
                 true => None,
-                false => state.queue.pop(Instant::now()),
+                false => state.queue.pop(now),
             };
             state.busy -= usize::from(next.is_none());
             self.update_length(&state);
@@ -114,7 +144,7 @@ impl Pool {
         if let Some(next) = next {
             // If that request has ended in the meantime, the worker is dropped, which starts
             // another request.
-            let _ended = next.send(Worker(self.clone()));
+            let _ended = next.send(self.new_worker(now));
         }
     }
 
@@ -126,7 +156,7 @@ impl Pool {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.0.serve_next();
+        self.pool.serve_next(self.started);
     }
 }
 
@@ -178,6 +208,22 @@ mod tests {
         let _first = pool.worker().await.unwrap();
         assert_eq!(pool.worker().await.err(), Some(NoWorker::Timeout));
         assert_eq!(pool.queue_length.get(), 0);
+    }
+
+    #[tokio::test]
+    async fn overloaded_pool_lets_only_one_request_wait() {
+        let pool = pool(1, 5);
+        let _running = pool.worker().await.unwrap();
+        {
+            // Ten requests arrive while the worker serves one for a minute.
+            let overload = &mut pool.state.lock().overload;
+            (0..10).for_each(|_| overload.count_arrival());
+            let started = Instant::now();
+            overload.count_finished(started, started + Duration::from_secs(60), 1);
+        }
+        let mut waiting = pin!(pool.worker());
+        assert!(poll!(waiting.as_mut()).is_pending());
+        assert_eq!(pool.worker().await.err(), Some(NoWorker::QueueFull));
     }
 
     #[tokio::test]
