@@ -4,8 +4,8 @@
 //! at once. A pool is overloaded if both conditions held in the last period:
 //!
 //! - More than twice as many requests arrived as finished.
-//! - The workers were busy for at least half of the time. Otherwise, the requests come in bursts,
-//!   which the queue can absorb.
+//! - The workers were busy for at least 80 % of the time. Otherwise, the requests come in bursts,
+//!   and the queue is needed to keep the workers busy between them.
 //!
 //! For example, 4 workers that need 20 ms for a request finish 20 requests in 100 ms. The pool is
 //! overloaded if more than 40 requests arrive in this time.
@@ -16,6 +16,12 @@ use std::time::{Duration, Instant};
 /// workers, so that it is long enough for slow requests.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
 
+/// The share of the time for which the workers of an overloaded pool are busy, at least.
+const BUSY_SHARE_MIN: f64 = 0.8;
+
+/// The longest time for which a pool counts as overloaded after the end of a period.
+const OVERLOAD_TIME_MAX: Duration = Duration::from_secs(1);
+
 /// Counts the requests of the current period.
 pub(super) struct OverloadDetector {
     period_start: Instant,
@@ -23,7 +29,8 @@ pub(super) struct OverloadDetector {
     finished: usize,
     /// The total time for which the finished requests occupied a worker.
     busy_time: Duration,
-    /// The result of the last period expires, because no period ends while the pool is idle.
+    /// Until when the pool counts as overloaded. A period ends only when a request finishes, so without
+    /// this limit an idle pool would stay overloaded.
     overloaded_until: Option<Instant>,
 }
 
@@ -55,11 +62,10 @@ impl OverloadDetector {
         if period < PERIOD_MIN || self.finished < workers {
             return;
         }
-        let busy_workers = self.busy_time.div_duration_f64(period);
-        let is_overloaded =
-            self.arrived > 2 * self.finished && 2.0 * busy_workers >= workers as f64;
+        let busy_share = self.busy_time.div_duration_f64(period) / workers as f64;
+        let is_overloaded = self.arrived > 2 * self.finished && busy_share >= BUSY_SHARE_MIN;
         *self = Self {
-            overloaded_until: is_overloaded.then(|| now + 2 * period),
+            overloaded_until: is_overloaded.then(|| now + OVERLOAD_TIME_MAX.min(2 * period)),
             ..Self::new(now)
         };
     }
@@ -93,7 +99,7 @@ mod tests {
             ("ten times the capacity", (20, 20, 40), true),
             ("the same with slow requests", (1000, 1000, 40), true),
             ("a little more than the capacity", (20, 20, 6), false),
-            ("bursts with idle workers in between", (50, 2, 50), false),
+            ("bursts with idle workers in between", (42, 25, 100), false),
         ] {
             let start = Instant::now();
             let mut detector = OverloadDetector::new(start);
@@ -103,10 +109,13 @@ mod tests {
     }
 
     #[test]
-    fn overload_ends_with_less_load_and_without_any() {
+    fn overload_ends_when_the_load_drops_or_stops() {
         let start = Instant::now();
         let mut detector = OverloadDetector::new(start);
-        let now = run(&mut detector, start, (20, 20, 40));
+        let now = run(&mut detector, start, (30_000, 30_000, 40));
+        assert!(detector.is_overloaded(now));
+        assert!(!detector.is_overloaded(now + OVERLOAD_TIME_MAX));
+        let now = run(&mut detector, now, (20, 20, 40));
         assert!(detector.is_overloaded(now));
         assert!(!detector.is_overloaded(now + 2 * PERIOD_MIN));
         let now = run(&mut detector, now, (20, 20, WORKERS));
