@@ -64,13 +64,16 @@ impl<S: RequestSender> Call<'_, S> {
         counters.count_hedge();
         let second = pin!(self.attempt(request.to_request()));
         let (earlier, other) = select(first, second).await.factor_first();
-        let is_final = match request.is_read_only() {
-            true => !has_failed::<S>(&earlier),
-            false => is_successful(&earlier),
-        };
-        match is_final {
-            true => earlier,
-            false => other.await,
+        if has_failed::<S>(&earlier) {
+            return other.await;
+        }
+        if request.is_read_only() || is_successful(&earlier) {
+            return earlier;
+        }
+        let later = other.await;
+        match is_successful(&later) {
+            true => later,
+            false => earlier,
         }
     }
 }
