@@ -45,7 +45,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Runner {
     store: Arc<JobStore>,
     executor: Arc<Executor>,
-    /// The lease for the next claim. After a successful claim, it moves into the task of that job.
+    /// The lease with which the next job is claimed. The task that runs this job then owns the lease.
     session: Option<Session>,
     running: JoinSet<()>,
     /// The users of the running jobs.

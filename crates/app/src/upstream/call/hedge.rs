@@ -40,9 +40,9 @@ impl<S: RequestSender> Call<'_, S> {
     /// Sends a second request after `delay`, and returns the first response that is not a failure of
     /// the service.
     ///
-    /// If the call is a write, a client error does not cancel the other request, because that request
-    /// may be the cause. For example, a service refuses an idempotency key with 409 while the key is
-    /// in use, and the later of two `DELETE` requests gets 404.
+    /// If one copy of a write gets a 4xx response, the other copy is awaited, because it may have caused
+    /// that response. For example, a service refuses an idempotency key with 409 while the key is in
+    /// use, and the later of two `DELETE` requests gets 404.
     async fn hedge_after(
         &self,
         delay: Duration,

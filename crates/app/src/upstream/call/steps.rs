@@ -35,8 +35,9 @@ impl<S: RequestSender> Call<'_, S> {
         }
     }
 
-    /// Sends a request whose body may still be arriving. Its [`ResponseDeadline`] is enforced outside
-    /// the attempt, so that a slow upload does not count as a failure of the service.
+    /// Sends a request whose body may still be arriving. When its [`ResponseDeadline`] passes, the
+    /// attempt is dropped, so the circuit breaker sees a cancellation instead of a timeout. Thus a slow
+    /// upload does not count as a failure of the service.
     async fn without_retries(&self, mut request: Request<Body>) -> Result<Response<Body>> {
         let deadline = request.extensions_mut().remove::<ResponseDeadline>();
         let attempt = pin!(self.attempt(request));

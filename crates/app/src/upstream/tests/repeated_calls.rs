@@ -115,7 +115,7 @@ async fn slow_call_is_hedged() {
 
 /// The service refuses the second request, because it is still executing the first one.
 #[tokio::test]
-async fn refused_hedge_does_not_cancel_the_first_request() {
+async fn hedge_that_gets_409_does_not_cancel_the_first_request() {
     const SLOW: usize = 100;
     let service = HttpService::new(|number| match number {
         ..SLOW => Answer::Content("created"),

@@ -2,7 +2,7 @@
 //!
 //! - `workers.rs`: [`Pool`], in which requests wait for a worker;
 //! - `queue.rs`: which request is served next;
-//! - `overload.rs`: whether so many requests arrive that most of them should not wait.
+//! - `overload.rs`: whether so many requests arrive that most of them should be refused at once.
 
 mod overload;
 mod queue;

@@ -126,7 +126,8 @@ impl Pool {
         }
     }
 
-    /// Passes a worker that has become free to the next request. It was busy since `started`.
+    /// Passes a worker that has become free to the next request. `started` is when the worker began
+    /// the request that has just ended.
     fn serve_next(self: &Arc<Self>, started: Instant) {
         let now = Instant::now();
         let next = {
