@@ -55,8 +55,8 @@ pub(super) fn server_stream(transport: Transport, path: PathAndQuery, message: B
 
 /// Converts the error for a response that is too large to status 502. Other errors are unchanged.
 ///
-/// If the request was too large, the service may have sent this error. In that case the status is
-/// returned unchanged, because the client has caused it.
+/// A service refuses a request that is too large with the same error text. So if `request_bytes`
+/// exceeds the limit, the client has caused the error, and `status` is returned unchanged.
 fn map_too_large(status: Status, request_bytes: usize) -> Status {
     if !status.message().ends_with(TOO_LARGE) || request_bytes > MESSAGE_BYTES_MAX {
         return status;

@@ -180,8 +180,8 @@ impl Lessor {
         self.primary.lock().as_ref().map(|primary| primary.term)
     }
 
-    /// Applies a change of the store. Changes that are older than the known state have no effect,
-    /// since a renewal may already have added the lease.
+    /// Applies a change of the store. Changes can arrive late. A grant is ignored if the lessor already
+    /// has the lease, because an earlier renewal has added it from the store.
     pub(crate) fn apply(&self, now: Duration, change: LeaseChange) {
         let mut guard = self.primary.lock();
         let Some(primary) = guard.as_mut() else {

@@ -65,8 +65,8 @@ impl Outcome {
     }
 }
 
-/// Whether a response does not count as a failure of the service. Errors that the caller has caused,
-/// such as status 404, do not count.
+/// Returns `true` unless the response is a failure of the service. So it also returns `true` for errors
+/// that the caller has caused, such as status 404.
 pub(super) fn is_not_failure(protocol: Protocol, response: &Response<Body>) -> bool {
     let outcome = Outcome::of_head(protocol, response);
     matches!(outcome, None | Some(Outcome::Success))

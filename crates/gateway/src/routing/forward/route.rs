@@ -105,8 +105,9 @@ impl Route {
                 Protocol::Http => {
                     let limit = self.settings.timeout.unwrap_or(RESPONSE_TIMEOUT);
                     if self.settings.timeout.is_none() {
-                        // The call ends a little earlier than the request, so that the circuit
-                        // breaker sees the failure, and a cached response can be returned.
+                        // This deadline expires shortly before the `timeout` below, which would
+                        // cancel the call. So the circuit breaker sees a timeout, and a cached
+                        // response can be returned.
                         let deadline = Instant::now() + RESPONSE_TIMEOUT - MARGIN;
                         request.extensions_mut().insert(ResponseDeadline(deadline));
                     }
