@@ -65,8 +65,8 @@ impl Outcome {
     }
 }
 
-/// Returns `true` unless the response is a failure of the service. So it also returns `true` for errors
-/// that the caller has caused, such as status 404.
+/// Returns `false` if the head of the response shows a failure of the service, a timeout, or gRPC's
+/// `CANCELLED`. Returns `true` otherwise, also for errors such as status 404.
 pub(super) fn is_not_failure(protocol: Protocol, response: &Response<Body>) -> bool {
     let outcome = Outcome::of_head(protocol, response);
     matches!(outcome, None | Some(Outcome::Success))

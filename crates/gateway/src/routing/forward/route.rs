@@ -106,8 +106,8 @@ impl Route {
                     let limit = self.settings.timeout.unwrap_or(RESPONSE_TIMEOUT);
                     if self.settings.timeout.is_none() {
                         // This deadline expires shortly before the `timeout` below, which would
-                        // cancel the call. So the circuit breaker sees a timeout, and a cached
-                        // response can be returned.
+                        // cancel the call. So, if the call can be retried, the circuit breaker sees
+                        // a timeout instead of a cancellation, and a read can get a cached response.
                         let deadline = Instant::now() + RESPONSE_TIMEOUT - MARGIN;
                         request.extensions_mut().insert(ResponseDeadline(deadline));
                     }
