@@ -91,16 +91,23 @@ async fn errors_of_the_service_are_returned() {
 
 #[tokio::test]
 async fn a_reply_that_is_too_large_is_not_an_error_of_the_client() {
-    for method in ["Echo", "Watch"] {
-        let request = empty(get("customer_name=everybody"));
-        // If the head of the response was already sent, the error is in the body.
-        let reason = match call(method, &Bodies::default(), request).await {
-            Ok(response) => text(response).await,
-            Err(error) => error.reason().to_owned(),
-        };
-        let expected = reasons::BAD_UPSTREAM_RESPONSE.name;
-        assert!(reason.contains(expected), "{method}: {reason}");
-    }
+    let request = empty(get("customer_name=everybody"));
+    let error = call("Echo", &Bodies::default(), request).await.unwrap_err();
+    assert!(error.is(&reasons::BAD_UPSTREAM_RESPONSE), "{error:?}");
+}
+
+#[tokio::test]
+async fn a_stream_message_that_is_too_large_is_not_an_error_of_the_client() {
+    let request = empty(get("customer_name=everybody"));
+    // If the head of the response was already sent, the error is in the body.
+    let reason = match call("Watch", &Bodies::default(), request).await {
+        Ok(response) => {
+            let line: Value = serde_json::from_str(&text(response).await).unwrap();
+            line["reason"].as_str().unwrap().to_owned()
+        }
+        Err(error) => error.reason().to_owned(),
+    };
+    assert_eq!(reason, reasons::BAD_UPSTREAM_RESPONSE.name);
 }
 
 #[tokio::test]
