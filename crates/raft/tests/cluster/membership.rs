@@ -40,6 +40,10 @@ async fn added_member_votes_when_it_has_caught_up() {
     .await;
     put_with_retry(cluster.node(member.id), "together", "1").await;
     cluster.wait_equal().await;
+    wait_until("the new member to report the role of a follower", || {
+        cluster.node(member.id).status().role == Role::Follower
+    })
+    .await;
     move_leader_to_new_voter(cluster.node(first), member.id).await;
     cluster.shutdown().await;
 }
