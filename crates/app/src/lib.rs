@@ -56,6 +56,7 @@ mod address;
 mod app;
 mod authentication;
 mod client;
+mod clients;
 mod dispatcher;
 mod error;
 mod grpc_client;
