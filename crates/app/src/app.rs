@@ -263,10 +263,12 @@ impl App {
         }
         // Ids follow the same rules as service names.
         ServiceName::new(&id)?;
+        let mut instance = Instance::new(ServiceName::new(service)?, &id, endpoints);
+        own.attributes.apply_to(&mut instance);
         let defaults = RegisterOptions::default();
         Ok(Registrant {
             registry: self.registry(),
-            instance: Instance::new(ServiceName::new(service)?, &id, endpoints),
+            instance,
             options: RegisterOptions {
                 ttl: settings.ttl.unwrap_or(own.ttl),
                 layouts: settings.layouts.unwrap_or(defaults.layouts.clone()),

@@ -54,6 +54,7 @@
 
 mod address;
 mod app;
+mod attributes;
 mod authentication;
 mod client;
 mod clients;

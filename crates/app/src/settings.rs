@@ -8,7 +8,9 @@ use catena_telemetry::log::{Format, LogConfig};
 use clap::{Arg, ArgAction, ArgMatches, Command, parser::ValueSource};
 use serde_json::Value;
 
-use crate::{AuthSource, StartError, address::listen_address, tls::TlsSettings};
+use crate::{
+    AuthSource, StartError, address::listen_address, attributes::Attributes, tls::TlsSettings,
+};
 
 /// Prefix of all environment variables: `--cache-file` is also `CATENA_CACHE_FILE`.
 const VARIABLE_PREFIX: &str = "CATENA_";
@@ -31,6 +33,7 @@ pub struct Settings {
     pub(crate) listen: String,
     pub(crate) advertise: Option<String>,
     pub(crate) id: Option<String>,
+    pub(crate) attributes: Attributes,
     pub(crate) is_insecure: bool,
     pub(crate) auth: Option<AuthSource>,
     pub(crate) endpoints: Vec<String>,
@@ -128,6 +131,7 @@ impl Settings {
             listen: "127.0.0.1:8080".to_owned(),
             advertise: None,
             id: None,
+            attributes: Attributes::default(),
             is_insecure: false,
             auth: None,
             endpoints: vec!["http://127.0.0.1:2379".to_owned()],
@@ -259,6 +263,38 @@ impl Settings {
     #[must_use]
     pub fn id(mut self, id: &str) -> Self {
         self.id = Some(id.to_owned()).filter(|id| !id.is_empty());
+        self
+    }
+
+    /// Sets the version of this program, in any format. Routes and callers can select instances
+    /// by it.
+    #[must_use]
+    pub fn version(mut self, version: &str) -> Self {
+        self.attributes.version = Some(version.to_owned());
+        self
+    }
+
+    /// Adds a label to the instances of this program, such as `track` with the value `canary`.
+    /// Routes, callers and gray rules can select instances by their labels.
+    #[must_use]
+    pub fn label(mut self, name: &str, value: &str) -> Self {
+        let labels = &mut self.attributes.labels;
+        labels.insert(name.to_owned(), value.to_owned());
+        self
+    }
+
+    /// Sets the share of calls that this instance gets, relative to the weights of the other
+    /// instances: 0 to 10,000. Default: 100.
+    #[must_use]
+    pub fn weight(mut self, weight: u32) -> Self {
+        self.attributes.weight = Some(weight);
+        self
+    }
+
+    /// Sets the availability zone in which this program runs.
+    #[must_use]
+    pub fn zone(mut self, zone: &str) -> Self {
+        self.attributes.zone = Some(zone.to_owned()).filter(|zone| !zone.is_empty());
         self
     }
 
