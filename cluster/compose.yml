@@ -1,5 +1,5 @@
 # Three members in containers: docker compose -f cluster/compose.yml up --build
-# README.md says which parts are tested.
+# docs/cluster.md says which parts are tested.
 x-member: &member
   build:
     context: ..

@@ -1,4 +1,4 @@
-//! The commands in README.md, `docs/*.md` and `crates/services/README.md`, run as they are printed.
+//! The commands in README.md and `docs/*.md`, run as they are printed.
 //!
 //! For writers of these pages:
 //!
@@ -33,8 +33,8 @@ use self::session::Session;
 /// Time limit for the commands of a page.
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 
-/// Pages that must have commands. Pages in `docs` may have some.
-const PAGES: [&str; 2] = ["README.md", "crates/services/README.md"];
+/// Pages outside `docs`, which must have commands. Pages in `docs` may have some.
+const PAGES: [&str; 1] = ["README.md"];
 
 /// Adds a test for each page with commands.
 pub(crate) fn add_pages(suite: &mut Suite) {
