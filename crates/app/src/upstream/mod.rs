@@ -1,8 +1,8 @@
 //! Protects calls to other services with fallbacks, retries, hedging, circuit breakers and a
 //! concurrency limit.
 //!
-//! This applies to all clients of an [`App`](crate::App), also without settings. `docs/gateway.md`
-//! describes it for users, with the format of the settings.
+//! This applies to all clients of an [`App`](crate::App), also without settings.
+//! `docs/upstreams.md` describes it for users, with the format of the settings.
 //!
 //! # The steps of a call
 //!

@@ -37,7 +37,7 @@ pub(super) use service::ServiceSettings;
 /// How calls to other services are protected, by the name of the service. Services without settings
 /// are protected with the defaults.
 ///
-/// It is read from configuration: `docs/gateway.md` describes the format.
+/// It is read from configuration: `docs/upstreams.md` describes the format.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(transparent)]
 pub struct UpstreamSettings {

@@ -11,7 +11,7 @@ pub(crate) use path::{PathPolicy, PoolSettings};
 
 use crate::invalid::invalid;
 
-/// The settings. They are validated when they are read. `docs/gateway.md` describes them.
+/// The settings. They are validated when they are read. `docs/overload.md` describes them.
 ///
 /// ```yaml
 /// gateway:
