@@ -19,6 +19,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("tls", &[]),
     ("store", &["api", "runtime"]),
     ("client", &["api"]),
+    ("etcdctl", &["client", "api", "text"]),
     ("config", &["client", "runtime", "text"]),
     ("registry", &["client", "config", "runtime", "api", "tls"]),
     ("middleware", &["telemetry", "api", "tls"]),
@@ -97,9 +98,9 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     ("sqlx", &["services", "tests", "benches"]),
     (
         "anyhow",
-        &["catena", "tests", "checker", "framework", "benches"],
+        &["catena", "etcdctl", "tests", "checker", "framework", "benches"],
     ),
-    ("clap", &["catena", "app", "benches"]),
+    ("clap", &["catena", "etcdctl", "app", "benches"]),
 ];
 
 /// A dependency in a manifest.

@@ -10,12 +10,10 @@
 //! | `server` | `catena server`: one store member |
 //! | `run` | `catena run`: the services; `catena config explain`; `catena routes` |
 //! | `up`, `dev` | a local cluster of several processes; everything in one process |
-//! | `etcdctl` | `catena etcdctl`: the command line client of etcd's API |
 //! | `new` | `catena new`: creates the package of a service |
 //! | `ctl`, `doctor`, `snapshot`, `man` | tools |
 //! | `config` | the settings of a member: etcd's flags, variables and configuration file |
 //! | `shutdown`, `notify` | requests to stop; notifications to systemd |
-//! | `hidden_input` | passwords that are typed |
 //!
 //! This crate is a library only so that the parsing of settings can be fuzzed (`tests/fuzz`).
 
@@ -23,10 +21,8 @@ mod config;
 mod ctl;
 mod dev;
 mod doctor;
-mod etcdctl;
 #[doc(hidden)]
 pub mod fuzzing;
-mod hidden_input;
 mod man;
 mod new;
 mod notify;
@@ -35,19 +31,18 @@ mod run;
 mod server;
 mod shutdown;
 mod snapshot;
-mod table;
 mod up;
 mod version;
 
 use std::{
     ffi::OsString,
-    fmt::Display,
     io::{self, Write},
     path::Path,
     process::ExitCode,
 };
 
 use catena_app::Language;
+use catena_etcdctl::{self as etcdctl, hidden_input, print_to_stderr, table};
 use clap::{CommandFactory, Parser, Subcommand};
 
 /// A replicated key-value store with etcd's API, a service registry, and services that use them
@@ -130,10 +125,10 @@ pub fn main() -> ExitCode {
     match (name, rest.first().map(String::as_str)) {
         (Some("etcd"), _) => server::main(rest),
         (Some("etcdutl"), _) => snapshot::etcdutl(&arguments),
-        (Some("etcdctl"), _) => etcdctl::main(&raw),
+        (Some("etcdctl"), _) => etcdctl::main(&raw, &version::etcdctl_version()),
         // `catena server` parses etcd's flags itself, because clap cannot: see `config`.
         (_, Some("server")) => server::main(&rest[1..]),
-        (_, Some("etcdctl")) => etcdctl::main(&raw[1..]),
+        (_, Some("etcdctl")) => etcdctl::main(&raw[1..], &version::etcdctl_version()),
         (_, Some("config")) if is_explain_server(&rest[1..]) => {
             report_result(run::explain::server(&rest[3..]))
         }
@@ -195,11 +190,6 @@ fn print_to_reader(text: &str) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
         written => written.map(|()| true),
     }
-}
-
-/// Prints a line to stderr. Write errors are ignored, as in [`print`].
-fn print_to_stderr(text: impl Display) {
-    let _reader_gone = writeln!(io::stderr(), "{text}");
 }
 
 #[cfg(test)]

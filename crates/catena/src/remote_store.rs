@@ -1,57 +1,18 @@
 //! [`RemoteStore`]: a store in other processes, which can use TLS and passwords.
 
-use std::{fmt, path::Path};
+use std::fmt;
 
-use anyhow::{Context, Result, anyhow, ensure};
-use catena_client::{Remote, RemoteBuilder};
+use anyhow::{Context, Result, anyhow};
+use catena_client::Remote;
+pub(crate) use catena_etcdctl::{PERMISSION_DENIED, TlsFiles};
 
 use crate::config::syntax;
-
-/// etcd's error for a user without permission. The store answered, so it is healthy.
-pub(crate) const PERMISSION_DENIED: &str = "etcdserver: permission denied";
 
 /// The address of a store, and its TLS files. `Display` shows the address without passwords.
 #[derive(Clone)]
 pub(crate) struct RemoteStore {
     pub(crate) endpoints: Vec<String>,
     pub(crate) tls: TlsFiles,
-}
-
-/// Paths of files in PEM format. An empty one is not set.
-#[derive(clap::Args, Clone, Debug, Default)]
-pub(crate) struct TlsFiles {
-    /// Certificate authority of a store with TLS, in PEM format [default: those of the system]
-    #[arg(
-        long,
-        global = true,
-        env = "CATENA_CACERT",
-        value_name = "FILE",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub(crate) cacert: String,
-
-    /// Client certificate for a store that requires one, in PEM format
-    #[arg(
-        long,
-        global = true,
-        env = "CATENA_CERT",
-        value_name = "FILE",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub(crate) cert: String,
-
-    /// Key of the client certificate, in PEM format
-    #[arg(
-        long,
-        global = true,
-        env = "CATENA_KEY",
-        value_name = "FILE",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub(crate) key: String,
 }
 
 impl RemoteStore {
@@ -94,41 +55,6 @@ impl fmt::Debug for RemoteStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
-}
-
-impl TlsFiles {
-    pub(crate) fn is_any_set(&self) -> bool {
-        [&self.cacert, &self.cert, &self.key]
-            .iter()
-            .any(|path| !path.is_empty())
-    }
-
-    /// Reads the files, and adds them to a client.
-    pub(crate) fn apply(&self, mut client: RemoteBuilder) -> Result<RemoteBuilder> {
-        ensure!(
-            self.cert.is_empty() == self.key.is_empty(),
-            "--cert and --key belong together: set both, or neither"
-        );
-        if !self.cacert.is_empty() {
-            client = client.ca_certificate(read("--cacert", &self.cacert)?);
-        }
-        if !self.cert.is_empty() {
-            let certificate = read("--cert", &self.cert)?;
-            let key = read("--key", &self.key)?;
-            let mut paths = [&self.cert, &self.key].into_iter();
-            client = match paths.all(|path| Path::new(path).is_file()) {
-                // They are read again later, so a renewed certificate needs no restart.
-                true => client.client_certificate_files(&self.cert, &self.key),
-                // For example, the pipe that a shell creates for `--cert <(…)`.
-                false => client.client_certificate(certificate, key),
-            };
-        }
-        Ok(client)
-    }
-}
-
-fn read(flag: &str, path: &str) -> Result<Vec<u8>> {
-    std::fs::read(path).with_context(|| format!("cannot read {path}, the value of {flag}"))
 }
 
 #[cfg(test)]

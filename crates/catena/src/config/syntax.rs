@@ -1,10 +1,8 @@
 //! The kinds of values that settings have.
 //!
-//! Most parsers are those of `catena-text`. This module adds lists of URLs, and the number syntax
-//! of Go's `flag` package, on which etcd's start scripts rely.
+//! Most parsers are those of `catena-text`. This module adds lists of URLs.
 
-use std::{borrow::Cow, time::Duration};
-
+pub(crate) use catena_etcdctl::go_values::{parse_duration, parse_int, parse_uint};
 use catena_server::Url;
 use catena_text::ValueError;
 
@@ -92,34 +90,6 @@ fn alternatives(words: &[&str]) -> String {
         [word] => (*word).to_owned(),
         [others @ .., last] => format!("{} or {last}", others.join(", ")),
     }
-}
-
-/// Parses an unsigned number of etcd. As in Go, a leading zero means base 8.
-pub(crate) fn parse_uint(text: &str) -> Result<u64, ValueError> {
-    catena_text::unsigned(&octal_prefix(text))
-}
-
-/// Parses a signed number of etcd, like [`parse_uint`].
-pub(crate) fn parse_int(text: &str) -> Result<i64, ValueError> {
-    catena_text::signed(&octal_prefix(text))
-}
-
-/// Writes `017` as `0o17`.
-fn octal_prefix(text: &str) -> Cow<'_, str> {
-    let digits = text.trim_start_matches(['-', '+']);
-    let is_octal = digits.len() > 1
-        && digits.starts_with('0')
-        && digits.bytes().all(|c| c.is_ascii_digit() || c == b'_');
-    match is_octal {
-        true => Cow::Owned(text.replacen('0', "0o", 1)),
-        false => Cow::Borrowed(text),
-    }
-}
-
-/// Parses a duration that cannot be negative; a negative value becomes zero.
-pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
-    let nanos = catena_text::nanoseconds(text).ok()?;
-    Some(Duration::from_nanos(nanos.max(0).cast_unsigned()))
 }
 
 /// Parses URLs separated by commas, without duplicates, sorted by their text as in etcd.
