@@ -24,6 +24,7 @@
 //! - [`chat`]: chat rooms that several processes share;
 //! - [`transcoding`]: REST calls of any gRPC service;
 //! - [`descriptor_sets`]: REST calls of a gRPC service without reflection;
+//! - [`annotated_routes`]: routes that a built-in service declares in its `.proto` file;
 //! - [`grpc_web`]: gRPC calls of web pages;
 //! - [`live_routes`]: routes that change while the gateway runs.
 
@@ -32,6 +33,7 @@
     reason = "a test fails at the first unexpected result, in its helpers too"
 )]
 
+mod annotated_routes;
 mod api_documentation;
 mod authentication;
 mod browsers;

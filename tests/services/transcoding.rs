@@ -33,7 +33,7 @@ use crate::fixture::http_client::{Client, VERSIONS, Version};
 /// Time limit for any step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Users;
+pub(crate) struct Users;
 
 #[tonic::async_trait]
 impl UserService for Users {

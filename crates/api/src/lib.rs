@@ -4,9 +4,9 @@
 //! - [`KeyValue`] and [`Event`]: two messages of that API that are kept in encoded form.
 //! - [`errors`]: the errors of etcd's API, with their exact texts.
 //! - [`peer`]: the protocol between members.
-//! - [`user`]: the user service. [`example`]: the chat service, and a minimal user service with a
-//!   single method.
-//! - [`SERVICES`]: descriptors of [`user`] and [`example`], for gRPC reflection.
+//! - A module for each service in `proto/catena`, such as [`user`]. [`example`]: the chat service,
+//!   and a minimal user service with a single method.
+//! - [`SERVICES`]: descriptors of these services, for gRPC reflection and for annotated routes.
 
 mod encoded;
 pub mod errors;
@@ -43,8 +43,8 @@ mod generated {
     pub mod example {
         include!("generated/example.rs");
     }
-    pub mod user {
-        include!("generated/catena.user.v1.rs");
+    pub mod services {
+        include!("generated/services.rs");
     }
     pub mod peer {
         include!("generated/catena.raft.v1.rs");
@@ -57,10 +57,10 @@ pub use generated::peer;
 /// The chat service, and a minimal user service with a single method.
 pub use generated::example;
 
-/// The user service.
-pub use generated::user;
+pub use generated::services::*;
 
-/// Encoded file descriptors of [`example`] and [`user`], for gRPC reflection.
+/// Encoded file descriptors of [`example`] and of the services in `proto/catena`, with their
+/// imports, comments and annotations.
 pub const SERVICES: &[u8] = include_bytes!("generated/services.bin");
 
 /// Messages and stubs of etcd's API v3, with one module per protobuf package.

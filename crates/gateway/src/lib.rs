@@ -5,6 +5,7 @@
 //! | which routes the gateway serves itself | [`routes::TABLE`], `routes/` |
 //! | how these routes are documented for users | [`routes::openapi`] |
 //! | how configured routes pass requests on to other services | [`routing`] |
+//! | how a built-in service declares its routes | [`LiveFeatures::serve_annotated`] |
 //! | how the gateway is built | [`definition`] |
 //! | how requests are parsed and validated | [`extract`] |
 //! | how idempotency keys work | `idempotency/` |
@@ -51,4 +52,5 @@ pub use catena_app::{NO_INSTANCE, balanced_transport};
 pub use deprecated::{UserCalls, balanced};
 pub use gateway::{Gateway, GatewayOptions, MIDDLEWARE, definition};
 pub use live::{LiveFeatureSettings, LiveFeatures};
+pub use transcode::annotated::annotated_routes;
 pub use user_client::UserClient;

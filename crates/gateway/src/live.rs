@@ -15,7 +15,7 @@ use crate::{
     jobs::{self, Jobs},
     policies::{Policies, PolicySettings},
     routing::{self, Routing, RoutingSettings},
-    transcode::{DescriptorSets, Transcoder},
+    transcode::{AnnotatedRoutes, DescriptorSets, Transcoder},
     web::{Web, WebSettings},
 };
 
@@ -72,6 +72,25 @@ impl LiveFeatures {
             policies: Policies::new(app, redis),
             web: Web::new(),
         }
+    }
+
+    /// Serves the routes that a service declares with the annotations `google.api.http`. Call it at
+    /// the start. Configured routes take precedence, and [`apply`](Self::apply) keeps these routes.
+    ///
+    /// `service` is the name in the registry. `descriptors` is an encoded `FileDescriptorSet`, and
+    /// `grpc_services` are the full names of the gRPC services in it that belong to the service.
+    ///
+    /// Fails, and adds no route, if an annotation is invalid or repeats another route.
+    pub fn serve_annotated(
+        &self,
+        service: &str,
+        descriptors: &[u8],
+        grpc_services: &[&str],
+    ) -> Result<(), String> {
+        let mut routes = AnnotatedRoutes::clone(&self.routing.annotated.load());
+        routes.add(service, descriptors, grpc_services)?;
+        self.routing.annotated.store(Arc::new(routes));
+        Ok(())
     }
 
     /// Uses these settings from the next request on.

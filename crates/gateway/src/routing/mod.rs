@@ -35,7 +35,7 @@
 //!
 //! The middleware finds the route of a request first, because limits and checks depend on it
 //! ([`RouteRules`](catena_middleware::chain::RouteRules)). Requests that match no configured route
-//! go to the gateway's own router.
+//! go to an annotated route of a built-in service, or else to the gateway's own router.
 
 mod forward;
 mod router;

@@ -21,7 +21,7 @@ use super::{
     settings::Address,
     table::RouteTable,
 };
-use crate::transcode::Transcoder;
+use crate::transcode::{AnnotatedMatch, AnnotatedRoutes, Transcoder};
 
 /// Paths that always belong to the gateway. Configured routes do not apply to them.
 const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
@@ -32,6 +32,8 @@ pub struct Routing {
     app: App,
     transcoder: Transcoder,
     routes: Arc<ArcSwap<Routes>>,
+    /// The routes of built-in services. They apply if no configured route does.
+    pub(crate) annotated: Arc<ArcSwap<AnnotatedRoutes>>,
 }
 
 /// The routes of one version of the settings. Requests in progress keep theirs.
@@ -44,9 +46,12 @@ struct Routes {
     upstreams: HashMap<Address, Arc<UpstreamClient>>,
 }
 
-/// The extension of requests that have a configured route.
+/// The extension of requests that have a configured or an annotated route.
 #[derive(Clone)]
-struct FoundRoute(Arc<Route>);
+enum FoundRoute {
+    Configured(Arc<Route>),
+    Annotated(AnnotatedMatch, Transcoder),
+}
 
 impl Routing {
     pub(crate) fn new(app: &App, transcoder: Transcoder) -> Self {
@@ -54,6 +59,7 @@ impl Routing {
             app: app.clone(),
             transcoder,
             routes: Arc::default(),
+            annotated: Arc::default(),
         }
     }
 
@@ -103,8 +109,8 @@ impl Routing {
         self.routes.load().table.find(&get).is_some()
     }
 
-    /// Finds the route of a request, for [`respond`]. Returns its rules, or `None` if no configured
-    /// route matches.
+    /// Finds the route of a request, for [`respond`]. Returns its rules, or `None` if neither a
+    /// configured nor an annotated route matches.
     pub(crate) fn find(&self, request: &mut Request<Body>) -> Result<Option<RouteRules>> {
         if RESERVED_PATHS.contains(&request.uri().path()) {
             return Ok(None);
@@ -112,7 +118,7 @@ impl Routing {
         let routes = self.routes.load();
         let Some(index) = routes.table.find(request) else {
             return match Protocol::of(request) {
-                Protocol::Http => Ok(None),
+                Protocol::Http => Ok(self.find_annotated(request)),
                 // The gateway has no gRPC services of its own.
                 Protocol::Grpc => Err(Error::of(&reasons::UNIMPLEMENTED)),
             };
@@ -122,20 +128,42 @@ impl Routing {
             context.set_route(route.label());
         }
         let rules = route.rules();
-        request.extensions_mut().insert(FoundRoute(route));
+        request
+            .extensions_mut()
+            .insert(FoundRoute::Configured(route));
         Ok(Some(rules))
+    }
+
+    fn find_annotated(&self, request: &mut Request<Body>) -> Option<RouteRules> {
+        let found = self.annotated.load().find(request)?;
+        if let (AnnotatedMatch::Route(route), Some(context)) = (&found, RequestContext::current()) {
+            context.set_route(route.label.clone());
+        }
+        let found = FoundRoute::Annotated(found, self.transcoder.clone());
+        request.extensions_mut().insert(found);
+        Some(RouteRules {
+            timeout: None,
+            body_bytes_max: None,
+            is_for_host: false,
+            is_forwarded: false,
+        })
     }
 }
 
-/// Responds to a request by its configured route, or else by `router`.
+/// Responds to a request by the route that [`Routing::find`] has found, or else by `router`.
 pub(crate) async fn respond(mut request: Request<Body>, router: Router) -> Response<Body> {
-    let Some(FoundRoute(route)) = request.extensions_mut().remove::<FoundRoute>() else {
+    let Some(found) = request.extensions_mut().remove::<FoundRoute>() else {
         let Ok(response) = router.oneshot(request).await;
         return response;
     };
     let protocol = Protocol::of(&request);
     // The future is boxed, because it is large. Otherwise, it would also be copied for requests
     // without a configured route.
-    let response = Box::pin(route.respond(request)).await;
+    let response = match found {
+        FoundRoute::Configured(route) => Box::pin(route.respond(request)).await,
+        FoundRoute::Annotated(found, transcoder) => {
+            Box::pin(transcoder.call_built_in(found, request)).await
+        }
+    };
     response.unwrap_or_else(|error| protocol.error_response(error))
 }

@@ -237,13 +237,13 @@ impl FieldReader {
 }
 
 /// The field with a name in lowerCamelCase or as in the proto file.
-pub(super) fn find(descriptor: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
+pub(crate) fn find(descriptor: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
     let field = descriptor.get_field_by_json_name(name);
     field.or_else(|| descriptor.get_field_by_name(name))
 }
 
 /// Finds the field at a path such as `filter.name`. Returns it and the messages that contain it.
-fn resolve(
+pub(crate) fn resolve(
     descriptor: &MessageDescriptor,
     path: &str,
 ) -> Option<(FieldDescriptor, Vec<FieldDescriptor>)> {
@@ -262,7 +262,7 @@ fn resolve(
 
 /// Whether a message is a well-known type with a JSON format of its own, such as the text of a
 /// timestamp.
-fn is_well_known_type(descriptor: &MessageDescriptor) -> bool {
+pub(crate) fn is_well_known_type(descriptor: &MessageDescriptor) -> bool {
     let name = descriptor.full_name();
     name.starts_with("google.protobuf.") && name != "google.protobuf.Empty"
 }

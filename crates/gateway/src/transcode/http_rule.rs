@@ -25,25 +25,25 @@ const METHODS: [(&str, &str); 5] = [
 
 /// A route that an annotation declares.
 #[derive(Clone, Debug)]
-pub(super) struct HttpRule {
+pub(crate) struct HttpRule {
     /// The HTTP method, such as `GET`; `*` for all.
-    pub(super) http_method: String,
+    pub(crate) http_method: String,
     /// The path.
-    pub(super) path: PathTemplate,
+    pub(crate) path: PathTemplate,
     /// The gRPC method: `package.Service/Method`.
-    pub(super) grpc_method: String,
+    pub(crate) grpc_method: String,
     /// The fields for the bodies of requests and responses.
-    pub(super) bodies: Bodies,
+    pub(crate) bodies: Bodies,
 }
 
 /// The fields of a gRPC method's messages that are the bodies of its HTTP requests and responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Bodies {
+pub(crate) struct Bodies {
     /// The field that the body of a request sets: `*` for the whole message. If it is empty, bodies
     /// are ignored.
-    pub(super) request: String,
+    pub(crate) request: String,
     /// The field that is sent as the response. If it is empty, the whole message is sent.
-    pub(super) response: String,
+    pub(crate) response: String,
 }
 
 impl Default for Bodies {
@@ -67,16 +67,20 @@ impl HttpRule {
     }
 }
 
-/// Returns the rules of all gRPC methods, the most specific paths first.
+/// Returns the valid rules of all gRPC methods, the most specific paths first.
 pub(super) fn read(descriptors: &DescriptorPool) -> Vec<HttpRule> {
     let mut rules = Vec::new();
-    let Some(annotation) = descriptors.get_extension_by_name("google.api.http") else {
-        return rules;
-    };
     for service in descriptors.services() {
         for method in service.methods() {
-            if let Some(rule) = method.options().get_extension(&annotation).as_message() {
-                add(&mut rules, &method, rule);
+            for rule in of_method(&method) {
+                match rule {
+                    Ok(rule) => rules.push(rule),
+                    Err(InvalidPath(path)) => tracing::warn!(
+                        grpc_method = method_name(&method),
+                        path,
+                        "an annotation google.api.http has an invalid path"
+                    ),
+                }
             }
         }
     }
@@ -84,26 +88,39 @@ pub(super) fn read(descriptors: &DescriptorPool) -> Vec<HttpRule> {
     rules
 }
 
+/// The path of an annotation, which is not a valid template.
+pub(super) struct InvalidPath(pub(super) String);
+
+/// Returns the rules of one gRPC method, in the order of its annotation.
+pub(super) fn of_method(method: &MethodDescriptor) -> Vec<Result<HttpRule, InvalidPath>> {
+    let mut rules = Vec::new();
+    if let Some(annotation) = method
+        .parent_pool()
+        .get_extension_by_name("google.api.http")
+        && let Some(rule) = method.options().get_extension(&annotation).as_message()
+    {
+        add(&mut rules, method, rule);
+    }
+    rules
+}
+
 /// Adds the rule of an annotation, if it has a path, and those of its additional bindings.
-fn add(rules: &mut Vec<HttpRule>, method: &MethodDescriptor, annotation: &DynamicMessage) {
-    let grpc_method = method_name(method);
+fn add(
+    rules: &mut Vec<Result<HttpRule, InvalidPath>>,
+    method: &MethodDescriptor,
+    annotation: &DynamicMessage,
+) {
     if let Some((http_method, path)) = method_and_path(annotation) {
-        match PathTemplate::parse(&path) {
-            Some(path) => rules.push(HttpRule {
-                http_method,
-                path,
-                grpc_method,
-                bodies: Bodies {
-                    request: text(annotation, "body").unwrap_or_default(),
-                    response: text(annotation, "response_body").unwrap_or_default(),
-                },
-            }),
-            None => tracing::warn!(
-                grpc_method,
-                path,
-                "an annotation google.api.http has an invalid path"
-            ),
-        }
+        let template = PathTemplate::parse(&path).ok_or(InvalidPath(path));
+        rules.push(template.map(|path| HttpRule {
+            http_method,
+            path,
+            grpc_method: method_name(method),
+            bodies: Bodies {
+                request: text(annotation, "body").unwrap_or_default(),
+                response: text(annotation, "response_body").unwrap_or_default(),
+            },
+        }));
     }
     let additional = annotation.get_field_by_name("additional_bindings");
     let additional = additional.as_ref().and_then(|value| value.as_list());
@@ -182,7 +199,7 @@ mod tests {
 
     #[test]
     fn services_without_annotations_have_no_rules() {
-        let pool = DescriptorPool::decode(catena_api::SERVICES).unwrap();
+        let pool = DescriptorPool::decode(tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET).unwrap();
         assert!(read(&pool).is_empty());
     }
 }

@@ -18,15 +18,17 @@
 //! | when descriptors are read | `method_cache.rs`, `reflection.rs` |
 //! | which descriptor sets are valid | `descriptor_set.rs` |
 //! | how the annotations `google.api.http` are used | `http_rule.rs`, `path_template.rs` |
+//! | how built-in services declare their routes | `annotated.rs` |
 //!
 //! Calls carry the deadline, trace, language and authorization of the request, as all calls to
 //! other services do, and its idempotency key. So the time limit of a route also ends its streams.
 
+pub(crate) mod annotated;
 mod client;
 mod codec;
 mod descriptor_set;
 mod event_stream;
-mod fields;
+pub(crate) mod fields;
 mod http_rule;
 mod method_cache;
 mod methods;
@@ -43,9 +45,11 @@ mod websocket;
 use catena_middleware::error::Reason;
 use serde::Deserialize;
 
+pub(crate) use annotated::{AnnotatedMatch, AnnotatedRoute, AnnotatedRoutes};
 pub use descriptor_set::DescriptorSets;
 pub(crate) use event_stream::accepts_events;
 use http_rule::Bodies;
+pub(crate) use response::HTTP_BODY;
 pub use transcoder::Transcoder;
 
 /// The service does not have the method, or the gateway cannot find out.

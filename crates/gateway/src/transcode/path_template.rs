@@ -2,14 +2,14 @@
 
 use std::{fmt, ops::Range};
 
-use catena_middleware::admit::target::decode;
+use catena_middleware::{admit::target::decode, path::PathPattern};
 
 /// A path with fields of a message, such as `/v1/{name=shelves/*}/books/{book.id}:archive`.
 ///
 /// A field has one segment, unless it has a pattern. `*` stands for one segment, and `**` at the
 /// end for all others. The word after the colon is the verb.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct PathTemplate {
+pub(crate) struct PathTemplate {
     text: String,
     segments: Vec<Segment>,
     fields: Vec<Field>,
@@ -103,6 +103,47 @@ impl PathTemplate {
     /// specific.
     pub(super) fn priority(&self) -> impl Ord + use<> {
         (self.verb.is_none(), self.segments.clone())
+    }
+
+    /// Templates that match the same paths have the same shape.
+    pub(super) fn shape(&self) -> impl Eq {
+        (&self.segments, &self.verb)
+    }
+
+    /// The paths of the fields in the message.
+    pub(crate) fn field_names(&self) -> impl Iterator<Item = &str> {
+        self.fields.iter().map(|field| field.name.as_str())
+    }
+
+    /// A pattern that matches all paths of the template. With a verb, it also matches others.
+    pub(super) fn pattern(&self) -> Option<PathPattern> {
+        let with_verb = self.verb.as_ref().map(|_| self.segments.len() - 1);
+        let segments = self.segments.iter().enumerate();
+        let segments = segments.map(|(index, segment)| match segment {
+            Segment::Rest => "/{*rest}".to_owned(),
+            Segment::Literal(text) if Some(index) != with_verb => format!("/{text}"),
+            Segment::Literal(_) | Segment::One => format!("/{{p{index}}}"),
+        });
+        PathPattern::parse(&segments.collect::<String>())
+    }
+
+    /// The path with `{}` for each `*` and `**`, and for each of them the field that it is the whole
+    /// value of. For `/v1/{name=shelves/*}/{id}`, they are `/v1/shelves/{}/{}`, none and `id`.
+    pub(crate) fn wildcards(&self) -> (String, Vec<Option<&str>>) {
+        let (mut path, mut names) = (String::new(), Vec::new());
+        for (index, segment) in self.segments.iter().enumerate() {
+            path.push('/');
+            if let Segment::Literal(text) = segment {
+                path.push_str(text);
+                continue;
+            }
+            path.push_str("{}");
+            let mut fields = self.fields.iter();
+            let field = fields.find(|field| field.segments == (index..index + 1));
+            names.push(field.map(|field| field.name.as_str()));
+        }
+        path.extend(self.verb.iter().map(|verb| format!(":{verb}")));
+        (path, names)
     }
 }
 

@@ -25,7 +25,7 @@ const ENVELOPE: &str = "x-envelope";
 const OPTIONS: SerializeOptions = SerializeOptions::new().skip_default_fields(false);
 
 /// The message with which a service returns a file, a page or another body that is not JSON.
-const HTTP_BODY: &str = "google.api.HttpBody";
+pub(crate) const HTTP_BODY: &str = "google.api.HttpBody";
 
 /// How the messages of a service are sent to the client.
 pub(super) struct ResponseFormat {

@@ -21,7 +21,7 @@ use catena_registry::channel::Channel;
 use http::{HeaderMap, HeaderValue, Request, header};
 
 use super::{
-    Bodies, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, methods::Methods,
+    AnnotatedMatch, Bodies, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, methods::Methods,
     transcoded_service::TranscodedService,
 };
 
@@ -105,6 +105,27 @@ impl Transcoder {
             context.set_route(rule.path);
         }
         let call = upstream.call(&rule.method, &rule.bodies, &rule.parameters, request);
+        call.await
+    }
+
+    /// Responds to a request for a path that a built-in service has declared.
+    pub(crate) async fn call_built_in(
+        &self,
+        found: AnnotatedMatch,
+        request: Request<Body>,
+    ) -> Result<Response> {
+        let route = match found {
+            AnnotatedMatch::Route(route) => route,
+            AnnotatedMatch::OtherMethods(routes) => {
+                let allowed = routes.iter().map(|route| route.rule.http_method.as_str());
+                return Ok(refuse(&allowed.collect::<Vec<_>>()));
+            }
+        };
+        pass_on_authorization(request.headers());
+        let parameters = route.rule.path.parameters(request.uri().path());
+        let parameters = parameters.ok_or_else(|| Error::of(&reasons::ROUTE_NOT_FOUND))?;
+        let upstream = self.upstream(&route.service)?;
+        let call = upstream.call(&route.method, &route.rule.bodies, &parameters, request);
         call.await
     }
 

@@ -9,7 +9,11 @@ use catena_app::{
 use catena_middleware::error::{Reason, reasons};
 use serde_json::{Map, Value, json};
 
-use super::schema::{integer, list_of, object, of_field, text};
+use super::{
+    annotated,
+    messages::Schemas,
+    schema::{envelope, integer, list_of, object, of_field, text},
+};
 use crate::{
     idempotency::{
         self, IDEMPOTENCY_KEY_IN_USE, IDEMPOTENCY_KEY_REUSED, TOO_MANY_IDEMPOTENCY_KEYS,
@@ -18,6 +22,7 @@ use crate::{
         DOCUMENTED, DocumentedRoute, Group, access,
         route::{Content, DocumentedResponse, Parameter},
     },
+    transcode::AnnotatedRoutes,
 };
 
 /// The errors of the middleware, which every route can return.
@@ -48,21 +53,21 @@ static TOKEN_ERRORS: &[&Reason] = &[
     &AUTH_NOT_READY,
 ];
 
-static JSON_ERRORS: &[&Reason] = &[
+pub(super) static JSON_ERRORS: &[&Reason] = &[
     &reasons::BODY_REQUIRED,
     &reasons::MALFORMED_JSON,
     &reasons::DUPLICATE_FIELD,
     &reasons::VALIDATION_FAILED,
 ];
 
-static QUERY_ERRORS: &[&Reason] = &[
+pub(super) static QUERY_ERRORS: &[&Reason] = &[
     &reasons::INVALID_PARAM,
     &reasons::DUPLICATE_PARAM,
     &reasons::VALIDATION_FAILED,
 ];
 
 /// The errors of calls to a service.
-static SERVICE_ERRORS: &[&Reason] = &[
+pub(super) static SERVICE_ERRORS: &[&Reason] = &[
     &reasons::BAD_UPSTREAM_RESPONSE,
     &reasons::UPSTREAM_UNAVAILABLE,
     &NO_INSTANCE,
@@ -85,21 +90,30 @@ static IDEMPOTENCY_ERRORS: &[&Reason] = &[
     &TOO_MANY_IDEMPOTENCY_KEYS,
 ];
 
-/// Describes the routes of these groups.
-pub(super) fn document(groups: &[Group]) -> Value {
-    let mut paths: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
+/// Describes the routes of these groups, and the annotated routes.
+pub(super) fn document(groups: &[Group], annotated: &AnnotatedRoutes) -> Value {
+    let mut paths: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
     for route in DOCUMENTED
         .iter()
         .filter(|route| groups.contains(&route.group))
     {
-        let operations = paths.entry(route.path).or_default();
+        let operations = paths.entry(route.path.to_owned()).or_default();
         operations.insert(
             route.method.to_ascii_lowercase(),
             operation(route, has_authentication(groups)),
         );
     }
+    let mut schemas = Schemas::default();
+    annotated::describe(
+        annotated,
+        has_authentication(groups),
+        &mut paths,
+        &mut schemas,
+    );
+    let mut schemas = schemas.finish();
+    schemas.insert("Error".to_owned(), error());
     let mut components = json!({
-        "schemas": {"Error": error()},
+        "schemas": schemas,
         "responses": common_responses()
     });
     if has_authentication(groups) {
@@ -126,10 +140,7 @@ fn has_authentication(groups: &[Group]) -> bool {
 }
 
 fn operation(route: &DocumentedRoute, has_authentication: bool) -> Value {
-    let access = match has_authentication {
-        true => access::of_path(route.path),
-        false => Access::Public,
-    };
+    let access = access_of(route.path, has_authentication);
     let key = route.accepts_idempotency_key().then_some(&IDEMPOTENCY_KEY);
     let parameters = route.parameters.iter().chain(key).map(|parameter| {
         json!({
@@ -150,6 +161,17 @@ fn operation(route: &DocumentedRoute, has_authentication: bool) -> Value {
     if let Some(body) = route.body {
         operation["requestBody"] = json!({"required": true, "content": content(body, 200)});
     }
+    with_security(operation, access)
+}
+
+pub(super) fn access_of(path: &str, has_authentication: bool) -> Access {
+    match has_authentication {
+        true => access::of_path(path),
+        false => Access::Public,
+    }
+}
+
+pub(super) fn with_security(mut operation: Value, access: Access) -> Value {
     match access {
         Access::Public => {}
         // The page needs no token, but its WebSocket does.
@@ -169,10 +191,7 @@ fn operation_id(route: &DocumentedRoute) -> String {
 }
 
 fn responses(route: &DocumentedRoute, access: &Access) -> Value {
-    let mut errors = COMMON_ERRORS.to_vec();
-    if *access != Access::Public {
-        errors.extend(TOKEN_ERRORS);
-    }
+    let mut errors = Vec::new();
     if let Some(Content::Json(_)) = route.body {
         errors.extend(JSON_ERRORS);
     }
@@ -192,6 +211,28 @@ fn responses(route: &DocumentedRoute, access: &Access) -> Value {
         errors.extend(IDEMPOTENCY_ERRORS);
     }
     errors.extend(route.errors);
+    let mut responses = error_responses(&errors, access);
+    for documented in route.responses {
+        let mut response = response(documented);
+        if route.accepts_idempotency_key() {
+            let about = "`true` if the response is that of an earlier request with the same key";
+            response["headers"]["Idempotency-Replayed"] = header(about);
+        }
+        responses.insert(documented.status.to_string(), response);
+    }
+    json!(responses)
+}
+
+/// The responses for the errors that every route with this access rule has, and for `more`.
+pub(super) fn error_responses(
+    more: &[&'static Reason],
+    access: &Access,
+) -> BTreeMap<String, Value> {
+    let mut errors = COMMON_ERRORS.to_vec();
+    if *access != Access::Public {
+        errors.extend(TOKEN_ERRORS);
+    }
+    errors.extend(more);
     let common = by_status(COMMON_ERRORS);
     let mut responses: BTreeMap<String, Value> = BTreeMap::new();
     for (status, reasons) in by_status(&errors) {
@@ -204,15 +245,7 @@ fn responses(route: &DocumentedRoute, access: &Access) -> Value {
         };
         responses.insert(status.to_string(), response);
     }
-    for documented in route.responses {
-        let mut response = response(documented);
-        if route.accepts_idempotency_key() {
-            let about = "`true` if the response is that of an earlier request with the same key";
-            response["headers"]["Idempotency-Replayed"] = header(about);
-        }
-        responses.insert(documented.status.to_string(), response);
-    }
-    json!(responses)
+    responses
 }
 
 fn response(documented: &DocumentedResponse) -> Value {
@@ -233,14 +266,7 @@ fn header(about: &str) -> Value {
 /// The content of a body. `status` is that of the response.
 fn content(content: Content, status: u16) -> Value {
     let (kind, schema) = match content {
-        Content::Data(schema) => {
-            let envelope = json!({
-                "code": {"const": status},
-                "message": {"const": "success"},
-                "data": schema()
-            });
-            ("application/json", object(envelope))
-        }
+        Content::Data(schema) => ("application/json", envelope(status, schema())),
         Content::Json(schema) => ("application/json", schema()),
         Content::Form(schema) => ("application/x-www-form-urlencoded", schema()),
         Content::Text(kind) => (kind, text()),
@@ -272,8 +298,12 @@ fn error_response(reasons: &[&Reason]) -> Value {
     let reasons = reasons
         .iter()
         .map(|reason| format!("`{}`: {}", reason.name, reason.en));
+    described_error(&reasons.collect::<Vec<_>>().join("; "))
+}
+
+pub(super) fn described_error(description: &str) -> Value {
     json!({
-        "description": reasons.collect::<Vec<_>>().join("; "),
+        "description": description,
         "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Error"}}}
     })
 }
@@ -305,6 +335,10 @@ mod tests {
         Group::Login,
         Group::Nacos,
     ];
+
+    fn document(groups: &[Group]) -> Value {
+        super::document(groups, &AnnotatedRoutes::default())
+    }
 
     #[test]
     fn every_route_is_described_completely() {

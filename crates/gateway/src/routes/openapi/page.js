@@ -3,6 +3,9 @@
 
 const main = document.getElementById("operations");
 
+// The schemas that `$ref` refers to, by name.
+let schemas = {};
+
 // Creates an element with text or elements in it.
 function element(name, ...content) {
   const created = document.createElement(name);
@@ -16,22 +19,28 @@ function rich(text) {
 }
 
 // A schema in a short form, such as {id: integer, name: string, age?: integer | null}.
-function shape(schema, indent = "") {
+// A message is shown once, and then by its name, because it can contain itself.
+function shape(schema, indent = "", shown = new Set()) {
   if (schema === true) return "any";
+  if (schema.$ref) {
+    const name = schema.$ref.split("/").pop();
+    return shown.has(name) ? name : `${name} ${shape(schemas[name], indent, shown.add(name))}`;
+  }
+  if (schema.anyOf) return schema.anyOf.map((one) => shape(one, indent, shown)).join(" | ");
   if ("const" in schema) return JSON.stringify(schema.const);
   if (schema.enum) return schema.enum.map((value) => JSON.stringify(value)).join(" | ");
   const deeper = `${indent}  `;
   if (schema.properties) {
     const required = new Set(schema.required);
     const lines = Object.entries(schema.properties).map(
-      ([name, value]) => `${deeper}${name}${required.has(name) ? "" : "?"}: ${shape(value, deeper)}`,
+      ([name, value]) => `${deeper}${name}${required.has(name) ? "" : "?"}: ${shape(value, deeper, shown)}`,
     );
     return lines.length ? `{\n${lines.join(",\n")}\n${indent}}` : "{}";
   }
-  if (schema.additionalProperties) return `{ [name]: ${shape(schema.additionalProperties, indent)} }`;
-  if (schema.items) return `[${shape(schema.items, indent)}, …]`;
+  if (schema.additionalProperties) return `{ [name]: ${shape(schema.additionalProperties, indent, shown)} }`;
+  if (schema.items) return `[${shape(schema.items, indent, shown)}, …]`;
   const limits = ["format", "minimum", "maximum", "minLength", "maxLength"].filter((key) => key in schema);
-  const types = [schema.type].flat().join(" | ");
+  const types = [schema.type ?? "any"].flat().join(" | ");
   return limits.length ? `${types} (${limits.map((key) => `${key} ${schema[key]}`).join(", ")})` : types;
 }
 
@@ -60,6 +69,7 @@ function operation(path, method, details) {
   return element(
     "details",
     element("summary", element("b", method.toUpperCase()), element("code", path), " ", element("span", details.summary + token)),
+    ...(details.description ? [element("p", ...rich(details.description))] : []),
     ...section("Parameters", parameters),
     ...(details.requestBody ? [element("h4", "Body"), ...content(details.requestBody.content)] : []),
     ...section("Responses", responses),
@@ -67,6 +77,7 @@ function operation(path, method, details) {
 }
 
 function show(api) {
+  schemas = api.components.schemas;
   const groups = new Map();
   for (const [path, methods] of Object.entries(api.paths)) {
     for (const [method, details] of Object.entries(methods)) {
@@ -83,7 +94,7 @@ function show(api) {
     ...[...groups].flatMap(([group, operations]) => [element("h2", group), ...operations]),
     element("h2", "Errors of all routes"),
     element("p", ...rich(api.info.description)),
-    ...section("Form", [element("dd", element("pre", shape(api.components.schemas.Error)))]),
+    ...section("Form", [element("dd", element("pre", shape(schemas.Error)))]),
     ...section("Responses", errors),
   );
 }

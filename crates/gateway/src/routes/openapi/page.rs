@@ -1,13 +1,17 @@
 //! The routes that serve the documentation.
 
+use std::sync::{Arc, LazyLock};
+
+use arc_swap::ArcSwap;
 use axum::Router;
 use bytes::Bytes;
 use http::header;
 
 use super::document::document;
 use crate::{
-    page,
+    LiveFeatures, page,
     routes::{DOCS, DOCS_SCRIPT, Group, OPENAPI},
+    transcode::AnnotatedRoutes,
 };
 
 /// The groups that every gateway serves.
@@ -16,11 +20,22 @@ const ALWAYS: [Group; 3] = [Group::Users, Group::Process, Group::Documentation];
 /// The routes `/openapi.json` and `/docs`. They describe the routes that every gateway has, and the
 /// routes of `groups`.
 pub fn router(groups: &[Group]) -> Router {
+    build(groups, Arc::default())
+}
+
+/// Like [`router`], and also describes the routes of [`LiveFeatures::serve_annotated`].
+pub fn router_with(groups: &[Group], features: &LiveFeatures) -> Router {
+    build(groups, features.routing.annotated.clone())
+}
+
+fn build(groups: &[Group], annotated: Arc<ArcSwap<AnnotatedRoutes>>) -> Router {
     let groups = [&ALWAYS[..], groups].concat();
-    let document = Bytes::from(document(&groups).to_string());
+    // The first request creates the document, so it has the routes that were added in the meantime.
+    let create = move || Bytes::from(document(&groups, &annotated.load()).to_string());
+    let document = Arc::new(LazyLock::new(create));
     let openapi = async move || {
         let json = [(header::CONTENT_TYPE, "application/json")];
-        (json, document.clone())
+        (json, Bytes::clone(&document))
     };
     Router::new()
         .route(OPENAPI.path, OPENAPI.to(openapi))

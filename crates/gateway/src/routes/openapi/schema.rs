@@ -30,6 +30,11 @@ pub(crate) fn object(properties: Value) -> Value {
     json!({"type": "object", "required": names, "properties": properties})
 }
 
+/// The body of a successful response with this payload.
+pub(super) fn envelope(status: u16, data: Value) -> Value {
+    object(json!({"code": {"const": status}, "message": {"const": "success"}, "data": data}))
+}
+
 /// An object in which some properties may be absent.
 pub(crate) fn partial_object(properties: Value, required: &[&str]) -> Value {
     json!({"type": "object", "required": required, "properties": properties})
