@@ -4,10 +4,16 @@
 //! - Numbers are kept as text, so that each field decides whether it accepts `1e400`, `18.5` or a
 //!   64-bit id.
 //! - Errors contain the line and column but not the text.
+//!
+//! `serde_json` is not used, because it keeps numbers as text only with a cargo feature, which would
+//! change the numbers in all other crates of a program.
 
 use std::{collections::BTreeMap, str::Chars};
 
-use catena_middleware::error::{Error, Result, reasons};
+use catena_middleware::{
+    Language,
+    error::{Error, Result, reasons},
+};
 
 /// The deepest nesting of arrays and objects. Each level uses stack space.
 pub const DEPTH_MAX: usize = 64;
@@ -46,7 +52,11 @@ pub fn parse(bytes: &[u8]) -> Result<Value> {
 }
 
 fn malformed(line: usize, column: usize) -> Error {
-    let error = Error::of(&reasons::MALFORMED_JSON);
+    at(Error::of(&reasons::MALFORMED_JSON), line, column)
+}
+
+/// Adds a position to an error.
+fn at(error: Error, line: usize, column: usize) -> Error {
     let message = format!("{} ({line}:{column})", error.message());
     error
         .with_message(message)
@@ -62,9 +72,14 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn malformed(&self) -> Error {
+        self.here(Error::of(&reasons::MALFORMED_JSON))
+    }
+
+    fn here(&self, error: Error) -> Error {
         let before = &self.text[..self.text.len() - self.rest.as_str().len()];
         let last_line = before.rsplit('\n').next().unwrap_or_default();
-        malformed(
+        at(
+            error,
             before.matches('\n').count() + 1,
             last_line.chars().count() + 1,
         )
@@ -106,7 +121,11 @@ impl Reader<'_> {
     fn nested(&mut self, read: fn(&mut Self) -> Result<Value>) -> Result<Value> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(self.malformed());
+            let message = Language::current().pick(
+                format!("JSON 嵌套过深：最多 {DEPTH_MAX} 层"),
+                format!("the JSON is nested too deeply: at most {DEPTH_MAX} levels are accepted"),
+            );
+            return Err(self.here(Error::of(&reasons::MALFORMED_JSON).with_message(message)));
         }
         self.rest.next();
         let value = read(self)?;
@@ -345,7 +364,8 @@ mod tests {
         assert_eq!(reason(r#"{"a":1,"\u0061":1}"#), "DUPLICATE_FIELD");
         let nest = |levels: usize| "[".repeat(levels) + &"]".repeat(levels);
         assert!(parse(nest(DEPTH_MAX).as_bytes()).is_ok());
-        assert_eq!(reason(&nest(DEPTH_MAX + 1)), "MALFORMED_JSON");
+        let error = parse(nest(DEPTH_MAX + 1).as_bytes()).unwrap_err();
+        assert!(error.message().contains("64"), "{error:?}");
         assert_eq!(reason(&"[".repeat(1_000_000)), "MALFORMED_JSON");
     }
 
