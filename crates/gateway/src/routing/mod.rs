@@ -46,6 +46,6 @@ mod table;
 mod tests;
 
 pub use router::Routing;
-pub(crate) use router::respond;
+pub(crate) use router::{RESERVED_PATHS, respond};
 pub use row::RouteRow;
 pub use settings::{RouteSettings, RoutingSettings};

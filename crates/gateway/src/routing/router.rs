@@ -24,7 +24,7 @@ use super::{
 use crate::transcode::{AnnotatedMatch, AnnotatedRoutes, Transcoder};
 
 /// Paths that always belong to the gateway. Configured routes do not apply to them.
-const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+pub(crate) const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 
 /// The configured routes. Clones share them.
 #[derive(Clone)]

@@ -127,6 +127,7 @@ impl Route {
         let parameters = self.settings.path.parameters(request.uri().path());
         let parameters: Vec<_> = parameters
             .into_iter()
+            .filter(|(name, _)| !name.is_empty())
             .map(|(name, value)| (name.to_owned(), decode(value).unwrap_or_default()))
             .collect();
         self.transcoder.call(method, &parameters, request).await
