@@ -1,15 +1,23 @@
-//! Path patterns. Routes, access rules and policies use the same syntax:
+//! Path patterns and methods. Routes, access rules and policies use the same syntax:
 //!
-//! | pattern | matches |
-//! |---|---|
-//! | `/items/{id}` | `/items/7` |
-//! | `/files/{*rest}` | `/files`, and all paths below it |
-//! | `/package.Service/Method` | the gRPC method |
+//! | pattern | aliases | matches |
+//! |---|---|---|
+//! | `/items/{id}` | `/items/:id` | `/items/7` |
+//! | `/items/{id}/parts` | `/items/*/parts` | `/items/7/parts` |
+//! | `/files/{*rest}` | `/files/*rest`, `/files/*`, `/files/**` | `/files`, and all paths below it |
+//! | `/package.Service/Method` | | the gRPC method |
+//!
+//! Stored settings must load after an upgrade. So a rule that is well-formed but cannot work, such as
+//! one for `/files/*.js`, is no error. [`RuleCheck`] reports it as a warning.
 
+mod check;
+mod methods;
 mod pattern;
 mod rules;
 mod tree;
 
+pub use check::{CheckedRules, RuleCheck};
+pub use methods::Methods;
 pub use pattern::PathPattern;
 pub use rules::PathRules;
 pub use tree::PathTree;

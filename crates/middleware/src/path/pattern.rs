@@ -7,11 +7,17 @@ use crate::admit::target::decode;
 /// The most segments of a pattern. It limits the depth of the recursion in `tree.rs`.
 const SEGMENTS_MAX: usize = 64;
 
-/// A path with parameters: `/items/{id}`, or `/files/{*rest}` for `/files` and all paths below it.
+/// Characters that have a meaning in globs, regular expressions or the patterns of other routers.
+const FOREIGN_CHARACTERS: [char; 8] = ['*', '<', '>', '[', ']', '\\', '|', '^'];
+
+/// A path with parameters: `/items/{id}`, or `/files/{*rest}` for `/files` and all paths below it. The
+/// [module](super) lists the aliases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathPattern {
     text: String,
     segments: Vec<Segment>,
+    /// Whether a parameter is written without braces.
+    uses_alias: bool,
 }
 
 /// The part of a pattern between two slashes.
@@ -19,9 +25,9 @@ pub struct PathPattern {
 pub(super) enum Segment {
     /// Exactly this text. Its percent encoding is already decoded.
     Literal(String),
-    /// `{name}`: any text that is not empty.
+    /// `{name}`: any text that is not empty. The name of `*` is empty.
     Parameter(String),
-    /// `{*name}`: the rest of the path, which can be empty.
+    /// `{*name}`: the rest of the path, which can be empty. The name of `*` and `**` is empty.
     Rest(String),
 }
 
@@ -37,20 +43,47 @@ impl Segment {
             Some(name) => (name, true),
             None => (name, false),
         };
-        let is_name = |c: char| c.is_alphanumeric() || c == '_' || c == '-';
-        let name = Some(name).filter(|name| !name.is_empty() && name.chars().all(is_name))?;
-        Some(match is_rest {
+        is_name(name).then(|| match is_rest {
             true => Self::Rest(name.to_owned()),
             false => Self::Parameter(name.to_owned()),
         })
     }
 
+    /// Parses a parameter as Gin, Echo and Spring write it.
+    ///
+    /// Routers disagree on `*` at the end of a path. It stands for the whole rest here, so that an
+    /// access rule for `/admin/*` leaves no path below `/admin` open.
+    fn parse_alias(text: &str, is_last: bool) -> Option<Self> {
+        match text.split_at_checked(1)? {
+            ("*", "") if !is_last => Some(Self::Parameter(String::new())),
+            ("*", "" | "*") => Some(Self::Rest(String::new())),
+            ("*", name) if is_name(name) => Some(Self::Rest(name.to_owned())),
+            (":", name) if is_name(name) => Some(Self::Parameter(name.to_owned())),
+            _ => None,
+        }
+    }
+
     fn name(&self) -> Option<&str> {
         match self {
             Self::Literal(_) => None,
+            Self::Parameter(name) if name.is_empty() => None,
             Self::Parameter(name) | Self::Rest(name) => Some(name),
         }
     }
+}
+
+fn is_name(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_alphanumeric() || c == '_' || c == '-';
+    !text.is_empty() && text.chars().all(is_allowed)
+}
+
+/// Whether a literal segment looks like a pattern in another syntax, or has stray white space.
+fn is_foreign(text: &str) -> bool {
+    text.contains(FOREIGN_CHARACTERS)
+        || text.contains(".+")
+        || text.starts_with(':')
+        || text.ends_with('$')
+        || text.trim() != text
 }
 
 /// Decodes the percent encoding of a segment. An encoded slash stays encoded, because it does not
@@ -65,12 +98,27 @@ pub(super) fn decode_segment(text: &str) -> Option<Cow<'_, str>> {
 impl PathPattern {
     /// Parses a pattern. Returns `None` if it is invalid.
     pub fn parse(text: &str) -> Option<Self> {
-        let segments = text.strip_prefix('/')?.split('/').map(Segment::parse);
-        let segments: Vec<_> = segments.collect::<Option<_>>()?;
-        let pattern = Self {
+        // Misplaced aliases, as in `/a/**/b`, are literal text, and the pattern has a warning.
+        Self::parse_with(text, true).or_else(|| Self::parse_with(text, false))
+    }
+
+    fn parse_with(text: &str, allows_aliases: bool) -> Option<Self> {
+        let mut pattern = Self {
             text: text.to_owned(),
-            segments,
+            segments: Vec::new(),
+            uses_alias: false,
         };
+        let mut texts = text.strip_prefix('/')?.split('/').peekable();
+        while let Some(text) = texts.next() {
+            if pattern.segments.len() == SEGMENTS_MAX {
+                return None;
+            }
+            let alias = Segment::parse_alias(text, texts.peek().is_none());
+            let alias = alias.filter(|_| allows_aliases);
+            pattern.uses_alias |= alias.is_some();
+            let segment = alias.or_else(|| Segment::parse(text))?;
+            pattern.segments.push(segment);
+        }
         let names: Vec<_> = pattern.names().collect();
         let mut numbered = names.iter().enumerate();
         let has_duplicate_name = numbered.any(|(index, name)| names[..index].contains(name));
@@ -78,8 +126,22 @@ impl PathPattern {
         let has_rest_before_end = others
             .iter()
             .any(|segment| matches!(segment, Segment::Rest(_)));
-        let is_valid = !has_duplicate_name && !has_rest_before_end && others.len() < SEGMENTS_MAX;
-        is_valid.then_some(pattern)
+        (!has_duplicate_name && !has_rest_before_end).then_some(pattern)
+    }
+
+    /// What to write instead, if a part of the pattern looks like a wildcard but is literal text.
+    pub fn warning(&self) -> Option<&'static str> {
+        let mut segments = self.text.split('/').skip(1).zip(&self.segments);
+        let has_foreign_syntax = segments
+            .any(|(text, segment)| matches!(segment, Segment::Literal(_)) && is_foreign(text));
+        has_foreign_syntax.then_some(
+            "a part of this path looks like a pattern, but matches only itself: write {id} for a whole segment \
+             and {*rest} at the end, each name once; percent-encode a character that is meant literally",
+        )
+    }
+
+    pub(super) fn uses_alias(&self) -> bool {
+        self.uses_alias
     }
 
     /// The pattern as it is written.
@@ -91,7 +153,7 @@ impl PathPattern {
         &self.segments
     }
 
-    /// The names of the parameters.
+    /// The names of the parameters. `*` or `**` at the end has the empty name.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.segments.iter().filter_map(Segment::name)
     }
@@ -116,6 +178,7 @@ impl PathPattern {
             let (value, others) = rest.split_once('/').unwrap_or((rest, ""));
             match segment {
                 Segment::Literal(_) => {}
+                Segment::Parameter(name) if name.is_empty() => {}
                 Segment::Parameter(name) => found.push((name.as_str(), value)),
                 Segment::Rest(name) => found.push((name.as_str(), rest)),
             }
@@ -160,10 +223,77 @@ mod tests {
     fn invalid_patterns_are_refused() {
         let long = "/x".repeat(SEGMENTS_MAX + 1);
         for text in [
-            "", "a", "/{", "/{}", "/{*}", "/{a}b", "/b{a}", "/{a}/{a}", "/{*a}/b", "/a?b=c",
-            "/a#b", "/../a", "/%zz", "/{a b}", &long,
+            "",
+            "a",
+            "/{",
+            "/{}",
+            "/{*}",
+            "/{a}b",
+            "/b{a}",
+            "/{a}/{a}",
+            "/{*a}/b",
+            "/a?b=c",
+            "/a#b",
+            "/../a",
+            "/%zz",
+            "/{a b}",
+            "/{id:[0-9]+}",
+            &long,
         ] {
             assert_eq!(PathPattern::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn aliases_match_the_same_paths() {
+        for (alias, plain) in [
+            ("/users/:id", "/users/{id}"),
+            ("/users/:id/*rest", "/users/{id}/{*rest}"),
+            ("/users/*", "/users/{*rest}"),
+            ("/users/**", "/users/{*rest}"),
+            ("/**", "/{*rest}"),
+            ("/*/*/orders/*", "/{a}/{b}/orders/{*rest}"),
+        ] {
+            assert_eq!(pattern(alias).shape(), pattern(plain).shape(), "{alias}");
+            assert_eq!(pattern(alias).warning(), None, "{alias}");
+        }
+        let pattern = pattern("/:shop/*/**");
+        assert_eq!(pattern.parameters("/a/b/c/d"), [("shop", "a"), ("", "c/d")]);
+    }
+
+    #[test]
+    fn other_syntax_has_a_warning() {
+        for text in [
+            "/a/*.js",
+            "/api*",
+            "/a/**/b",
+            "/*rest/b",
+            "/:a/:a",
+            "/{a}/:a",
+            "/:id.json",
+            "/users/<id>",
+            "/users/[id]",
+            "/a/.*",
+            "/a/(.+)",
+            r"/a/\d+",
+            "/(a|b)",
+            "/a$",
+            "/a ",
+        ] {
+            assert!(pattern(text).warning().is_some(), "{text}");
+        }
+    }
+
+    #[test]
+    fn custom_verbs_and_encoded_characters_are_literal() {
+        for (text, shape) in [
+            ("/v1/jobs:cancel", "v1/jobs:cancel"),
+            ("/Products(1)/$count", "Products(1)/$count"),
+            ("/%3Aid/%2A", ":id/*"),
+            ("/价格", "价格"),
+        ] {
+            assert_eq!(pattern(text).shape(), shape);
+            assert_eq!(pattern(text).warning(), None, "{text}");
         }
     }
 }
