@@ -1,8 +1,62 @@
-//! The error for a setting with an invalid value.
+//! Errors for settings with an invalid value. They name the expected form in the user's words.
 
-use serde::de::{Error, Unexpected};
+use std::{fmt, iter, marker::PhantomData};
+
+use serde::{
+    Deserialize, Deserializer,
+    de::{
+        Error, MapAccess, SeqAccess, Unexpected, Visitor,
+        value::{MapAccessDeserializer, MapDeserializer, SeqAccessDeserializer},
+    },
+};
 
 /// An error that says what is expected, and never what was found, because that can be a secret.
 pub(crate) fn invalid<E: Error>(expected: &str) -> E {
     E::invalid_value(Unexpected::Other("another value"), &expected)
+}
+
+/// Reads a single value or a list of strings. Each error says what is `expected`.
+pub(crate) fn value<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    from: D,
+    expected: &str,
+) -> Result<T, D::Error> {
+    T::deserialize(from).map_err(|_rust_type| invalid(expected))
+}
+
+/// Reads the setting `methods`.
+pub(crate) fn method_names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    value(from, "a list of HTTP methods, such as [GET, POST]")
+}
+
+/// Reads a struct. A key without a value is an empty table. For other values than tables, the error
+/// says what is `expected`.
+pub(crate) fn table<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    from: D,
+    expected: &'static str,
+) -> Result<T, D::Error> {
+    from.deserialize_any(TableVisitor(expected, PhantomData))
+}
+
+struct TableVisitor<T>(&'static str, PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for TableVisitor<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<T, E> {
+        T::deserialize(MapDeserializer::new(iter::empty::<((), ())>()))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<T, A::Error> {
+        T::deserialize(MapAccessDeserializer::new(map))
+    }
+
+    /// serde reads a list as the fields in their order, so stored documents can have `policies: []`.
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<T, A::Error> {
+        let fields = T::deserialize(SeqAccessDeserializer::new(list));
+        fields.map_err(|_of_first_field| A::Error::invalid_type(Unexpected::Seq, &self))
+    }
 }

@@ -90,6 +90,37 @@ fn routes_for_a_host_come_first() {
 }
 
 #[test]
+fn aliases_and_wildcard_methods_match() {
+    let settings = settings(json!([
+        {"path": "/shop/:id", "service": "item", "methods": ["*"]},
+        {"path": "/files/**", "service": "files", "methods": ["PROPFIND"]},
+    ]));
+    assert_eq!(settings.warnings(), []);
+    let propfind = Request::builder().method("PROPFIND").uri("/files/a/b");
+    for (request, expected) in [(Request::delete("/shop/7"), "item"), (propfind, "files")] {
+        assert_eq!(service(&settings, request).as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn routes_that_cannot_work_load_with_a_warning() {
+    let settings = settings(json!([
+        {"path": "/shop/:id", "service": "shadowed"},
+        {"path": "/shop/{id}", "service": "shop"},
+        {"path": "/files/*.js", "service": "files", "methods": ["GTE"]},
+        {"path": "/metrics", "service": "shop", "rewrite": "/$1"},
+    ]));
+    let keys: Vec<_> = settings
+        .warnings()
+        .into_iter()
+        .map(|(key, _)| key)
+        .collect();
+    assert_eq!(keys, ["2.path", "2.methods", "3.path", "3.rewrite", "0"]);
+    let found = service(&settings, Request::get("/shop/7"));
+    assert_eq!(found.as_deref(), Some("shop"));
+}
+
+#[test]
 fn errors_of_any_deserializer_have_no_values() {
     let routes = json!([{"path": "/a", "url": "https://ann:hunter2@shop.example.com"}]);
     let error = serde_json::from_value::<RoutingSettings>(routes).unwrap_err();
@@ -138,7 +169,23 @@ async fn errors_name_the_routes_and_no_values() {
         ),
         (
             json!({"path": "/a/{other}", "service": "shop", "methods": ["POST", "GET"]}),
-            "gateway.routes.1: expected a path, method or condition that differs from routes.0, found a map",
+            "gateway.routes: expected one route for each path, method and condition (routes.1 repeats routes.0), found something else",
+        ),
+        (
+            json!({"path": "/b", "service": "shop", "body-bytes-max": "1MB"}),
+            "gateway.routes.1.body-bytes-max: expected a number of bytes above 0, such as 1048576, found something else",
+        ),
+        (
+            json!({"path": "/b", "service": "shop", "timeout": 30}),
+            "gateway.routes.1.timeout: expected a duration above 0, such as 3s, found something else",
+        ),
+        (
+            json!({"path": "/b", "service": "shop", "methods": "GET"}),
+            "gateway.routes.1.methods: expected a list of HTTP methods, such as [GET, POST], found something else",
+        ),
+        (
+            json!("/b"),
+            "gateway.routes.1: expected a table with a `path` and a `service`, found a string",
         ),
     ] {
         let first = json!({"path": "/a/{id}", "service": "shop", "methods": ["GET"]});

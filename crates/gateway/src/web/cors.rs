@@ -1,10 +1,18 @@
 //! The table `gateway.web.cors`, which lists the sites whose web pages may use the gateway.
 
-use catena_middleware::cors::{CorsRules, OriginPattern};
-use http::{HeaderName, HeaderValue, Method};
+use std::{collections::BTreeSet, time::Duration};
+
+use catena_middleware::{
+    cors::{CorsRules, OriginPattern},
+    path::Methods,
+};
+use http::{HeaderName, HeaderValue};
 use serde::{Deserialize, Deserializer};
 
-use crate::invalid::invalid;
+use crate::invalid::{invalid, method_names, table, value};
+
+/// The methods that pages may use by default.
+const METHODS: [&str; 6] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"];
 
 /// The response headers that pages may always read.
 const EXPOSED_HEADERS: [&str; 9] = [
@@ -19,60 +27,103 @@ const EXPOSED_HEADERS: [&str; 9] = [
     "x-trace-id",
 ];
 
+/// The rules, and the settings that cannot work as they are written.
+#[derive(Clone, Debug)]
+pub(super) struct CorsSettings {
+    pub(super) rules: CorsRules,
+    /// Keys, and what to write instead.
+    pub(super) warnings: Vec<(&'static str, &'static str)>,
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 struct Fields {
-    origins: Vec<String>,
-    #[serde(default = "all_methods")]
+    #[serde(deserialize_with = "origins")]
+    origins: Vec<OriginPattern>,
+    #[serde(default = "default_methods", deserialize_with = "method_names")]
     methods: Vec<String>,
     headers: Option<Vec<String>>,
     #[serde(default)]
     exposed_headers: Vec<String>,
     #[serde(default)]
     credentials: bool,
-    #[serde(default = "max_age")]
-    max_age: String,
+    #[serde(default = "default_max_age", deserialize_with = "max_age")]
+    max_age: Duration,
 }
 
-fn all_methods() -> Vec<String> {
-    ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"]
-        .map(str::to_owned)
-        .to_vec()
+fn origins<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<OriginPattern>, D::Error> {
+    let expected = "a list of origins such as https://shop.example.com or https://*.example.com, \
+                    without a path or a slash at the end";
+    let texts: Vec<String> = value(from, expected)?;
+    let origins: Option<_> = texts
+        .iter()
+        .map(|text| OriginPattern::parse(text))
+        .collect();
+    origins.ok_or_else(|| invalid(expected))
 }
 
-fn max_age() -> String {
-    "10m".to_owned()
+fn default_methods() -> Vec<String> {
+    METHODS.map(str::to_owned).to_vec()
 }
 
-/// Reads the rules. They are `None` if the table is missing.
-pub(super) fn rules<'de, D: Deserializer<'de>>(from: D) -> Result<Option<CorsRules>, D::Error> {
-    let Some(fields) = Option::<Fields>::deserialize(from)? else {
-        return Ok(None);
-    };
-    let origins = fields.origins.iter();
-    let origins: Option<Vec<_>> = origins.map(|text| OriginPattern::parse(text)).collect();
-    let method = |text: &String| text.to_ascii_uppercase().parse::<Method>().ok();
-    let methods: Option<Vec<_>> = fields.methods.iter().map(method).collect();
-    let headers = fields.headers.map(|names| header_list(&names));
-    let always = EXPOSED_HEADERS.map(str::to_owned);
-    let exposed = [&always[..], &fields.exposed_headers].concat();
-    let max_age = catena_text::duration(&fields.max_age);
-    let invalid = invalid::<D::Error>;
-    let invalid_header = || invalid("names of headers such as content-type");
-    Ok(Some(CorsRules {
-        origins: origins.ok_or_else(|| {
-            invalid("origins such as https://shop.example.com or https://*.example.com")
-        })?,
-        methods: methods
-            .and_then(|methods| join(&methods))
-            .ok_or_else(|| invalid("HTTP methods such as GET"))?,
-        headers: headers
-            .map(|list| list.ok_or_else(invalid_header))
-            .transpose()?,
-        exposed_headers: header_list(&exposed).ok_or_else(invalid_header)?,
-        credentials: fields.credentials,
-        max_age: max_age.map_err(|_error| invalid("a duration such as 10m"))?,
-    }))
+fn max_age<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+    let expected = "a duration such as 10m";
+    let text: String = value(from, expected)?;
+    catena_text::duration(&text).map_err(|_error| invalid(expected))
+}
+
+fn default_max_age() -> Duration {
+    Duration::from_secs(10 * 60)
+}
+
+impl<'de> Deserialize<'de> for CorsSettings {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let fields: Fields = table(from, "a table with a list `origins`")?;
+        fields.settings().map_err(invalid)
+    }
+}
+
+impl Fields {
+    /// The error says what is expected.
+    ///
+    /// For requests with credentials, browsers read `*` in a response as a name, not as a wildcard.
+    fn settings(self) -> Result<CorsSettings, &'static str> {
+        let (method_form, header_form) = (
+            "HTTP methods such as GET",
+            "names of headers such as content-type",
+        );
+        let has_wildcard = |names: &[String]| names.iter().any(|name| name == "*");
+        let methods = Methods::parse(&self.methods).ok_or(method_form)?;
+        let mut warnings = Vec::from_iter(methods.warning().map(|text| ("methods", text)));
+        let methods = match methods.is_wildcard() {
+            true => {
+                let names = self
+                    .methods
+                    .iter()
+                    .map(|name| name.trim().to_ascii_uppercase());
+                let names = names.chain(default_methods()).chain(["*".to_owned()]);
+                join(&Vec::from_iter(BTreeSet::from_iter(names)))
+            }
+            false => join(&methods.into_list()),
+        };
+        if self.credentials && has_wildcard(&self.exposed_headers) {
+            let message = "browsers ignore \"*\" together with `credentials`: list the headers";
+            warnings.push(("exposed-headers", message));
+        }
+        let headers = self.headers.filter(|names| !has_wildcard(names));
+        let headers = headers.map(|names| header_list(&names).ok_or(header_form));
+        let always = EXPOSED_HEADERS.map(str::to_owned);
+        let exposed = [&always[..], &self.exposed_headers].concat();
+        let rules = CorsRules {
+            origins: self.origins,
+            methods: methods.ok_or(method_form)?,
+            headers: headers.transpose()?,
+            exposed_headers: header_list(&exposed).ok_or(header_form)?,
+            credentials: self.credentials,
+            max_age: self.max_age,
+        };
+        Ok(CorsSettings { rules, warnings })
+    }
 }
 
 /// Checks names of headers. `None` if one is invalid.
@@ -100,7 +151,7 @@ mod tests {
     #[test]
     fn only_origins_are_required() {
         let rules = parse(json!({"origins": ["https://*.example.com"]}));
-        let rules = rules.unwrap().cors.unwrap();
+        let rules = rules.unwrap().cors.unwrap().rules;
         assert_eq!(rules.methods, "GET, HEAD, POST, PUT, PATCH, DELETE");
         assert!(rules.headers.is_none() && !rules.credentials);
         assert_eq!(rules.max_age.as_secs(), 600);
@@ -108,7 +159,7 @@ mod tests {
             "origins": [], "methods": ["get"], "headers": ["X-A", "x-b"], "exposed-headers": ["x-total"],
             "credentials": true, "max-age": "1h"
         }));
-        let rules = rules.unwrap().cors.unwrap();
+        let rules = rules.unwrap().cors.unwrap().rules;
         assert_eq!(
             (rules.methods, rules.headers.unwrap()),
             ("GET".parse().unwrap(), "x-a, x-b".parse().unwrap())
@@ -122,6 +173,8 @@ mod tests {
     fn errors_say_what_is_expected() {
         for (cors, expected) in [
             (json!({}), "origins"),
+            (json!({"origins": ["https://example.com/"]}), "a slash"),
+            (json!({"origins": [], "max-age": 600}), "10m"),
             (json!({"origins": ["*"]}), "https://shop.example.com"),
             (json!({"origins": [], "methods": ["hunter 2"]}), "GET"),
             (
@@ -137,5 +190,24 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn wildcards_work_with_credentials_or_have_a_warning() {
+        let settings = parse(json!({
+            "origins": [], "methods": ["*"], "headers": ["*"], "exposed-headers": ["*"], "credentials": true
+        }));
+        let settings = settings.unwrap();
+        let keys: Vec<_> = settings
+            .warnings()
+            .into_iter()
+            .map(|(key, _)| key)
+            .collect();
+        assert_eq!(keys, ["cors.exposed-headers"]);
+        let rules = settings.cors.unwrap().rules;
+        assert_eq!(rules.methods, "*, DELETE, GET, HEAD, PATCH, POST, PUT");
+        assert_eq!(rules.headers, None);
+        let misspelt = parse(json!({"origins": [], "methods": ["DELTE"]})).unwrap();
+        assert_eq!(misspelt.warnings()[0].0, "cors.methods");
     }
 }

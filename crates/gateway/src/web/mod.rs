@@ -34,7 +34,8 @@ impl Web {
     }
 
     pub(crate) fn apply(&self, settings: &WebSettings) {
-        self.cors.set(settings.cors.clone());
+        let cors = settings.cors.as_ref();
+        self.cors.set(cors.map(|cors| cors.rules.clone()));
         self.compression.set(settings.compression);
     }
 }

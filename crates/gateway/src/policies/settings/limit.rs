@@ -8,7 +8,7 @@ use serde::{
     de::{self, MapAccess, Visitor, value::MapAccessDeserializer},
 };
 
-use crate::invalid::invalid;
+use crate::invalid::{invalid, value};
 
 /// The shortest period of a rate.
 const PERIOD_MIN: Duration = Duration::from_millis(1);
@@ -91,7 +91,7 @@ impl Rate {
 
 impl<'de> Deserialize<'de> for Rate {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(from)?;
+        let text: String = value(from, RATE)?;
         Self::parse(&text).ok_or_else(|| invalid(RATE))
     }
 }
@@ -115,6 +115,7 @@ impl fmt::Display for Rate {
 #[serde(deny_unknown_fields)]
 struct Fields {
     rate: Rate,
+    #[serde(default, deserialize_with = "burst")]
     burst: Option<NonZeroU32>,
     #[serde(default)]
     by: LimitBy,
@@ -194,6 +195,10 @@ impl fmt::Display for LimitSettings {
     }
 }
 
+fn burst<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU32>, D::Error> {
+    value(from, "a number of requests above 0")
+}
+
 fn header_name<'de, D: Deserializer<'de>>(from: D) -> Result<HeaderName, D::Error> {
     let text = String::deserialize(from)?;
     let name = catena_text::trim(&text).parse::<HeaderName>();
@@ -252,6 +257,8 @@ mod tests {
             (json!("1/25h"), RATE),
             (json!(100), "or a table with a `rate`"),
             (json!({"burst": 1}), "rate"),
+            (json!({"rate": 100}), RATE),
+            (json!({"rate": "1/s", "burst": 0}), "a number of requests"),
             (json!({"rate": "1/s", "burst": 2}), "a `burst` of at most"),
             (json!({"rate": "1/s", "by": {"header": "a b"}}), "x-api-key"),
         ] {

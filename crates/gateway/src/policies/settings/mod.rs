@@ -3,13 +3,13 @@
 mod limit;
 mod path;
 
-use catena_middleware::path::PathRules;
+use catena_middleware::path::CheckedRules;
 use serde::{Deserialize, Deserializer};
 
 pub(crate) use limit::{LimitBy, LimitSettings};
 pub(crate) use path::{PathPolicy, PoolSettings};
 
-use crate::invalid::invalid;
+use crate::invalid::{invalid, table};
 
 /// The settings. They are validated when they are read. `docs/overload.md` describes them.
 ///
@@ -24,28 +24,56 @@ use crate::invalid::invalid;
 ///       - { path: "/orders/{id}", critical: true }
 ///       - { path: /imports, respond-async: true }
 /// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PolicySettings {
     /// Whether requests are refused while the CPU is overloaded.
     pub(super) load_shedding: bool,
     /// How the requests of a path are served. The most specific path applies.
-    #[serde(deserialize_with = "paths")]
     pub(super) paths: Vec<PathPolicy>,
+    /// With keys below `paths`.
+    warnings: Vec<(String, String)>,
 }
 
-fn paths<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PathPolicy>, D::Error> {
-    let policies = Vec::<PathPolicy>::deserialize(from)?;
-    let mut table = PathRules::default();
-    let mut added = policies
-        .iter()
-        .map(|policy| table.insert(&policy.path, policy.methods.clone(), ()));
-    match added.position(|is_valid| !is_valid) {
-        None => Ok(policies),
-        Some(index) => Err(invalid(&format!(
-            "one policy for each path and method (paths.{index} is the second one)"
-        ))),
+impl PolicySettings {
+    /// The settings that cannot work as they are written: their keys, such as `paths.0.methods`, and
+    /// what to write instead.
+    pub fn warnings(&self) -> Vec<(String, String)> {
+        let warnings = self.warnings.iter();
+        let warnings = warnings.map(|(key, message)| (format!("paths.{key}"), message.clone()));
+        warnings.collect()
     }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+struct Fields {
+    #[serde(default)]
+    load_shedding: bool,
+    #[serde(default, deserialize_with = "paths")]
+    paths: CheckedRules<PathPolicy>,
+}
+
+impl<'de> Deserialize<'de> for PolicySettings {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let fields: Fields = table(from, "a table with the policies in its list `paths`")?;
+        Ok(Self {
+            load_shedding: fields.load_shedding,
+            paths: fields.paths.rules,
+            warnings: fields.paths.warnings,
+        })
+    }
+}
+
+fn paths<'de, D: Deserializer<'de>>(from: D) -> Result<CheckedRules<PathPolicy>, D::Error> {
+    let policies = Vec::<PathPolicy>::deserialize(from)?;
+    let checked = CheckedRules::new(policies, |policy| {
+        (policy.shape.clone(), &mut policy.methods, &policy.check)
+    });
+    checked.map_err(|(_, second)| {
+        invalid(&format!(
+            "one policy for each path and method (paths.{second} is the second one)"
+        ))
+    })
 }
 
 #[cfg(test)]
@@ -143,5 +171,35 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn policies_that_cannot_work_load_with_a_warning() {
+        let settings = read(json!({"paths": [
+            {"path": "/users/:id/", "limits": ["1/s"]},
+            {"path": "/users/{id}", "limits": ["2/s"]},
+            {"path": "/ping", "methods": ["ALL"], "limits": ["1/s"]},
+            {"path": "/users/<id>", "methods": ["DELTE"]},
+            {"path": "/metrics", "limits": ["1/s"]},
+            {"path": "/healthz"},
+        ]}));
+        let settings = settings.await.unwrap();
+        let keys: Vec<_> = settings
+            .warnings()
+            .into_iter()
+            .map(|(key, _)| key)
+            .collect();
+        let expected = ["paths.3.path", "paths.3.methods", "paths.4.path", "paths.0"];
+        assert_eq!(keys, expected);
+        let names: Vec<_> = settings.paths.iter().map(PathPolicy::name).collect();
+        assert_eq!(names[..2], ["/users/{id}", "/ping"]);
+    }
+
+    #[tokio::test]
+    async fn a_list_in_place_of_the_table_must_be_empty() {
+        assert_eq!(read(json!([])).await, Ok(PolicySettings::default()));
+        let error = read(json!([{"path": "/a"}])).await.unwrap_err();
+        let expected = "policies: expected a table with the policies in its list `paths`";
+        assert!(error.starts_with(expected), "{error}");
     }
 }

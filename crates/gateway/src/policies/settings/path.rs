@@ -2,12 +2,18 @@
 
 use std::{num::NonZeroUsize, thread};
 
-use catena_middleware::path::PathPattern;
+use catena_middleware::{
+    admit::target::normalize,
+    path::{Methods, PathPattern, RuleCheck},
+};
 use http::Method;
 use serde::{Deserialize, Deserializer};
 
 use super::LimitSettings;
-use crate::invalid::invalid;
+use crate::{
+    invalid::{invalid, method_names, table, value},
+    routing::RESERVED_PATHS,
+};
 
 /// The default length of a queue.
 const QUEUE: usize = 1024;
@@ -32,6 +38,9 @@ pub(crate) struct PathPolicy {
     pub(crate) is_critical: bool,
     /// Whether clients can let the requests run in the background, with `Prefer: respond-async`.
     pub(crate) permits_jobs: bool,
+    /// The same text for all paths that match the same requests.
+    pub(crate) shape: String,
+    pub(crate) check: RuleCheck,
 }
 
 /// The size of a pool.
@@ -47,12 +56,13 @@ pub(crate) struct PoolSettings {
 #[serde(deny_unknown_fields)]
 struct Fields {
     path: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "method_names")]
     methods: Vec<String>,
     #[serde(default)]
     serve: Serve,
     #[serde(default)]
     limits: Vec<LimitSettings>,
+    #[serde(default, deserialize_with = "workers")]
     workers: Option<NonZeroUsize>,
     queue: Option<usize>,
     #[serde(default)]
@@ -95,21 +105,34 @@ impl Fields {
     }
 }
 
+fn workers<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroUsize>, D::Error> {
+    value(from, "a number of workers above 0")
+}
+
 fn default_workers() -> usize {
     WORKERS_PER_CPU * thread::available_parallelism().map_or(1, usize::from)
 }
 
 impl<'de> Deserialize<'de> for PathPolicy {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let fields = Fields::deserialize(from)?;
-        if PathPattern::parse(&fields.path).is_none() {
+        let fields: Fields = table(from, "a table with a `path`, and settings such as `limits`")?;
+        let pattern = PathPattern::parse(&normalize(&fields.path));
+        let Some(pattern) = pattern.filter(|_| fields.path.starts_with('/')) else {
             return Err(invalid("a path such as /users/{id} or /files/{*rest}"));
-        }
-        let pool = fields.pool().map_err(invalid::<D::Error>)?;
-        let methods = fields.methods.iter().map(|name| method(name));
-        let Some(methods) = methods.collect() else {
-            return Err(invalid("HTTP methods such as GET, which includes HEAD"));
         };
+        let pool = fields.pool().map_err(invalid::<D::Error>)?;
+        let invalid_method =
+            || invalid::<D::Error>("HTTP methods such as GET, which includes HEAD");
+        let methods = Methods::parse(&fields.methods).ok_or_else(invalid_method)?;
+        let mut check = RuleCheck::new(&pattern, &methods);
+        let methods = methods.into_list();
+        if methods.contains(&Method::HEAD) {
+            return Err(invalid_method());
+        }
+        let refuses_requests = pool.is_some() || !fields.limits.is_empty();
+        if refuses_requests && RESERVED_PATHS.contains(&pattern.as_str()) {
+            check.warn("path", "this path is always served: remove its policy");
+        }
         Ok(Self {
             path: fields.path,
             methods,
@@ -117,13 +140,10 @@ impl<'de> Deserialize<'de> for PathPolicy {
             pool,
             is_critical: fields.critical,
             permits_jobs: fields.respond_async,
+            shape: pattern.shape(),
+            check,
         })
     }
-}
-
-fn method(name: &str) -> Option<Method> {
-    let method: Method = name.to_ascii_uppercase().parse().ok()?;
-    (method != Method::HEAD).then_some(method)
 }
 
 impl PathPolicy {

@@ -1,19 +1,29 @@
 //! [`RoutingSettings`]: the list of routes. Contradictory routes are refused.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
-use http::Method;
+use catena_middleware::path::CheckedRules;
 use serde::{
     Deserialize, Deserializer,
-    de::{DeserializeSeed, SeqAccess, Visitor},
+    de::{SeqAccess, Visitor, value::SeqAccessDeserializer},
 };
 
-use super::{Conditions, RouteSettings, parsed::invalid};
+use super::{Conditions, RouteSettings};
+use crate::invalid::invalid;
 
 /// The routes of the gateway.
 #[derive(Clone, Debug, Default)]
 pub struct RoutingSettings {
     pub(in crate::routing) routes: Vec<Arc<RouteSettings>>,
+    warnings: Vec<(String, String)>,
+}
+
+impl RoutingSettings {
+    /// The settings that cannot work as they are written: their keys below the list, such as
+    /// `0.path`, and what to write instead.
+    pub fn warnings(&self) -> Vec<(String, String)> {
+        self.warnings.clone()
+    }
 }
 
 impl<'de> Deserialize<'de> for RoutingSettings {
@@ -36,52 +46,24 @@ impl<'de> Visitor<'de> for RoutesVisitor {
         Ok(RoutingSettings::default())
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<RoutingSettings, A::Error> {
-        let mut routes = Vec::new();
-        let mut known = HashMap::new();
-        while let Some(route) = items.next_element_seed(NextRoute {
-            index: routes.len(),
-            known: &mut known,
-        })? {
-            routes.push(Arc::new(route));
-        }
-        Ok(RoutingSettings { routes })
-    }
-}
-
-/// Identifies a route: the shape of its path, its conditions without the methods, and one of its
-/// methods, or `None` if it is for all methods. Two routes with the same key contradict each other.
-type RouteKey = (String, Conditions, Option<Method>);
-
-/// Reads a route, and compares it with the previous routes. Because this is done while the list is
-/// read, an error contains the position of the route.
-struct NextRoute<'a> {
-    index: usize,
-    known: &'a mut HashMap<RouteKey, usize>,
-}
-
-impl<'de> DeserializeSeed<'de> for NextRoute<'_> {
-    type Value = RouteSettings;
-
-    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<RouteSettings, D::Error> {
-        let route = RouteSettings::deserialize(from)?;
-        let mut methods: Vec<_> = route.conditions.methods.iter().cloned().map(Some).collect();
-        if methods.is_empty() {
-            methods.push(None);
-        }
-        for method in methods {
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<RoutingSettings, A::Error> {
+        let routes = Vec::<RouteSettings>::deserialize(SeqAccessDeserializer::new(items))?;
+        let checked = CheckedRules::new(routes, |route| {
             let conditions = Conditions {
                 methods: Vec::new(),
                 ..route.conditions.clone()
             };
-            let key = (route.path.shape(), conditions, method);
-            let other = *self.known.entry(key).or_insert(self.index);
-            if other != self.index {
-                return Err(invalid(&format!(
-                    "a path, method or condition that differs from routes.{other}"
-                )));
-            }
-        }
-        Ok(route)
+            let key = (route.path.shape(), conditions);
+            (key, &mut route.conditions.methods, &route.check)
+        });
+        let checked = checked.map_err(|(first, second)| {
+            invalid::<A::Error>(&format!(
+                "one route for each path, method and condition (routes.{second} repeats routes.{first})"
+            ))
+        })?;
+        Ok(RoutingSettings {
+            routes: checked.rules.into_iter().map(Arc::new).collect(),
+            warnings: checked.warnings,
+        })
     }
 }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use catena_middleware::path::PathPattern;
 use catena_registry::ServiceName;
-use http::Method;
 use serde::{
     Deserialize, Deserializer,
     de::{Error, Unexpected},
@@ -24,7 +23,7 @@ pub(super) struct Parsed<T>(pub(super) T);
 
 impl<'de, T: FromText> Deserialize<'de> for Parsed<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(from)?;
+        let text: String = crate::invalid::value(from, T::EXPECTED)?;
         let parsed = T::from_text(text.trim());
         let invalid = || D::Error::invalid_value(Unexpected::Str("…"), &T::EXPECTED);
         parsed.map(Self).ok_or_else(invalid)
@@ -50,14 +49,6 @@ impl FromText for Duration {
     fn from_text(text: &str) -> Option<Self> {
         let duration = catena_text::duration(text).ok()?;
         (!duration.is_zero()).then_some(duration)
-    }
-}
-
-impl FromText for Method {
-    const EXPECTED: &'static str = "an HTTP method such as GET";
-
-    fn from_text(text: &str) -> Option<Self> {
-        text.to_ascii_uppercase().parse().ok()
     }
 }
 

@@ -8,6 +8,8 @@ use super::parsed::FromText;
 /// The path that the service gets: `/v2/items/{id}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::routing) struct Rewrite {
+    /// The setting as it is written.
+    text: String,
     parts: Vec<Part>,
 }
 
@@ -19,6 +21,31 @@ enum Part {
 }
 
 impl Rewrite {
+    /// Treats `:id`, `*rest`, `*` and `**` as parameters, if the path of the route has them.
+    pub(super) fn with_aliases_of(mut self, path: &PathPattern) -> Self {
+        if let Some(parts) = parts(&with_braces(&self.text, path)) {
+            self.parts = parts;
+        }
+        self
+    }
+
+    /// What to write instead, if a part looks like a parameter but is sent as it is.
+    pub(super) fn warning(&self) -> Option<&'static str> {
+        let is_foreign = |text: &str| {
+            let mut after_dollars = text.split('$').skip(1);
+            text.contains("/:")
+                || text.contains(['*', '<', '\\'])
+                || after_dollars.any(|after| after.starts_with(|c: char| c.is_ascii_digit()))
+        };
+        let mut parts = self.parts.iter();
+        let has_foreign_syntax =
+            parts.any(|part| matches!(part, Part::Text(text) if is_foreign(text)));
+        has_foreign_syntax.then_some(
+            "a part looks like a parameter, but is sent as it is: write {id} for a parameter of `path`; \
+             percent-encode a character that is meant literally",
+        )
+    }
+
     /// Whether the path of the route has all parameters that the rewrite uses.
     pub(super) fn is_valid_for(&self, path: &PathPattern) -> bool {
         self.parts.iter().all(|part| match part {
@@ -43,19 +70,37 @@ impl Rewrite {
     /// Converts a path of the service back to the path that clients use, and keeps its query. `None`
     /// unless the rewrite and the path of the route differ only before their first parameter.
     pub(in crate::routing) fn undo(&self, route: &PathPattern, rewritten: &str) -> Option<String> {
-        let original = parts(route.as_str())?;
+        let original = parts(&with_braces(route.as_str(), route))?;
         let (Part::Text(before), original) = original.split_first()? else {
             return None;
         };
         let (Part::Text(prefix), others) = self.parts.split_first()? else {
             return None;
         };
-        let only_start_differs = !others.is_empty() && original == others;
+        let only_start_differs = !others.is_empty() && original == others && !before.contains('*');
         let rest = rewritten
             .strip_prefix(prefix)
             .filter(|_| only_start_differs)?;
         Some(format!("{before}{rest}"))
     }
+}
+
+/// Replaces the aliases of the parameters of `route` with their names in braces.
+fn with_braces(path: &str, route: &PathPattern) -> String {
+    let last = path.matches('/').count();
+    let segments = path.split('/').enumerate().map(|(index, segment)| {
+        let name = match segment {
+            "*" | "**" => (index == last).then_some(""),
+            _ => segment
+                .strip_prefix([':', '*'])
+                .filter(|name| !name.is_empty()),
+        };
+        match name.filter(|name| route.names().any(|known| known == *name)) {
+            Some(name) => format!("{{{name}}}"),
+            None => segment.to_owned(),
+        }
+    });
+    segments.collect::<Vec<_>>().join("/")
 }
 
 /// The parts of a path. The first one is a text.
@@ -78,6 +123,7 @@ impl FromText for Rewrite {
 
     fn from_text(text: &str) -> Option<Self> {
         let rewrite = Self {
+            text: text.to_owned(),
             parts: parts(text)?,
         };
         let sample = rewrite.apply(&[]);
@@ -117,6 +163,8 @@ mod tests {
             ),
             ("/{id}/{*rest}", "/{*rest}/{id}", "/a/7", None),
             ("/old", "/", "/login", None),
+            ("/shop/*rest", "/v2/{rest}", "/v2/a", Some("/shop/a")),
+            ("/*/:id", "/v2/{id}", "/v2/7", None),
         ] {
             let rewrite = Rewrite::from_text(rewrite).unwrap();
             let undone = rewrite.undo(&PathPattern::parse(route).unwrap(), path);
@@ -128,6 +176,23 @@ mod tests {
     fn invalid_paths_are_refused() {
         for text in ["", "a", "/{a", "/a}", "/a?b", "/a b", "{a}", "/ü"] {
             assert_eq!(Rewrite::from_text(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn aliases_are_parameters_if_the_route_has_them() {
+        for (route, rewrite, expected, has_warning) in [
+            ("/a/:id/*rest", "/b/:id/*rest", "/b/7/x/y", false),
+            ("/a/{id}/{*rest}", "/:rest/:id", "/x/y/7", false),
+            ("/a/:id/**", "/{id}:cancel/*", "/7:cancel/x/y", false),
+            ("/a/:id/*", "/:other", "/:other", true),
+            ("/a/:id/*", "/*/b", "/*/b", true),
+            ("/a/:id/*", "/b/$1", "/b/$1", true),
+        ] {
+            let route = PathPattern::parse(route).unwrap();
+            let rewrite = Rewrite::from_text(rewrite).unwrap().with_aliases_of(&route);
+            assert_eq!(rewrite.apply(&route.parameters("/a/7/x/y")), expected);
+            assert_eq!(rewrite.warning().is_some(), has_warning, "{expected}");
         }
     }
 }

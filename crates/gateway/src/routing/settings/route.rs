@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
-use catena_middleware::path::PathPattern;
+use catena_middleware::path::{Methods, PathPattern, RuleCheck};
 use catena_registry::ServiceName;
-use http::{HeaderName, Method};
+use http::HeaderName;
 use serde::{Deserialize, Deserializer};
 
 use super::{
@@ -13,7 +13,11 @@ use super::{
     rewrite::Rewrite,
     target::{BaseUrl, GrpcTarget, Target, WeightedService},
 };
-use crate::transcode::GrpcMethod;
+use crate::{
+    invalid::{method_names, table, value},
+    routing::RESERVED_PATHS,
+    transcode::GrpcMethod,
+};
 
 /// The settings of one route.
 #[derive(Clone, Debug)]
@@ -26,6 +30,7 @@ pub struct RouteSettings {
     pub(in crate::routing) rewrite: Option<Rewrite>,
     pub(in crate::routing) timeout: Option<Duration>,
     pub(in crate::routing) body_bytes_max: Option<u64>,
+    pub(super) check: RuleCheck,
 }
 
 /// The settings as they are written.
@@ -34,8 +39,8 @@ pub struct RouteSettings {
 struct Fields {
     path: Parsed<PathPattern>,
     host: Option<Parsed<Host>>,
-    #[serde(default)]
-    methods: Vec<Parsed<Method>>,
+    #[serde(default, deserialize_with = "method_names")]
+    methods: Vec<String>,
     #[serde(default)]
     headers: BTreeMap<String, String>,
     #[serde(default)]
@@ -47,14 +52,34 @@ struct Fields {
     mirror: Option<Parsed<ServiceName>>,
     rewrite: Option<Parsed<Rewrite>>,
     timeout: Option<Parsed<Duration>>,
+    #[serde(default, deserialize_with = "byte_count")]
     body_bytes_max: Option<NonZeroU64>,
+}
+
+fn byte_count<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU64>, D::Error> {
+    value(from, "a number of bytes above 0, such as 1048576")
+}
+
+/// Finds the settings of a route that cannot work.
+fn check(path: &PathPattern, methods: &Methods, rewrite: Option<&Rewrite>) -> RuleCheck {
+    let mut check = RuleCheck::new(path, methods);
+    if RESERVED_PATHS.contains(&path.as_str()) {
+        let message = "the gateway answers this path itself: choose another `path`, and set `rewrite` to this one";
+        check.warn("path", message);
+    }
+    if let Some(message) = rewrite.and_then(Rewrite::warning) {
+        check.warn("rewrite", message);
+    }
+    check
 }
 
 impl<'de> Deserialize<'de> for RouteSettings {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let fields = Fields::deserialize(from)?;
+        let fields: Fields = table(from, "a table with a `path` and a `service`")?;
         let Parsed(path) = fields.path;
-        let rewrite = fields.rewrite.map(|Parsed(rewrite)| rewrite);
+        let rewrite = fields
+            .rewrite
+            .map(|Parsed(rewrite)| rewrite.with_aliases_of(&path));
         if rewrite
             .as_ref()
             .is_some_and(|rewrite| !rewrite.is_valid_for(&path))
@@ -100,15 +125,15 @@ impl<'de> Deserialize<'de> for RouteSettings {
         };
         // The settings are sorted by the names as written. In lower case, their order can differ.
         headers.sort_by(|(a, _), (b, _)| a.as_str().cmp(b.as_str()));
+        let Some(methods) = Methods::parse(&fields.methods) else {
+            return Err(invalid("`methods` with HTTP methods such as GET"));
+        };
         Ok(Self {
+            check: check(&path, &methods, rewrite.as_ref()),
             path,
             conditions: Conditions {
                 host: fields.host.map(|Parsed(Host(host))| host),
-                methods: fields
-                    .methods
-                    .into_iter()
-                    .map(|Parsed(method)| method)
-                    .collect(),
+                methods: methods.into_list(),
                 headers,
                 cookies: fields.cookies,
             },
