@@ -15,13 +15,12 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use catena_telemetry::panic;
 use prost_reflect::{DescriptorPool, prost::Message, prost_types::FileDescriptorSet};
-use serde::{
-    Deserialize, Deserializer,
-    de::{Error, Unexpected},
-};
+use serde::{Deserialize, Deserializer};
 
-use super::methods::Methods;
+use super::{descriptor_pool::with_files, methods::Methods};
+use crate::invalid::{invalid, value};
 
 /// The largest descriptor set, in bytes. In base64, it still fits into a document in the store,
 /// which can have 700 KiB.
@@ -48,11 +47,8 @@ impl DescriptorSets {
 
 impl<'de> Deserialize<'de> for DescriptorSet {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(from)?;
-        let methods = parse(&text).map_err(|expected| {
-            let found = Unexpected::Other("another value");
-            D::Error::invalid_value(found, &expected.as_str())
-        })?;
+        let text: String = value(from, "a descriptor set in base64")?;
+        let methods = parse(&text).map_err(|expected| invalid::<D::Error>(&expected))?;
         Ok(Self(Arc::new(methods)))
     }
 }
@@ -69,7 +65,7 @@ fn parse(text: &str) -> Result<Methods, String> {
     let invalid = "a descriptor set that protoc or buf has created";
     let set = FileDescriptorSet::decode(&bytes[..]).map_err(|_error| invalid.to_owned())?;
     // This pool has the files of `google/protobuf`.
-    let mut pool = DescriptorPool::global();
+    let pool = DescriptorPool::global();
     if let Some(missing) = missing_import(&set, &pool) {
         return Err(format!(
             "a descriptor set that also contains {missing} \
@@ -77,9 +73,10 @@ fn parse(text: &str) -> Result<Methods, String> {
         ));
     }
     // The pool decodes the bytes itself, because `set` has lost the annotations `google.api.http`.
-    let added = pool.decode_file_descriptor_set(&bytes[..]);
-    added.map_err(|error| format!("a valid descriptor set (the error in this one is: {error})"))?;
-    let methods = Methods::new(pool);
+    let pool = with_files(&pool, &bytes)
+        .map_err(|error| format!("a valid descriptor set (the error in this one is: {error})"))?;
+    // The library panics if the set defines `google.api.http` for something else than methods.
+    let methods = panic::catch(|| Methods::new(pool)).map_err(|_panic| invalid.to_owned())?;
     match methods.is_empty() {
         true => Err("a descriptor set with a gRPC service".to_owned()),
         false => Ok(methods),

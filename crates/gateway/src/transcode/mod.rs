@@ -26,7 +26,9 @@
 pub(crate) mod annotated;
 mod client;
 mod codec;
+mod descriptor_pool;
 mod descriptor_set;
+mod editions;
 mod event_stream;
 pub(crate) mod fields;
 mod http_rule;

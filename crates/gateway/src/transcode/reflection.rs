@@ -19,7 +19,7 @@ use catena_middleware::Transport;
 use futures_util::{StreamExt, stream};
 use http::uri::PathAndQuery;
 use prost_reflect::{
-    DescriptorError, DescriptorPool,
+    DescriptorPool,
     prost::{self, Message},
     prost_types::FileDescriptorProto,
 };
@@ -30,7 +30,10 @@ use tonic_reflection::pb::v1::{
     server_reflection_response::MessageResponse,
 };
 
-use super::client::{self, Messages};
+use super::{
+    client::{self, Messages},
+    descriptor_pool::with_files,
+};
 
 /// The methods of both versions of the reflection service, whose messages are the same. Servers
 /// from 2023 and earlier have only `v1alpha`.
@@ -169,15 +172,18 @@ fn invalid(cause: impl Display) -> Status {
 }
 
 /// Adds files to the pool, or none if one of them is invalid.
-fn add_files(
-    pool: &mut DescriptorPool,
-    files: &BTreeMap<String, Vec<u8>>,
-) -> Result<(), DescriptorError> {
+fn add_files(pool: &mut DescriptorPool, files: &BTreeMap<String, Vec<u8>>) -> Result<(), String> {
     // A `google.protobuf.FileDescriptorSet`, whose field 1 has the files. Decoded files would lack
     // the annotations.
     let mut set = Vec::new();
-    for file in files.values() {
+    for (_, file) in files
+        .iter()
+        .filter(|(name, _)| pool.get_file_by_name(name).is_none())
+    {
         prost::encoding::bytes::encode(1, file, &mut set);
     }
-    pool.decode_file_descriptor_set(&set[..])
+    if !set.is_empty() {
+        *pool = with_files(pool, &set)?;
+    }
+    Ok(())
 }
