@@ -679,3 +679,21 @@ async fn tokens_that_another_gateway_has_verified_are_accepted() -> anyhow::Resu
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn an_account_is_saved_only_if_its_tokens_are_accepted() {
+    let (_store, kv) = store().await;
+    let (_directory, auth) = settings_file();
+    let secured = Secured::start(kv.clone(), auth).await;
+    create_account(&kv, &[&"a".repeat(5000)]).await;
+    let account = Account {
+        name: "ann".to_owned(),
+        scopes: vec!["a".repeat(6000)],
+    };
+    let accounts = Accounts::new(kv, "default");
+    let refused = accounts.put(&account, "other".to_owned()).await;
+    assert_eq!(refused.unwrap_err().reason(), "ACCOUNT_TOO_LARGE");
+    let token = field(&secured.log_in("open sesame").await, "access_token");
+    assert_eq!(secured.get("/users", &token).await.status, 200);
+    secured.stop().await;
+}

@@ -5,6 +5,7 @@
 //! - [`request_table`]: a table of valid and invalid requests, over HTTP/1.1 and HTTP/2;
 //! - [`malformed_http`]: requests that only raw bytes can express;
 //! - [`authentication`]: tokens, logins and scopes;
+//! - [`token_verification`]: services that have no private key;
 //! - [`revocation`]: streams and WebSockets of a session that has ended;
 //! - [`tls`]: certificates of the gateway and of its clients;
 //! - [`api_documentation`]: `/openapi.json` describes what the routes really do;
@@ -58,5 +59,6 @@ mod revocation;
 mod rolling_restart;
 mod shutdown;
 mod tls;
+mod token_verification;
 mod transcoding;
 mod users;

@@ -1,16 +1,20 @@
 //! Reads the settings for authentication, from a file or from the store.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use catena_auth::{Access, AccessRules, AuthSettings, Authenticator};
 use catena_client::Kv;
 use catena_config::{Config, ConfigOptions, Keyring, StoreOptions, WatchedValue};
+use serde::de::IgnoredAny;
 use tokio::sync::OnceCell;
 
 use crate::{App, StartError, app::CONFIG_TIMEOUT};
 
 /// The table with the settings, in a file or document.
 const TABLE: &str = "auth";
+
+/// The keys of this table. At the top level of a file or document, they have no effect.
+const KEYS: [&str; 3] = ["issuers", "access", "login"];
 
 /// The application whose documents have the settings.
 const APPLICATION: &str = "auth";
@@ -111,13 +115,16 @@ impl App {
                 let _valid: AuthSettings = config.get(TABLE)?;
             }
             let settings: WatchedValue<Option<AuthSettings>> = config.watch(TABLE)?;
+            let top_level: WatchedValue<TopLevel> = config.watch("")?;
             // The program accepts these settings, so they may be cached for the next start.
             config.confirm();
             self.close_on_stop(&config);
             let authenticator = authentication.authenticator.clone();
             // The service handles requests as soon as this function returns.
             apply(&authenticator, &settings.load());
+            warn_of_misplaced_keys(&top_level.load());
             tokio::spawn(follow(settings, authenticator));
+            tokio::spawn(follow_top_level(top_level));
             Ok::<_, StartError>(config)
         });
         started.await?;
@@ -144,12 +151,48 @@ async fn follow(mut settings: WatchedValue<Option<AuthSettings>>, authenticator:
 /// Applies settings. If they were deleted, the last ones stay in effect.
 fn apply(authenticator: &Authenticator, settings: &Option<AuthSettings>) {
     match settings {
-        Some(settings) => authenticator.apply(settings.clone()),
+        Some(settings) => {
+            for (key, message) in settings.warnings() {
+                warn_of(&format!("{TABLE}.{key}"), &message);
+            }
+            authenticator.apply(settings.clone());
+        }
         None => tracing::warn!(
             "authentication is required, but there are no settings for it: with --auth FILE, add the table {TABLE:?} to the file; \
              with --auth store, publish a document with this table for the application {APPLICATION:?}"
         ),
     }
+}
+
+/// The keys at the top level of the file or of the documents.
+type TopLevel = BTreeMap<String, IgnoredAny>;
+
+async fn follow_top_level(mut keys: WatchedValue<TopLevel>) {
+    while let Ok(keys) = keys.changed().await {
+        warn_of_misplaced_keys(&keys);
+    }
+}
+
+fn warn_of_misplaced_keys(keys: &TopLevel) {
+    for key in keys.keys().filter(|key| is_misplaced(key)) {
+        let message = format!(
+            "this key has no effect at the top level: write `{TABLE}:` once, and indent its settings below it"
+        );
+        warn_of(key, &message);
+    }
+}
+
+/// Whether a key at the top level is meant for the table: `access`, `auth.access` or `Auth`. Other
+/// keys can be the settings of a program that shares the file.
+fn is_misplaced(key: &str) -> bool {
+    let first = key.split('.').next().unwrap_or(key);
+    let mut names = KEYS.into_iter().chain([TABLE]);
+    key != TABLE && names.any(|name| first.eq_ignore_ascii_case(name))
+}
+
+/// The process keeps running, because it must start with the settings that an earlier release accepted.
+fn warn_of(key: &str, warning: &str) {
+    tracing::warn!(key, warning, "a setting for authentication cannot work");
 }
 
 /// The access rules for the routes that every service has.
@@ -196,5 +239,15 @@ mod tests {
         closed.expect("the configuration is closed");
         drop(app);
         member.stop().await;
+    }
+
+    #[test]
+    fn keys_of_the_table_are_misplaced_at_the_top_level() {
+        for key in ["access", "Login", "issuers", "auth.access", "Auth"] {
+            assert!(is_misplaced(key), "{key}");
+        }
+        for key in ["auth", "author", "gateway"] {
+            assert!(!is_misplaced(key), "{key}");
+        }
     }
 }

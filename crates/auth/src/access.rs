@@ -1,10 +1,14 @@
 //! [`AccessRules`]: who may call which path.
 
-use catena_middleware::path::PathRules;
+use catena_middleware::{
+    admit::target::normalize,
+    path::{CheckedRules, Methods, PathPattern, PathRules, RuleCheck},
+};
 use http::Method;
 use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
 
-use crate::settings::invalid;
+use crate::settings::{invalid, value};
 
 /// Which token a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,13 +37,16 @@ impl Access {
 ///
 /// A path is a pattern such as `/users/{id}`, or `/files/{*rest}` for `/files` and everything below
 /// it, or the name of a gRPC method: `/package.Service/Method`. Of the rules for the method of a
-/// request, the one with the most specific path applies.
+/// request, the one with the most specific path applies. `/users/:id`, `/files/*rest`, `/files/*` and
+/// `/files/**` are [aliases](catena_middleware::path).
 ///
 /// If a request with an encoded slash (`%2F`) is passed on to another service, the rule for the path
 /// with a plain slash applies too, because the service may treat both as the same path.
 #[derive(Clone, Debug, Default)]
 pub struct AccessRules {
     rules: PathRules<Access>,
+    /// The rules that were read from settings.
+    configured: CheckedRules<Rule>,
 }
 
 impl AccessRules {
@@ -48,7 +55,8 @@ impl AccessRules {
         Self::default()
     }
 
-    /// Adds a rule for all methods. It replaces an earlier rule for the same path.
+    /// Adds a rule for all methods. It replaces an earlier rule for the same path. Logs a warning if
+    /// the path has a wildcard that is not supported, such as `/files/*.js`.
     ///
     /// # Panics
     ///
@@ -57,6 +65,10 @@ impl AccessRules {
     pub fn with(mut self, path: &str, access: Access) -> Self {
         let is_valid = self.rules.set(path, access);
         assert!(is_valid, "{path:?} is not a path such as /users/{{id}}");
+        if let Some(warning) = PathPattern::parse(&normalize(path)).and_then(|path| path.warning())
+        {
+            tracing::warn!(path, warning, "an access rule cannot work");
+        }
         self
     }
 
@@ -64,46 +76,131 @@ impl AccessRules {
     pub(crate) fn find(&self, method: &Method, path: &str) -> Option<&Access> {
         self.rules.find(method, path)
     }
+
+    /// Keys below the list in the settings, and what to write instead.
+    pub(crate) fn warnings(&self) -> &[(String, String)] {
+        &self.configured.warnings
+    }
+
+    /// The rules from the settings that apply, in the format of the settings.
+    pub(crate) fn to_settings(&self) -> Value {
+        let rules = self.configured.rules.iter().map(|rule| {
+            let mut table = json!({ "path": rule.path.as_str() });
+            if !rule.methods.is_empty() {
+                table["methods"] = rule.methods.iter().map(Method::as_str).collect();
+            }
+            match &rule.access {
+                Access::Token { scopes } => table["scopes"] = json!(scopes),
+                Access::Public | Access::PublicPage => table["public"] = json!(true),
+            }
+            table
+        });
+        rules.collect()
+    }
 }
 
 /// A rule in the settings.
+#[derive(Clone, Debug)]
+struct Rule {
+    path: PathPattern,
+    methods: Vec<Method>,
+    access: Access,
+    check: RuleCheck,
+}
+
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a table with a `path`, and `scopes` or `public`"
+)]
 struct Fields {
     path: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "method_names")]
     methods: Vec<String>,
     #[serde(default)]
     public: bool,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "scopes")]
     scopes: Vec<String>,
+}
+
+fn method_names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    value(from, "a list of HTTP methods, such as [GET, POST]")
+}
+
+fn scopes<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    value(from, "a list of scopes, such as [admin, users]")
+}
+
+impl<'de> Deserialize<'de> for Rule {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Fields::deserialize(from)?.into_rule().map_err(invalid)
+    }
+}
+
+impl Fields {
+    /// The error says what is expected.
+    fn into_rule(self) -> Result<Rule, &'static str> {
+        if self.public && !self.scopes.is_empty() {
+            return Err("either `public: true` or `scopes`");
+        }
+        let mut path = normalize(&self.path).into_owned();
+        // Its author may mean one segment. Opening everything below the path would then be unsafe.
+        let is_ambiguous = self.public && path.ends_with("/*");
+        if is_ambiguous {
+            path = format!("{}%2A", path.trim_end_matches('*'));
+        }
+        let path =
+            PathPattern::parse(&path).ok_or("a path such as /users/{id} or /files/{*rest}")?;
+        let methods = Methods::parse(&self.methods).ok_or("HTTP methods such as GET")?;
+        let mut check = RuleCheck::new(&path, &methods);
+        if is_ambiguous {
+            let message = "`*` at the end makes no path public: write {name} for one segment, or ** for everything below";
+            check.warn("path", message);
+        }
+        let is_separator = |c: char| c.is_whitespace() || c == ',';
+        if self
+            .scopes
+            .iter()
+            .any(|scope| scope.is_empty() || scope.contains(is_separator))
+        {
+            let message =
+                "a scope is one word: write several scopes as a list, such as [admin, users]";
+            check.warn("scopes", message);
+        }
+        Ok(Rule {
+            path,
+            methods: methods.into_list(),
+            access: match self.public {
+                true => Access::Public,
+                false => Access::Token {
+                    scopes: self.scopes,
+                },
+            },
+            check,
+        })
+    }
 }
 
 impl<'de> Deserialize<'de> for AccessRules {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let configured = CheckedRules::new(Vec::<Rule>::deserialize(from)?, |rule| {
+            (rule.path.shape(), &mut rule.methods, &rule.check)
+        });
+        let configured = configured.map_err(|(first, second)| {
+            invalid::<D::Error>(&format!(
+                "one rule for each path and method (access.{second} repeats access.{first})"
+            ))
+        })?;
         let mut rules = PathRules::default();
-        for fields in Vec::<Fields>::deserialize(from)? {
-            if fields.public && !fields.scopes.is_empty() {
-                return Err(invalid("either `public: true` or `scopes`"));
-            }
-            let methods = fields.methods.iter();
-            let methods: Result<Vec<Method>, _> = methods
-                .map(|method| method.to_ascii_uppercase().parse())
-                .collect();
-            let methods = methods.map_err(|_invalid| invalid("HTTP methods such as GET"))?;
-            let access = match fields.public {
-                true => Access::Public,
-                false => Access::Token {
-                    scopes: fields.scopes,
-                },
-            };
-            if !rules.insert(&fields.path, methods, access) {
-                return Err(invalid(
-                    "paths such as /users/{id} or /files/{*rest}, and one rule for each path and method",
-                ));
-            }
+        for rule in &configured.rules {
+            let is_added = rules.insert(
+                rule.path.as_str(),
+                rule.methods.clone(),
+                rule.access.clone(),
+            );
+            debug_assert!(is_added, "the rules are checked");
         }
-        Ok(Self { rules })
+        Ok(Self { rules, configured })
     }
 }
 
@@ -175,5 +272,37 @@ mod tests {
             let parsed: Result<AccessRules, _> = serde_json::from_str(rules);
             assert!(parsed.is_err(), "{rules}");
         }
+    }
+
+    #[test]
+    fn aliases_and_wildcard_methods_protect_their_paths() {
+        for path in ["/users/:id", "/users/*", "/users/*rest", "/users/**", "/**"] {
+            let rule = json!([{"path": path, "methods": ["*"], "scopes": ["admin"]}]);
+            let configured: AccessRules = serde_json::from_value(rule).unwrap();
+            assert_eq!(configured.warnings(), []);
+            for rules in [
+                configured,
+                AccessRules::new().with(path, Access::scope("admin")),
+            ] {
+                let access = rules.find(&Method::DELETE, "/users/7");
+                assert_eq!(access, Some(&Access::scope("admin")), "{path}");
+            }
+        }
+    }
+
+    #[test]
+    fn rules_that_cannot_work_open_nothing_and_have_a_warning() {
+        let rules: AccessRules = serde_json::from_value(json!([
+            {"path": "/users/:id", "public": true},
+            {"path": "/users/{id}", "scopes": ["admin"]},
+            {"path": "/news/*", "public": true},
+            {"path": "/a/<id>", "methods": ["DELTE"], "scopes": ["admin users"]},
+        ]))
+        .unwrap();
+        let keys: Vec<_> = rules.warnings().iter().map(|(key, _)| key).collect();
+        assert_eq!(keys, ["2.path", "3.path", "3.methods", "3.scopes", "0"]);
+        let access = rules.find(&Method::GET, "/users/7");
+        assert_eq!(access, Some(&Access::scope("admin")));
+        assert_eq!(rules.find(&Method::GET, "/news/7/drafts"), None);
     }
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use catena_middleware::Error;
-use http::request::Parts;
+use http::{Extensions, request::Parts};
 
-use crate::{TOKEN_MISSING, revocations::RevocationId};
+use crate::{AUTH_NOT_CONFIGURED, TOKEN_MISSING, revocations::RevocationId};
 
 /// Who sent a request, according to its token.
 ///
@@ -14,6 +14,10 @@ use crate::{TOKEN_MISSING, revocations::RevocationId};
 /// Requests for public paths have no identity, because their tokens are not read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity(Arc<VerifiedClaims>);
+
+/// The extension of requests that authentication has let pass without a token.
+#[derive(Clone, Copy)]
+pub(crate) struct PublicRequest;
 
 /// The claims of a token that was accepted.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,6 +37,22 @@ pub(crate) struct VerifiedClaims {
 impl Identity {
     pub(crate) fn new(claims: VerifiedClaims) -> Self {
         Self(Arc::new(claims))
+    }
+
+    /// The identity in the extensions of a request, such as `tonic::Request::extensions`. Fails with
+    /// 401 if the path is public, and with [`AUTH_NOT_CONFIGURED`] if the program does not check tokens.
+    pub fn of(extensions: &Extensions) -> Result<Self, Error> {
+        let missing = || {
+            match extensions.get::<PublicRequest>() {
+            Some(_) => Error::of(&TOKEN_MISSING).with_source(
+                "the handler needs an identity, but an access rule makes its path public, so no token is read",
+            ),
+            None => Error::of(&AUTH_NOT_CONFIGURED).with_source(
+                "the handler needs an identity: start this service with --auth and the settings that `catena ctl auth public` prints",
+            ),
+        }
+        };
+        extensions.get::<Self>().cloned().ok_or_else(missing)
     }
 
     /// The claim `sub`, such as the name of a user.
@@ -67,12 +87,11 @@ impl Identity {
     }
 }
 
-/// Fails with 401 if the path of the request is public.
+/// Fails like [`Identity::of`].
 impl<S: Send + Sync> FromRequestParts<S> for Identity {
     type Rejection = Error;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Error> {
-        let identity = parts.extensions.get::<Self>().cloned();
-        identity.ok_or_else(|| Error::of(&TOKEN_MISSING))
+        Self::of(&parts.extensions)
     }
 }

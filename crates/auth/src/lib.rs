@@ -3,6 +3,7 @@
 //! | you want to know | look at |
 //! |---|---|
 //! | which tokens are accepted | [`AuthSettings`], and `token/verify.rs` for the checks |
+//! | how a service verifies tokens without the private key | [`AuthSettings::public_file`] |
 //! | who may call which path | [`AccessRules`] |
 //! | who sent the current request | [`Identity`] |
 //! | how clients log in | [`Authenticator::log_in`], [`Accounts`] |
@@ -45,8 +46,8 @@ pub use identity::Identity;
 pub use login::{Account, Accounts, Tokens};
 pub use middleware::AuthMiddleware;
 pub use reasons::{
-    AUTH_NOT_READY, LOGIN_FAILED, SCOPE_MISSING, TOKEN_EXPIRED, TOKEN_INVALID, TOKEN_MISSING,
-    TOO_MANY_LOGINS,
+    AUTH_NOT_CONFIGURED, AUTH_NOT_READY, LOGIN_FAILED, SCOPE_MISSING, TOKEN_EXPIRED, TOKEN_INVALID,
+    TOKEN_MISSING, TOO_MANY_LOGINS,
 };
 pub use revocations::revoke;
 pub use saved_identity::SavedIdentity;

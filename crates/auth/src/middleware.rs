@@ -16,7 +16,8 @@ use catena_middleware::{
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 
 use crate::{
-    Access, AccessRules, Authenticator, Identity, SCOPE_MISSING, TOKEN_MISSING, revocable_response,
+    Access, AccessRules, Authenticator, Identity, SCOPE_MISSING, TOKEN_MISSING,
+    identity::PublicRequest, revocable_response,
 };
 
 /// The query parameter for browsers, which cannot set headers of WebSockets and event streams.
@@ -78,6 +79,8 @@ impl AuthMiddleware {
         let identity = sender.map_err(|error| Box::new(refuse(Protocol::of(request), error)))?;
         if let Some(identity) = &identity {
             request.extensions_mut().insert(identity.clone());
+        } else {
+            request.extensions_mut().insert(PublicRequest);
         }
         Ok(identity)
     }

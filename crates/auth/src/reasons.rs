@@ -10,6 +10,14 @@ pub static AUTH_NOT_READY: Reason = Reason::new(
     "the settings for authentication are not loaded yet",
 );
 
+/// A handler needs the sender of the request, but its program does not check tokens.
+pub static AUTH_NOT_CONFIGURED: Reason = Reason::new(
+    500,
+    "AUTH_NOT_CONFIGURED",
+    "此服务需要调用方的身份，但未启用认证：请使用 --auth 启动",
+    "this service needs the identity of the caller, but does not check tokens: start it with --auth",
+);
+
 /// The request has no token.
 pub static TOKEN_MISSING: Reason = Reason::new(
     401,

@@ -3,10 +3,14 @@
 use std::sync::Arc;
 
 use catena_client::{Kv, Result as StoreResult, request};
-use catena_middleware::Result;
+use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use super::{passwords, store_error};
+
+/// The most bytes of a name and its scopes, in JSON. In base64, they leave a sixth of the longest token
+/// for the other claims and the signature.
+const CLAIMS_BYTES_MAX: usize = 5 << 10;
 
 /// An account.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +57,16 @@ impl Accounts {
     }
 
     /// Creates or replaces an account. Its earlier refresh tokens stop working at once, and its
-    /// access tokens when they expire or a client tries to refresh them.
+    /// access tokens when they expire or a client tries to refresh them. Fails if the name and the
+    /// scopes do not fit into a token.
     pub async fn put(&self, account: &Account, password: String) -> Result<()> {
+        let claims = serde_json::json!([account.name, account.scopes.join(" ")]);
+        if claims.to_string().len() > CLAIMS_BYTES_MAX {
+            let message = format!(
+                "the name and the scopes do not fit into a token: use at most {CLAIMS_BYTES_MAX} bytes"
+            );
+            return Err(Error::new(400, "ACCOUNT_TOO_LARGE", message));
+        }
         let stored = StoredAccount {
             password: passwords::hash(password).await?,
             scopes: account.scopes.clone(),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use http::Uri;
 use serde::{Deserialize, Deserializer};
 
-use super::{Key, invalid};
+use super::{Key, invalid, value};
 
 /// A party whose tokens are accepted.
 #[derive(Clone, Debug)]
@@ -20,13 +20,22 @@ pub(crate) struct Issuer {
 }
 
 #[derive(Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(
+    rename_all = "kebab-case",
+    deny_unknown_fields,
+    expecting = "a table with `issuer`, `audience`, and `keys` or `jwks-url`"
+)]
 struct Fields {
     issuer: String,
+    #[serde(deserialize_with = "audience")]
     audience: OneOrMany,
     #[serde(default)]
     keys: Vec<Key>,
     jwks_url: Option<String>,
+}
+
+fn audience<'de, D: Deserializer<'de>>(from: D) -> Result<OneOrMany, D::Error> {
+    value(from, "a name, or a list of names")
 }
 
 /// A string or a list of strings.

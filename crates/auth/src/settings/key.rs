@@ -32,7 +32,10 @@ impl fmt::Debug for Key {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a table with `id`, `algorithm` and `key`"
+)]
 struct Fields {
     id: String,
     algorithm: String,

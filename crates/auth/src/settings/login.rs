@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 
-use super::invalid;
+use super::{invalid, value};
 
 /// The settings for clients that log in with a name and a password.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(
+    rename_all = "kebab-case",
+    deny_unknown_fields,
+    expecting = "a table with `access-ttl` and `refresh-ttl`"
+)]
 pub(crate) struct LoginSettings {
     /// The lifetime of access tokens.
     #[serde(default = "access_ttl", deserialize_with = "duration")]
@@ -27,9 +31,10 @@ fn refresh_ttl() -> Duration {
 }
 
 fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
-    let text = String::deserialize(from)?;
+    let expected = "a duration of at least 1s, such as 15m";
+    let text: String = value(from, expected)?;
     let duration = catena_text::duration(&text).ok();
     duration
         .filter(|duration| duration.as_secs() > 0)
-        .ok_or_else(|| invalid("a duration of at least 1s, such as 15m"))
+        .ok_or_else(|| invalid(expected))
 }

@@ -30,6 +30,7 @@
 mod issuer;
 mod key;
 mod login;
+mod public;
 mod template;
 
 pub(crate) use issuer::{Issuer, OneOrMany};
@@ -48,7 +49,11 @@ pub struct AuthSettings {
 }
 
 #[derive(Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(
+    rename_all = "kebab-case",
+    deny_unknown_fields,
+    expecting = "a table with a list `issuers`"
+)]
 struct Fields {
     issuers: Vec<Issuer>,
     #[serde(default)]
@@ -81,6 +86,14 @@ impl<'de> Deserialize<'de> for AuthSettings {
 }
 
 impl AuthSettings {
+    /// The settings that cannot work as they are written: their keys, such as `access.0.methods`, and
+    /// what to write instead.
+    pub fn warnings(&self) -> Vec<(String, String)> {
+        let warnings = self.access.warnings().iter();
+        let warnings = warnings.map(|(key, message)| (format!("access.{key}"), message.clone()));
+        warnings.collect()
+    }
+
     /// The issuer and the key for new tokens.
     pub(crate) fn signing_key(&self) -> Option<(&Issuer, &Key)> {
         self.issuers
@@ -90,6 +103,14 @@ impl AuthSettings {
 }
 
 /// An error that says what is expected, and never what was found, because that can be a secret.
-pub(crate) fn invalid<E: serde::de::Error>(expected: &'static str) -> E {
+pub(crate) fn invalid<E: serde::de::Error>(expected: &str) -> E {
     E::invalid_value(Unexpected::Other("another value"), &expected)
+}
+
+/// Reads a single value or a list of strings. Each error says what is `expected`.
+pub(crate) fn value<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    from: D,
+    expected: &str,
+) -> Result<T, D::Error> {
+    T::deserialize(from).map_err(|_rust_type| invalid(expected))
 }

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The longest token.
-const TOKEN_BYTES_MAX: usize = 8 << 10;
+pub(super) const TOKEN_BYTES_MAX: usize = 8 << 10;
 
 /// The tolerated difference between the clocks of two machines, in seconds.
 pub(crate) const LEEWAY_SECS: i64 = 30;

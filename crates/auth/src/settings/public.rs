@@ -1,0 +1,148 @@
+//! The public half of the settings, for services that verify tokens but must not be able to sign them.
+
+use std::collections::BTreeSet;
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use catena_middleware::{Error, Result};
+use jsonwebtoken::{Algorithm, DecodingKeyKind};
+use serde_json::{Value, json};
+use simple_asn1::{ASN1Block, BigInt, BigUint, oid, to_der};
+
+use super::{AuthSettings, Issuer, Key};
+
+impl AuthSettings {
+    /// A settings file that accepts the same tokens and has the same access rules, but has no private
+    /// keys and no logins. It is JSON, which is also valid YAML.
+    ///
+    /// With `jwks_url`, the file names this URL in place of the keys, so it stays valid when the keys
+    /// are replaced. Fails if a key is a secret for HS256, which has no public half.
+    pub fn public_file(&self, jwks_url: Option<&str>) -> Result<String> {
+        let with_keys = self.issuers.iter().filter(|issuer| !issuer.keys.is_empty());
+        let names: BTreeSet<_> = with_keys.map(|issuer| &issuer.name).collect();
+        if jwks_url.is_some() && names.len() != 1 {
+            // A key set does not name issuers, so each issuer could sign the tokens of the others.
+            return Err(refusal("a JWKS URL needs exactly one issuer with `keys`"));
+        }
+        let issuers = self
+            .issuers
+            .iter()
+            .map(|issuer| public_issuer(issuer, jwks_url));
+        let issuers: Vec<_> = issuers.collect::<Result<_>>()?;
+        let table = json!({"issuers": issuers, "access": self.access.to_settings()});
+        let checked = serde_json::from_value::<Self>(table.clone());
+        checked.map_err(|error| refusal(&error.to_string()))?;
+        Ok(format!("{:#}", json!({ "auth": table })))
+    }
+}
+
+fn public_issuer(issuer: &Issuer, jwks_url: Option<&str>) -> Result<Value> {
+    let keys: Vec<_> = issuer.keys.iter().map(public_key).collect::<Result<_>>()?;
+    let mut table = json!({"issuer": issuer.name, "audience": issuer.audience});
+    match (&issuer.jwks_url, jwks_url) {
+        (None, Some(url)) => table["jwks-url"] = json!(url),
+        (None, None) => table["keys"] = json!(keys),
+        (Some(url), _) => {
+            table["jwks-url"] = json!(url.to_string());
+            table["keys"] = json!(keys);
+        }
+    }
+    Ok(table)
+}
+
+/// A key in the settings, with its public half in PEM format.
+fn public_key(key: &Key) -> Result<Value> {
+    let sequence = |blocks| ASN1Block::Sequence(0, blocks);
+    let id = |id| ASN1Block::ObjectIdentifier(0, id);
+    let integer = |bytes| ASN1Block::Integer(0, BigInt::from(BigUint::from_bytes_be(bytes)));
+    let algorithm = match key.algorithm {
+        Algorithm::RS256 => vec![id(oid!(1, 2, 840, 113_549, 1, 1, 1)), ASN1Block::Null(0)],
+        Algorithm::ES256 => vec![
+            id(oid!(1, 2, 840, 10_045, 2, 1)),
+            id(oid!(1, 2, 840, 10_045, 3, 1, 7)),
+        ],
+        Algorithm::EdDSA => vec![id(oid!(1, 3, 101, 112))],
+        _ => {
+            return Err(refusal(
+                "a secret for HS256 has no public half: replace it with a key for ES256, as `catena ctl auth init` creates it",
+            ));
+        }
+    };
+    let bytes = match key.verifying.kind() {
+        DecodingKeyKind::SecretOrDer(bytes) => bytes.clone(),
+        DecodingKeyKind::RsaModulusExponent { n, e } => {
+            to_der(&sequence(vec![integer(n), integer(e)])).map_err(Error::internal)?
+        }
+    };
+    // A `SubjectPublicKeyInfo` of RFC 5280.
+    let bits = ASN1Block::BitString(0, bytes.len() * 8, bytes);
+    let der = to_der(&sequence(vec![sequence(algorithm), bits])).map_err(Error::internal)?;
+    let text = BASE64_STANDARD.encode(der);
+    let pem = format!("-----BEGIN PUBLIC KEY-----\n{text}\n-----END PUBLIC KEY-----\n");
+    Ok(json!({"id": key.id, "algorithm": key.algorithm, "key": pem}))
+}
+
+fn refusal(message: &str) -> Error {
+    Error::new(400, "NO_PUBLIC_SETTINGS", message.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
+
+    use super::*;
+    use crate::{authenticator::now, token::verify};
+
+    fn settings(issuers: &[&str], algorithm: &str, key: &str) -> AuthSettings {
+        let keys = json!([{"id": "1", "algorithm": algorithm, "key": key}]);
+        let issuer = |name| json!({"issuer": name, "audience": "shop", "keys": keys});
+        let issuers: Vec<_> = issuers.iter().map(issuer).collect();
+        let access = json!([{"path": "/news/:id", "methods": ["GET"], "public": true}]);
+        serde_json::from_value(json!({"issuers": issuers, "access": access, "login": {}})).unwrap()
+    }
+
+    fn read(file: &str) -> AuthSettings {
+        let mut file: Value = serde_json::from_str(file).unwrap();
+        serde_json::from_value(file["auth"].take()).unwrap()
+    }
+
+    #[test]
+    fn public_settings_verify_tokens_and_cannot_sign_them() {
+        for (name, algorithm) in [("ES256", &PKCS_ECDSA_P256_SHA256), ("EdDSA", &PKCS_ED25519)] {
+            let key = KeyPair::generate_for(algorithm).unwrap().serialize_pem();
+            let private = settings(&["one"], name, &key);
+            let file = private.public_file(None).unwrap();
+            let public = read(&file);
+            let token = private.sign("ann", &[], Duration::from_secs(60)).unwrap();
+            let issuer = &public.issuers[0];
+            let keys = issuer.keys.iter().map(|key| (issuer, key));
+            assert_eq!(verify(&token, keys, now()).unwrap().subject(), "ann");
+            assert!(public.signing_key().is_none(), "{name}");
+            assert_eq!(public.access.to_settings(), private.access.to_settings());
+            assert_eq!(public.public_file(None).unwrap(), file);
+        }
+    }
+
+    #[test]
+    fn a_url_replaces_the_keys_of_a_single_issuer() {
+        let key = KeyPair::generate().unwrap().serialize_pem();
+        let url = "https://shop.example.com/.well-known/jwks.json";
+        let one = settings(&["one"], "ES256", &key);
+        let public = read(&one.public_file(Some(url)).unwrap());
+        assert_eq!(public.issuers[0].jwks_url, url.parse().ok());
+        assert!(public.issuers[0].keys.is_empty());
+        assert!(one.public_file(Some("shop.example.com")).is_err());
+        let two = settings(&["one", "two"], "ES256", &key);
+        assert!(two.public_file(Some(url)).is_err());
+    }
+
+    #[test]
+    fn secrets_are_never_written() {
+        let settings = settings(&["one"], "HS256", "0123456789abcdef0123456789abcdef");
+        for url in [None, Some("https://shop.example.com/keys")] {
+            let error = settings.public_file(url).unwrap_err();
+            assert!(error.message().contains("no public half"), "{error}");
+        }
+    }
+}
