@@ -13,6 +13,7 @@ use catena_app::{
     auth::{self, Account, Accounts, AuthSettings},
 };
 use catena_client::Kv;
+use catena_registry::config::Format;
 
 use super::private_file::create_private_file;
 use crate::{
@@ -26,6 +27,9 @@ use crate::{
 
 /// The longest password.
 const PASSWORD_BYTES_MAX: usize = 1024;
+
+/// The longest name that `POST /auth/login` accepts.
+const NAME_CHARS_MAX: usize = 128;
 
 /// The longest token.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
@@ -47,7 +51,7 @@ pub(super) enum Command {
     Put {
         /// Name to log in with
         name: String,
-        /// A scope of the account, such as `admin`; can be repeated
+        /// A scope of the account, such as `admin`; can be repeated, or be a list with commas
         #[arg(long = "scope", value_name = "SCOPE")]
         scopes: Vec<String>,
     },
@@ -62,37 +66,79 @@ pub(super) enum Command {
     Token {
         /// Name of the program, which becomes the subject of the token
         subject: String,
-        /// A scope of the token, such as `metrics`; can be repeated
+        /// A scope of the token, such as `metrics`; can be repeated, or be a list with commas
         #[arg(long = "scope", value_name = "SCOPE")]
         scopes: Vec<String>,
         /// How long the token is valid
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = catena_text::duration)]
         ttl: Duration,
-        /// The settings with the key: a file, or `store` for the configuration documents of the
-        /// application named `auth`
-        #[arg(long, value_name = "FILE", default_value = "store")]
-        auth: String,
-        /// File with the keys that decrypt sealed values in documents
-        #[arg(long, value_name = "FILE", env = "CATENA_CONFIG_KEYS")]
-        config_keys: Option<String>,
+        #[command(flatten)]
+        source: Source,
+    },
+    /// Print the settings without their private keys, for services that only verify tokens
+    ///
+    /// Save the output as a file for `--auth FILE`, or publish it for `--auth store`.
+    Public {
+        /// Name this URL in place of the keys, so that services follow new keys by themselves; a
+        /// gateway publishes its keys at /.well-known/jwks.json
+        #[arg(long, value_name = "URL")]
+        jwks_url: Option<String>,
+        #[command(flatten)]
+        source: Source,
     },
     /// Revoke the token on standard input, and all tokens of the same login
     Revoke,
 }
 
+// Where the settings are. A doc comment would replace the help text of the subcommands.
+#[derive(clap::Args, Clone, Debug)]
+pub(super) struct Source {
+    /// The settings with the key: a file, or `store` for the configuration documents of the
+    /// application named `auth`
+    #[arg(long, value_name = "FILE", default_value = "store")]
+    auth: String,
+    /// File with the keys that decrypt sealed values in documents
+    #[arg(long, value_name = "FILE", env = "CATENA_CONFIG_KEYS")]
+    config_keys: Option<String>,
+}
+
+impl Source {
+    /// Reads the settings, and prints their warnings.
+    async fn read(&self, kv: Arc<dyn Kv>, namespace: &str) -> Result<AuthSettings> {
+        let keys = settings::keyring(
+            self.config_keys.as_deref(),
+            std::env::var(CONFIG_KEY_ENV).ok().as_deref(),
+        )?;
+        let source = AuthSource::parse(&self.auth).context("--auth must not be empty")?;
+        let settings = source.read(kv, namespace, keys).await;
+        let settings = settings.context("cannot read the settings for authentication")?;
+        for (key, message) in settings.warnings() {
+            crate::print_to_stderr(&format!("warning: auth.{key}: {message}"));
+        }
+        Ok(settings)
+    }
+}
+
 impl Command {
-    /// Whether the command uses the store. `token` does not need it if the key is in a file.
+    /// Whether the command uses the store. `token` and `public` do not if the settings are in a file.
     pub(super) fn needs_store(&self) -> bool {
         match self {
             Self::Init { .. } => false,
             Self::Put { .. } | Self::Ls | Self::Rm { .. } | Self::Revoke => true,
-            Self::Token { auth, .. } => matches!(AuthSource::parse(auth), Some(AuthSource::Store)),
+            Self::Token { source, .. } | Self::Public { source, .. } => {
+                AuthSource::parse(&source.auth) == Some(AuthSource::Store)
+            }
         }
     }
 }
 
 /// Creates a settings file.
 pub(super) fn init(file: &Path, issuer: &str) -> Result<()> {
+    ensure!(!issuer.is_empty(), "--issuer must not be empty");
+    ensure!(
+        Format::of_file(&file.to_string_lossy()) == Some(Format::Yaml),
+        "the settings are written in YAML, so the name of the file must end in .yaml or .yml"
+    );
     let text = AuthSettings::template(issuer).map_err(anyhow::Error::msg)?;
     create_private_file(file, &text)?;
     crate::print(&format!(
@@ -111,6 +157,11 @@ pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
         Command::Init { .. } => {}
         Command::Put { name, scopes } => {
             ensure!(!name.trim().is_empty(), "the name must not be empty");
+            ensure!(
+                name.chars().count() <= NAME_CHARS_MAX,
+                "the name is longer than {NAME_CHARS_MAX} characters, so it could not log in"
+            );
+            let scopes = split_scopes(&scopes);
             let account = Account { name, scopes };
             accounts
                 .put(&account, read_secret("password", PASSWORD_BYTES_MAX)?)
@@ -136,17 +187,17 @@ pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
             subject,
             scopes,
             ttl,
-            auth,
-            config_keys,
+            source,
         } => {
-            let keys = settings::keyring(
-                config_keys.as_deref(),
-                std::env::var(CONFIG_KEY_ENV).ok().as_deref(),
-            )?;
-            let source = AuthSource::parse(&auth).context("--auth must not be empty")?;
-            let settings = source.read(kv, namespace, keys).await;
-            let settings = settings.context("cannot read the settings for authentication")?;
-            crate::print(&settings.sign(&subject, &scopes, ttl).map_err(with_causes)?);
+            ensure!(ttl.as_secs() > 0, "--ttl must be at least 1s");
+            let settings = source.read(kv, namespace).await?;
+            let token = settings.sign(&subject, &split_scopes(&scopes), ttl);
+            crate::print(&token.map_err(with_causes)?);
+        }
+        Command::Public { jwks_url, source } => {
+            let settings = source.read(kv, namespace).await?;
+            let file = settings.public_file(jwks_url.as_deref());
+            crate::print(&file.map_err(with_causes)?);
         }
         Command::Revoke => {
             let token = read_secret("token", TOKEN_BYTES_MAX)?;
@@ -156,6 +207,13 @@ pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
         }
     }
     Ok(())
+}
+
+/// The scopes in the values of `--scope`, which commas or spaces separate.
+fn split_scopes(values: &[String]) -> Vec<String> {
+    let lists = values.iter().flat_map(|value| catena_text::list(value));
+    let scopes = lists.flat_map(str::split_whitespace);
+    scopes.map(str::to_owned).collect()
 }
 
 /// Reads a password or a token from standard input, without the line end. Error messages call it

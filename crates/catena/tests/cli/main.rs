@@ -6,6 +6,7 @@
     reason = "a test ends at the first surprise, in its helpers too"
 )]
 
+mod auth;
 mod completions;
 mod flags;
 mod local;
