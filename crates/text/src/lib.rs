@@ -15,16 +15,18 @@
 //! | URL | [`Url`] |
 //!
 //! Errors of [`decode`] and of values say what is expected, and never contain the text, because it
-//! may be a secret.
+//! may be a secret. [`printable`] prepares untrusted text for a terminal.
 
 mod decode;
 mod list;
+mod printable;
 mod type_description;
 mod url;
 mod value;
 
 pub use decode::{DecodeError, decode, position, read_file, secret};
 pub use list::{list, trim};
+pub use printable::printable;
 pub use type_description::type_description;
 pub use url::{Url, UrlError, without_user};
 pub use value::{ValueError, boolean, duration, nanoseconds, signed, unsigned};
