@@ -40,6 +40,7 @@ const SHARED: &[&[Case]] = &[
     discovery::watch::CASES,
     outages::disconnect::CASES,
     config::center::CASES,
+    config::invalid_documents::CASES,
     config::sealed_values::CASES,
     config::http_api::CASES,
     config::nacos::CASES,

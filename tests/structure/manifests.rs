@@ -20,7 +20,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("store", &["api", "runtime"]),
     ("client", &["api"]),
     ("etcdctl", &["client", "api", "text"]),
-    ("config", &["client", "runtime", "text"]),
+    ("config", &["client", "runtime", "telemetry", "text"]),
     ("registry", &["client", "config", "runtime", "api", "tls"]),
     ("middleware", &["telemetry", "api", "tls"]),
     ("auth", &["client", "config", "middleware", "redis", "text"]),

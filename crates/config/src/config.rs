@@ -4,7 +4,6 @@ use std::{fmt, sync::Arc};
 
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use tokio::{
     sync::{mpsc, watch},
     task::{JoinSet, spawn_blocking},
@@ -13,8 +12,10 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
-    ConfigOptions, Error, InvalidValue, LayerValue, Result, Status, StoreOptions, WatchedValue,
+    ConfigOptions, Error, InvalidValue, LayerValue, Parser, Result, Status, StoreOptions,
+    WatchedValue,
     apply::{Updater, watched_value},
+    error::catch_panic,
     listener::DEREGISTER_TIMEOUT,
     sources::{
         InitialLoad, LastGoodWriter, file_layers, follow_files, load_local_documents,
@@ -79,7 +80,7 @@ impl Config {
         let closing = CancellationToken::new();
         let start_reporting = |store: &StoreOptions| -> Result<_> {
             let reporter = store.listener_reporter(closing.clone())?;
-            let task = tokio::spawn(reporter.run(updater.status()));
+            let task = tokio::spawn(reporter.run(updater.clone()));
             Ok(AbortOnDropHandle::new(task))
         };
         let reporting_store = store.filter(|store| store.is_listed);
@@ -101,7 +102,7 @@ impl Config {
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         let current = self.inner.updater.current();
         current.documents.check_path(path)?;
-        tree::get(&current.tree, path)
+        catch_panic(|| tree::get(&current.tree, path))
     }
 
     /// The value at a path, kept up to date. A change is rejected if its value at this path is not
@@ -123,10 +124,42 @@ impl Config {
     ) -> Result<WatchedValue<T>> {
         self.inner.updater.current().documents.check_path(path)?;
         let check = Arc::new(check);
-        self.inner.updater.watch(|tree: &Value| {
+        self.inner.updater.watch(|snapshot| {
             let check = check.clone();
-            watched_value::create(path, tree, Box::new(move |value: &T| check(value)))
+            watched_value::at_path(path, snapshot, Box::new(move |value: &T| check(value)))
         })
+    }
+
+    /// The value that a parser reads from the whole configuration, kept up to date. A change is
+    /// rejected if the parser fails or panics.
+    pub fn watch_with<T: Send + Sync + 'static>(
+        &self,
+        parser: Parser<T>,
+    ) -> Result<WatchedValue<T>> {
+        let updater = &self.inner.updater;
+        updater.watch(|snapshot| watched_value::parsed(snapshot, parser.clone()))
+    }
+
+    /// Why the process should not serve requests with this configuration, and what to do.
+    ///
+    /// There is a problem if the store's documents were never read and there is no last good
+    /// configuration, or if a stored document is invalid and its last valid version is not known.
+    /// Both need [`StoreOptions::with_optional_store`]; otherwise the start fails.
+    ///
+    /// [`status`](Self::status) signals each change. When the problem ends, the watched values have
+    /// the documents, and their observers have been called.
+    pub fn problem(&self) -> Option<String> {
+        self.inner.updater.problem()
+    }
+
+    /// The current warnings of the parsers, each with the name of its document if that is known.
+    pub fn warnings(&self) -> Vec<String> {
+        let warnings = self.inner.updater.warnings().into_iter();
+        let lines = warnings.map(|warning| match &warning.document {
+            Some(document) => format!("{document}: {warning}"),
+            None => warning.to_string(),
+        });
+        lines.collect()
     }
 
     /// The value that each layer has at a path, weakest layer first.

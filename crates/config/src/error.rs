@@ -2,8 +2,11 @@
 //!
 //! No error text contains a configuration value, since errors are logged and sent to clients and
 //! values may be secrets. The texts name keys, paths, lines and expected types instead.
+//! Control characters in keys are escaped.
 
-use std::{fmt, path::Path, time::Duration};
+use std::{borrow::Cow, fmt, path::Path, time::Duration};
+
+use catena_text::printable;
 
 use crate::documents::name_syntax;
 
@@ -32,7 +35,7 @@ pub enum Error {
         limit: usize,
     },
     /// A document cannot be parsed.
-    #[error("{document}{}: {reason}", Position(*.line, *.column))]
+    #[error("{}{}: {reason}", printable(.document), Position(*.line, *.column))]
     Unreadable {
         /// The document.
         document: String,
@@ -44,7 +47,7 @@ pub enum Error {
         reason: &'static str,
     },
     /// A placeholder without a default refers to a key that does not exist.
-    #[error("{path}: ${{{key}}} is not configured")]
+    #[error("{}: ${{{}}} is not configured", printable(.path), printable(.key))]
     Unresolved {
         /// The path of the value with the placeholder.
         path: String,
@@ -52,13 +55,13 @@ pub enum Error {
         key: String,
     },
     /// Placeholders refer to one another in a cycle.
-    #[error("placeholders form a cycle: {chain}")]
+    #[error("placeholders form a cycle: {}", printable(.chain))]
     Cycle {
         /// The keys of the cycle: `a -> b -> a`.
         chain: String,
     },
     /// A placeholder is malformed, or its value does not fit into the string.
-    #[error("{path}: {reason}")]
+    #[error("{}: {reason}", printable(.path))]
     BadPlaceholder {
         /// The path of the value.
         path: String,
@@ -74,13 +77,13 @@ pub enum Error {
         fault: crate::SealError,
     },
     /// A required value is missing.
-    #[error("{path} is not configured")]
+    #[error("{} is not configured", printable(.path))]
     Missing {
         /// The path.
         path: String,
     },
     /// A value has the wrong type, or a key is unknown.
-    #[error("{path}: {}", TypeMismatch { expected, found })]
+    #[error("{}: {}", display_path(.path), TypeMismatch { expected, found })]
     Mistyped {
         /// The path.
         path: String,
@@ -155,6 +158,15 @@ impl Error {
         }
     }
 
+    /// An error that is displayed as `PATH: MESSAGE`.
+    pub(crate) fn explained(path: &str, message: String) -> Self {
+        Self::Mistyped {
+            path: path.to_owned(),
+            expected: message,
+            found: EXPLAINED,
+        }
+    }
+
     /// A stable identifier of the error, for programs and for answers to clients.
     pub fn reason(&self) -> &'static str {
         match self {
@@ -191,11 +203,11 @@ impl fmt::Display for Position {
 }
 
 /// A path for a message. The empty path is the whole document.
-fn display_path(path: &str) -> &str {
-    match path {
+pub(crate) fn display_path(path: &str) -> Cow<'_, str> {
+    printable(match path {
         "" => "the document",
         path => path,
-    }
+    })
 }
 
 /// Displays violations in one line.
@@ -206,7 +218,7 @@ impl fmt::Display for ViolationList<'_> {
         for (n, violation) in self.0.iter().enumerate() {
             let separator = if n == 0 { "" } else { "; " };
             let path = display_path(&violation.path);
-            write!(f, "{separator}{path} {}", violation.message)?;
+            write!(f, "{separator}{path} {}", printable(&violation.message))?;
         }
         Ok(())
     }
@@ -217,6 +229,9 @@ pub(crate) const UNKNOWN_KEY: &str = "an unknown key";
 
 /// The value of `found` in [`Error::Mistyped`] for a value of the right type that is not valid.
 pub(crate) const INVALID_VALUE: &str = "an invalid value";
+
+/// The value of `found` in [`Error::Mistyped`] if `expected` is the whole message.
+pub(crate) const EXPLAINED: &str = "a value that is not allowed";
 
 /// Displays [`Error::Mistyped`].
 struct TypeMismatch<'a> {
@@ -229,6 +244,7 @@ impl fmt::Display for TypeMismatch<'_> {
         match self.found {
             UNKNOWN_KEY => f.write_str("unknown key"),
             INVALID_VALUE => f.write_str("invalid value"),
+            EXPLAINED => f.write_str(&printable(self.expected)),
             found => write!(f, "expected {}, found {found}", self.expected),
         }
     }
@@ -244,6 +260,18 @@ pub(crate) fn check_limit(what: &'static str, actual: usize, limit: usize) -> Re
             limit,
         }),
     }
+}
+
+/// Runs code that reads a document, and turns its panic into an error: no document may end a
+/// process. The message of the panic is left out, because it may quote a value.
+pub(crate) fn catch_panic<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
+    catena_telemetry::panic::catch(read).unwrap_or_else(|_may_quote_a_value| {
+        Err(Error::Refused(vec![Violation {
+            path: String::new(),
+            rule: "valid",
+            message: "cannot be read: it makes its parser panic".to_owned(),
+        }]))
+    })
 }
 
 /// The state of a document whose current version is `version`.

@@ -23,6 +23,9 @@
 //! applied in order. After a compaction, a long disconnection or a loss of data in the store, only
 //! the latest version is applied.
 //!
+//! **Invalid documents** change nothing for a process that starts later either: it uses the last
+//! valid version from the history. If that version is not known, [`Config::problem`] says so.
+//!
 //! **Without the store** the last known documents stay in effect, also after a restart
 //! ([`StoreOptions::last_good`]).
 //!
@@ -46,7 +49,9 @@ mod sources;
 mod status;
 mod tree;
 
-pub use apply::{DocumentState, InvalidValue, Outcome, Report, Subscription, WatchedValue};
+pub use apply::{
+    DocumentState, InvalidValue, Outcome, Parser, Reader, Report, Subscription, WatchedValue,
+};
 pub use center::{Change, ConfigCenter, CurrentDocument, ExpectedVersion};
 pub use config::Config;
 #[doc(hidden)]

@@ -4,7 +4,11 @@
 //! with the process. The record is replaced when the state of a document changes, but at most every
 //! [`REPORT_INTERVAL_MIN`]: intermediate states are skipped.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use catena_client::{Backoff, Kv, Session, SessionOptions, pb::PutRequest, request};
 use serde::{Deserialize, Serialize};
@@ -15,10 +19,17 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use crate::{DocumentState, Layer, Outcome, Report, Status};
+use crate::{
+    DocumentState, Layer, Outcome, Report, Status,
+    apply::{Updater, Warning},
+};
 
 /// The shortest time between two writes of the record.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(250);
+
+/// The longest text about one document. Messages name keys, which can have any length, and the
+/// record must fit into a request.
+const ERROR_CHARS_MAX: usize = 2000;
 
 /// Pauses between attempts to get a lease.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
@@ -33,7 +44,7 @@ pub struct ListenerState {
     pub version: u64,
     /// What the instance did with this version.
     pub state: ListenerOutcome,
-    /// Why the version was rejected; empty otherwise.
+    /// Why the version was rejected. For a version in effect, its warnings, each after `warning: `.
     #[serde(default)]
     pub error: String,
 }
@@ -55,19 +66,26 @@ pub enum ListenerOutcome {
 pub(crate) type ListenerRecord = BTreeMap<String, ListenerState>;
 
 /// Converts a report to the record. The record has only documents from the store.
-fn listener_record(report: &Report, app: &str) -> ListenerRecord {
+fn listener_record(report: &Report, warnings: &BTreeSet<Warning>, app: &str) -> ListenerRecord {
     let stored = report.iter().filter(|((layer, _), _)| layer.is_stored());
     let entry = |((_, name), state): (&(Layer, Arc<str>), &DocumentState)| {
         let own = name.strip_prefix(app).and_then(|doc| doc.strip_prefix('/'));
+        // A warning without a document is shown with all of them.
+        let warnings = warnings.iter();
+        let warnings =
+            warnings.filter(|warning| warning.document.as_ref().is_none_or(|of| of == name));
+        let warnings: Vec<_> = warnings
+            .map(|warning| format!("warning: {warning}"))
+            .collect();
         let (outcome, error) = match &state.outcome {
-            Outcome::Applied => (ListenerOutcome::Applied, String::new()),
+            Outcome::Applied => (ListenerOutcome::Applied, warnings.join("; ")),
             Outcome::Rejected(error) => (ListenerOutcome::Rejected, error.to_string()),
-            Outcome::RestartRequired => (ListenerOutcome::RestartRequired, String::new()),
+            Outcome::RestartRequired => (ListenerOutcome::RestartRequired, warnings.join("; ")),
         };
         let listener = ListenerState {
             version: state.version,
             state: outcome,
-            error,
+            error: error.chars().take(ERROR_CHARS_MAX).collect(),
         };
         (own.unwrap_or(name).to_owned(), listener)
     };
@@ -87,7 +105,8 @@ pub(crate) struct ListenerReporter {
 
 impl ListenerReporter {
     /// Runs until shutdown. Gets a new lease whenever the old one is lost.
-    pub(crate) async fn run(self, mut status: watch::Receiver<Status>) {
+    pub(crate) async fn run(self, updater: Arc<Updater>) {
+        let mut status = updater.status();
         let mut backoff = BACKOFF;
         loop {
             let options = SessionOptions {
@@ -97,7 +116,7 @@ impl ListenerReporter {
             match Session::open(self.kv.clone(), options).await {
                 Ok(session) => {
                     backoff.reset();
-                    if self.report(&session, &mut status).await {
+                    if self.report(&session, &updater, &mut status).await {
                         // If the store is unreachable, the lease expires and deletes the record.
                         let _in_time = timeout(DEREGISTER_TIMEOUT, session.close()).await;
                         return;
@@ -116,11 +135,19 @@ impl ListenerReporter {
 
     /// Reports changes as long as the lease is valid. Returns true at shutdown, false if the lease
     /// is lost.
-    async fn report(&self, session: &Session, status: &mut watch::Receiver<Status>) -> bool {
+    async fn report(
+        &self,
+        session: &Session,
+        updater: &Updater,
+        status: &mut watch::Receiver<Status>,
+    ) -> bool {
         // The record in the store; `None` if it must be written again.
         let mut written = None;
         loop {
-            let record = listener_record(&status.borrow_and_update().report, &self.app);
+            let record = {
+                let status = status.borrow_and_update();
+                listener_record(&status.report, &updater.warnings(), &self.app)
+            };
             if written.as_ref() != Some(&record) {
                 match self.write(session, &record).await {
                     Ok(()) => written = Some(record),
@@ -193,10 +220,15 @@ mod tests {
                 state(1, Outcome::Applied),
             ),
         ]);
-        let text = serde_json::to_string(&listener_record(&report, "user")).unwrap();
+        let warnings = BTreeSet::from([Warning {
+            document: Some("user@eu/main".into()),
+            path: "b".to_owned(),
+            message: "has no effect".to_owned(),
+        }]);
+        let text = serde_json::to_string(&listener_record(&report, &warnings, "user")).unwrap();
         assert_eq!(
             text,
-            r#"{"_shared/base":{"version":3,"state":"restart_required","error":""},"main":{"version":7,"state":"rejected","error":"a is not configured"},"user@eu/main":{"version":1,"state":"applied","error":""}}"#
+            r#"{"_shared/base":{"version":3,"state":"restart_required","error":""},"main":{"version":7,"state":"rejected","error":"a is not configured"},"user@eu/main":{"version":1,"state":"applied","error":"warning: b: has no effect"}}"#
         );
     }
 }

@@ -6,9 +6,7 @@ use catena_client::Kv;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    AppName, Identity, Keyring, Layer, Result, SHARED, listener::ListenerReporter, sources::Scope,
-};
+use crate::{AppName, Identity, Keyring, Result, listener::ListenerReporter, sources::Scope};
 
 /// The sources of a configuration. Each is optional.
 #[derive(Clone, Default)]
@@ -100,10 +98,10 @@ impl StoreOptions {
         self
     }
 
-    /// Lets the process start without the store's documents if the store does not answer in time,
-    /// or if its documents are rejected, and there is no last good configuration. The other layers
-    /// are in effect then, and rejected documents are reported. By default, startup fails in these
-    /// cases.
+    /// Lets the process start without the store's documents if the store does not answer in time
+    /// and there is no last good configuration, and without an invalid document whose last valid
+    /// version is not known. [`Config::problem`](crate::Config::problem) then says what is missing.
+    /// By default, startup fails in these cases.
     #[must_use]
     pub fn with_optional_store(mut self) -> Self {
         self.begins_without = true;
@@ -120,17 +118,9 @@ impl StoreOptions {
 
     /// The applications whose documents the process uses, weakest first.
     pub(crate) fn scope(&self) -> Result<Scope> {
-        let mut apps = vec![
-            (Layer::Shared, AppName::new(&self.ns, SHARED)?),
-            (Layer::App, AppName::new(&self.ns, &self.app)?),
-        ];
-        if let Some(profile) = &self.profile {
-            let name = format!("{}@{profile}", self.app);
-            apps.push((Layer::Profile, AppName::new(&self.ns, &name)?));
-        }
         Ok(Scope {
-            apps,
             identity: self.identity.clone(),
+            ..Scope::new(&self.ns, &self.app, self.profile.as_deref())?
         })
     }
 

@@ -581,19 +581,21 @@ async fn start_without_the_store_can_use_defaults(fixture: &Fixture) -> Result<(
         StoreState::Stale(_)
     ));
     config.confirm();
+    ensure!(config.problem().is_some());
     center.publish(&name, rate(2), ExpectedVersion::Any).await?;
     switch.connect(fixture.kv.clone());
-    wait_for_rate(&watched, 2).await?;
+    wait_for_status(&config, |_| config.problem().is_none()).await?;
+    ensure!(watched.load().rate == 2);
     config.close().await?;
 
-    // With an invalid document the process starts with its defaults as well, and reports the
+    // With an invalid document the process starts with the last valid version, and reports the
     // rejection.
     let bad = change("[limits]\nrate = 'no'\n");
     center.publish(&name, bad, ExpectedVersion::Any).await?;
     let config = Config::open(own()).await?;
     let watched = config.watch::<Limits>("limits")?;
     config.confirm();
-    ensure!(watched.load().rate == 1);
+    ensure!(watched.load().rate == 2);
     wait_for_listener(
         &center,
         fixture,

@@ -2,6 +2,7 @@
 
 pub(crate) mod center;
 pub(crate) mod http_api;
+pub(crate) mod invalid_documents;
 pub(crate) mod nacos;
 pub(crate) mod nacos_api;
 pub(crate) mod nacos_clients;

@@ -3,7 +3,7 @@
 //! The applier is synchronous and does no I/O. Its caller determines the order of updates.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     sync::{Arc, Weak},
 };
 
@@ -11,7 +11,8 @@ use arc_swap::ArcSwap;
 use serde_json::Value;
 
 use super::{
-    DocumentState, Outcome, Report,
+    DocumentState, Fallbacks, Outcome, Report, Warning,
+    selection::Selection,
     watched_value::{AnyWatchedValue, PreparedUpdate},
 };
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
     documents::{Document, DocumentId, DocumentSet, ParsedDocument},
     error::check_limit,
     seal::Unsealer,
-    sources::Source,
+    sources::{Histories, History, Source},
     tree,
 };
 
@@ -34,18 +35,34 @@ pub(crate) struct Snapshot {
 
 type Notification = Box<dyn FnOnce() + Send>;
 
+type Documents = BTreeMap<DocumentId, Arc<Document>>;
+
+/// What an applier needs at startup besides the documents.
+#[derive(Default)]
+pub(crate) struct Startup {
+    pub(crate) fallbacks: Fallbacks,
+    /// Paths that are only read at startup.
+    pub(crate) restart_paths: Vec<String>,
+    pub(crate) unsealer: Unsealer,
+    /// Whether the process may start with a [`problem`](Applier::problem).
+    pub(crate) is_store_optional: bool,
+    /// Whether the store's documents are missing, because it has not answered.
+    pub(crate) is_store_unread: bool,
+}
+
 /// Applies updates to a configuration, or rejects them.
 pub(crate) struct Applier {
     /// The latest documents of all sources, in effect or not.
-    latest: BTreeMap<DocumentId, Arc<Document>>,
+    latest: Documents,
     /// Why the latest versions of documents were rejected.
     rejections: BTreeMap<DocumentId, Error>,
     current: Arc<ArcSwap<Snapshot>>,
     watched: Vec<Weak<dyn AnyWatchedValue>>,
     unsealer: Unsealer,
-    /// Sets of documents to use at startup if the store's documents are rejected; the best set is
-    /// first. Empty once the configuration is confirmed.
-    fallbacks: Vec<Vec<Arc<Document>>>,
+    /// Freed once the configuration is confirmed.
+    fallbacks: Fallbacks,
+    is_store_optional: bool,
+    is_store_unread: bool,
     /// Whether the process is known to work with the store's documents.
     is_confirmed: bool,
     /// Paths that are only read at startup.
@@ -71,19 +88,22 @@ struct PreparedChange {
     updates: Vec<PreparedUpdate>,
 }
 
+/// A change that leaves out the latest versions of some stored documents.
+struct PartialChange {
+    change: PreparedChange,
+    /// Why they are left out, by the name of the document.
+    errors: Vec<(Arc<str>, Error)>,
+}
+
 impl Applier {
-    /// Applies the initial documents of all sources. If they are rejected, the first usable
-    /// fallback replaces the store's documents.
-    pub(crate) fn start(
-        documents: Vec<Document>,
-        fallbacks: Vec<Vec<Arc<Document>>>,
-        restart_paths: Vec<String>,
-        unsealer: Unsealer,
-    ) -> Result<Self> {
-        let latest: BTreeMap<_, _> = documents
-            .into_iter()
-            .map(|document| (document.id.clone(), Arc::new(document)))
-            .collect();
+    /// Applies the initial documents of all sources. An invalid stored document is replaced by its
+    /// last valid version.
+    pub(crate) fn start(documents: Vec<Document>, mut startup: Startup) -> Result<Self> {
+        let latest = by_id(documents.into_iter().map(Arc::new));
+        for id in latest.keys().filter(|id| id.layer.is_stored()) {
+            let history = startup.fallbacks.histories.entry(id.name.clone());
+            history.or_insert_with(History::unknown);
+        }
         let empty = Snapshot {
             documents: DocumentSet::default(),
             tree: Value::Null,
@@ -97,10 +117,16 @@ impl Applier {
             rejections: BTreeMap::new(),
             current: Arc::new(ArcSwap::from_pointee(empty)),
             watched: Vec::new(),
-            unsealer,
-            fallbacks,
+            unsealer: startup.unsealer,
+            fallbacks: startup.fallbacks,
+            is_store_optional: startup.is_store_optional,
+            is_store_unread: startup.is_store_unread,
             is_confirmed: false,
-            restart_paths: restart_paths.into_iter().map(restart_path).collect(),
+            restart_paths: startup
+                .restart_paths
+                .into_iter()
+                .map(restart_path)
+                .collect(),
             notifications: VecDeque::new(),
             is_closed: false,
             latest,
@@ -108,9 +134,8 @@ impl Applier {
         match applier.prepare(&applier.latest) {
             Ok(change) => applier.commit(change),
             Err(error) => {
-                let change = applier.prepare_fallbacks().next();
-                applier.commit(change.ok_or_else(|| error.clone())?);
-                applier.mark_unapplied_as_rejected(&error);
+                let partial = applier.search_at_startup(&applier.latest, |_| Ok(()));
+                applier.commit_partial(partial.ok_or(error)?);
             }
         }
         applier.record_startup_values();
@@ -135,74 +160,102 @@ impl Applier {
         self.current.clone()
     }
 
-    /// Replaces all documents of a source. Returns whether a change came into effect; if not, the
-    /// report says what was rejected and why.
-    pub(crate) fn apply(&mut self, source: Source, documents: Vec<Document>) -> bool {
-        let changed = self.replace_documents(source, documents);
-        if changed.is_empty() {
-            return false;
-        }
-        for id in &changed {
-            self.rejections.remove(id);
-        }
-        let error = match self.prepare(&self.latest) {
-            Ok(change) => {
-                self.rejections.clear();
-                // Without a watched value, nothing has checked the change.
-                if self.watched.iter().any(|value| value.strong_count() > 0) {
-                    self.confirm();
-                }
-                self.commit(change);
-                return true;
+    /// Replaces the store's documents, as [`apply`](Self::apply) does. `replaced` are the documents
+    /// that gray rules replace. `histories` come with the first documents after a connection.
+    pub(crate) fn apply_stored(
+        &mut self,
+        documents: Vec<Document>,
+        replaced: Vec<Document>,
+        histories: Option<Histories>,
+    ) -> bool {
+        // A history may have a better version of a document that was rejected earlier.
+        let retries = histories.is_some() && !self.rejections.is_empty();
+        if let Some(mut histories) = histories {
+            // A working process knows what to use in place of an invalid document.
+            if self.is_confirmed && self.problem().is_none() {
+                histories.values_mut().for_each(History::assume_complete);
             }
-            Err(error) => error,
-        };
+            self.fallbacks.histories = histories;
+        }
+        self.is_store_unread = false;
+        for document in replaced {
+            self.fallbacks.remember(Arc::new(document));
+        }
+        self.apply_or_retry(Source::Store, documents, retries)
+    }
+
+    /// Replaces all documents of a source. Returns whether a change came into effect. The report
+    /// says what was rejected and why.
+    pub(crate) fn apply(&mut self, source: Source, documents: Vec<Document>) -> bool {
+        self.apply_or_retry(source, documents, false)
+    }
+
+    fn apply_or_retry(&mut self, source: Source, documents: Vec<Document>, retries: bool) -> bool {
+        let changed = self.replace_documents(source, documents);
+        let before = self.applied_documents();
+        if !changed.is_empty() || retries {
+            self.apply_changed(source, changed);
+        }
+        if self.is_confirmed {
+            self.free_fallbacks();
+        }
+        self.applied_documents() != before
+    }
+
+    fn apply_changed(&mut self, source: Source, changed: BTreeSet<DocumentId>) {
+        if let Ok(change) = self.prepare(&self.latest) {
+            self.rejections.clear();
+            self.commit(change);
+            // Without a watched value, nothing has checked the change.
+            if self.watched.iter().any(|value| value.strong_count() > 0) {
+                self.confirm();
+            }
+            return;
+        }
         // A document that was rejected earlier may be the cause, so the changed documents are tried
         // with only the documents in effect.
-        let mut candidates = self.applied_documents();
+        let mut documents = self.applied_documents();
         for id in &changed {
-            match self.latest.get(id) {
-                Some(document) => candidates.insert(id.clone(), document.clone()),
-                None => candidates.remove(id),
-            };
+            self.rejections.remove(id);
+            // A gray document and the document that it replaces exclude each other.
+            documents.retain(|other, _| !other.is_same_document(id));
+            let latest = self.latest.iter();
+            let latest = latest.filter(|(other, _)| other.is_same_document(id));
+            documents.extend(latest.map(|(id, document)| (id.clone(), document.clone())));
         }
-        match self.prepare(&candidates) {
-            Ok(change) => {
-                self.commit(change);
-                true
+        match self.prepare(&documents) {
+            Ok(change) => self.commit(change),
+            Err(error) => {
+                let errors = changed.into_iter().map(|id| (id, error.clone()));
+                self.rejections.extend(errors);
             }
-            Err(candidates_error) => {
-                let error = match candidates == self.latest {
-                    true => error,
-                    false => candidates_error,
-                };
-                for id in changed {
-                    self.rejections.insert(id, error.clone());
-                }
-                false
-            }
+        }
+        // The files of a directory change together, but stored documents are published one by one.
+        if source == Source::Store
+            && let Some(partial) = self.search(&self.applied_documents(), true, |_| Ok(()))
+        {
+            self.commit_partial(partial);
         }
     }
 
-    /// Adds a watched value, which `create` reads from a tree. If the current tree has no valid
-    /// value, the fallbacks are tried.
+    /// Adds a watched value, which `create` reads from a configuration. If the current one has no
+    /// valid value and is not confirmed, earlier versions of the stored documents are tried.
     pub(crate) fn watch<W>(
         &mut self,
-        create: impl Fn(&Value) -> Result<(W, Weak<dyn AnyWatchedValue>)>,
+        create: impl Fn(&Snapshot) -> Result<(W, Weak<dyn AnyWatchedValue>)>,
     ) -> Result<W> {
         self.watched.retain(|value| value.strong_count() > 0);
         check_limit("watched values", self.watched.len() + 1, WATCHED_VALUES_MAX)?;
-        let (watched, handle) = match create(&self.current.load().tree) {
+        let (watched, handle) = match create(&self.current.load()) {
             Ok(created) => created,
+            Err(error) if self.is_confirmed => return Err(error),
             Err(error) => {
-                let found = self.prepare_fallbacks().find_map(|change| {
-                    let created = create(&change.snapshot.tree).ok()?;
-                    Some((change, created))
-                });
-                let (change, created) = found.ok_or_else(|| error.clone())?;
-                self.commit(change);
+                let accepts = |snapshot: &Snapshot| create(snapshot).map(drop);
+                let partial = self.search_at_startup(&self.applied_documents(), accepts);
+                let partial = partial.ok_or(error)?;
+                let created = create(&partial.change.snapshot)?;
+                self.commit_partial(partial);
                 self.record_startup_values();
-                self.mark_unapplied_as_rejected(&error);
                 created
             }
         };
@@ -218,13 +271,62 @@ impl Applier {
     /// Records that the process works with the current configuration, which becomes the last good
     /// configuration.
     pub(crate) fn confirm(&mut self) {
-        self.fallbacks.clear();
         self.is_confirmed = true;
+        self.free_fallbacks();
     }
 
-    /// The store's documents that are in effect, if they are confirmed.
+    fn free_fallbacks(&mut self) {
+        let undetermined = self.undetermined().into_iter();
+        let names: Vec<_> = undetermined.map(|(id, _)| id.name.clone()).collect();
+        self.fallbacks.clear(names);
+    }
+
+    /// Why the documents in effect cannot be trusted, and what to do.
+    pub(crate) fn problem(&self) -> Option<String> {
+        if self.is_store_unread {
+            return Some(
+                "the configuration documents have not been read from the store yet: \
+                 check that the store runs and that its endpoints are correct"
+                    .to_owned(),
+            );
+        }
+        let (id, error) = self.undetermined().into_iter().next()?;
+        Some(format!(
+            "the configuration document {} is invalid ({error}), and its last valid version is not \
+             known: publish a valid version with `catena ctl config put`, or delete the document",
+            id.name
+        ))
+    }
+
+    /// The invalid stored documents that are not in effect in any version, although an unknown
+    /// version may have been valid.
+    fn undetermined(&self) -> Vec<(&DocumentId, &Error)> {
+        let applied = self.applied_documents();
+        let rejections = self.rejections.iter();
+        let undetermined = rejections.filter(|(id, _)| {
+            id.layer.is_stored()
+                && !self.fallbacks.is_complete(&id.name)
+                && stored_version(&applied, &id.name).is_none()
+        });
+        undetermined.collect()
+    }
+
+    /// The warnings of the parsers about the configuration in effect.
+    pub(crate) fn warnings(&self) -> BTreeSet<Warning> {
+        let watched = self.watched.iter().filter_map(Weak::upgrade);
+        watched.flat_map(|value| value.warnings()).collect()
+    }
+
+    /// Whether this version of a document is in effect.
+    pub(crate) fn is_in_effect(&self, document: &Document) -> bool {
+        let current = self.current.load();
+        let applied = current.documents.0.get(&document.id);
+        applied.is_some_and(|parsed| *parsed.document == *document)
+    }
+
+    /// The store's documents that are in effect, if they are confirmed and can be trusted.
     pub(crate) fn confirmed_documents(&self) -> Option<Vec<Arc<Document>>> {
-        if !self.is_confirmed {
+        if !self.is_confirmed || self.problem().is_some() {
             return None;
         }
         let current = self.current.load();
@@ -301,53 +403,75 @@ impl Applier {
             let id = document.id.clone();
             removed.remove(&id);
             if self.latest.get(&id).is_none_or(|known| **known != document) {
-                self.latest.insert(id.clone(), Arc::new(document));
+                let before = self.latest.insert(id.clone(), Arc::new(document));
+                // A value that is watched later may reject the new version.
+                if let Some(before) = before.filter(|_| id.layer.is_stored() && !self.is_confirmed)
+                {
+                    self.fallbacks.remember(before);
+                }
                 changed.insert(id);
             }
         }
         for id in removed {
             self.latest.remove(&id);
+            if stored_version(&self.latest, &id.name).is_none() {
+                self.fallbacks.histories.remove(&id.name);
+            }
             changed.insert(id);
         }
         changed
     }
 
     /// Parses, merges, resolves and checks documents without changing anything.
-    fn prepare(&self, documents: &BTreeMap<DocumentId, Arc<Document>>) -> Result<PreparedChange> {
-        let current = self.current.load();
-        let mut parsed = DocumentSet::default();
-        for (id, document) in documents {
-            let known = current.documents.0.get(id);
-            let known = known.filter(|known| Arc::ptr_eq(&known.document, document));
-            let document = match known {
-                Some(known) => known.clone(),
-                None => self.parse(document)?,
-            };
-            parsed.0.insert(id.clone(), document);
-        }
-        let tree = tree::resolve(&parsed.merged())?;
-        let mut updates = Vec::new();
-        for value in self.watched.iter().filter_map(Weak::upgrade) {
-            updates.extend(value.prepare(&current.tree, &tree)?);
-        }
-        Ok(PreparedChange {
-            snapshot: Snapshot {
-                documents: parsed,
-                tree,
-            },
-            updates,
-        })
+    fn prepare(&self, documents: &Documents) -> Result<PreparedChange> {
+        self.prepare_with(documents, |document| self.parse(document))
     }
 
-    /// Parses a document. Fails if it can no longer be read by path, since its values would vanish.
-    fn parse(&self, document: &Arc<Document>) -> Result<ParsedDocument> {
-        let parsed = ParsedDocument::parse(document.clone(), &self.unsealer)?;
+    fn prepare_with(
+        &self,
+        documents: &Documents,
+        mut parse: impl FnMut(&Arc<Document>) -> Result<ParsedDocument>,
+    ) -> Result<PreparedChange> {
+        let mut parsed = DocumentSet::default();
+        for (id, document) in documents {
+            parsed.0.insert(id.clone(), parse(document)?);
+        }
+        let tree = match self.unsealer.is_dry_run {
+            true => tree::resolve_known(&parsed.merged())?,
+            false => tree::resolve(&parsed.merged())?,
+        };
+        let snapshot = Snapshot {
+            documents: parsed,
+            tree,
+        };
         let current = self.current.load();
-        let before = current.documents.0.get(&document.id);
+        let mut updates = Vec::new();
+        for value in self.watched.iter().filter_map(Weak::upgrade) {
+            updates.extend(value.prepare(&current, &snapshot)?);
+        }
+        Ok(PreparedChange { snapshot, updates })
+    }
+
+    /// Parses a document. Fails if an earlier version could be read by path and this one cannot,
+    /// since its values would vanish.
+    fn parse(&self, document: &Arc<Document>) -> Result<ParsedDocument> {
+        let current = self.current.load();
+        let mut applied = current.documents.0.values();
+        let applied = applied.find(|parsed| parsed.document.id.is_same_document(&document.id));
+        if let Some(applied) = applied.filter(|parsed| parsed.document == *document) {
+            return Ok(applied.clone());
+        }
+        let parsed = ParsedDocument::parse(document.clone(), &self.unsealer)?;
+        let is_map = |version: &Arc<Document>| {
+            let parsed = ParsedDocument::parse(version.clone(), &self.unsealer);
+            parsed.is_ok_and(|parsed| parsed.non_map.is_none())
+        };
+        let was_map = || match applied {
+            Some(applied) => applied.non_map.is_none(),
+            None => self.fallbacks.versions(&document.id.name).any(is_map),
+        };
         match &parsed.non_map {
-            Some(content) if before.is_some_and(|before| before.non_map.is_none()) => {
-                Err(content.error.clone())
-            }
+            Some(content) if was_map() => Err(content.error.clone()),
             _ => Ok(parsed),
         }
     }
@@ -360,33 +484,91 @@ impl Applier {
         }
     }
 
-    /// The fallbacks that pass all checks, each in place of the store's documents.
-    fn prepare_fallbacks(&self) -> impl Iterator<Item = PreparedChange> {
-        self.fallbacks.iter().filter_map(|stored| {
-            let others = self.latest.iter();
-            let others = others.filter(|(id, _)| !id.layer.is_stored());
-            let others = others.map(|(id, document)| (id.clone(), document.clone()));
-            let stored = stored.iter();
-            let stored = stored.map(|document| (document.id.clone(), document.clone()));
-            self.prepare(&others.chain(stored).collect()).ok()
-        })
+    /// As [`search`](Self::search), for a process that has no valid configuration yet. Unless the
+    /// store is optional, the last valid version of each invalid document must be known.
+    fn search_at_startup(
+        &self,
+        base: &Documents,
+        accepts: impl Fn(&Snapshot) -> Result<()>,
+    ) -> Option<PartialChange> {
+        let partial = self.search(base, false, accepts)?;
+        let chosen = &partial.change.snapshot.documents.0;
+        let is_known = |name: &Arc<str>| {
+            self.fallbacks.is_complete(name) || chosen.keys().any(|id| id.name == *name)
+        };
+        let is_usable =
+            self.is_store_optional || partial.errors.iter().all(|(name, _)| is_known(name));
+        is_usable.then_some(partial)
     }
 
-    /// Marks the store's documents that are not in effect as rejected.
-    fn mark_unapplied_as_rejected(&mut self, error: &Error) {
+    /// Finds the newest versions of the stored documents that are valid together with the other
+    /// documents of `base`, and that `accepts` accepts.
+    fn search(
+        &self,
+        base: &Documents,
+        is_base_valid: bool,
+        accepts: impl Fn(&Snapshot) -> Result<()>,
+    ) -> Option<PartialChange> {
+        let is_stored = |document: &Arc<Document>| document.id.layer.is_stored();
+        let (stored, local): (Vec<_>, Vec<_>) = base.values().cloned().partition(is_stored);
+        let with_local = |stored: Vec<_>| by_id(stored.into_iter().chain(local.iter().cloned()));
+        let last_good = &self.fallbacks.last_good;
+        let all = self.latest.values().chain(&stored).chain(last_good);
+        let all = all.filter(|document| is_stored(document));
+        let names: BTreeSet<_> = all.map(|document| &document.id.name).collect();
+        let candidates = names.into_iter().map(|name| {
+            let latest = stored_version(&self.latest, name);
+            self.fallbacks
+                .candidates(name, latest, stored_version(base, name))
+        });
+        // Each version is parsed once. The candidates keep the addresses in use.
+        let mut parsed = HashMap::new();
+        let mut selection = Selection::new(candidates.collect(), |stored| {
+            let change = self.prepare_with(&with_local(stored), |document| {
+                let entry = parsed.entry(Arc::as_ptr(document));
+                entry.or_insert_with(|| self.parse(document)).clone()
+            })?;
+            accepts(&change.snapshot)
+        });
+        if is_base_valid {
+            selection.choose(&stored);
+        } else if !selection.find_valid(last_good) {
+            return None;
+        }
+        let (chosen, errors) = selection.improve();
+        let change = self.prepare(&with_local(chosen)).ok()?;
+        Some(PartialChange { change, errors })
+    }
+
+    fn commit_partial(&mut self, partial: PartialChange) {
+        self.commit(partial.change);
+        self.rejections.retain(|id, _| !id.layer.is_stored());
         let applied = self.applied_documents();
-        for (id, document) in &self.latest {
-            if id.layer.is_stored() && applied.get(id) != Some(document) {
-                self.rejections.insert(id.clone(), error.clone());
+        for (name, error) in partial.errors {
+            let versions = [&self.latest, &applied].map(|all| stored_version(all, &name));
+            for document in versions.into_iter().flatten() {
+                self.rejections.insert(document.id.clone(), error.clone());
             }
         }
     }
 
-    fn applied_documents(&self) -> BTreeMap<DocumentId, Arc<Document>> {
+    fn applied_documents(&self) -> Documents {
         let current = self.current.load();
         let applied = current.documents.0.iter();
         applied
             .map(|(id, parsed)| (id.clone(), parsed.document.clone()))
             .collect()
     }
+}
+
+fn by_id(documents: impl Iterator<Item = Arc<Document>>) -> Documents {
+    let entries = documents.map(|document| (document.id.clone(), document));
+    entries.collect()
+}
+
+/// The stored document with a name, in whichever layer it is.
+fn stored_version(documents: &Documents, name: &str) -> Option<Arc<Document>> {
+    let mut all = documents.iter();
+    let found = all.find(|(id, _)| id.layer.is_stored() && &*id.name == name);
+    found.map(|(_, document)| document.clone())
 }

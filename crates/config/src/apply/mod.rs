@@ -19,15 +19,25 @@
 //! and version 1 stays in effect, while other documents still change. When `_shared/base` defines
 //! `rate` later, `user/main` version 2 is applied, because each update first tries the latest
 //! versions of all documents together.
+//!
+//! A process that starts while a stored document is invalid uses the last valid version from the
+//! document's history: see `selection.rs`.
 
 mod applier;
+mod fallbacks;
+mod plain_text;
+mod reader;
 mod report;
+mod selection;
 #[cfg(test)]
 mod tests;
 mod updater;
 pub(crate) mod watched_value;
 
-pub(crate) use applier::{Applier, Snapshot};
+pub(crate) use applier::{Applier, Snapshot, Startup};
+pub(crate) use fallbacks::Fallbacks;
+pub(crate) use reader::Warning;
+pub use reader::{Parser, Reader};
 pub use report::{DocumentState, Outcome, Report};
 pub(crate) use updater::Updater;
 pub use watched_value::{InvalidValue, Subscription, WatchedValue};

@@ -34,17 +34,28 @@ fn app(version: u64, text: &str) -> Document {
 
 fn start(documents: Vec<Document>) -> Applier {
     let restart = vec!["server.port".to_owned()];
-    Applier::start(documents, Vec::new(), restart, Unsealer::default()).unwrap()
+    let startup = Startup {
+        restart_paths: restart,
+        ..Startup::default()
+    };
+    Applier::start(documents, startup).unwrap()
 }
 
-fn start_with_fallbacks(
+fn start_with_last_good(
     documents: Vec<Document>,
-    fallbacks: Vec<Vec<Document>>,
+    last_good: Vec<Document>,
+    is_store_optional: bool,
 ) -> Result<Applier> {
-    let fallbacks = fallbacks.into_iter();
-    let fallbacks = fallbacks.map(|stored| stored.into_iter().map(Arc::new).collect());
-    let restart = vec!["limits.rate".to_owned()];
-    Applier::start(documents, fallbacks.collect(), restart, Unsealer::default())
+    let startup = Startup {
+        fallbacks: Fallbacks {
+            last_good: last_good.into_iter().map(Arc::new).collect(),
+            ..Fallbacks::default()
+        },
+        restart_paths: vec!["limits.rate".to_owned()],
+        is_store_optional,
+        ..Startup::default()
+    };
+    Applier::start(documents, startup)
 }
 
 #[derive(Debug, PartialEq, Deserialize)]
@@ -53,7 +64,7 @@ struct Limits {
 }
 
 fn limits(applier: &mut Applier) -> Result<WatchedValue<Limits>> {
-    applier.watch(|tree| {
+    applier.watch(|snapshot| {
         let check = |limits: &Limits| match limits.rate {
             0 => Err(InvalidValue {
                 path: "rate",
@@ -61,7 +72,7 @@ fn limits(applier: &mut Applier) -> Result<WatchedValue<Limits>> {
             }),
             _ => Ok(()),
         };
-        watched_value::create("limits", tree, Box::new(check))
+        watched_value::at_path("limits", snapshot, Box::new(check))
     })
 }
 
@@ -204,7 +215,7 @@ fn the_last_good_configuration_replaces_an_invalid_one_at_startup() {
     // One cannot be parsed, and one is refused by the check of a watched value.
     for bad in ["not toml", "[limits]\nrate = 0"] {
         let mut applier =
-            start_with_fallbacks(vec![app(2, bad)], vec![vec![good.clone()]]).unwrap();
+            start_with_last_good(vec![app(2, bad)], vec![good.clone()], false).unwrap();
         let watched = limits(&mut applier).unwrap();
         assert_eq!(watched.load().rate, 5);
         assert!(matches!(
@@ -216,10 +227,10 @@ fn the_last_good_configuration_replaces_an_invalid_one_at_startup() {
         assert_eq!(applier.confirmed_documents().unwrap()[0].version, 3);
     }
     // A change without a watched value does not replace the last good configuration.
-    let mut applier = start_with_fallbacks(vec![good.clone()], vec![vec![good]]).unwrap();
+    let mut applier = start_with_last_good(vec![good.clone()], vec![good], false).unwrap();
     assert!(applier.apply(Source::Store, vec![app(2, "[limits]\nrate = 0")]));
     assert_eq!(limits(&mut applier).unwrap().load().rate, 5);
-    assert!(start_with_fallbacks(vec![app(2, "not toml")], Vec::new()).is_err());
+    assert!(start_with_last_good(vec![app(2, "not toml")], Vec::new(), false).is_err());
     let mut applier = start(vec![app(2, "[limits]\nrate = 0")]);
     assert!(limits(&mut applier).is_err());
 }
@@ -229,13 +240,13 @@ fn startup_can_continue_without_the_stores_documents() {
     let own = || document(Layer::Defaults, "defaults", 0, "[limits]\nrate = 4");
     for bad in ["not toml", "[limits]\nrate = 0"] {
         // A last good configuration that is rejected as well is skipped.
-        for fallbacks in [
-            vec![vec![]],
-            vec![vec![app(1, "[limits]\nrate = 0")], vec![]],
-        ] {
-            let mut applier = start_with_fallbacks(vec![own(), app(2, bad)], fallbacks).unwrap();
+        for last_good in [vec![], vec![app(1, "[limits]\nrate = 0")]] {
+            let mut applier =
+                start_with_last_good(vec![own(), app(2, bad)], last_good, true).unwrap();
             assert_eq!(limits(&mut applier).unwrap().load().rate, 4);
             applier.confirm();
+            assert!(applier.problem().unwrap().contains("user/main"));
+            assert_eq!(applier.confirmed_documents(), None);
             let Outcome::Rejected(_) = outcome(&applier, "user/main") else {
                 panic!("{bad} is not rejected");
             };
@@ -247,6 +258,7 @@ fn startup_can_continue_without_the_stores_documents() {
             ));
             // The values at startup are those in effect then, not those that were rejected.
             assert!(applier.apply(Source::Store, vec![app(3, "[limits]\nrate = 7")]));
+            assert_eq!(applier.problem(), None);
             assert_eq!(outcome(&applier, "user/main"), Outcome::RestartRequired);
             assert!(applier.apply(Source::Store, vec![app(4, "[limits]\nrate = 4")]));
             assert_eq!(outcome(&applier, "user/main"), Outcome::Applied);
@@ -270,9 +282,13 @@ fn sealed_values_are_unsealed_in_the_tree_and_masked_in_explain() {
     let unsealer = Unsealer {
         keys: keys.clone(),
         ns: "prod".to_owned(),
+        is_dry_run: false,
     };
-    let mut applier =
-        Applier::start(vec![app(1, &text("5"))], Vec::new(), Vec::new(), unsealer).unwrap();
+    let startup = Startup {
+        unsealer,
+        ..Startup::default()
+    };
+    let mut applier = Applier::start(vec![app(1, &text("5"))], startup).unwrap();
     let watched = limits(&mut applier).unwrap();
     assert_eq!(watched.load().rate, 5);
     let at =

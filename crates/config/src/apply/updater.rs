@@ -1,19 +1,23 @@
 //! [`Updater`]: applies updates from all sources, one at a time and in order of arrival.
 
-use std::sync::{Arc, Weak};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Weak},
+};
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
-use serde_json::Value;
 use tokio::sync::{Notify, mpsc, watch};
 use tracing::{info, warn};
 
-use super::{Applier, Outcome, Report, Snapshot, watched_value::AnyWatchedValue};
+use super::{
+    Applier, Fallbacks, Outcome, Report, Snapshot, Startup, Warning, watched_value::AnyWatchedValue,
+};
 use crate::{
     ConfigOptions, Error, Result, Status, StoreState,
     documents::Document,
     seal::Unsealer,
-    sources::{InitialLoad, LastGood, Source, SourceUpdate, StorePosition},
+    sources::{InitialLoad, LastGood, Source, SourceUpdate, StorePosition, StoreUpdate},
     status::log_changes,
 };
 
@@ -27,6 +31,9 @@ pub(crate) struct Updater {
     notifications_queued: Notify,
     status: watch::Sender<Status>,
     last_good: watch::Sender<LastGood>,
+    /// Parts of the status that [`Status`] has no fields for. Only changed while it is locked.
+    problem: Mutex<Option<String>>,
+    warnings: Mutex<BTreeSet<Warning>>,
 }
 
 struct State {
@@ -38,6 +45,14 @@ struct State {
 }
 
 impl State {
+    /// Applies an update of the store. Returns whether there is a new last good configuration.
+    fn apply_stored(&mut self, update: StoreUpdate) -> bool {
+        self.position = update.position;
+        let had_problem = self.applier.problem().is_some();
+        let applier = &mut self.applier;
+        applier.apply_stored(update.documents, update.replaced, update.histories) || had_problem
+    }
+
     /// The current configuration as a [`LastGood`], if it is confirmed.
     fn last_good(&mut self) -> Option<LastGood> {
         let documents = self.applier.confirmed_documents()?;
@@ -58,17 +73,23 @@ impl Updater {
         options: &ConfigOptions,
     ) -> Result<(Arc<Self>, mpsc::Receiver<SourceUpdate>)> {
         documents.extend(initial.documents);
-        let last_good = initial.last_good.map(|last_good| last_good.documents);
         let store = options.store.as_ref();
-        let may_start_without_store = store.is_some_and(|store| store.begins_without);
-        let no_documents = may_start_without_store.then(Vec::new);
-        let fallbacks = last_good.into_iter().chain(no_documents);
-        let unsealer = Unsealer {
-            keys: options.keys.clone(),
-            ns: store.map(|store| store.ns.clone()).unwrap_or_default(),
+        let startup = Startup {
+            is_store_unread: matches!(initial.state, StoreState::Stale(_))
+                && initial.last_good.is_none(),
+            is_store_optional: store.is_some_and(|store| store.begins_without),
+            fallbacks: Fallbacks {
+                histories: initial.histories,
+                last_good: initial.last_good.unwrap_or_default().documents,
+            },
+            restart_paths: options.restart.clone(),
+            unsealer: Unsealer {
+                keys: options.keys.clone(),
+                ns: store.map(|store| store.ns.clone()).unwrap_or_default(),
+                is_dry_run: false,
+            },
         };
-        let restart_paths = options.restart.clone();
-        let applier = Applier::start(documents, fallbacks.collect(), restart_paths, unsealer)?;
+        let applier = Applier::start(documents, startup)?;
         let report = applier.report();
         let mut rejected = report.clone();
         rejected.retain(|_, state| matches!(state.outcome, Outcome::Rejected(_)));
@@ -87,7 +108,10 @@ impl Updater {
             notifications_queued: Notify::new(),
             status,
             last_good: watch::channel(LastGood::default()).0,
+            problem: Mutex::default(),
+            warnings: Mutex::default(),
         };
+        updater.publish_problem();
         Ok((Arc::new(updater), initial.updates))
     }
 
@@ -99,8 +123,11 @@ impl Updater {
                 biased;
                 () = self.notifications_queued.notified() => {}
                 update = updates.recv() => match update {
-                    Some(SourceUpdate::Documents(source, documents, position)) => {
-                        self.apply(source, documents, position);
+                    Some(SourceUpdate::Documents(source, documents)) => {
+                        self.apply(source, |state| state.applier.apply(source, documents));
+                    }
+                    Some(SourceUpdate::Store(update)) => {
+                        self.apply(Source::Store, |state| state.apply_stored(update));
                     }
                     Some(SourceUpdate::Unavailable(source, error)) => {
                         self.mark_unavailable(source, error);
@@ -112,6 +139,8 @@ impl Updater {
             for notify in notifications {
                 notify();
             }
+            // After the observers, so that the problem ends only when they have the documents.
+            self.publish_problem();
         }
     }
 
@@ -124,6 +153,16 @@ impl Updater {
         self.status.subscribe()
     }
 
+    /// See [`Applier::problem`].
+    pub(crate) fn problem(&self) -> Option<String> {
+        self.problem.lock().clone()
+    }
+
+    /// See [`Applier::warnings`].
+    pub(crate) fn warnings(&self) -> BTreeSet<Warning> {
+        self.warnings.lock().clone()
+    }
+
     /// The last good configuration, each time there is a new one.
     pub(crate) fn last_good(&self) -> watch::Receiver<LastGood> {
         self.last_good.subscribe()
@@ -132,11 +171,12 @@ impl Updater {
     /// Adds a watched value: see [`Applier::watch`].
     pub(crate) fn watch<W>(
         &self,
-        create: impl Fn(&Value) -> Result<(W, Weak<dyn AnyWatchedValue>)>,
+        create: impl Fn(&Snapshot) -> Result<(W, Weak<dyn AnyWatchedValue>)>,
     ) -> Result<W> {
         let created = self.state.lock().applier.watch(create);
         self.notifications_queued.notify_one();
         self.publish_report();
+        self.publish_problem();
         created
     }
 
@@ -154,12 +194,9 @@ impl Updater {
         state.last_good()
     }
 
-    fn apply(&self, source: Source, documents: Vec<Document>, position: StorePosition) {
+    fn apply(&self, source: Source, apply: impl FnOnce(&mut State) -> bool) {
         let mut state = self.state.lock();
-        if source == Source::Store {
-            state.position = position;
-        }
-        if state.applier.apply(source, documents) {
+        if apply(&mut state) {
             self.publish_last_good(&mut state);
         }
         drop(state);
@@ -203,11 +240,35 @@ impl Updater {
     /// The report is created while the status is locked, so that threads cannot replace a newer
     /// report by an older one.
     fn update_report(&self, status: &mut Status) -> bool {
-        let report = self.state.lock().applier.report();
+        let state = self.state.lock();
+        let (report, warnings) = (state.applier.report(), state.applier.warnings());
+        drop(state);
         log_changes(&status.report, &report);
-        let changed = status.report != report;
+        let mut known = self.warnings.lock();
+        for warning in warnings.difference(&known) {
+            let document = warning.document.as_deref();
+            warn!(document, %warning, "configuration applied with a warning");
+        }
+        let changed = status.report != report || *known != warnings;
         status.report = report;
+        *known = warnings;
         changed
+    }
+
+    fn publish_problem(&self) {
+        self.status.send_if_modified(|_| {
+            let problem = self.state.lock().applier.problem();
+            let mut known = self.problem.lock();
+            if *known == problem {
+                return false;
+            }
+            match &problem {
+                Some(problem) => warn!(problem, "the configuration is incomplete"),
+                None => info!("the configuration is complete"),
+            }
+            *known = problem;
+            true
+        });
     }
 
     fn publish_last_good(&self, state: &mut State) {

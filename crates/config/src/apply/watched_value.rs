@@ -1,19 +1,23 @@
 //! [`WatchedValue`]: a typed part of the configuration that follows changes.
 
 use std::{
+    collections::BTreeSet,
     fmt,
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Weak},
 };
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use tokio::sync::watch;
 use tracing::error;
 
-use crate::{Error, Result, Violation, error::check_limit, tree};
+use super::{Parser, Snapshot, Warning, reader};
+use crate::{
+    Error, Result, Violation,
+    error::{catch_panic, check_limit},
+    tree,
+};
 
 /// The most observers of one value. A program that needs more has probably forgotten to drop
 /// subscriptions.
@@ -57,12 +61,15 @@ struct ChangeCount {
 }
 
 type Check<T> = Box<dyn Fn(&T) -> Result<(), InvalidValue> + Send + Sync>;
+type Read<T> = Box<dyn Fn(&Snapshot) -> Result<(T, BTreeSet<Warning>)> + Send + Sync>;
 type Observer<T> = Arc<dyn Fn(&Arc<T>) + Send + Sync>;
 
 struct SharedValue<T> {
-    path: String,
+    /// `None` if a parser reads the value from the whole configuration.
+    path: Option<String>,
     value: ArcSwap<T>,
-    check: Check<T>,
+    read: Read<T>,
+    warnings: Mutex<BTreeSet<Warning>>,
     changes: watch::Sender<ChangeCount>,
     observers: Mutex<Vec<(u64, Observer<T>)>>,
 }
@@ -122,7 +129,7 @@ impl<T> Clone for WatchedValue<T> {
 impl<T> fmt::Debug for WatchedValue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WatchedValue")
-            .field("path", &self.shared.path)
+            .field("path", &self.shared.path.as_deref().unwrap_or_default())
             .finish_non_exhaustive()
     }
 }
@@ -163,8 +170,15 @@ impl<T: Send + Sync> Unsubscribe for SharedValue<T> {
 
 /// A [`SharedValue`] of any type, as the applier uses it.
 pub(crate) trait AnyWatchedValue: Send + Sync {
-    /// Reads and checks the value in the next tree; `None` if it is unchanged.
-    fn prepare(self: Arc<Self>, before: &Value, next: &Value) -> Result<Option<PreparedUpdate>>;
+    /// Reads and checks the value in the next configuration; `None` if it is unchanged.
+    fn prepare(
+        self: Arc<Self>,
+        before: &Snapshot,
+        next: &Snapshot,
+    ) -> Result<Option<PreparedUpdate>>;
+
+    /// The warnings about the current value.
+    fn warnings(&self) -> BTreeSet<Warning>;
 
     /// Ends all waits for a change.
     fn close(&self);
@@ -177,8 +191,12 @@ pub(crate) struct PreparedUpdate {
     pub(crate) notify: Box<dyn FnOnce() + Send>,
 }
 
-fn read_checked<T: DeserializeOwned>(path: &str, tree: &Value, check: &Check<T>) -> Result<T> {
-    let value = tree::get(tree, path)?;
+fn read_checked<T: DeserializeOwned>(
+    path: &str,
+    snapshot: &Snapshot,
+    check: &Check<T>,
+) -> Result<T> {
+    let value = tree::get(&snapshot.tree, path)?;
     match check(&value) {
         Ok(()) => Ok(value),
         Err(invalid) => Err(Error::Refused(vec![Violation {
@@ -192,21 +210,46 @@ fn read_checked<T: DeserializeOwned>(path: &str, tree: &Value, check: &Check<T>)
     }
 }
 
-/// Reads a value from a tree. Returns one handle for readers and one for the applier.
-pub(crate) fn create<T: DeserializeOwned + Send + Sync + 'static>(
+/// One handle of a value for its readers, and one for the applier.
+type Handles<T> = (WatchedValue<T>, Weak<dyn AnyWatchedValue>);
+
+/// Reads the value at a path.
+pub(crate) fn at_path<T: DeserializeOwned + Send + Sync + 'static>(
     path: &str,
-    tree: &Value,
+    snapshot: &Snapshot,
     check: Check<T>,
-) -> Result<(WatchedValue<T>, Weak<dyn AnyWatchedValue>)> {
-    let value = read_checked(path, tree, &check)?;
+) -> Result<Handles<T>> {
+    let own_path = path.to_owned();
+    let read = move |snapshot: &Snapshot| {
+        read_checked(&own_path, snapshot, &check).map(|value| (value, BTreeSet::new()))
+    };
+    create(Some(path.to_owned()), snapshot, Box::new(read))
+}
+
+/// Reads a value with a parser.
+pub(crate) fn parsed<T: Send + Sync + 'static>(
+    snapshot: &Snapshot,
+    parser: Parser<T>,
+) -> Result<Handles<T>> {
+    let read = move |snapshot: &Snapshot| reader::run(&parser, snapshot);
+    create(None, snapshot, Box::new(read))
+}
+
+fn create<T: Send + Sync + 'static>(
+    path: Option<String>,
+    snapshot: &Snapshot,
+    read: Read<T>,
+) -> Result<Handles<T>> {
+    let (value, warnings) = catch_panic(|| read(snapshot))?;
     let (sender, changes) = watch::channel(ChangeCount {
         count: 0,
         closed: false,
     });
     let shared = Arc::new(SharedValue {
-        path: path.to_owned(),
+        path,
         value: ArcSwap::from_pointee(value),
-        check,
+        read,
+        warnings: Mutex::new(warnings),
         changes: sender,
         observers: Mutex::default(),
     });
@@ -221,17 +264,36 @@ pub(crate) fn create<T: DeserializeOwned + Send + Sync + 'static>(
     Ok((watched, any))
 }
 
-impl<T: DeserializeOwned + Send + Sync + 'static> AnyWatchedValue for SharedValue<T> {
-    fn prepare(self: Arc<Self>, before: &Value, next: &Value) -> Result<Option<PreparedUpdate>> {
-        if tree::lookup(before, &self.path) == tree::lookup(next, &self.path) {
+impl<T: Send + Sync + 'static> AnyWatchedValue for SharedValue<T> {
+    fn prepare(
+        self: Arc<Self>,
+        before: &Snapshot,
+        next: &Snapshot,
+    ) -> Result<Option<PreparedUpdate>> {
+        let is_unchanged = match &self.path {
+            Some(path) => tree::lookup(&before.tree, path) == tree::lookup(&next.tree, path),
+            None => before.tree == next.tree && reader::own_keys(before) == reader::own_keys(next),
+        };
+        if is_unchanged && self.path.is_some() {
             return Ok(None);
         }
-        let value = Arc::new(read_checked(&self.path, next, &self.check)?);
+        // A parser also runs for an unchanged value: its warnings may belong to other documents.
+        let (value, warnings) = catch_panic(|| (self.read)(next))?;
+        let value = (!is_unchanged).then(|| Arc::new(value));
         let (shared, stored) = (self.clone(), value.clone());
         Ok(Some(PreparedUpdate {
-            store: Box::new(move || shared.value.store(stored)),
-            notify: Box::new(move || self.notify(&value)),
+            store: Box::new(move || {
+                *shared.warnings.lock() = warnings;
+                if let Some(value) = stored {
+                    shared.value.store(value);
+                }
+            }),
+            notify: Box::new(move || value.iter().for_each(|value| self.notify(value))),
         }))
+    }
+
+    fn warnings(&self) -> BTreeSet<Warning> {
+        self.warnings.lock().clone()
     }
 
     fn close(&self) {
@@ -245,9 +307,9 @@ impl<T> SharedValue<T> {
         // Cloned, so that an observer may subscribe and unsubscribe.
         let observers = self.observers.lock().clone();
         for (_, observer) in observers {
-            if catch_unwind(AssertUnwindSafe(|| observer(value))).is_err() {
+            if catena_telemetry::panic::catch(|| observer(value)).is_err() {
                 error!(
-                    path = self.path,
+                    path = self.path.as_deref().unwrap_or_default(),
                     "an observer of the configuration panicked"
                 );
             }

@@ -10,10 +10,11 @@ use catena_client::{
 };
 use futures_util::future::try_join;
 
-use super::shared_watch::SharedWatches;
+use super::{parsers::AppParser, shared_watch::SharedWatches};
 use crate::{
-    AppName, DocumentName, DocumentVersion, Error, Format, ListenerState, Meta, Result,
+    AppName, DocumentName, DocumentVersion, Error, Format, ListenerState, Meta, Result, SHARED,
     documents::{KeyKind, sha256},
+    listener::ListenerRecord,
 };
 
 /// The most retries of reading a document's keys while the store compacts its history.
@@ -24,6 +25,7 @@ const READ_RETRIES_MAX: usize = 4;
 pub struct ConfigCenter {
     pub(super) kv: Arc<dyn Kv>,
     pub(super) watches: SharedWatches,
+    pub(super) parsers: Arc<Vec<AppParser>>,
 }
 
 /// The current version of a document.
@@ -43,6 +45,7 @@ impl ConfigCenter {
         Self {
             kv,
             watches: SharedWatches::default(),
+            parsers: Arc::default(),
         }
     }
 
@@ -84,6 +87,28 @@ impl ConfigCenter {
         let response = self.kv.range(request::get_prefix(prefix.clone())).await?;
         Ok(parse_by_name(&response, prefix.len(), |value| {
             serde_json::from_slice(value).ok()
+        }))
+    }
+
+    /// The state of a document at each instance that may use it; `None` if the instance has not
+    /// received the document.
+    ///
+    /// For a document of a profile, these are all instances of the application. For a document of
+    /// `_shared`, they are all instances of the namespace, named `{application}/{instance}`.
+    pub async fn document_listeners(
+        &self,
+        name: &DocumentName,
+    ) -> Result<BTreeMap<String, Option<ListenerState>>> {
+        let app = name.app().app();
+        let entry = match app == SHARED || app.contains('@') {
+            true => format!("{app}/{}", name.doc()),
+            false => name.doc().to_owned(),
+        };
+        let prefix = name.app().listeners_prefix();
+        let response = self.kv.range(request::get_prefix(prefix.clone())).await?;
+        Ok(parse_by_name(&response, prefix.len(), |value| {
+            let mut record: ListenerRecord = serde_json::from_slice(value).ok()?;
+            Some(record.remove(&entry))
         }))
     }
 

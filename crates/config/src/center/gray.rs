@@ -40,7 +40,7 @@ impl ConfigCenter {
         check_limit("bytes in a gray rule", value.len(), PUBLISHED_BYTES_MAX)?;
         for _ in 0..ATTEMPTS_MAX {
             let (stored, _) = self.read(name).await?;
-            check_gray_content(name, gray, &stored)?;
+            self.check_gray_content(name, gray, &stored).await?;
             let rules = self.gray_rules(name).await?;
             let others = rules.keys().filter(|other| *other != rule).count();
             check_limit("gray rules of a document", others + 1, RULES_MAX)?;
@@ -117,17 +117,23 @@ impl ConfigCenter {
             _ => Ok(()),
         }
     }
-}
 
-/// Checks the content of a rule like a publication of the document.
-fn check_gray_content(name: &DocumentName, gray: &GrayRule, stored: &StoredState) -> Result<()> {
-    let current = stored.content.as_ref().ok_or_else(|| not_found(name))?;
-    let format = gray
-        .format
-        .unwrap_or_else(|| stored.meta_or_default(name, &current.value).format);
-    let content = Bytes::from(gray.content.clone());
-    check_new_content(name, format, &content)?;
-    check_content(name, format, &content, stored.schema.as_ref())
+    /// Checks the content of a rule like a publication of the document.
+    async fn check_gray_content(
+        &self,
+        name: &DocumentName,
+        gray: &GrayRule,
+        stored: &StoredState,
+    ) -> Result<()> {
+        let current = stored.content.as_ref().ok_or_else(|| not_found(name))?;
+        let format = gray
+            .format
+            .unwrap_or_else(|| stored.meta_or_default(name, &current.value).format);
+        let content = Bytes::from(gray.content.clone());
+        check_new_content(name, format, &content)?;
+        check_content(name, format, &content, stored.schema.as_ref())?;
+        self.check_with_parsers(name, format, &content, true).await
+    }
 }
 
 fn rule_not_found(name: &DocumentName, rule: &str) -> Error {

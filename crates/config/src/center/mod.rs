@@ -22,6 +22,7 @@ mod delete;
 mod event_log;
 mod gray;
 mod history;
+mod parsers;
 mod publish;
 pub mod schema;
 mod shared_watch;

@@ -159,6 +159,8 @@ impl ConfigCenter {
                 &publication,
                 extra.was_published,
             )?;
+            self.check_with_parsers(name, meta.format, &change.content, false)
+                .await?;
             let last_to_delete = self
                 .last_version_to_delete(name, meta.version, meta.at_ms)
                 .await?;

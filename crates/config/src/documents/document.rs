@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::{Content, Format, Layer};
+use super::{Content, Format, Layer, SHARED};
 use crate::{Error, Result, seal::Unsealer, tree};
 
 /// Identifies a document. Documents are merged in this order: by layer, then by name.
@@ -14,6 +14,24 @@ pub(crate) struct DocumentId {
     pub(crate) layer: Layer,
     /// The file's path, or `{application}/{document}` in the store.
     pub(crate) name: Arc<str>,
+}
+
+impl DocumentId {
+    /// The name without the application or the directory.
+    pub(crate) fn short_name(&self) -> &str {
+        self.name.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// Whether this is a stored document of the process's application or profile.
+    pub(crate) fn is_own(&self) -> bool {
+        self.layer.is_stored() && self.name.split('/').next() != Some(SHARED)
+    }
+
+    /// Whether both are the same document. A gray rule moves a stored document to another layer.
+    pub(crate) fn is_same_document(&self, other: &Self) -> bool {
+        self == other
+            || (self.name == other.name && self.layer.is_stored() && other.layer.is_stored())
+    }
 }
 
 /// A document as its source returned it.
@@ -76,7 +94,7 @@ impl ParsedDocument {
     pub(crate) fn parse(document: Arc<Document>, unsealer: &Unsealer) -> Result<Self> {
         // A plain text document has one key: its name without the application or the directory.
         let DocumentId { layer, name } = &document.id;
-        let short_name = name.rsplit_once('/').map_or(&**name, |(_, last)| last);
+        let short_name = document.id.short_name();
         let content = document.format.parse(short_name, &document.bytes)?;
         if let Some(error) = content.path_error(name) {
             return Self::from_non_map(document, content, error);

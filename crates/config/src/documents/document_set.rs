@@ -4,7 +4,7 @@
 //! weakest layer first. So the order of changes has no influence on the result, and when a layer
 //! removes a key, the value of the next weaker layer takes effect.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use serde_json::{Map, Value};
 
@@ -36,6 +36,16 @@ impl DocumentSet {
             Some(content) => Err(content.error.clone()),
             None => Ok(()),
         }
+    }
+
+    /// The name of the strongest document that sets a path, or else the nearest path above it.
+    pub(crate) fn origin(&self, path: &str) -> Option<Arc<str>> {
+        let paths = [path].into_iter().chain(tree::ancestors(path));
+        paths.filter(|path| !path.is_empty()).find_map(|path| {
+            let mut strongest_first = self.0.iter().rev();
+            let (id, _) = strongest_first.find(|(_, parsed)| parsed.has_path(path))?;
+            Some(id.name.clone())
+        })
     }
 
     /// The value of each document at a path, weakest layer first. Sealed values are masked.
@@ -79,8 +89,6 @@ impl fmt::Debug for LayerValue {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use proptest::prelude::*;
     use serde_json::json;
 

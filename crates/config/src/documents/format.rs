@@ -14,7 +14,10 @@ use super::{
     unique_keys::{DUPLICATE_KEY, UniqueKeys},
     yaml,
 };
-use crate::{Error, Result, error::check_limit};
+use crate::{
+    Error, Result,
+    error::{catch_panic, check_limit},
+};
 
 /// The largest document that is accepted, in bytes.
 pub const DOCUMENT_BYTES_MAX: usize = 1024 * 1024;
@@ -77,7 +80,7 @@ impl Format {
     /// Parses a document. An empty document of a structured format is an empty map.
     pub(crate) fn parse(self, document: &str, bytes: &[u8]) -> Result<Content> {
         check_limit("bytes of a document", bytes.len(), DOCUMENT_BYTES_MAX)?;
-        let parsed = match (self, std::str::from_utf8(bytes)) {
+        let parse = || match (self, std::str::from_utf8(bytes)) {
             // Decoding would change its line ends.
             (Self::Text, Ok(text)) => Ok(plain_text(document, text)),
             _ => decode(bytes).and_then(|text| match self {
@@ -88,7 +91,7 @@ impl Format {
                 Self::Text => Ok(plain_text(document, &text)),
             }),
         };
-        parsed.map_err(|error| unreadable(document, error))
+        catch_panic(|| parse().map_err(|error| unreadable(document, error)))
     }
 
     /// Parses a document that is about to be published.

@@ -65,6 +65,15 @@ impl AppName {
         format!("{}/v1/{}/{}/", kind.root(), self.ns, self.app)
     }
 
+    /// The prefix of the records of all instances that may use this application's documents.
+    pub(crate) fn listeners_prefix(&self) -> String {
+        let namespace = format!("{}/v1/{}/", KeyKind::Listener.root(), self.ns);
+        match self.app.split('@').next() {
+            Some(SHARED) | None => namespace,
+            Some(application) => format!("{namespace}{application}/"),
+        }
+    }
+
     pub(crate) fn listener_key(&self, instance: &str) -> Result<String> {
         check_name("instance", instance)?;
         Ok(format!("{}{instance}", self.prefix(KeyKind::Listener)))

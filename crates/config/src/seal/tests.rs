@@ -16,6 +16,7 @@ fn unsealer(keys: &Keyring) -> Unsealer {
     Unsealer {
         keys: keys.clone(),
         ns: "prod".to_owned(),
+        is_dry_run: false,
     }
 }
 

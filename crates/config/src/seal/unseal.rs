@@ -14,9 +14,19 @@ pub(crate) struct Unsealer {
     pub(crate) keys: Keyring,
     /// The namespace of the store's documents.
     pub(crate) ns: String,
+    /// Whether this is the check of a publisher, who has neither the keys nor the environment of
+    /// the service. Sealed values then become [`tree::UNKNOWN`].
+    pub(crate) is_dry_run: bool,
 }
 
 impl Unsealer {
+    pub(crate) fn dry_run() -> Self {
+        Self {
+            is_dry_run: true,
+            ..Self::default()
+        }
+    }
+
     /// Unseals all values in a document's tree. Returns `None` if it has no sealed values.
     ///
     /// `document` is `{app}/{doc}` for a document from the store, otherwise `None`. Secrets are
@@ -26,6 +36,9 @@ impl Unsealer {
             return Ok(None);
         }
         let unseal = |path: &str, envelope: &Envelope<'_>| {
+            if self.is_dry_run {
+                return Ok(tree::UNKNOWN.into());
+            }
             let document = document.ok_or(SealError::NOT_IN_STORE)?;
             let associated_data = format!("{}/{document}/{path}", self.ns);
             let secret = self.keys.unseal(envelope, associated_data)?;

@@ -15,7 +15,7 @@ use std::{
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use tokio::{net::unix::pipe, sync::mpsc, task::spawn_blocking, time::sleep};
 
-use super::{Source, SourceUpdate, StorePosition};
+use super::{Source, SourceUpdate};
 use crate::{
     DOCUMENT_BYTES_MAX, Error, Format, Layer, Result,
     documents::{Document, DocumentId},
@@ -144,8 +144,7 @@ async fn follow_events(
         let reading = path.to_owned();
         let read = spawn_blocking(move || read(layer, &reading)).await;
         let documents = read.map_err(|_panicked_or_stopping| Error::Closed)??;
-        let update =
-            SourceUpdate::Documents(Source::Layer(layer), documents, StorePosition::default());
+        let update = SourceUpdate::Documents(Source::Layer(layer), documents);
         if updates.send(update).await.is_err() {
             return Ok(());
         }
@@ -235,8 +234,8 @@ mod tests {
         let found = async {
             loop {
                 match updates.recv().await.expect("the follower is still running") {
-                    SourceUpdate::Documents(_, documents, _) if matches(&documents) => return,
-                    SourceUpdate::Documents(..) | SourceUpdate::Unavailable(..) => {}
+                    SourceUpdate::Documents(_, documents) if matches(&documents) => return,
+                    _other => {}
                 }
             }
         };

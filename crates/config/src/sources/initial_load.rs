@@ -11,7 +11,7 @@ use tokio::{
 use tracing::warn;
 
 use super::{
-    SourceUpdate, StorePosition, files,
+    Histories, SourceUpdate, StorePosition, StoreUpdate, files,
     last_good::{self, LastGood},
     pairs::tree_of_pairs,
     store::StoreWatcher,
@@ -24,6 +24,7 @@ pub(crate) struct InitialLoad {
     /// Later updates of all sources.
     pub(crate) updates: mpsc::Receiver<SourceUpdate>,
     pub(crate) documents: Vec<Document>,
+    pub(crate) histories: Histories,
     /// The last good configuration of earlier runs, if there is one. It may have no documents.
     pub(crate) last_good: Option<LastGood>,
     pub(crate) position: StorePosition,
@@ -36,6 +37,7 @@ impl InitialLoad {
         Self {
             updates,
             documents: Vec::new(),
+            histories: Histories::new(),
             last_good: None,
             position: StorePosition::default(),
             state: StoreState::None,
@@ -73,20 +75,16 @@ impl InitialLoad {
         let first = timeout(startup_timeout, async {
             loop {
                 match updates.recv().await {
-                    Some(SourceUpdate::Documents(_, documents, position)) => {
-                        return Ok((documents, position));
-                    }
+                    Some(SourceUpdate::Store(update)) => return Ok(update),
                     Some(SourceUpdate::Unavailable(_, error)) => cause = error,
-                    None => return Err(Error::Closed),
+                    // Files are followed only after the start.
+                    Some(SourceUpdate::Documents(..)) | None => return Err(Error::Closed),
                 }
             }
         })
         .await;
-        let (documents, position, state) = match first {
-            Ok(first) => {
-                let (documents, position) = first?;
-                (documents, position, StoreState::Followed)
-            }
+        let (update, state) = match first {
+            Ok(first) => (first?, StoreState::Followed),
             Err(_elapsed) if has_last_good || options.begins_without => {
                 let start = match has_last_good {
                     true => "starting with its last known documents",
@@ -95,11 +93,12 @@ impl InitialLoad {
                 warn!(error = %cause, "cannot read the configuration from the store; {start}");
                 let documents = last_good.documents.iter();
                 let documents = documents.map(|document| (**document).clone());
-                (
-                    documents.collect(),
-                    last_good.position,
-                    StoreState::Stale(cause),
-                )
+                let update = StoreUpdate {
+                    documents: documents.collect(),
+                    position: last_good.position,
+                    ..StoreUpdate::default()
+                };
+                (update, StoreState::Stale(cause))
             }
             Err(_elapsed) => {
                 return Err(Error::NotReady {
@@ -110,9 +109,10 @@ impl InitialLoad {
         };
         Ok(Self {
             updates,
-            documents,
+            documents: update.documents,
+            histories: update.histories.unwrap_or_default(),
             last_good: saved,
-            position,
+            position: update.position,
             state,
         })
     }

@@ -4,6 +4,7 @@
 //! of its documents, and the [`Updater`](crate::apply::Updater) finds out what has changed.
 
 mod files;
+mod history;
 mod initial_load;
 mod last_good;
 mod pairs;
@@ -12,7 +13,9 @@ mod stored_documents;
 mod update;
 
 pub(crate) use files::follow as follow_files;
+pub(crate) use history::{Histories, History};
 pub(crate) use initial_load::{InitialLoad, file_layers, load_local_documents};
 pub(crate) use last_good::{LastGood, LastGoodWriter, save_all as save_last_good};
+pub(crate) use store::read_published;
 pub(crate) use stored_documents::{Scope, StorePosition};
-pub(crate) use update::{Source, SourceUpdate};
+pub(crate) use update::{Source, SourceUpdate, StoreUpdate};

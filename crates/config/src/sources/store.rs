@@ -37,7 +37,7 @@ use tokio::{
 use tracing::{debug, info};
 
 use super::{
-    Scope, Source, SourceUpdate, StorePosition,
+    Histories, Scope, Source, SourceUpdate, StorePosition, StoreUpdate,
     stored_documents::{ParsedKey, StoredDocuments},
 };
 use crate::documents::{Document, KeyKind};
@@ -48,7 +48,7 @@ const READ_KINDS: [KeyKind; 3] = [KeyKind::Document, KeyKind::Meta, KeyKind::Gra
 /// The keys that are watched for each application.
 const WATCHED_KINDS: [KeyKind; 2] = [KeyKind::Document, KeyKind::Gray];
 
-/// Events whose documents are read concurrently, each with two requests.
+/// Documents that are read concurrently, each with up to two requests.
 const CONCURRENT_READS_MAX: usize = 16;
 
 /// Time without an event after which the store's history is checked.
@@ -124,12 +124,12 @@ impl StoreWatcher {
     /// Reads everything if necessary, then sends changes until a watch ends.
     async fn follow(&mut self, updates: &mpsc::Sender<SourceUpdate>) -> Result<()> {
         if self.next_revisions.is_empty() {
-            self.read_all().await?;
-            self.send_documents(updates).await?;
+            let histories = self.read_all().await?;
+            self.send_documents(updates, Some(histories)).await?;
         }
         let mut watches = self.watch().await?;
         // Sent even if nothing has changed: it tells the receiver that the store is reachable.
-        self.send_documents(updates).await?;
+        self.send_documents(updates, None).await?;
         loop {
             let (index, response) = tokio::select! {
                 next = timeout(IDLE_TIMEOUT, watches.next()) => match next {
@@ -162,40 +162,26 @@ impl StoreWatcher {
         }
     }
 
-    async fn send_documents(&self, updates: &mpsc::Sender<SourceUpdate>) -> Result<()> {
-        let documents = self.stored.documents(&self.scope);
-        let update = SourceUpdate::Documents(Source::Store, documents, self.stored.position);
-        let sent = updates.send(update).await;
+    async fn send_documents(
+        &self,
+        updates: &mpsc::Sender<SourceUpdate>,
+        histories: Option<Histories>,
+    ) -> Result<()> {
+        let update = StoreUpdate {
+            documents: self.stored.documents(&self.scope),
+            replaced: self.stored.replaced(&self.scope),
+            position: self.stored.position,
+            histories,
+        };
+        let sent = updates.send(SourceUpdate::Store(update)).await;
         sent.map_err(|_dropped| Interruption::ReceiverDropped)
     }
 
-    /// Reads all keys of the scope at one revision.
-    async fn read_all(&mut self) -> Result<()> {
-        let mut position = StorePosition::default();
-        let mut responses = Vec::new();
-        for (app, kind) in self.keys(&READ_KINDS).collect::<Vec<_>>() {
-            let range = pb::RangeRequest {
-                // 0 for the first request, which reads the latest revision.
-                revision: position.revision,
-                ..request::get_prefix(self.prefix(app, kind))
-            };
-            let response = self.kv.range(range).await;
-            let response = response.map_err(|error| self.interrupted_by(error))?;
-            if responses.is_empty() {
-                position = StorePosition::of(&response.header.unwrap_or_default());
-            }
-            responses.push((app, kind, response.kvs));
-        }
-        let mut stored = StoredDocuments::empty_at(position);
-        for (app, kind, kvs) in responses {
-            let prefix = self.prefix(app, kind).len();
-            for kv in kvs {
-                let kv = kv.view();
-                if let Some(suffix) = key_suffix(&kv, prefix) {
-                    stored.insert(&ParsedKey { app, kind, suffix }, &kv);
-                }
-            }
-        }
+    /// Reads all keys of the scope. Returns the histories of the documents.
+    async fn read_all(&mut self) -> Result<Histories> {
+        let read = read_scope(&*self.kv, &self.scope, &READ_KINDS).await;
+        let (mut stored, histories) = read.map_err(|error| self.interrupted_by(error))?;
+        let position = stored.position;
         if self.stored.is_lost_in(&stored) {
             info!("the store has lost configuration documents; this process keeps using them");
             let known = self.stored.documents(&self.scope);
@@ -209,7 +195,7 @@ impl StoreWatcher {
         self.last_run.clear();
         self.stored = stored;
         self.next_revisions = vec![position.revision + 1; self.keys(&WATCHED_KINDS).count()];
-        Ok(())
+        Ok(histories)
     }
 
     async fn watch(
@@ -281,7 +267,7 @@ impl StoreWatcher {
                 self.stored.forget_lost(&self.scope, &key);
                 let position = &mut self.stored.position;
                 position.revision = position.revision.max(kv.mod_revision);
-                self.send_documents(updates).await?;
+                self.send_documents(updates, None).await?;
             }
         }
         // Only advanced when all events have been applied. After a failure, events may be processed
@@ -359,6 +345,52 @@ impl StoreWatcher {
             .map(|(_, app)| app.prefix(kind))
             .unwrap_or_default()
     }
+}
+
+/// Reads the documents of a scope without their gray rules, and their histories.
+pub(crate) async fn read_published(
+    kv: &dyn Kv,
+    scope: &Scope,
+) -> catena_client::Result<(Vec<Document>, Histories)> {
+    let (stored, histories) = read_scope(kv, scope, &[KeyKind::Document, KeyKind::Meta]).await?;
+    Ok((stored.documents(scope), histories))
+}
+
+/// Reads these kinds of keys at one revision, and then the histories of the documents.
+async fn read_scope(
+    kv: &dyn Kv,
+    scope: &Scope,
+    kinds: &[KeyKind],
+) -> catena_client::Result<(StoredDocuments, Histories)> {
+    let mut stored = StoredDocuments::default();
+    for (app, (_, name)) in scope.apps.iter().enumerate() {
+        for &kind in kinds {
+            let prefix = name.prefix(kind);
+            let range = pb::RangeRequest {
+                // 0 for the first request, which reads the latest revision.
+                revision: stored.position.revision,
+                ..request::get_prefix(prefix.clone())
+            };
+            let response = kv.range(range).await?;
+            if stored.position.revision == 0 {
+                stored.position = StorePosition::of(&response.header.unwrap_or_default());
+            }
+            for kv in response.kvs.iter().map(pb::KeyValue::view) {
+                if let Some(suffix) = key_suffix(&kv, prefix.len()) {
+                    stored.insert(&ParsedKey { app, kind, suffix }, &kv);
+                }
+            }
+        }
+    }
+    let mut histories = Histories::new();
+    let mut readers = stored.history_readers(scope);
+    while !readers.is_empty() {
+        let batch = readers.split_off(readers.len().saturating_sub(CONCURRENT_READS_MAX));
+        let batch: Vec<_> = batch.into_iter().map(|reader| reader.read(kv)).collect();
+        histories.extend(try_join_all(batch).await?);
+    }
+    drop(readers);
+    Ok((stored, histories))
 }
 
 /// The document's name in a key's suffix, which is `{doc}` or, for a gray rule, `{doc}/{rule}`.

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use catena_client::pb::{KeyValueView, ResponseHeader};
 use tracing::warn;
 
+use super::history::HistoryReader;
 use crate::{
-    AppName, Format, GrayRule, Identity, Layer, Meta,
+    AppName, Format, GrayRule, Identity, Layer, Meta, Result, SHARED,
     documents::{Document, DocumentId, KeyKind},
 };
 
@@ -21,11 +22,28 @@ pub(crate) struct Scope {
     pub(crate) identity: Identity,
 }
 
+impl Scope {
+    /// The scope of an application, for an instance without an identity.
+    pub(crate) fn new(ns: &str, app: &str, profile: Option<&str>) -> Result<Self> {
+        let mut apps = vec![
+            (Layer::Shared, AppName::new(ns, SHARED)?),
+            (Layer::App, AppName::new(ns, app)?),
+        ];
+        if let Some(profile) = profile {
+            let name = format!("{app}@{profile}");
+            apps.push((Layer::Profile, AppName::new(ns, &name)?));
+        }
+        Ok(Self {
+            apps,
+            identity: Identity::default(),
+        })
+    }
+}
+
 /// A document in the store.
 #[derive(Clone)]
 struct StoredDocument {
-    bytes: Bytes,
-    mod_revision: i64,
+    kv: KeyValueView,
     /// Absent if the document was not written by [`ConfigCenter`](crate::ConfigCenter).
     meta: Option<Meta>,
 }
@@ -92,7 +110,7 @@ impl StoredDocuments {
             KeyKind::Meta => {
                 let name = (key.app, key.suffix.to_owned());
                 if let Some(stored) = self.documents.get_mut(&name) {
-                    stored.meta = matching_meta(kv, stored.mod_revision);
+                    stored.meta = matching_meta(kv, stored.kv.mod_revision);
                 }
             }
             KeyKind::Gray => self.insert_gray_rule(key, kv),
@@ -113,11 +131,10 @@ impl StoredDocuments {
         let is_newer = self
             .documents
             .get(&name)
-            .is_none_or(|known| known.mod_revision < kv.mod_revision);
+            .is_none_or(|known| known.kv.mod_revision < kv.mod_revision);
         if is_newer {
             let stored = StoredDocument {
-                bytes: kv.value.clone(),
-                mod_revision: kv.mod_revision,
+                kv: kv.clone(),
                 meta: meta.and_then(|meta| matching_meta(meta, kv.mod_revision)),
             };
             self.documents.insert(name, stored);
@@ -149,7 +166,7 @@ impl StoredDocuments {
         match key.kind {
             KeyKind::Document => {
                 let name = (key.app, key.suffix.to_owned());
-                let is_older = |known: &StoredDocument| known.mod_revision < revision;
+                let is_older = |known: &StoredDocument| known.kv.mod_revision < revision;
                 if self.documents.get(&name).is_some_and(is_older) {
                     self.documents.remove(&name);
                 }
@@ -189,10 +206,10 @@ impl StoredDocuments {
         };
         match &known.meta {
             Some(known_meta) => {
-                matching_meta(meta, known.mod_revision).as_ref() != Some(known_meta)
+                matching_meta(meta, known.kv.mod_revision).as_ref() != Some(known_meta)
             }
             // The document was written by another program after its last publication.
-            None => known.mod_revision < meta.mod_revision,
+            None => known.kv.mod_revision < meta.mod_revision,
         }
     }
 
@@ -204,7 +221,7 @@ impl StoredDocuments {
     pub(crate) fn is_lost_in(&self, now: &Self) -> bool {
         let differs = |(name, stored): (&Name, &StoredDocument)| {
             let known = self.documents.get(name);
-            stored.mod_revision <= self.position.revision
+            stored.kv.mod_revision <= self.position.revision
                 && known.is_some_and(|known| known.meta != stored.meta)
         };
         self.position.is_lost_in(now.position) || now.documents.iter().any(differs)
@@ -236,7 +253,7 @@ impl StoredDocuments {
         self.lost = before.lost;
         let documents = self.documents.iter();
         let changed =
-            documents.filter(|(_, stored)| stored.mod_revision > before.position.revision);
+            documents.filter(|(_, stored)| stored.kv.mod_revision > before.position.revision);
         let changed: Vec<Name> = changed.map(|(name, _)| name.clone()).collect();
         for (app, doc) in changed {
             let key = ParsedKey {
@@ -251,33 +268,18 @@ impl StoredDocuments {
     /// The documents that apply to this process. A matching gray rule replaces its document.
     pub(crate) fn documents(&self, scope: &Scope) -> Vec<Document> {
         let mut documents = BTreeMap::new();
-        for (name, stored) in &self.documents {
-            let (index, doc) = name;
-            let Some((layer, app)) = scope.apps.get(*index) else {
-                continue;
-            };
-            let meta = stored.meta.as_ref();
-            let format = meta.map(|meta| meta.format);
-            let format = format
-                .or_else(|| Format::of_file(doc))
-                .unwrap_or(Format::Text);
-            let version = meta.map_or(0, |meta| meta.version);
-            let at_ms = meta.map_or(0, |meta| meta.at_ms);
+        for (name, _, _, published) in self.published(scope) {
             let document = match self.matching_rule(name, &scope.identity) {
                 Some(rule) => Document {
-                    id: document_id(Layer::Gray, app, doc),
-                    format: rule.format.unwrap_or(format),
+                    id: DocumentId {
+                        layer: Layer::Gray,
+                        name: published.id.name,
+                    },
+                    format: rule.format.unwrap_or(published.format),
                     bytes: Bytes::from(rule.content.clone()),
-                    version,
-                    at_ms,
+                    ..published
                 },
-                None => Document {
-                    id: document_id(*layer, app, doc),
-                    format,
-                    bytes: stored.bytes.clone(),
-                    version,
-                    at_ms,
-                },
+                None => published,
             };
             documents.insert(document.id.clone(), document);
         }
@@ -285,6 +287,49 @@ impl StoredDocuments {
             documents.insert(id.clone(), document.clone());
         }
         documents.into_values().collect()
+    }
+
+    /// The documents that gray rules replace for this process.
+    pub(crate) fn replaced(&self, scope: &Scope) -> Vec<Document> {
+        let all = self.published(scope);
+        let replaced = all.filter(|(name, ..)| self.matching_rule(name, &scope.identity).is_some());
+        replaced.map(|(.., document)| document).collect()
+    }
+
+    /// A reader for the history of each document.
+    pub(super) fn history_readers<'a>(&'a self, scope: &'a Scope) -> Vec<HistoryReader<'a>> {
+        let readers = self
+            .published(scope)
+            .map(|((_, doc), app, key, latest)| HistoryReader {
+                app,
+                doc,
+                latest,
+                key,
+            });
+        readers.collect()
+    }
+
+    /// The documents without their gray rules, each with its name, application and key.
+    fn published<'a>(
+        &'a self,
+        scope: &'a Scope,
+    ) -> impl Iterator<Item = (&'a Name, &'a AppName, &'a KeyValueView, Document)> {
+        self.documents.iter().filter_map(|(name, stored)| {
+            let (index, doc) = name;
+            let (layer, app) = scope.apps.get(*index)?;
+            let meta = stored.meta.as_ref();
+            let format = meta.map(|meta| meta.format);
+            let document = Document {
+                id: document_id(*layer, app, doc),
+                format: format
+                    .or_else(|| Format::of_file(doc))
+                    .unwrap_or(Format::Text),
+                bytes: stored.kv.value.clone(),
+                version: meta.map_or(0, |meta| meta.version),
+                at_ms: meta.map_or(0, |meta| meta.at_ms),
+            };
+            Some((name, app, &stored.kv, document))
+        })
     }
 
     /// The gray rule for this process: of those that match, the one with the highest priority, then
@@ -314,7 +359,6 @@ fn matching_meta(kv: &KeyValueView, document_revision: i64) -> Option<Meta> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SHARED;
 
     fn scope(instance: &str) -> Scope {
         let app = |app| AppName::new("prod", app).unwrap();

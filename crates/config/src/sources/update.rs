@@ -1,6 +1,6 @@
 //! What a source sends when it has changed.
 
-use super::StorePosition;
+use super::{Histories, StorePosition};
 use crate::{
     Error, Layer,
     documents::{Document, DocumentId},
@@ -27,9 +27,22 @@ impl Source {
 
 /// A message from a source.
 pub(crate) enum SourceUpdate {
-    /// All documents of a source, after each change. The position is that of the store; for other
-    /// sources it is the default.
-    Documents(Source, Vec<Document>, StorePosition),
+    /// All documents of a source other than the store, after each change.
+    Documents(Source, Vec<Document>),
+    /// The store's documents, after each change.
+    Store(StoreUpdate),
     /// The source cannot be read. Its last known documents stay in effect.
     Unavailable(Source, Error),
+}
+
+/// The store's documents at one position.
+#[derive(Default)]
+pub(crate) struct StoreUpdate {
+    /// The documents that apply to this process.
+    pub(crate) documents: Vec<Document>,
+    /// The documents that gray rules replace for this process.
+    pub(crate) replaced: Vec<Document>,
+    pub(crate) position: StorePosition,
+    /// Present if the process may have missed versions.
+    pub(crate) histories: Option<Histories>,
 }

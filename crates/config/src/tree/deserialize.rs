@@ -1,11 +1,13 @@
 //! Deserializing values of the tree into types.
 //!
-//! This differs from serde_json's deserializer in three ways:
+//! This differs from serde_json's deserializer in four ways:
 //!
 //! - Values from the environment, flags and properties are always strings, so a string is accepted
 //!   where a number or a boolean is expected. Where serde accepts any type, as for untagged enums
 //!   and flattened structs, a string stays a string.
 //! - A whole number below 2^53 is an integer in every form, such as `8e9` and `80.0`.
+//! - `null` is an empty map where a map is expected, because YAML reads a key without entries as
+//!   `null`. It is not an empty list: an empty list of scopes, for example, would allow everything.
 //! - Errors name the path and the expected type. They do not quote the value, which may be
 //!   confidential.
 
@@ -15,7 +17,8 @@ use serde::{
     Deserializer,
     de::{
         self, DeserializeOwned, DeserializeSeed, EnumAccess, Expected, IntoDeserializer, MapAccess,
-        SeqAccess, Unexpected, VariantAccess, Visitor, value::StrDeserializer,
+        SeqAccess, Unexpected, VariantAccess, Visitor,
+        value::{MapDeserializer, StrDeserializer},
     },
     forward_to_deserialize_any,
 };
@@ -30,18 +33,34 @@ use crate::{
 /// Deserializes the value at a path.
 ///
 /// If there is no value, `T` is deserialized from `null`, which works for an `Option`, and then
-/// from an empty map, which works for a struct whose fields all have defaults.
+/// from an empty map, which works for a type whose keys all have defaults.
 pub(crate) fn get<T: DeserializeOwned>(tree: &Value, path: &str) -> Result<T> {
-    let found = tree::lookup(tree, path).filter(|value| !value.is_null());
-    let Some(found) = found else {
-        let empty = Value::Object(Map::new());
-        return T::deserialize(ValueDeserializer(&Value::Null))
-            .or_else(|_not_optional| T::deserialize(ValueDeserializer(&empty)))
-            .map_err(|_required| Error::Missing {
-                path: path.to_owned(),
-            });
+    let found = tree::lookup(tree, path);
+    let error = match T::deserialize(ValueDeserializer(found.unwrap_or(&Value::Null))) {
+        Ok(value) => return Ok(value),
+        Err(error) => error.into_error(path),
     };
-    T::deserialize(ValueDeserializer(found)).map_err(|error| error.into_error(path))
+    if found.is_some_and(|value| !value.is_null()) {
+        return Err(error);
+    }
+    let empty = T::deserialize(ValueDeserializer(&Value::Object(Map::new())));
+    empty.map_err(|_required| match found {
+        Some(_null) => error,
+        None => missing(tree, path),
+    })
+}
+
+/// The error for a path without a value. A value above it may have replaced the map that had it.
+fn missing(tree: &Value, path: &str) -> Error {
+    let nearest = tree::ancestors(path).find_map(|above| Some((above, tree::lookup(tree, above)?)));
+    match nearest.filter(|(_, value)| !value.is_object() && !value.is_array()) {
+        Some((above, value)) => {
+            DeserializeError::wrong_type("a map", tree::kind(value)).into_error(above)
+        }
+        None => Error::Missing {
+            path: path.to_owned(),
+        },
+    }
 }
 
 /// A deserialization error.
@@ -97,7 +116,7 @@ impl DeserializeError {
     fn or_expected(mut self, expected: String) -> Self {
         if let Problem::Invalid = self.problem {
             self.problem = Problem::WrongType {
-                expected,
+                expected: catena_text::type_description(&expected).to_owned(),
                 found: "another value",
             };
         }
@@ -292,7 +311,7 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'de> {
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _name: &'static str,
-        _variants: &'static [&'static str],
+        variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DeserializeError> {
         match self.0 {
@@ -305,14 +324,45 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'de> {
                 None => Err(DeserializeError::wrong_type("one key", "a map")),
             },
             other => Err(DeserializeError::wrong_type(
-                "a name or a map of one key",
+                format_args!("one of {}", variants.join(", ")),
                 tree::kind(other),
             )),
         }
     }
 
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
+        if !self.0.is_null() {
+            return self.deserialize_any(visitor);
+        }
+        let error = DeserializeError::wrong_type(&visitor as &dyn Expected, tree::kind(self.0));
+        let empty = MapDeserializer::new(std::iter::empty::<((), ())>());
+        visitor
+            .visit_map(empty)
+            .map_err(|_: DeserializeError| error)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, DeserializeError> {
+        // serde also reads a struct from a list of its fields, but nobody means a list that way if
+        // it does not fit.
+        let is_derived = (&visitor as &dyn Expected)
+            .to_string()
+            .starts_with("struct ");
+        self.deserialize_map(visitor).map_err(|error| {
+            if self.0.is_object() || !is_derived {
+                return error;
+            }
+            let expected = format_args!("a map (its keys are {})", fields.join(", "));
+            DeserializeError::wrong_type(expected, tree::kind(self.0))
+        })
+    }
+
     forward_to_deserialize_any! {
-        char str string bytes byte_buf unit unit_struct seq tuple tuple_struct map struct identifier ignored_any
+        char str string bytes byte_buf unit unit_struct seq tuple tuple_struct identifier ignored_any
     }
 }
 
@@ -476,10 +526,10 @@ impl<'de> VariantAccess<'de> for VariantContent<'de> {
 
     fn struct_variant<V: Visitor<'de>>(
         self,
-        _fields: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DeserializeError> {
-        ValueDeserializer(self.0).deserialize_any(visitor)
+        ValueDeserializer(self.0).deserialize_struct("", fields, visitor)
     }
 }
 
@@ -591,6 +641,36 @@ mod tests {
             error.starts_with("half: expected a whole number from 0 to 65535"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn errors_name_the_expected_form_and_no_rust_type() {
+        let map = "expected a map (its keys are port, tls, ratio, mode, addresses, names)";
+        for (value, found) in [
+            (json!("shop"), "a string"),
+            (json!([{"port": 1}]), "a list"),
+            (json!(null), "nothing"),
+        ] {
+            let error = get::<Server>(&json!({"a": value}), "a").unwrap_err();
+            assert_eq!(error.to_string(), format!("a: {map}, found {found}"));
+        }
+        let tree = json!({"a": null, "\u{1b}": 1});
+        let error = get::<Vec<u8>>(&tree, "a").unwrap_err();
+        assert_eq!(error.to_string(), "a: expected a list, found nothing");
+        let error = get::<u8>(&tree, "a.b.c").unwrap_err();
+        assert_eq!(error.to_string(), "a: expected a map, found nothing");
+        let error = get::<Mode>(&tree, "\u{1b}").unwrap_err().to_string();
+        assert_eq!(
+            error,
+            "\\u{1b}: expected one of plain, limited, full, found an integer"
+        );
+    }
+
+    #[test]
+    fn a_key_without_entries_is_an_empty_map() {
+        let mut tree = server();
+        tree["names"] = Value::Null;
+        assert_eq!(get::<Server>(&tree, "").unwrap().names, BTreeMap::new());
     }
 
     #[test]

@@ -13,5 +13,5 @@ pub(crate) use deserialize::{get, parse_float};
 pub use diff::Difference;
 pub(crate) use diff::differences;
 pub(crate) use merge::merge;
-pub(crate) use path::{join, kind, lookup};
-pub(crate) use placeholders::resolve;
+pub(crate) use path::{ancestors, join, kind, lookup};
+pub(crate) use placeholders::{UNKNOWN, resolve, resolve_known};

@@ -31,6 +31,11 @@ pub(crate) fn join(path: &str, step: &str) -> String {
     format!("{path}.{step}")
 }
 
+/// The paths above a path, nearest first, without the empty one.
+pub(crate) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+    path.rmatch_indices('.').map(|(end, _)| &path[..end])
+}
+
 /// The type of a value, as errors name it.
 pub(crate) fn kind(value: &Value) -> &'static str {
     match value {

@@ -28,10 +28,24 @@ const VALUE_BYTES: usize = 16;
 /// levels.
 const DEPTH_MAX: usize = 256;
 
+/// Stands for a value that a publisher cannot know: a sealed value, or that of a placeholder which
+/// the environment of a service may define. Unicode reserves the character for internal use.
+pub(crate) const UNKNOWN: &str = "\u{fdd0}";
+
 /// The tree with all placeholders resolved.
 pub(crate) fn resolve(tree: &Value) -> Result<Value> {
+    resolve_or(tree, None)
+}
+
+/// As [`resolve`], but a key that does not exist has the value [`UNKNOWN`].
+pub(crate) fn resolve_known(tree: &Value) -> Result<Value> {
+    resolve_or(tree, Some(UNKNOWN))
+}
+
+fn resolve_or(tree: &Value, missing: Option<&'static str>) -> Result<Value> {
     let mut resolver = Resolver {
         tree,
+        missing,
         chain: Vec::new(),
         depth: 0,
         bytes: 0,
@@ -41,6 +55,8 @@ pub(crate) fn resolve(tree: &Value) -> Result<Value> {
 
 struct Resolver<'a> {
     tree: &'a Value,
+    /// The default of placeholders that have none.
+    missing: Option<&'static str>,
     /// The keys that are being resolved, outermost first. A key that is already among them is a
     /// cycle.
     chain: Vec<String>,
@@ -145,7 +161,7 @@ impl Resolver<'_> {
             });
         }
         let found = tree::lookup(self.tree, key).filter(|value| !value.is_null());
-        match (found, default) {
+        match (found, default.or(self.missing)) {
             (Some(found), _) => {
                 self.chain.push(key.to_owned());
                 let value = self.resolve_value(key, found)?;

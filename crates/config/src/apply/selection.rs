@@ -1,0 +1,164 @@
+//! Chooses a version of each stored document when the latest versions are not valid together.
+//!
+//! Only a whole configuration can be checked, because documents depend on each other: one may have
+//! a required key, or the value of another's placeholder. So the search has two steps:
+//!
+//! 1. Find any valid choice. A running process has one: the documents in effect. A starting process
+//!    tries the latest versions without one document, then the states of the store backwards in
+//!    time, then no documents, then its last good configuration.
+//! 2. Improve the choice: replace one document at a time by its newest version that is valid with
+//!    the others, until no replacement is left.
+//!
+//! Example: `a` has the versions 1 and 2 (invalid), `b` has only version 1 (invalid), and `c` has
+//! the versions 1 and 2, published in the order a1, c1, b1, a2, c2. Step 1 goes back to a1, c1.
+//! Step 2 arrives at a1, c2.
+
+use std::{cmp::Reverse, sync::Arc};
+
+use crate::{Error, Result, documents::Document};
+
+/// The most earlier states of the store that step 1 tries. Each costs one check of the whole
+/// configuration.
+const STATES_MAX: usize = 256;
+
+/// A version of a document, or its absence.
+pub(super) type Version = Option<Arc<Document>>;
+
+/// The versions of one document that may take effect.
+pub(super) struct Candidates {
+    /// Best first. The first is the latest version, and one is `None`.
+    versions: Vec<Version>,
+    /// The index of the chosen version.
+    chosen: usize,
+    /// Why the latest version is not the chosen one.
+    error: Option<Error>,
+}
+
+impl Candidates {
+    /// Candidates in order of preference. Repetitions are left out.
+    pub(super) fn new(best_first: impl IntoIterator<Item = Version>) -> Self {
+        let mut versions = Vec::new();
+        for version in best_first.into_iter().chain([None]) {
+            if !versions.contains(&version) {
+                versions.push(version);
+            }
+        }
+        Self {
+            versions,
+            chosen: 0,
+            error: None,
+        }
+    }
+
+    /// Chooses the first version that satisfies a condition, or else none.
+    fn choose(&mut self, is_wanted: impl Fn(&Arc<Document>) -> bool) {
+        let versions = || self.versions.iter();
+        let wanted = versions().position(|version| version.as_ref().is_some_and(&is_wanted));
+        let absent = || versions().position(Option::is_none);
+        self.chosen = wanted.or_else(absent).unwrap_or_default();
+    }
+
+    fn chosen(&self) -> Option<&Arc<Document>> {
+        self.versions.get(self.chosen)?.as_ref()
+    }
+
+    /// When the chosen version was written. A version of another program has no time, and counts as
+    /// the newest.
+    fn written_at(&self) -> Option<u64> {
+        self.chosen().map(|document| match document.at_ms {
+            0 => u64::MAX,
+            at_ms => at_ms,
+        })
+    }
+}
+
+/// A choice of versions, and the check of a configuration with these versions.
+pub(super) struct Selection<C> {
+    /// In the order in which the latest versions were written.
+    documents: Vec<Candidates>,
+    check: C,
+}
+
+impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
+    pub(super) fn new(mut documents: Vec<Candidates>, check: C) -> Self {
+        documents.sort_by_key(Candidates::written_at);
+        Self { documents, check }
+    }
+
+    /// Chooses exactly these versions.
+    pub(super) fn choose(&mut self, wanted: &[Arc<Document>]) {
+        for candidates in &mut self.documents {
+            candidates.choose(|document| wanted.contains(document));
+        }
+    }
+
+    /// Step 1 for a starting process. Returns whether it has found a valid choice.
+    pub(super) fn find_valid(&mut self, last_good: &[Arc<Document>]) -> bool {
+        for n in (0..self.documents.len()).rev() {
+            self.documents[n].choose(|_| false);
+            if self.check().is_ok() {
+                return true;
+            }
+            self.documents[n].chosen = 0;
+        }
+        for _ in 0..STATES_MAX {
+            let documents = self.documents.iter_mut();
+            let present = documents.filter(|candidates| candidates.chosen().is_some());
+            match present.min_by_key(|candidates| Reverse(candidates.written_at())) {
+                Some(newest) => newest.chosen += 1,
+                None => break,
+            }
+            if self.check().is_ok() {
+                return true;
+            }
+        }
+        [&[], last_good].into_iter().any(|wanted| {
+            self.choose(wanted);
+            self.check().is_ok()
+        })
+    }
+
+    /// Step 2. Returns the chosen versions, and why the latest version of a document is not among
+    /// them, by the document's name.
+    pub(super) fn improve(mut self) -> (Vec<Arc<Document>>, Vec<(Arc<str>, Error)>) {
+        let mut has_improved = true;
+        while has_improved {
+            has_improved = false;
+            for n in 0..self.documents.len() {
+                has_improved |= self.improve_document(n);
+            }
+        }
+        let chosen = self.chosen();
+        let documents = self.documents.into_iter();
+        let rejected = documents.filter(|candidates| candidates.chosen > 0);
+        let errors = rejected.filter_map(|candidates| {
+            let document = candidates.versions.iter().flatten().next()?;
+            Some((document.id.name.clone(), candidates.error?))
+        });
+        (chosen, errors.collect())
+    }
+
+    fn improve_document(&mut self, n: usize) -> bool {
+        let before = self.documents[n].chosen;
+        for better in 0..before {
+            self.documents[n].chosen = better;
+            match self.check() {
+                Ok(()) => return true,
+                Err(error) if better == 0 => self.documents[n].error = Some(error),
+                Err(_also_invalid) => {}
+            }
+        }
+        self.documents[n].chosen = before;
+        false
+    }
+
+    fn check(&mut self) -> Result<()> {
+        let chosen = self.chosen();
+        (self.check)(chosen)
+    }
+
+    fn chosen(&self) -> Vec<Arc<Document>> {
+        let chosen = self.documents.iter().filter_map(Candidates::chosen);
+        chosen.cloned().collect()
+    }
+}
