@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use catena_text::printable;
+
 /// A table with lines around its cells.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
@@ -10,8 +12,12 @@ pub struct Table {
 }
 
 impl Table {
-    /// A table with these column titles, which are printed in capitals.
-    pub fn new(titles: &[&str], rows: Vec<Vec<String>>) -> Self {
+    /// A table with these column titles, which are printed in capitals. Control characters in
+    /// the cells are escaped.
+    pub fn new(titles: &[&str], mut rows: Vec<Vec<String>>) -> Self {
+        for cell in rows.iter_mut().flatten() {
+            *cell = printable(cell).into_owned();
+        }
         Self {
             titles: titles.iter().map(|title| title.to_uppercase()).collect(),
             rows,

@@ -1,7 +1,7 @@
 //! Subcommands for documents and their versions.
 
 use std::{
-    io::{self, Read, Write},
+    io::{self, IsTerminal, Read, Write},
     path::{Path, PathBuf},
     pin::pin,
     time::Duration,
@@ -9,12 +9,13 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use catena_registry::config::{
-    AppName, Change, ConfigCenter, DocumentName, ExpectedVersion, Format, ListenerOutcome, Meta,
+    AppName, Change, ConfigCenter, DocumentName, ExpectedVersion, Format, Meta,
     center::PUBLISHED_BYTES_MAX,
 };
 use catena_telemetry::log::timestamp;
+use catena_text::printable;
 
-use super::{gray, schema, seal};
+use super::{gray, schema, seal, verdict};
 use crate::run::report::table;
 
 /// Formats of a document.
@@ -40,7 +41,9 @@ pub(in crate::ctl) enum Command {
     /// Publish a document
     ///
     /// Running services that follow the document apply it at once, without a restart. A document
-    /// that cannot be parsed, or does not match its schema, is rejected.
+    /// is refused if it cannot be parsed, does not match its schema, or is not valid for a built-in
+    /// service. After the publication, the command waits up to 3 seconds for the running instances,
+    /// and fails if one of them rejects the document.
     Put {
         #[command(flatten)]
         name: DocumentArgs,
@@ -58,6 +61,8 @@ pub(in crate::ctl) enum Command {
         comment: String,
         #[command(flatten)]
         author: AuthorArg,
+        #[command(flatten)]
+        force: ForceArg,
     },
     /// Delete a document and its gray rules
     ///
@@ -93,6 +98,8 @@ pub(in crate::ctl) enum Command {
         to: u64,
         #[command(flatten)]
         author: AuthorArg,
+        #[command(flatten)]
+        force: ForceArg,
     },
     /// Print every change of an application's documents until Ctrl-C
     Watch {
@@ -135,6 +142,25 @@ pub(in crate::ctl) struct AuthorArg {
     author: Option<String>,
 }
 
+/// Argument that skips the checks of the built-in services.
+#[derive(clap::Args, Clone, Debug)]
+pub(in crate::ctl) struct ForceArg {
+    /// Publish even if a built-in service of this version would refuse the document, for example
+    /// because it has settings of a newer version
+    #[arg(long)]
+    force: bool,
+}
+
+impl ForceArg {
+    /// The centre to publish with.
+    pub(super) fn center(&self, center: &ConfigCenter) -> ConfigCenter {
+        match self.force {
+            true => center.clone().without_parsers(),
+            false => center.clone(),
+        }
+    }
+}
+
 impl AuthorArg {
     pub(super) fn name(self) -> String {
         let author = self.author.or_else(|| std::env::var("USER").ok());
@@ -164,6 +190,7 @@ pub(in crate::ctl) async fn run(
             expect,
             comment,
             author,
+            force,
         } => {
             let name = name.document(namespace)?;
             let change = Change {
@@ -177,8 +204,8 @@ pub(in crate::ctl) async fn run(
                 Some(0) => ExpectedVersion::Absent,
                 Some(version) => ExpectedVersion::Version(version),
             };
-            print_published(&name, &center.publish(&name, change, expect).await?);
-            Ok(())
+            let meta = force.center(center).publish(&name, change, expect).await?;
+            verdict::report(center, &name, &meta).await
         }
         Command::Rm { name, expect } => {
             let name = name.document(namespace)?;
@@ -191,14 +218,19 @@ pub(in crate::ctl) async fn run(
         Command::Diff { name, from, to } => {
             diff(center, &name.document(namespace)?, from, to).await
         }
-        Command::Rollback { name, to, author } => {
+        Command::Rollback {
+            name,
+            to,
+            author,
+            force,
+        } => {
             let name = name.document(namespace)?;
             let author = author.name();
-            let rolled_back = center
+            let rolled_back = force
+                .center(center)
                 .rollback(&name, to, &author, ExpectedVersion::Any)
                 .await?;
-            print_published(&name, &rolled_back);
-            Ok(())
+            verdict::report(center, &name, &rolled_back).await
         }
         Command::Watch { app, doc } => watch(center, &AppName::new(namespace, &app)?, doc).await,
         Command::Listeners { app } => listeners(center, &AppName::new(namespace, &app)?).await,
@@ -217,7 +249,7 @@ async fn list(center: &ConfigCenter, app: &AppName) -> Result<()> {
     crate::print(table(&rows).trim_end());
     if !listeners.is_empty() {
         let names: Vec<&str> = listeners.keys().map(String::as_str).collect();
-        crate::print(&format!("followed by {}", names.join(", ")));
+        crate::print(&format!("followed by {}", printable(&names.join(", "))));
     }
     Ok(())
 }
@@ -227,11 +259,32 @@ async fn get(center: &ConfigCenter, name: &DocumentName, version: Option<u64>) -
         Some(version) => center.version(name, version).await?,
         None => center.get(name).await?.revision,
     };
-    // Written byte for byte, so that `get` returns exactly what `put` stored.
+    print_content(&document.content)
+}
+
+/// Writes stored content to standard output. A file or a pipe gets it byte for byte, and a terminal
+/// gets it with control characters escaped.
+pub(super) fn print_content(content: &[u8]) -> Result<()> {
     let mut out = io::stdout();
-    out.write_all(&document.content)
+    let written = match out.is_terminal() {
+        true => out.write_all(printable_lines(content).as_bytes()),
+        false => out.write_all(content),
+    };
+    written
         .and_then(|()| out.flush())
         .context("cannot write to standard output")
+}
+
+/// Escapes control characters other than tabs and line ends.
+fn printable_lines(content: &[u8]) -> String {
+    let text = String::from_utf8_lossy(content).replace("\r\n", "\n");
+    let mut shown = String::new();
+    for part in text.split_inclusive(['\n', '\t']) {
+        let words = part.trim_end_matches(['\n', '\t']);
+        shown.push_str(&printable(words));
+        shown.push_str(&part[words.len()..]);
+    }
+    shown
 }
 
 /// Prints one line for each instance and document.
@@ -239,11 +292,7 @@ async fn listeners(center: &ConfigCenter, app: &AppName) -> Result<()> {
     let mut rows = vec![row(["INSTANCE", "DOCUMENT", "VERSION", "STATE", "WHY"])];
     for (instance, documents) in center.listeners(app).await? {
         for (doc, listener) in documents {
-            let state = match listener.state {
-                ListenerOutcome::Applied => "applied",
-                ListenerOutcome::Rejected => "rejected",
-                ListenerOutcome::RestartRequired => "restart required",
-            };
+            let state = verdict::outcome_name(listener.state);
             let version = listener.version.to_string();
             rows.push(row([&instance, &doc, &version, state, &listener.error]));
         }
@@ -295,10 +344,6 @@ fn input_name(file: &Path) -> String {
     }
 }
 
-pub(super) fn print_published(name: &DocumentName, meta: &Meta) {
-    crate::print(&format!("{name}: version {} is published", meta.version));
-}
-
 async fn history(center: &ConfigCenter, name: &DocumentName) -> Result<()> {
     let mut rows = vec![row(["VERSION", "FORMAT", "PUBLISHED", "BY", "WHY"])];
     for meta in center.history(name).await? {
@@ -317,10 +362,10 @@ async fn history(center: &ConfigCenter, name: &DocumentName) -> Result<()> {
 async fn diff(center: &ConfigCenter, name: &DocumentName, from: u64, to: u64) -> Result<()> {
     for difference in center.diff(name, from, to).await? {
         if let Some(before) = &difference.before {
-            crate::print(&format!("- {} = {before}", difference.path));
+            crate::print(&printable(&format!("- {} = {before}", difference.path)));
         }
         if let Some(after) = &difference.after {
-            crate::print(&format!("+ {} = {after}", difference.path));
+            crate::print(&printable(&format!("+ {} = {after}", difference.path)));
         }
     }
     Ok(())
@@ -337,7 +382,7 @@ async fn watch(center: &ConfigCenter, app: &AppName, doc: Option<String>) -> Res
     );
     // Created before the loop, so that a signal that arrives during printing is not lost.
     let mut interrupt = pin!(tokio::signal::ctrl_c());
-    while crate::print_to_reader(line.trim_end())? {
+    while crate::print_to_reader(&printable(line.trim_end()))? {
         let event = tokio::select! {
             event = watch.next() => event?,
             interrupted = &mut interrupt => return Ok(interrupted?),
@@ -377,6 +422,12 @@ fn row(cells: [&str; 5]) -> [String; 5] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_terminal_gets_tabs_and_line_ends_but_no_other_control_characters() {
+        let shown = printable_lines(b"a:\t1\r\n\n\x1b[2Jb\rc\x9b");
+        assert_eq!(shown, "a:\t1\n\n\\u{1b}[2Jb\\rc\u{fffd}");
+    }
 
     #[test]
     fn documents_are_read_as_utf_8() {

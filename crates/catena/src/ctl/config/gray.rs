@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, path::PathBuf};
 use anyhow::{Context, Result};
 use catena_registry::config::{ConfigCenter, ExpectedVersion, Format, GrayMatch, GrayRule};
 
-use super::document::{AuthorArg, DocumentArgs, FORMATS, print_published, read_document};
+use super::{
+    document::{AuthorArg, DocumentArgs, FORMATS, ForceArg, read_document},
+    verdict,
+};
 use crate::run::report::table;
 
 /// Subcommands of `catena ctl config gray`.
@@ -35,6 +38,8 @@ pub(in crate::ctl) enum Command {
         /// Format of the file [default: the format of the document]
         #[arg(long, value_name = "FORMAT", value_parser = FORMATS)]
         format: Option<String>,
+        #[command(flatten)]
+        force: ForceArg,
     },
     /// List the gray rules of a document
     Ls {
@@ -49,6 +54,8 @@ pub(in crate::ctl) enum Command {
         rule: String,
         #[command(flatten)]
         author: AuthorArg,
+        #[command(flatten)]
+        force: ForceArg,
     },
     /// Delete a gray rule; its instances get the published document again
     Abort {
@@ -91,6 +98,7 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
             to,
             priority,
             format,
+            force,
         } => {
             let name = name.document(namespace)?;
             let gray = GrayRule {
@@ -103,17 +111,27 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
                 format: format.as_deref().and_then(Format::from_name),
                 content: read_document(&file)?,
             };
-            center.set_gray_rule(&name, &rule, &gray).await?;
+            force
+                .center(center)
+                .set_gray_rule(&name, &rule, &gray)
+                .await?;
             let instances = describe_match(&gray.matches);
             crate::print(&format!("{name}: rule {rule} now applies to {instances}"));
         }
         Command::Ls { name } => list(&center.gray_rules(&name.document(namespace)?).await?),
-        Command::Promote { name, rule, author } => {
+        Command::Promote {
+            name,
+            rule,
+            author,
+            force,
+        } => {
             let name = name.document(namespace)?;
-            let promoted = center
+            let promoted = force
+                .center(center)
                 .promote(&name, &rule, &author.name(), ExpectedVersion::Any)
                 .await;
-            print_published(&name, &promoted.with_context(|| unchanged_rule(&rule))?);
+            let meta = promoted.with_context(|| unchanged_rule(&rule))?;
+            verdict::report(center, &name, &meta).await?;
         }
         Command::Abort { name, rule } => {
             let name = name.document(namespace)?;

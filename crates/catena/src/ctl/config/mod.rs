@@ -5,6 +5,7 @@ mod document;
 mod gray;
 mod schema;
 mod seal;
+mod verdict;
 
 pub(super) use document::{Command, run};
 pub(super) use seal::run as run_without_store;

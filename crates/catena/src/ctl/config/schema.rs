@@ -1,14 +1,11 @@
 //! `catena ctl config schema`: the JSON schema that a document must match.
 
-use std::{
-    io::{self, Write},
-    path::PathBuf,
-};
+use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use catena_registry::config::{ConfigCenter, DocumentName, center::schema::SCHEMA_BYTES_MAX};
 
-use super::document::{DocumentArgs, read_input};
+use super::document::{DocumentArgs, print_content, read_input};
 
 /// Subcommands of `catena ctl config schema`.
 #[derive(clap::Subcommand, Clone, Debug)]
@@ -43,10 +40,7 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
         }
         Command::Get { name } => {
             let schema = schema(center, &name.document(namespace)?).await?;
-            let mut out = io::stdout();
-            out.write_all(&schema)
-                .and_then(|()| out.flush())
-                .context("cannot write to standard output")?;
+            print_content(&schema)?;
         }
         Command::Rm { name } => {
             let name = name.document(namespace)?;
