@@ -129,9 +129,10 @@ async fn annotated_routes_have_tokens_policies_and_jobs() {
     let headers = [
         ("authorization", token.as_str()),
         ("prefer", "respond-async"),
+        ("content-type", "application/json"),
     ];
     let accepted = client
-        .call_with("POST", "/v1/people/7:greet", &headers, "")
+        .call_with("POST", "/v1/people/7:greet", &headers, "{}")
         .await;
     assert_eq!(accepted.status, 202, "{accepted:?}");
     let job = accepted.headers["location"].to_str().unwrap();
