@@ -21,7 +21,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("client", &["api"]),
     ("etcdctl", &["client", "api", "text"]),
     ("config", &["client", "runtime", "telemetry", "text"]),
-    ("registry", &["client", "config", "runtime", "api", "tls"]),
+    (
+        "registry",
+        &["client", "config", "runtime", "api", "telemetry", "tls"],
+    ),
     ("middleware", &["telemetry", "api", "tls"]),
     ("auth", &["client", "config", "middleware", "redis", "text"]),
     ("raft", &["wal", "store", "api", "runtime"]),
@@ -98,7 +101,14 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     ("sqlx", &["services", "tests", "benches"]),
     (
         "anyhow",
-        &["catena", "etcdctl", "tests", "checker", "framework", "benches"],
+        &[
+            "catena",
+            "etcdctl",
+            "tests",
+            "checker",
+            "framework",
+            "benches",
+        ],
     ),
     ("clap", &["catena", "etcdctl", "app", "benches"]),
 ];

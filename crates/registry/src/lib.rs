@@ -27,7 +27,6 @@ pub mod health;
 pub mod layout;
 mod model;
 mod options;
-mod prometheus_text;
 pub mod register;
 mod registry;
 mod status;

@@ -2,9 +2,10 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
+use catena_telemetry::metrics::write_samples;
 use tokio::time::Instant;
 
-use crate::{RegistrationState, Registry, Snapshot, prometheus_text::PrometheusText};
+use crate::{RegistrationState, Registry, Snapshot};
 
 /// Result of the readiness check `registration`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,17 +41,15 @@ impl Registry {
 
     /// Appends this registry's metrics in Prometheus text format.
     pub fn write_metrics(&self, text: &mut String) {
-        let mut metrics = PrometheusText::new(text);
-        let states = "state of each registration of this process: 1 for the current state";
-        metrics.begin("catena_registration_state", "gauge", states);
+        let mut states = Vec::new();
         self.for_each_registration(|service, id, _, state| {
-            let state = state.as_str();
-            metrics.sample(
-                "catena_registration_state",
-                &[("service", service), ("id", id), ("state", state)],
-                1,
-            );
+            states.push([service, id, state.as_str()].map(str::to_owned));
         });
+        let samples = states.iter().map(|[service, id, state]| {
+            ([("service", &**service), ("id", id), ("state", state)], 1)
+        });
+        let help = "state of each registration of this process: 1 for the current state";
+        write_samples(text, "catena_registration_state", help, samples);
         for (name, help, value) in [
             (
                 "failures",
@@ -70,16 +69,10 @@ impl Registry {
             ),
         ] {
             let name = format!("catena_registration_{name}_total");
-            metrics.begin(&name, "counter", help);
-            metrics.sample(&name, &[], value.load(Ordering::Relaxed));
+            write_samples(text, &name, help, [([], value.load(Ordering::Relaxed))]);
         }
-        let up = "whether the store is reachable";
-        metrics.begin("catena_registry_store_up", "gauge", up);
-        metrics.sample(
-            "catena_registry_store_up",
-            &[],
-            u64::from(self.is_store_up()),
-        );
+        let (help, up) = ("whether the store is reachable", self.is_store_up().into());
+        write_samples(text, "catena_registry_store_up", help, [([], up)]);
         let followed_services = self.followed_services();
         let gauges: [(&str, &str, Gauge); 3] = [
             ("instances", "known instances of a followed service", |s| {
@@ -97,11 +90,10 @@ impl Registry {
             ),
         ];
         for (name, help, value) in gauges {
-            let name = format!("catena_discovery_{name}");
-            metrics.begin(&name, "gauge", help);
-            for (service, snapshot) in &followed_services {
-                metrics.sample(&name, &[("service", service.as_str())], value(snapshot));
-            }
+            let samples = followed_services
+                .iter()
+                .map(|(service, snapshot)| ([("service", service.as_str())], value(snapshot)));
+            write_samples(text, &format!("catena_discovery_{name}"), help, samples);
         }
     }
 }

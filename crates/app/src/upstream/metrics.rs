@@ -1,9 +1,8 @@
 //! The metrics of calls to other services.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use catena_telemetry::metrics::write_samples;
 
 use super::{Upstream, method::MethodState, state::BreakerState};
 
@@ -70,27 +69,36 @@ const COUNTERS: [(&str, &str, CounterValue); 3] = [
 /// Appends the metrics of all methods in Prometheus's text format.
 pub(super) fn write(upstreams: &[Upstream], text: &mut String) {
     let methods: Vec<_> = upstreams.iter().flat_map(Upstream::methods).collect();
-    if methods.is_empty() {
-        return;
-    }
-    let mut metrics = MetricsText { text, methods };
-    let name = "catena_upstream_breaker_state";
+    let labels = || {
+        methods.iter().map(|method| {
+            [
+                ("service", method.service.name.as_str()),
+                ("method", &*method.name),
+            ]
+        })
+    };
     let help = "0 if the circuit breaker is closed, 1 if it is half-open, 2 if it is open";
-    metrics.begin(name, "gauge", help);
-    metrics.samples(name, "", breaker_state);
+    let states = methods.iter().map(|method| breaker_state(method));
+    write_samples(
+        text,
+        "catena_upstream_breaker_state",
+        help,
+        labels().zip(states),
+    );
     for (name, help, value) in COUNTERS {
-        metrics.begin(name, "counter", help);
-        metrics.samples(name, "", |method| value(&method.counters));
+        let values = methods.iter().map(|method| value(&method.counters));
+        write_samples(text, name, help, labels().zip(values));
     }
-    let name = "catena_upstream_refusals_total";
-    let help = "requests that were not sent, by the limit that refused them";
-    metrics.begin(name, "counter", help);
-    for (index, reason) in REASONS.iter().enumerate() {
-        let label = format!(",reason=\"{reason}\"");
-        metrics.samples(name, &label, |method| {
-            method.counters.refusals[index].load(Relaxed)
+    let refusals = labels()
+        .zip(&methods)
+        .flat_map(|([service, name], method)| {
+            let counts = REASONS.into_iter().zip(&method.counters.refusals);
+            counts.map(move |(reason, count)| {
+                ([service, name, ("reason", reason)], count.load(Relaxed))
+            })
         });
-    }
+    let help = "requests that were not sent, by the limit that refused them";
+    write_samples(text, "catena_upstream_refusals_total", help, refusals);
 }
 
 fn breaker_state(method: &MethodState) -> u64 {
@@ -99,39 +107,4 @@ fn breaker_state(method: &MethodState) -> u64 {
         BreakerState::HalfOpen => 1,
         BreakerState::Open => 2,
     }
-}
-
-/// Writes metrics that have a value for each method.
-struct MetricsText<'a> {
-    text: &'a mut String,
-    methods: Vec<Arc<MethodState>>,
-}
-
-impl MetricsText<'_> {
-    fn begin(&mut self, name: &str, kind: &str, help: &str) {
-        let head = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
-        self.text.push_str(&head);
-    }
-
-    /// Writes a value for each method. `more_labels` is appended to its labels.
-    fn samples(&mut self, name: &str, more_labels: &str, value: impl Fn(&MethodState) -> u64) {
-        for method in &self.methods {
-            let service = method.service.name.as_str();
-            let labels = format!(
-                "service=\"{service}\",method=\"{}\"{more_labels}",
-                escape(&method.name)
-            );
-            let sample = format!("{name}{{{labels}}} {}\n", value(method));
-            self.text.push_str(&sample);
-        }
-    }
-}
-
-/// Escapes a label value. Clients of a gateway can choose the name of a gRPC method, and Prometheus
-/// rejects the whole text if it contains any other escape sequence, such as those of `Debug`.
-fn escape(value: &str) -> String {
-    value
-        .replace('\\', r"\\")
-        .replace('"', r#"\""#)
-        .replace('\n', r"\n")
 }

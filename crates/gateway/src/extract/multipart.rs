@@ -1,19 +1,9 @@
 //! [`Multipart`]: the body of an HTML form with files (RFC 7578).
 //!
-//! ```text
-//! content-type: multipart/form-data; boundary=x
-//!
-//! --x
-//! Content-Disposition: form-data; name="comment"
-//!
-//! a field
-//! --x
-//! Content-Disposition: form-data; name="picture"; filename="cat.png"
-//! Content-Type: image/png
-//!
-//! (a file)
-//! --x--
-//! ```
+//! `multer` splits the form into parts. This module reads the parameters of their headers itself,
+//! because `multer` misses `NAME=`, and finds no name after `filename="my name.txt"`.
+
+use std::{convert::Infallible, future::ready};
 
 use axum::{
     body::Body,
@@ -24,7 +14,8 @@ use catena_middleware::{
     admit::body,
     error::{Error, Result, reasons},
 };
-use http::{HeaderMap, header};
+use futures_util::stream::once;
+use http::{HeaderMap, HeaderName, header};
 
 use super::{
     TextFields,
@@ -72,28 +63,36 @@ impl<S: Send + Sync> FromRequest<S> for Multipart {
         let (head, body) = request.into_parts();
         let boundary = boundary(&head.headers).ok_or_else(|| unsupported(MEDIA_TYPE))?;
         let body = body::read(body).await?;
-        let parts = split(&body, &boundary).ok_or_else(malformed)?;
-        if parts.len() > PARTS_MAX {
-            let message = format!("a form can have at most {PARTS_MAX} fields and files");
-            return Err(Error::of(&reasons::BODY_TOO_LARGE).with_message(message));
-        }
+        let mut parts = multer::Multipart::new(once(ready(Ok::<_, Infallible>(body))), boundary);
         let (mut fields, mut files) = (Vec::new(), Vec::new());
-        for (headers, content) in parts {
-            let disposition = find_header(headers, "content-disposition").ok_or_else(malformed)?;
+        while let Some(part) = parts.next_field().await.map_err(|_invalid| malformed())? {
+            if part.index() == PARTS_MAX {
+                let message = format!("a form can have at most {PARTS_MAX} fields and files");
+                return Err(Error::of(&reasons::BODY_TOO_LARGE).with_message(message));
+            }
+            let headers = part.headers().clone();
+            let sizes = headers
+                .iter()
+                .map(|(name, value)| name.as_str().len() + value.len());
+            if sizes.sum::<usize>() > HEADERS_BYTES_MAX {
+                return Err(malformed());
+            }
+            let content = part.bytes().await.map_err(|_invalid| malformed())?;
+            let disposition = text(&headers, header::CONTENT_DISPOSITION).ok_or_else(malformed)?;
             let field = parameter(disposition, "name").ok_or_else(malformed)?;
             match parameter(disposition, "filename") {
                 Some(name) => files.push(UploadedFile {
                     field,
                     name,
-                    content_type: find_header(headers, "content-type")
+                    content_type: text(&headers, header::CONTENT_TYPE)
                         .unwrap_or("application/octet-stream")
                         .to_owned(),
-                    content: body.slice_ref(content),
+                    content,
                 }),
                 None => {
-                    let text = std::str::from_utf8(content);
+                    let text = String::from_utf8(content.into());
                     let text = text.map_err(|_not_text| Error::of(&reasons::INVALID_PARAM))?;
-                    fields.push((field, text.to_owned()));
+                    fields.push((field, text));
                 }
             }
         }
@@ -110,41 +109,16 @@ fn malformed() -> Error {
 
 /// The text that separates the parts of a form. `None` if the body is not a form.
 fn boundary(headers: &HeaderMap) -> Option<String> {
-    let kind = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
+    let kind = text(headers, header::CONTENT_TYPE)?;
     let boundary = parameter(kind, "boundary").filter(|boundary| !boundary.is_empty())?;
     media_type(headers)
         .eq_ignore_ascii_case(MEDIA_TYPE)
         .then_some(boundary)
 }
 
-/// Splits a form into the headers and the content of its parts. `None` if it is malformed. Stops
-/// after one part more than allowed.
-fn split<'a>(body: &'a [u8], boundary: &str) -> Option<Vec<(&'a str, &'a [u8])>> {
-    let delimiter = format!("\r\n--{boundary}");
-    let mut parts = Vec::new();
-    let mut rest = body.strip_prefix(&delimiter.as_bytes()[2..])?;
-    while !rest.starts_with(b"--") && parts.len() <= PARTS_MAX {
-        let headers_end = find(&rest[..rest.len().min(HEADERS_BYTES_MAX)], b"\r\n\r\n")?;
-        let headers = std::str::from_utf8(&rest[..headers_end]).ok()?;
-        let content = &rest[headers_end + 4..];
-        let content_end = find(content, delimiter.as_bytes())?;
-        parts.push((headers.strip_prefix("\r\n")?, &content[..content_end]));
-        rest = &content[content_end + delimiter.len()..];
-    }
-    Some(parts)
-}
-
-fn find(text: &[u8], part: &[u8]) -> Option<usize> {
-    text.windows(part.len()).position(|window| window == part)
-}
-
-/// The value of a header. Names can have any letter case.
-fn find_header<'a>(headers: &'a str, name: &str) -> Option<&'a str> {
-    let mut lines = headers
-        .split("\r\n")
-        .filter_map(|line| line.split_once(':'));
-    let (_, value) = lines.find(|(found, _)| found.trim().eq_ignore_ascii_case(name))?;
-    Some(value.trim())
+/// The value of a header. Browsers write the names of files in UTF-8.
+fn text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
+    std::str::from_utf8(headers.get(name)?.as_bytes()).ok()
 }
 
 /// A parameter of a header, such as `name` in `form-data; name="comment"`.
@@ -177,6 +151,7 @@ fn quoted_end(text: &str) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use catena_middleware::validate::fields;
+    use futures_util::FutureExt;
     use proptest::prelude::*;
 
     use super::*;
@@ -194,7 +169,7 @@ mod tests {
     #[tokio::test]
     async fn fields_and_files_are_read() {
         let file = "--x y\r\ncontent-type: image/png\r\ncontent-disposition: form-data; filename=\"a;%22b\\\".png\"; name=picture\r\n\r\n\r\n--x\r\n\r\n";
-        let body = format!("{}{file}--x y--\r\n", part("name=\"name\"", "Li Lei"));
+        let body = format!("{}{file}--x y--\r\n", part("NAME=\"name\"", "Li Lei"));
         let mut form = read(body).await.unwrap();
         assert_eq!(form.fields.text(&fields::NAME).as_deref(), Some("Li Lei"));
         let expected = UploadedFile {
@@ -224,6 +199,10 @@ mod tests {
             ("--x".to_owned(), &reasons::BAD_REQUEST),
             (part("name=a", "cut off"), &reasons::BAD_REQUEST),
             (part("filename=a", "") + "--x y--", &reasons::BAD_REQUEST),
+            (
+                part(&format!("name={}", "a".repeat(HEADERS_BYTES_MAX)), "") + "--x y--",
+                &reasons::BAD_REQUEST,
+            ),
             (twice, &reasons::DUPLICATE_PARAM),
         ] {
             let error = read(body.clone()).await.unwrap_err();
@@ -237,8 +216,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_forms_do_not_panic(text in "[\\-xy \r\n:;=\"\\\\a%2]{0,80}", header in "[;=\"\\\\an ]{0,20}") {
-            let _parts = split(text.as_bytes(), "x");
+        fn arbitrary_forms_do_not_panic(text in "(--x y|--|\r\n|a: b|[ :;=\"a]){0,20}", header in "[;=\"\\\\an ]{0,20}") {
+            let _form = read(text).now_or_never().expect("the body is in memory");
             let _value = parameter(&header, "a");
         }
     }

@@ -1,13 +1,15 @@
 //! Metrics of a process's outgoing calls.
 
+use catena_telemetry::metrics::write_samples;
+
 use super::{Channel, Totals};
-use crate::{balance::InstanceView, prometheus_text::PrometheusText};
+use crate::balance::InstanceView;
 
 /// Reads a counter's value.
 type CounterValue = fn(&Totals) -> u64;
 
-/// Selects the instances that a gauge counts.
-type InstanceFilter = fn(&InstanceView) -> bool;
+/// The share of an instance in a gauge.
+type InstanceValue = fn(&InstanceView) -> u64;
 
 const COUNTERS: [(&str, &str, CounterValue); 4] = [
     ("calls", "calls to a service", |totals| totals.calls),
@@ -24,45 +26,47 @@ const COUNTERS: [(&str, &str, CounterValue); 4] = [
     ),
 ];
 
-const GAUGES: [(&str, &str, InstanceFilter); 3] = [
-    ("instances", "known instances of a service", |_| true),
+const GAUGES: [(&str, &str, InstanceValue); 4] = [
+    ("instances", "known instances of a service", |_| 1),
     (
         "unhealthy_instances",
         "instances that fail their health checks",
-        |view| !view.alive,
+        |view| u64::from(!view.alive),
     ),
     (
         "ejected_instances",
         "instances that are ejected at the moment",
-        |view| view.ejected,
+        |view| u64::from(view.ejected),
     ),
+    ("in_flight", "running calls to a service", |view| {
+        u64::from(view.in_flight)
+    }),
 ];
 
 /// Appends the metrics of the given channels, one for each service, in Prometheus text format.
 pub fn write_metrics(channels: &[Channel], text: &mut String) {
-    let mut metrics = PrometheusText::new(text);
+    let labels = || {
+        channels
+            .iter()
+            .map(|channel| [("service", channel.service().as_str())])
+    };
     for (name, help, count) in COUNTERS {
-        let name = format!("catena_channel_{name}_total");
-        metrics.begin(&name, "counter", help);
-        for channel in channels {
-            let labels = [("service", channel.service().as_str())];
-            metrics.sample(&name, &labels, count(&channel.totals()));
-        }
+        let values = channels.iter().map(|channel| count(&channel.totals()));
+        write_samples(
+            text,
+            &format!("catena_channel_{name}_total"),
+            help,
+            labels().zip(values),
+        );
     }
     let instances: Vec<_> = channels.iter().map(Channel::instances).collect();
-    for (name, help, matches) in GAUGES {
-        let name = format!("catena_channel_{name}");
-        metrics.begin(&name, "gauge", help);
-        for (channel, views) in channels.iter().zip(&instances) {
-            let count = views.iter().filter(|view| matches(view)).count();
-            let labels = [("service", channel.service().as_str())];
-            metrics.sample(&name, &labels, count as u64);
-        }
-    }
-    let name = "catena_channel_in_flight";
-    metrics.begin(name, "gauge", "running calls to a service");
-    for (channel, views) in channels.iter().zip(&instances) {
-        let calls = views.iter().map(|view| u64::from(view.in_flight)).sum();
-        metrics.sample(name, &[("service", channel.service().as_str())], calls);
+    for (name, help, value) in GAUGES {
+        let sums = instances.iter().map(|views| views.iter().map(value).sum());
+        write_samples(
+            text,
+            &format!("catena_channel_{name}"),
+            help,
+            labels().zip(sums),
+        );
     }
 }

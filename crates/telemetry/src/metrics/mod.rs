@@ -7,8 +7,10 @@
 
 mod process;
 mod registry;
+mod samples;
 
 pub use prometheus;
 
 pub use process::open_files_max;
 pub use registry::{Buckets, CONTENT_TYPE, Registry};
+pub use samples::write_samples;
