@@ -125,6 +125,7 @@ async fn annotated_routes_have_tokens_policies_and_jobs() {
     let anonymous = client.call("GET", "/v1/people/7", None).await;
     assert_eq!(anonymous.reason(), "TOKEN_MISSING");
 
+    gateway.set_policies(json!({"paths": [{"path": "/v1/{*rest}", "respond-async": true}]}));
     let token = gateway.log_in("ann", &[]).await;
     let headers = [
         ("authorization", token.as_str()),
