@@ -126,7 +126,9 @@ mod tests {
 
     #[test]
     fn a_url_replaces_the_keys_of_a_single_issuer() {
-        let key = KeyPair::generate().unwrap().serialize_pem();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+            .unwrap()
+            .serialize_pem();
         let url = "https://shop.example.com/.well-known/jwks.json";
         let one = settings(&["one"], "ES256", &key);
         let public = read(&one.public_file(Some(url)).unwrap());

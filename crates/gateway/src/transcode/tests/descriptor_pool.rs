@@ -82,7 +82,7 @@ fn descriptors_that_would_end_the_process_are_refused() {
     for (files, expected) in [
         (json!([{"name": "a", "syntax": "proto4"}]), "edition 2023"),
         (
-            json!([{"name": "a", "syntax": "editions", "edition": "EDITION_MAX"}]),
+            json!([{"name": "a", "syntax": "editions", "edition": 1002}]),
             "edition 2023",
         ),
         (
