@@ -1,4 +1,8 @@
 //! Java properties, parsed as `java.util.Properties` does.
+//!
+//! The crate `java-properties` is not used. Version 2.0 refuses surrogate pairs such as
+//! `\ud83d\ude00`, which Java writes for every emoji. It could also replace only the splitting
+//! and unescaping of lines, not the tree of dotted keys.
 
 use serde_json::{Map, Value};
 
@@ -25,10 +29,12 @@ pub(super) fn parse(text: &str) -> Result<Content, ParseError> {
             continue;
         }
         let mut logical = line.to_owned();
-        while continues(&logical) {
+        let mut last = line;
+        while continues(last) {
             logical.pop();
             let Some((_, next)) = lines.next() else { break };
-            logical.push_str(next.trim_start_matches(WHITESPACE));
+            last = next.trim_start_matches(WHITESPACE);
+            logical.push_str(last);
         }
         let error = |reason| (number + 1, 1, reason);
         let (key, value) = split(&logical);
