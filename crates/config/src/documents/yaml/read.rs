@@ -1,24 +1,30 @@
-//! YAML, which can have several documents in one file.
+//! Reads the values of YAML documents.
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use serde_yaml_ng::Value as Yaml;
 
-use super::{
+use super::{NOT_YAML, TOO_DEEP, aliases};
+use crate::documents::{
     content::Content,
     format::{ParseError, from_float},
     unique_keys::{DUPLICATE_KEY, UniqueKeys},
 };
 
-/// Parses all documents of a file. Empty ones are left out.
-pub(super) fn parse(text: &str) -> Result<Content, ParseError> {
+/// The most lists and maps that are keys within each other. Such a key becomes JSON text, whose
+/// escapes double with each level.
+const KEY_DEPTH_MAX: usize = 3;
+
+/// Reads all documents of a file. Empty ones are left out.
+pub(super) fn read(text: &str) -> Result<Content, ParseError> {
+    aliases::check(text)?;
     let mut values = Vec::new();
     for document in serde_yaml_ng::Deserializer::from_str(text) {
         let mut document = Yaml::deserialize(document).map_err(|error| explain(text, &error))?;
         document
             .apply_merge()
             .map_err(|_may_quote_content| (0, 0, "a merge key `<<` whose value is no map"))?;
-        values.push(from_yaml(document));
+        values.push(from_yaml(document, 0)?);
     }
     values.retain(|value| !value.is_null());
     Ok(match values.len() {
@@ -34,20 +40,28 @@ pub(super) fn parse(text: &str) -> Result<Content, ParseError> {
     })
 }
 
-fn from_yaml(value: Yaml) -> Value {
-    match value {
+/// Converts a value that is within `key_depth` keys.
+fn from_yaml(value: Yaml, key_depth: usize) -> Result<Value, ParseError> {
+    Ok(match value {
         Yaml::Null => Value::Null,
         Yaml::Bool(flag) => flag.into(),
         Yaml::Number(number) => from_yaml_number(&number),
         Yaml::String(text) => text.into(),
-        Yaml::Sequence(list) => list.into_iter().map(from_yaml).collect(),
-        Yaml::Mapping(map) => {
-            let entries = map.into_iter();
-            let entries = entries.map(|(key, value)| (yaml_key(key), from_yaml(value)));
-            Value::Object(entries.collect::<Map<_, _>>())
+        Yaml::Sequence(list) => {
+            let items = list.into_iter().map(|item| from_yaml(item, key_depth));
+            Value::Array(items.collect::<Result<_, _>>()?)
         }
-        Yaml::Tagged(tagged) => from_yaml(tagged.value),
-    }
+        Yaml::Mapping(_) if key_depth > KEY_DEPTH_MAX => return Err((0, 0, TOO_DEEP)),
+        Yaml::Mapping(map) => {
+            let mut entries = Map::new();
+            for (key, value) in map {
+                let key = key_text(from_yaml(key, key_depth + 1)?);
+                entries.insert(key, from_yaml(value, key_depth)?);
+            }
+            Value::Object(entries)
+        }
+        Yaml::Tagged(tagged) => from_yaml(tagged.value, key_depth)?,
+    })
 }
 
 fn from_yaml_number(number: &serde_yaml_ng::Number) -> Value {
@@ -57,8 +71,8 @@ fn from_yaml_number(number: &serde_yaml_ng::Number) -> Value {
 }
 
 /// A key as a string. Lists and maps, which YAML allows as keys, become JSON.
-fn yaml_key(key: Yaml) -> String {
-    match from_yaml(key) {
+fn key_text(key: Value) -> String {
+    match key {
         Value::String(text) => text,
         other => other.to_string(),
     }
@@ -81,8 +95,8 @@ fn explain(text: &str, error: &serde_yaml_ng::Error) -> ParseError {
     }
     let reason = match message {
         message if message.contains("repetition limit") => "too many repeated aliases",
-        message if message.contains("recursion limit") => "nested too deeply",
-        _ => "not YAML",
+        message if message.contains("recursion limit") => TOO_DEEP,
+        _ => NOT_YAML,
     };
     (line, column, reason)
 }

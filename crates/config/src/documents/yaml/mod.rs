@@ -1,0 +1,41 @@
+//! YAML, which can have several documents in one file.
+//!
+//! `serde_yaml_ng` reads the values (`read.rs`). It is based on libyaml, which accepts some text
+//! that YAML 1.2 forbids, such as quoted strings with too little indentation. Stored documents may
+//! rely on that, so a stricter parser cannot replace it.
+//!
+//! libyaml also refuses some valid YAML, such as `[::1]`, and its time grows with the square of the
+//! nesting. `granit-parser` has neither fault. It checks the nesting first, and it rewrites refused
+//! text in a form that libyaml accepts (`rewrite.rs`).
+
+mod aliases;
+mod read;
+mod rewrite;
+#[cfg(test)]
+mod tests;
+
+use super::{content::Content, format::ParseError};
+
+const NOT_YAML: &str = "not YAML";
+
+const TOO_DEEP: &str = "nested too deeply";
+
+/// The largest product of opening brackets and bytes for which libyaml gets text with unchecked
+/// nesting. For each token, libyaml visits all open brackets.
+const UNCHECKED_WORK_MAX: usize = 1 << 27;
+
+/// Parses all documents of a file. Empty ones are left out.
+pub(super) fn parse(text: &str) -> Result<Content, ParseError> {
+    let brackets = text.matches(['[', '{']).count();
+    if brackets.saturating_mul(text.len()) > UNCHECKED_WORK_MAX {
+        let rewritten = rewrite::rewrite(text)?;
+        // Only libyaml ends a line, and so a comment, at these characters.
+        if text.contains(['\u{85}', '\u{2028}', '\u{2029}']) {
+            return read::read(&rewritten);
+        }
+    }
+    match read::read(text) {
+        Err((_, _, NOT_YAML)) => read::read(&rewrite::rewrite(text)?),
+        read => read,
+    }
+}
