@@ -8,8 +8,12 @@ use catena_registry::config::{
     Change, Config, ConfigCenter, ConfigOptions, DocumentName, ExpectedVersion, GrayMatch,
     GrayRule, Keyring, Outcome, Parser, Reader, WatchedValue,
 };
+use framework::Target;
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    process::Command,
+    time::{sleep, timeout},
+};
 
 use super::center::options;
 use crate::fixture::{Case, Fixture, STEP_TIMEOUT, SwitchableKv, case};
@@ -24,6 +28,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(faults_of_other_documents_do_not_block_a_publication),
     case!(values_that_only_the_service_knows_are_not_refused),
     case!(warning_is_reported_with_its_document),
+    case!(ctl_reports_the_verdict_of_the_instances),
 ];
 
 type Limits = BTreeMap<String, u64>;
@@ -302,4 +307,53 @@ async fn warning_is_reported_with_its_document(fixture: &Fixture) -> Result<()> 
     timeout(STEP_TIMEOUT, reported).await??;
     store(fixture, &[("a.yaml", "limits: {a: 1}")]).await?;
     wait_until(&config, || config.warnings().is_empty()).await
+}
+
+/// Runs `catena ctl config`. Returns whether it has succeeded, and both of its outputs.
+async fn ctl(fixture: &Fixture, args: &[&str]) -> Result<(bool, String)> {
+    let output = Command::new(Target::Catena.program()?)
+        .args(["ctl", "--endpoints", &fixture.endpoint])
+        .args(["--namespace", fixture.namespace(), "config"])
+        .args(args)
+        .output()
+        .await?;
+    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+    Ok((output.status.success(), text))
+}
+
+async fn ctl_reports_the_verdict_of_the_instances(fixture: &Fixture) -> Result<()> {
+    let (config, _limits) = start(fixture).await?;
+    let (center, document) = (plain_center(fixture), name(fixture, "a.yaml")?);
+    let listed = async {
+        while center.document_listeners(&document).await?.is_empty() {
+            sleep(STEP_TIMEOUT / 200).await;
+        }
+        anyhow::Ok(())
+    };
+    timeout(STEP_TIMEOUT, listed).await??;
+    let file = tempfile::NamedTempFile::new()?;
+    let path = file.path().to_str().context("the path is not UTF-8")?;
+    for (app, text, succeeds, verdict) in [
+        ("user", "limits: {a: 1}", true, "u-1: applied\n"),
+        ("user", "other: 1", true, "u-1: applied: warning: other"),
+        (
+            "user",
+            "limits: {\"\\e\": b}",
+            false,
+            "u-1: rejected: limits.\\u{1b}",
+        ),
+        ("_shared", "limits: {a: b}", false, "user/u-1: rejected"),
+    ] {
+        std::fs::write(path, text)?;
+        let put = ["put", app, "a.yaml", path, "--force", "--comment=\u{1b}[2J"];
+        let (has_succeeded, output) = ctl(fixture, &put).await?;
+        ensure!(has_succeeded == succeeds, "{text}: {output}");
+        ensure!(
+            output.contains("is published") && output.contains(verdict),
+            "{output}"
+        );
+    }
+    let (_, history) = ctl(fixture, &["history", "user", "a.yaml"]).await?;
+    ensure!(history.contains("\\u{1b}[2J") && !history.contains('\u{1b}'));
+    Ok(config.close().await?)
 }

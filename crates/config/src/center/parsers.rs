@@ -109,10 +109,11 @@ impl AppParser {
                 (applier, watched, warnings)
             }
             // No process can start so far, because a required value is missing.
-            Err(_incomplete) => match self.start(after, Fallbacks::default()) {
+            Err(before) => match self.start(after, Fallbacks::default()) {
                 Ok((applier, watched)) => (applier, watched, Default::default()),
                 // Another document may follow.
                 Err(Error::Missing { .. }) => return Ok(()),
+                Err(error) if error == before => return Ok(()),
                 Err(error) => return Err(error),
             },
         };
