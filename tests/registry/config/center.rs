@@ -237,9 +237,9 @@ async fn invalid_document_is_reported_and_not_applied(fixture: &Fixture) -> Resu
     );
     ensure!(watched.load().rate == 1);
     ensure!(config.get::<u64>("limits.rate")? == 1);
-    // A process that starts now has no earlier version to use instead.
+    // A process that starts now uses the last valid version.
     let fresh = open(options(fixture.kv.clone(), fixture, "u-2")).await?;
-    ensure!(fresh.watch::<Limits>("limits").is_err());
+    ensure!(fresh.watch::<Limits>("limits")?.load().rate == 1);
     center
         .publish(&name, rate(3), ExpectedVersion::Version(2))
         .await?;

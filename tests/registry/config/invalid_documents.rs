@@ -24,6 +24,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(invalid_gray_document_gives_way_to_the_published_one),
     case!(versions_of_other_programs_are_found_until_a_compaction),
     case!(process_that_connects_late_uses_the_last_valid_version),
+    case!(document_without_its_key_does_not_count_as_absent),
     case!(parser_decides_every_way_of_publishing),
     case!(faults_of_other_documents_do_not_block_a_publication),
     case!(values_that_only_the_service_knows_are_not_refused),
@@ -222,6 +223,19 @@ async fn process_that_connects_late_uses_the_last_valid_version(fixture: &Fixtur
     switch.connect(fixture.kv.clone());
     wait_until(&config, || config.problem().is_none()).await?;
     expect(&limits, &json!({"a": 1, "b": 1}))
+}
+
+async fn document_without_its_key_does_not_count_as_absent(fixture: &Fixture) -> Result<()> {
+    let keys = Keyring::parse(&Keyring::generate())?;
+    let sealed = keys.seal(&name(fixture, "a.yaml")?, "limits.a", "7")?;
+    store(
+        fixture,
+        &[("a.yaml", &format!("limits: {{a: '{sealed}'}}"))],
+    )
+    .await?;
+    let problem = start(fixture).await?.0.problem().unwrap_or_default();
+    ensure!(problem.contains("does not have"), "{problem}");
+    Ok(())
 }
 
 async fn parser_decides_every_way_of_publishing(fixture: &Fixture) -> Result<()> {

@@ -16,7 +16,7 @@ use super::{
     watched_value::{AnyWatchedValue, PreparedUpdate},
 };
 use crate::{
-    Error, Result,
+    Error, Result, SealError,
     documents::{Document, DocumentId, DocumentSet, ParsedDocument},
     error::check_limit,
     seal::Unsealer,
@@ -177,11 +177,12 @@ impl Applier {
             }
             self.fallbacks.histories = histories;
         }
-        self.is_store_unread = false;
         for document in replaced {
             self.fallbacks.remember(Arc::new(document));
         }
-        self.apply_or_retry(Source::Store, documents, retries)
+        let has_changed = self.apply_or_retry(Source::Store, documents, retries);
+        self.is_store_unread = false;
+        has_changed
     }
 
     /// Replaces all documents of a source. Returns whether a change came into effect. The report
@@ -493,11 +494,17 @@ impl Applier {
     ) -> Option<PartialChange> {
         let partial = self.search(base, false, accepts)?;
         let chosen = &partial.change.snapshot.documents.0;
-        let is_known = |name: &Arc<str>| {
-            self.fallbacks.is_complete(name) || chosen.keys().any(|id| id.name == *name)
+        let is_known = |(name, error): &(Arc<str>, Error)| {
+            let version = chosen
+                .values()
+                .find(|parsed| parsed.document.id.name == *name);
+            match lacks_key(error) {
+                true => version
+                    .is_some_and(|parsed| self.fallbacks.last_good.contains(&parsed.document)),
+                false => version.is_some() || self.fallbacks.is_complete(name),
+            }
         };
-        let is_usable =
-            self.is_store_optional || partial.errors.iter().all(|(name, _)| is_known(name));
+        let is_usable = self.is_store_optional || partial.errors.iter().all(is_known);
         is_usable.then_some(partial)
     }
 
@@ -545,6 +552,12 @@ impl Applier {
         self.rejections.retain(|id, _| !id.layer.is_stored());
         let applied = self.applied_documents();
         for (name, error) in partial.errors {
+            let is_starting = !self.is_confirmed || self.is_store_unread;
+            if is_starting && lacks_key(&error) && stored_version(&applied, &name).is_none() {
+                self.fallbacks
+                    .histories
+                    .insert(name.clone(), History::unknown());
+            }
             let versions = [&self.latest, &applied].map(|all| stored_version(all, &name));
             for document in versions.into_iter().flatten() {
                 self.rejections.insert(document.id.clone(), error.clone());
@@ -559,6 +572,18 @@ impl Applier {
             .map(|(id, parsed)| (id.clone(), parsed.document.clone()))
             .collect()
     }
+}
+
+/// Whether a document is rejected for a key that this process lacks. Such a document may be valid,
+/// so it does not count as absent.
+fn lacks_key(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Sealed {
+            fault: SealError::NoKey { .. },
+            ..
+        }
+    )
 }
 
 fn by_id(documents: impl Iterator<Item = Arc<Document>>) -> Documents {
