@@ -27,6 +27,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("middleware", &["telemetry", "api", "tls"]),
     ("auth", &["client", "config", "middleware", "redis", "text"]),
+    ("data", &["client", "middleware"]),
     ("raft", &["wal", "store", "api", "runtime"]),
     (
         "server",
@@ -56,7 +57,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "services",
-        &["app", "client", "middleware", "api", "telemetry"],
+        &["app", "client", "data", "middleware", "api", "telemetry"],
     ),
     (
         "gateway",
@@ -98,7 +99,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     ("redb", &["store"]),
     ("redis", &["redis"]),
     ("sled", &["store"]),
-    ("sqlx", &["services", "tests", "benches"]),
+    ("sqlx", &["data", "services", "tests", "benches"]),
     (
         "anyhow",
         &[
@@ -215,6 +216,7 @@ const WITH_FEATURES: [(&str, &str); 15] = [
     ("app", "tokio"),
     ("catena", "[features]"),
     ("catena", "tracing"),
+    ("data", "[features]"),
     ("gateway", "tokio"),
     ("middleware", "tokio"),
     ("redis", "[features]"),

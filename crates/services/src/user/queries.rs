@@ -1,6 +1,6 @@
 //! The SQL statements. Parameters are bound in the order in which they appear.
 
-use crate::database::Statement;
+use catena_data::Statement;
 
 pub(super) const GET: Statement = Statement {
     numbered: "SELECT id, name, email, age FROM users WHERE id = $1",

@@ -1,7 +1,7 @@
 //! [`UserStore`]: users in a database, and the rules for them. All interfaces of the service use
 //! it.
 //!
-//! Writes use `fetch_all`, which waits for the commit: see [`database`](crate::database).
+//! Writes use `fetch_all`, which waits for the commit: see [`catena_data`].
 
 use catena_middleware::{
     error::{Error, Result},
@@ -13,8 +13,8 @@ use sqlx::{FromRow, Row};
 
 use super::{USER_ALREADY_EXISTS, USER_NOT_FOUND, cursor, queries};
 #[cfg(feature = "database-servers")]
-use crate::database::Connection;
-use crate::database::{Access, Database, OpenError, Schema, database_error, run_statement};
+use catena_data::Connection;
+use catena_data::{Access, Database, OpenError, Schema, database_error, run_statement};
 
 /// The default number of users on a page.
 const LIST_DEFAULT: i64 = 20;
@@ -317,7 +317,7 @@ fn write_error(error: sqlx::Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::database::Statement;
+    use catena_data::Statement;
 
     /// Each insert of a user then violates a deferred constraint, so its commit fails.
     const FAIL_COMMITS: Statement = Statement {

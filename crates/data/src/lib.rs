@@ -29,6 +29,8 @@
 //! compile.
 //!
 //! Statements are not logged; the log line of their request covers them.
+//!
+//! Items that this documentation does not show are for the built-in services, and may change.
 
 mod connection;
 mod error;
@@ -38,10 +40,14 @@ mod pools;
 mod servers;
 mod sqlite_pool;
 
-pub(crate) use connection::{Connection, Statement, run_statement};
-pub(crate) use error::database_error;
+#[doc(hidden)]
+pub use connection::{Connection, Statement};
+#[doc(hidden)]
+pub use error::database_error;
 pub use error::{DB_POOL_EXHAUSTED, DB_UNAVAILABLE};
 pub use open::OpenError;
-pub(crate) use open::Schema;
-pub(crate) use pools::Access;
+#[doc(hidden)]
+pub use open::Schema;
+#[doc(hidden)]
+pub use pools::Access;
 pub use pools::Database;

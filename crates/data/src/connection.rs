@@ -9,19 +9,25 @@ use sqlx::{MySql, Postgres, pool::PoolConnection};
 use super::{Access, sqlite_pool::PooledConnection};
 
 /// A connection that was acquired for one request.
-pub(crate) enum Connection {
+pub enum Connection {
+    /// A connection to SQLite.
     Sqlite(PooledConnection),
+    /// A connection to MariaDB.
     #[cfg(feature = "database-servers")]
     MySql(PoolConnection<MySql>),
+    /// A connection to PostgreSQL.
     #[cfg(feature = "database-servers")]
     Postgres(PoolConnection<Postgres>),
 }
 
 /// Runs an expression on a connection of any kind, with the statement in the database's syntax.
+/// The calling crate must have a feature `database-servers` that enables the one of this crate.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! run_statement {
     ($connection:expr, $statement:expr, |$sql:ident, $executor:ident| $run:expr) => {
         match $connection {
-            $crate::database::Connection::Sqlite(connection) => {
+            $crate::Connection::Sqlite(connection) => {
                 let ($sql, $executor) = ($statement.numbered, connection.start_statement());
                 let result = $run.await;
                 if result.is_ok() {
@@ -30,31 +36,26 @@ macro_rules! run_statement {
                 result
             }
             #[cfg(feature = "database-servers")]
-            $crate::database::Connection::MySql(connection) => {
+            $crate::Connection::MySql(connection) => {
                 let ($sql, $executor) = ($statement.positional, &mut **connection);
                 $run.await
             }
             #[cfg(feature = "database-servers")]
-            $crate::database::Connection::Postgres(connection) => {
+            $crate::Connection::Postgres(connection) => {
                 let ($sql, $executor) = ($statement.numbered, &mut **connection);
                 $run.await
             }
         }
     };
 }
-pub(crate) use run_statement;
 
 /// A statement in both syntaxes for parameters. They are bound in the same order.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Statement {
+pub struct Statement {
     /// With `$1`, for SQLite and PostgreSQL.
-    pub(crate) numbered: &'static str,
+    pub numbered: &'static str,
     /// With `?`, for MariaDB.
-    #[cfg_attr(
-        not(feature = "database-servers"),
-        allow(dead_code, reason = "only MariaDB uses it")
-    )]
-    pub(crate) positional: &'static str,
+    pub positional: &'static str,
 }
 
 impl Connection {

@@ -45,7 +45,7 @@ struct OpenConnection {
 }
 
 /// A connection in use. Dropping it returns it to the pool.
-pub(crate) struct PooledConnection {
+pub struct PooledConnection {
     /// `None` only if connecting failed.
     open: Option<OpenConnection>,
     pool: Arc<PoolInner>,
@@ -147,14 +147,14 @@ impl PooledConnection {
 
     /// The connection, for one statement. The connection counts as busy until
     /// [`finish_statement`](Self::finish_statement) is called.
-    pub(crate) fn start_statement(&mut self) -> &mut SqliteConnection {
+    pub fn start_statement(&mut self) -> &mut SqliteConnection {
         let open = self.open();
         open.is_idle = false;
         &mut open.connection
     }
 
     /// Marks the connection as idle.
-    pub(crate) fn finish_statement(&mut self) {
+    pub fn finish_statement(&mut self) {
         self.open().is_idle = true;
     }
 }
@@ -175,7 +175,7 @@ impl Drop for PooledConnection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::database::database_error;
+    use crate::database_error;
 
     const ENDLESS: &str =
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";

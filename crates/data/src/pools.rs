@@ -32,14 +32,17 @@ pub(super) enum Pools {
 
 /// Whether a statement reads or writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
+pub enum Access {
+    /// The statement only reads.
     Read,
+    /// The statement changes data.
     Write,
 }
 
 impl Database {
     /// Checks that the database responds.
-    pub(crate) async fn ping(&self) -> Result<()> {
+    #[doc(hidden)]
+    pub async fn ping(&self) -> Result<()> {
         let mut connection = self.acquire(Access::Read).await?;
         connection.ping().await.map_err(database_error)
     }
@@ -59,7 +62,8 @@ impl Database {
     }
 
     /// Acquires a connection for one request. Its statements end at the request's deadline.
-    pub(crate) async fn acquire(&self, access: Access) -> Result<Connection> {
+    #[doc(hidden)]
+    pub async fn acquire(&self, access: Access) -> Result<Connection> {
         let limit = deadline::outbound_timeout(STATEMENT_LIMIT)?;
         let deadline = Instant::now() + limit;
         let mut connection = self.take_connection(access).await.map_err(database_error)?;

@@ -42,15 +42,19 @@ pub enum OpenError {
 pub(crate) type Migrations = &'static [(&'static str, &'static str)];
 
 /// The schema of a service, for each kind of database.
-pub(crate) struct Schema {
-    pub(crate) sqlite: Migrations,
-    pub(crate) mysql: Migrations,
-    pub(crate) postgres: Migrations,
+pub struct Schema {
+    /// For SQLite.
+    pub sqlite: Migrations,
+    /// For MariaDB.
+    pub mysql: Migrations,
+    /// For PostgreSQL.
+    pub postgres: Migrations,
 }
 
 impl Database {
     /// Opens the database and migrates its schema.
-    pub(crate) async fn open(url: &str, schema: &Schema) -> Result<Self, OpenError> {
+    #[doc(hidden)]
+    pub async fn open(url: &str, schema: &Schema) -> Result<Self, OpenError> {
         let (scheme, rest) = url.split_once(':').ok_or(OpenError::Scheme)?;
         let pools = match scheme {
             "sqlite" => open_sqlite(url, schema.sqlite).await?,

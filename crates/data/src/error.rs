@@ -34,7 +34,7 @@ const SHUTDOWN_CODES: [&str; 2] = ["57P", "08"];
 
 /// Converts an error of the database. The client does not get the database's own message, which is
 /// only logged.
-pub(crate) fn database_error(error: sqlx::Error) -> Error {
+pub fn database_error(error: sqlx::Error) -> Error {
     let reason = match &error {
         sqlx::Error::PoolTimedOut => &DB_POOL_EXHAUSTED,
         sqlx::Error::Io(_)
