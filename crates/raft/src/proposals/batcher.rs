@@ -75,6 +75,9 @@ struct SentBatch {
     /// batch was appended, or an earlier one. Once an entry of a higher term is applied, the batch
     /// counts as lost.
     appended_since_term: Option<u64>,
+    /// Set if the leader changed while the batch was forwarded: the call to the former leader,
+    /// which may still answer that it has not appended the batch.
+    open_call: Option<BoxFuture<'static, Result<Bytes, NetError>>>,
 }
 
 struct Batcher {
@@ -85,7 +88,8 @@ struct Batcher {
     /// Oldest first.
     waiting: VecDeque<Proposal>,
     in_flight: FuturesUnordered<BoxFuture<'static, BatchResult>>,
-    in_doubt: FuturesUnordered<BoxFuture<'static, ()>>,
+    /// Each yields its proposals if they turn out not to be appended.
+    in_doubt: FuturesUnordered<BoxFuture<'static, Option<Vec<Proposal>>>>,
     /// No batch is sent before this time.
     pause_until: Option<Duration>,
     /// When the last batch was sent.
@@ -119,7 +123,11 @@ impl Batcher {
             tokio::select! {
                 biased;
                 Some(result) = self.in_flight.next() => self.batch_finished(result),
-                Some(()) = self.in_doubt.next() => {}
+                Some(resolved) = self.in_doubt.next() => {
+                    if let Some(proposals) = resolved {
+                        self.batch_finished(BatchResult::NotAppended(proposals));
+                    }
+                }
                 count = self.queue.recv_many(&mut received, BATCH_PROPOSALS_MAX),
                     if self.waiting.len() < PROPOSALS_MAX =>
                 {
@@ -312,6 +320,7 @@ async fn send(
         outcomes,
         proposals,
         appended_since_term: None,
+        open_call: None,
     };
     let left = time_left(&shared, &sent.proposals);
     match leader {
@@ -359,24 +368,22 @@ async fn forward(
 ) -> BatchResult {
     let left_millis = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
     let body = wire::propose(left_millis, &commands);
-    let call = shared.network.call(leader, method::PROPOSE, body, left);
+    let network = shared.network.clone();
+    let mut call = Box::pin(async move { network.call(leader, method::PROPOSE, body, left).await });
     let mut leadership = shared.leadership.clone();
     let deposed = leadership.wait_for(|known| known.leader != Some(leader));
     let answer: Result<Bytes, NetError> = tokio::select! {
         biased;
         // This member may apply the entry before the leader's answer arrives.
         Ok(outcomes) = &mut sent.outcomes => return answer_all(sent.proposals, outcomes),
-        answer = call => answer,
+        answer = &mut call => answer,
         // The call may hang for long, and the next batches should go to the new leader.
-        _ = deposed => Err(NetError::Timeout),
+        _ = deposed => {
+            sent.open_call = Some(call);
+            return BatchResult::InDoubt(sent);
+        }
     };
-    let answer = match answer {
-        Ok(answer) => wire::decode_message(&answer).unwrap_or(ProposeResponse::Unknown),
-        // The request was not sent, or the peer refused it.
-        Err(NetError::Unreachable(_) | NetError::Refused(_)) => return not_appended(shared, sent),
-        Err(NetError::Lost(_) | NetError::Timeout) => ProposeResponse::Unknown,
-    };
-    match answer {
+    match propose_response(answer) {
         // The outcomes arrive when this member has applied the entry too, which is soon unless it
         // is far behind.
         ProposeResponse::Applied => {
@@ -398,6 +405,27 @@ async fn forward(
     }
 }
 
+/// What the result of a call to the leader says about the forwarded batch.
+fn propose_response(answer: Result<Bytes, NetError>) -> ProposeResponse {
+    match answer {
+        Ok(answer) => wire::decode_message(&answer).unwrap_or(ProposeResponse::Unknown),
+        // The request was not sent, or the peer refused it.
+        Err(NetError::Unreachable(_) | NetError::Refused(_)) => ProposeResponse::NotNow,
+        Err(NetError::Lost(_) | NetError::Timeout) => ProposeResponse::Unknown,
+    }
+}
+
+/// Completes if the call ends with the certainty that the batch was not appended.
+async fn refusal(call: Option<BoxFuture<'static, Result<Bytes, NetError>>>) {
+    if let Some(call) = call
+        && let ProposeResponse::NotLeader(_) | ProposeResponse::NotNow =
+            propose_response(call.await)
+    {
+        return;
+    }
+    std::future::pending().await
+}
+
 /// Answers the proposals of a batch that the leader has refused.
 fn refuse_forwarded(shared: &Shared, sent: SentBatch, error: ProposeError) -> BatchResult {
     shared.applier.pending.forget(sent.id);
@@ -406,7 +434,9 @@ fn refuse_forwarded(shared: &Shared, sent: SentBatch, error: ProposeError) -> Ba
 
 /// Waits until a batch in doubt is applied, certainly lost, or past its deadline. The deadlines in
 /// a batch are close together, so the last one counts for all.
-async fn resolve_in_doubt(shared: Arc<Shared>, mut sent: SentBatch) {
+///
+/// Returns the proposals, unanswered, if the former leader reports that it has not appended them.
+async fn resolve_in_doubt(shared: Arc<Shared>, mut sent: SentBatch) -> Option<Vec<Proposal>> {
     let mut applied_term = shared.applier.applied_term();
     let appended_since_term = sent.appended_since_term;
     let lost = async move {
@@ -425,10 +455,14 @@ async fn resolve_in_doubt(shared: Arc<Shared>, mut sent: SentBatch) {
         outcomes = &mut sent.outcomes => match outcomes {
             Ok(outcomes) => {
                 answer_all(sent.proposals, outcomes);
-                return;
+                return None;
             }
             Err(_) => |_, _| ProposeError::Stopped,
         },
+        () = refusal(sent.open_call.take()) => {
+            shared.applier.pending.forget(sent.id);
+            return Some(sent.proposals);
+        }
         _ = lost => |_, _| ProposeError::TimeoutLeaderFailure,
         () = shared.runtime.clock.sleep(left) => timeout_error::outcome_unknown,
     };
@@ -436,12 +470,13 @@ async fn resolve_in_doubt(shared: Arc<Shared>, mut sent: SentBatch) {
     // The batch may have been applied just now.
     if let Ok(outcomes) = sent.outcomes.try_recv() {
         answer_all(sent.proposals, outcomes);
-        return;
+        return None;
     }
     for proposal in sent.proposals {
         let error = error(&shared, &proposal);
         proposal.answer(Err(error));
     }
+    None
 }
 
 #[cfg(test)]

@@ -21,7 +21,9 @@
 //!
 //! A batch that was certainly not appended returns to the queue and is sent again. A batch of
 //! unknown outcome is in doubt: it is never sent again, since it could be applied twice. The
-//! batcher only waits until it is applied or its deadline passes.
+//! batcher only waits until it is applied or its deadline passes. A batch is also in doubt if the
+//! leader changes while the batch is forwarded, but only until the former leader answers that it
+//! has not appended the batch.
 //!
 //! A fenced proposal ([`propose_as_leader`]) is appended only if this member leads a given term. It
 //! bypasses the queue.

@@ -61,6 +61,38 @@ async fn forwarded_write_whose_answer_is_lost_is_done_once() {
     panic!("no answer was lost in ten rounds");
 }
 
+/// After a restart of the cluster, members forward to the former leader until a new one is elected.
+#[tokio::test]
+async fn write_that_a_former_leader_refuses_late_goes_to_the_new_leader() {
+    let cluster = Cluster::new(3, |config| {
+        config.election = Duration::from_secs(5);
+        config.request_timeout = Duration::from_secs(20);
+    })
+    .await;
+    let (former, follower) = (cluster.leader().await, cluster.follower().await);
+    let is_third = |id: &&u64| ![former, follower].contains(id);
+    let new = *cluster.ids.iter().find(is_third).unwrap();
+    put_with_retry(cluster.node(former), "before", "1").await;
+    cluster.wait_equal().await;
+    cluster.network.cut_link(new, follower);
+    cluster.node(former).move_leader(new).await.unwrap();
+
+    cluster.network.delay_answers(follower, former);
+    let node = cluster.node(follower).clone();
+    let write = tokio::spawn(async move { node.propose(put("a", "1")).await });
+    let is_forwarded = || cluster.network.last_request(follower, PROPOSE).is_some();
+    wait_until("the write is forwarded", is_forwarded).await;
+    cluster.network.isolate(follower, false);
+    let leadership = cluster.node(follower).leadership();
+    wait_until("the new leader", || leadership.borrow().leader == Some(new)).await;
+    cluster.network.release_answers(follower, former);
+
+    write.await.unwrap().unwrap();
+    cluster.wait_equal().await;
+    assert_eq!(writes(cluster.node(follower), "a"), 1);
+    cluster.shutdown().await;
+}
+
 #[tokio::test]
 async fn read_that_comes_during_a_round_gets_its_own() {
     let cluster = Cluster::new(3, |config| config.request_timeout = Duration::from_secs(30)).await;
