@@ -32,6 +32,10 @@ pub(crate) const CASES: &[Case] = &[
         .members(3)
         .fresh(&[])
         .catena_only(),
+    case!(engine_damaged_before_its_first_flush_is_rebuilt)
+        .members(3)
+        .fresh(&[])
+        .catena_only(),
     case!(missing_log_is_repaired_as_advised)
         .members(3)
         .fresh(&[])
@@ -121,13 +125,40 @@ async fn damaged_segment_is_repaired_as_advised(f: &mut Fixture<'_>) -> Result<(
     check_repair(f, damage_segment, &[".wal is damaged at offset "]).await
 }
 
+fn damage_engine(member: &Path) -> Result<()> {
+    let path = member.join("snap/db.redb");
+    let pages = fs::metadata(&path)?.len() / 4096;
+    (0..pages).try_for_each(|page| flip_bit(&path, page * 4096 + 40))
+}
+
 async fn damaged_engine_is_repaired_as_advised(f: &mut Fixture<'_>) -> Result<()> {
-    let damage = |member: &Path| {
-        let path = member.join("snap/db.redb");
-        let pages = fs::metadata(&path)?.len() / 4096;
-        (0..pages).try_for_each(|page| flip_bit(&path, page * 4096 + 40))
-    };
-    check_repair(f, damage, &["snap/db.redb is damaged"]).await
+    // A clean stop flushes the engine. Without a flush, see the next case.
+    for member in &mut f.cluster.members {
+        member.stop()?;
+    }
+    f.cluster.start_all().await?;
+    check_repair(f, damage_engine, &["snap/db.redb is damaged"]).await
+}
+
+/// redb takes a damaged last commit for an interrupted one, and returns to the commit before. In a
+/// new file, that commit is empty and has no pages that could be damaged.
+async fn engine_damaged_before_its_first_flush_is_rebuilt(f: &mut Fixture<'_>) -> Result<()> {
+    // A member without a quorum applies nothing, so its engine stays new.
+    let mut other = Cluster::prepare(Setup::new(Target::Catena, 3))?;
+    other.members[0].start()?;
+    wait_until("the member runs", EXIT_TIMEOUT, async || {
+        let log = other.members[0].log();
+        log.contains("cannot connect to peer").then_some(())
+    })
+    .await?;
+    other.members[0].kill()?;
+    let new_engine = other.members[0].data_dir().join("member/snap/db.redb");
+
+    let index = kill_follower(f).await?;
+    let member = f.cluster.members[index].data_dir().join("member");
+    fs::copy(new_engine, member.join("snap/db.redb"))?;
+    damage_engine(&member)?;
+    check_recovered(f).await
 }
 
 async fn missing_log_is_repaired_as_advised(f: &mut Fixture<'_>) -> Result<()> {
