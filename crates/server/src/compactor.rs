@@ -62,7 +62,7 @@ fn is_leader(server: &Server) -> bool {
 
 /// Compacts up to `revision`. Returns true if the history before it is deleted, by this call or by
 /// an earlier compaction.
-async fn compact(server: &Server, revision: i64, mode: &'static str) -> bool {
+pub(crate) async fn compact(server: &Server, revision: i64, mode: &'static str) -> bool {
     let request = pb::CompactionRequest {
         revision,
         physical: false,

@@ -22,6 +22,7 @@
 //! | `write` | the path of a write: quota, validation, Raft proposal |
 //! | `lease` | lease expiry, which only the leader decides |
 //! | `compactor`, `defragment` | automatic compaction, and defragmentation |
+//! | `reclaim` | compaction and defragmentation near the quota |
 //! | `connection` | listeners, limits, client threads, HTTP/2 |
 //! | `v3rpc`, `http` | the handlers of etcd's gRPC services and HTTP endpoints |
 //! | `metrics` | metrics under etcd's names |
@@ -39,6 +40,7 @@ mod http;
 mod lease;
 mod member;
 mod metrics;
+mod reclaim;
 mod server;
 mod v3rpc;
 mod write;

@@ -78,10 +78,14 @@ impl Server {
         let Some(quota) = self.config.quota() else {
             return true;
         };
+        self.size_for_quota().saturating_add(bytes) < quota
+    }
+
+    /// The bytes that count against the quota.
+    pub(crate) fn size_for_quota(&self) -> u64 {
         // Recently applied writes are not in the files yet. They count, since a burst of writes
         // would otherwise exceed the quota by far.
-        let size = self.reader.sizes().physical + self.reader.unflushed_bytes();
-        size.saturating_add(bytes) < quota
+        self.reader.sizes().physical + self.reader.unflushed_bytes()
     }
 
     /// Raises this member's NOSPACE alarm when writes through other members have filled its

@@ -18,6 +18,7 @@ use crate::{
     config::ServerConfig,
     connection,
     metrics::{MetricsObserver, ServerMetrics},
+    reclaim,
     server::{Server, StartStage},
 };
 
@@ -154,6 +155,13 @@ impl Member {
         let server = self.server.clone();
         let run = async move { server.defragment_above(unused_bytes).await };
         self.background.push(self.server.spawn("defragment", run));
+    }
+
+    /// From now on, compacts old versions and defragments whenever the database approaches its
+    /// quota. Without a quota, or while the database is below half of it, all history is kept.
+    pub fn compact_near_quota(&mut self) {
+        let run = reclaim::run(self.server.clone());
+        self.background.push(self.server.spawn("reclaim", run));
     }
 
     /// Stops cleanly: transfers leadership, waits for open requests, closes the log and the store.

@@ -7,6 +7,7 @@ mod embedded_kv;
 mod fixture;
 mod http;
 mod limits;
+mod reclaim;
 mod restart;
 mod three_members;
 mod v3rpc;

@@ -14,7 +14,10 @@ use tempfile::TempDir;
 use tokio_stream::{StreamExt, iter, wrappers::ReceiverStream};
 use tonic::{Code, Request};
 
-use crate::fixture::{MemberFixture, assert_error, connect, get, put, with_timeout};
+use crate::{
+    fixture::{MemberFixture, assert_error, connect, get, put, with_timeout},
+    reclaim,
+};
 
 /// The members of a cluster.
 struct Cluster {
@@ -65,6 +68,10 @@ impl Cluster {
     }
 
     async fn start_with(engine: Engine) -> Self {
+        Self::start_adjusted(|config| config.engine = engine).await
+    }
+
+    async fn start_adjusted(adjust: impl Fn(&mut ServerConfig)) -> Self {
         let ports = [free_port(), free_port(), free_port()];
         let initial: Vec<_> = ports
             .iter()
@@ -75,7 +82,7 @@ impl Cluster {
         for (number, port) in ports.into_iter().enumerate() {
             let dir = tempfile::tempdir().unwrap();
             let mut config = config(&dir, &format!("m{number}"), port, &initial);
-            config.engine = engine;
+            adjust(&mut config);
             members.push(start(config, dir).await);
         }
         for fixture in &members {
@@ -470,4 +477,16 @@ async fn all_members_can_stop_at_once() {
     for stop in stops {
         stop.await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_compacts_for_the_whole_cluster_near_its_quota() {
+    let mut cluster = Cluster::start_adjusted(|config| {
+        (config.engine, config.quota_bytes) = (Engine::Redb, reclaim::QUOTA_BYTES);
+    })
+    .await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    cluster.members[follower].member.compact_near_quota();
+    reclaim::write_twice_the_quota(&cluster.members[leader], &cluster.members[follower]).await;
 }

@@ -1,0 +1,145 @@
+//! Reclaims the space of old versions before they fill the quota.
+//!
+//! When the files have grown through half of the room that was left below the quota, the member
+//! compacts the older half of the history, repeatedly, until the data take at most a quarter of the
+//! quota. Then it defragments, because the quota counts the files, and no engine shrinks them by
+//! itself. For example, with a quota of 2 GiB and few keys: at 1 GiB, the newest 256 to 512 MiB of
+//! history are kept, and with files of 400 MiB, the next round starts at 1,224 MiB.
+//!
+//! Each member watches its own files, which may be larger than the leader's, and proposes the
+//! compaction itself. A member whose data are small enough after another member's compaction only
+//! defragments.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_api::etcd::etcdserverpb as pb;
+use catena_store::{Request, backend::Engine};
+
+use crate::{
+    compactor,
+    server::{Server, StartStage},
+};
+
+/// How often the size is checked. A check reads a few counters.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Pause after a failed round. Writes fail for the same reasons: no leader, or a full disk.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// sled's files take up to this many times the size of their data, even after a defragmentation.
+const SLED_OVERHEAD: u64 = 4;
+
+/// Reclaims space whenever it is necessary, until the member stops.
+pub(crate) async fn run(server: Arc<Server>) {
+    let Some(quota) = server.config.quota() else {
+        return;
+    };
+    server.reached(StartStage::Ready).await;
+    // The smallest size since the last round.
+    let mut smallest = 0;
+    loop {
+        let size = server.size_for_quota();
+        smallest = size.min(smallest);
+        let mut pause = CHECK_INTERVAL;
+        if size >= next_round_at(smallest, quota) {
+            match reclaim(&server, quota).await {
+                Some(size) => smallest = size,
+                None => pause = RETRY_PAUSE,
+            }
+        }
+        server.runtime.clock.sleep(pause).await;
+    }
+}
+
+/// The size at which the next round starts. If current keys nearly fill the quota, rounds are still
+/// a hundredth of the quota apart, since each round copies the database.
+fn next_round_at(smallest: u64, quota: u64) -> u64 {
+    let room = quota.saturating_sub(smallest);
+    smallest + (room / 2).max(quota.div_ceil(100))
+}
+
+/// One round. Returns the size after it, or `None` after a failure, which is logged.
+async fn reclaim(server: &Server, quota: u64) -> Option<u64> {
+    let newest = server.reader.revision();
+    let mut in_use_max = match server.config.engine {
+        Engine::Sled => quota / 4 / SLED_OVERHEAD,
+        Engine::Redb | Engine::Memory => quota / 4,
+    };
+    loop {
+        compact_down_to(server, in_use_max, newest).await?;
+        if let Err(error) = server.defragment().await {
+            tracing::warn!(%error, "failed to defragment");
+            return None;
+        }
+        let sizes = server.reader.sizes();
+        if sizes.physical < quota / 2 || server.reader.compacted() >= newest {
+            break;
+        }
+        // The engine needs more space for these data than expected.
+        in_use_max = sizes.in_use / 2;
+    }
+    let size = server.reader.sizes().physical;
+    if size >= quota / 2 {
+        tracing::warn!(
+            current_db_size_bytes = size,
+            quota_size_bytes = quota,
+            "the database fills more than half of its quota without old versions: delete keys, or \
+             raise --quota-backend-bytes"
+        );
+    }
+    if next_round_at(size, quota) < quota {
+        clear_no_space(server).await?;
+    }
+    Some(size)
+}
+
+/// Halves the history before the revision `newest` until the data take at most `in_use_max` bytes,
+/// or that history is gone.
+async fn compact_down_to(server: &Server, in_use_max: u64, newest: i64) -> Option<()> {
+    loop {
+        // This may be the compaction of another member.
+        let compacted = server.reader.compacted();
+        server.reader.compaction_done(compacted).await;
+        if server.reader.sizes().in_use <= in_use_max || compacted >= newest {
+            return Some(());
+        }
+        let revision = newest - (newest - compacted.max(0)) / 2;
+        let is_compacted = compactor::compact(server, revision, "quota").await;
+        is_compacted.then_some(())?;
+    }
+}
+
+/// Clears this member's NOSPACE alarm. It is active if the database was full at the start, or if a
+/// burst of writes was faster than a round.
+async fn clear_no_space(server: &Server) -> Option<()> {
+    let alarm = pb::AlarmMember {
+        member_id: server.node.member_id(),
+        alarm: pb::AlarmType::Nospace.into(),
+    };
+    if !server.reader.alarms().contains(&alarm) {
+        return Some(());
+    }
+    let clear = Request::Alarm(pb::AlarmRequest {
+        action: pb::alarm_request::AlarmAction::Deactivate.into(),
+        member_id: alarm.member_id,
+        alarm: alarm.alarm,
+    });
+    if let Err(error) = server.propose(clear).await {
+        tracing::warn!(error = error.message(), "failed to clear alarm");
+        return None;
+    }
+    tracing::info!("cleared the NOSPACE alarm after reclaiming space");
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_starts_when_half_of_the_room_is_used() {
+        for (smallest, expected) in [(0, 500), (200, 600), (900, 950), (990, 1000), (1200, 1210)] {
+            assert_eq!(next_round_at(smallest, 1000), expected, "{smallest}");
+        }
+    }
+}

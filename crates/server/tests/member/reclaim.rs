@@ -1,0 +1,89 @@
+//! Members that compact and defragment near their quota.
+
+use std::time::Duration;
+
+use catena_api::etcd::etcdserverpb as pb;
+use catena_client::request;
+use catena_store::backend::Engine;
+
+use crate::fixture::{MemberFixture, get, put, with_timeout};
+
+pub(crate) const QUOTA_BYTES: i64 = 16 << 20;
+
+const VALUE_BYTES: usize = 100_000;
+
+async fn start(engine: Engine) -> MemberFixture {
+    MemberFixture::start_with(|config| (config.engine, config.quota_bytes) = (engine, QUOTA_BYTES))
+        .await
+}
+
+async fn wait_for_room(fixture: &MemberFixture) {
+    with_timeout(async {
+        loop {
+            let status = fixture.maintenance().status(pb::StatusRequest {}).await;
+            let status = status.unwrap().into_inner();
+            if status.db_size < QUOTA_BYTES * 3 / 4 && status.errors.is_empty() {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+}
+
+/// Overwrites one key through `writer` until twice the quota is written, and waits for `reclaiming`
+/// if it falls behind. Returns the last revision.
+pub(crate) async fn write_twice_the_quota(
+    writer: &MemberFixture,
+    reclaiming: &MemberFixture,
+) -> i64 {
+    let value = "v".repeat(VALUE_BYTES);
+    let mut revision = 0;
+    for _ in 0..2 * QUOTA_BYTES as usize / VALUE_BYTES {
+        revision = writer.put("large", &value).await.revision;
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        wait_for_room(reclaiming).await;
+    }
+    revision
+}
+
+async fn is_readable_at(fixture: &MemberFixture, revision: i64) -> bool {
+    let request = pb::RangeRequest {
+        revision,
+        ..get("large")
+    };
+    fixture.kv().range(request).await.is_ok()
+}
+
+#[tokio::test]
+async fn old_versions_make_room_with_both_engines() {
+    for engine in [Engine::Redb, Engine::Sled] {
+        let mut fixture = start(engine).await;
+        fixture.member.compact_near_quota();
+        let first = fixture.put("kept", "1").await.revision;
+        let watcher = fixture.member.kv().watch(request::watch("kept")).await;
+        let mut watcher = watcher.unwrap();
+        for _ in 0..5 {
+            fixture.put("large", &"v".repeat(VALUE_BYTES)).await;
+            tokio::time::sleep(Duration::from_millis(30)).await;
+        }
+        assert!(is_readable_at(&fixture, first).await, "{engine:?}");
+
+        let last = write_twice_the_quota(&fixture, &fixture).await;
+        assert!(!is_readable_at(&fixture, first).await, "{engine:?}");
+        assert!(is_readable_at(&fixture, last - 2).await, "{engine:?}");
+        assert_eq!(fixture.get("kept").await.kvs[0].value(), "1");
+        fixture.put("kept", "2").await;
+        assert_eq!(with_timeout(watcher.next()).await.unwrap().events.len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_history_has_filled_accepts_writes_again() {
+    let mut fixture = start(Engine::Redb).await;
+    let value = "v".repeat(VALUE_BYTES);
+    while fixture.kv().put(put("large", &value)).await.is_ok() {}
+    fixture.member.compact_near_quota();
+    wait_for_room(&fixture).await;
+    fixture.put("large", &value).await;
+}
