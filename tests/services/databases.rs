@@ -17,6 +17,7 @@ use sqlx::{Connection, MySqlConnection, PgConnection, Row};
 use tempfile::TempDir;
 
 use crate::{
+    database_identity,
     fixture::{
         database_programs::{DatabasePackage, MARIADB, POSTGRES, Programs},
         http_client::{Client, Version},
@@ -206,6 +207,7 @@ async fn postgres_stores_users_and_respects_deadlines() -> Result<()> {
     let Some((server, url)) = postgres().await? else {
         return Ok(());
     };
+    database_identity::check_shared_database(&url).await;
     let testbed = testbed(&url, Transport::Channel).await;
     users::check_user_lifecycle(&testbed).await;
     users::check_ids_are_not_reused(&testbed).await;
@@ -241,6 +243,7 @@ async fn mariadb_stores_users_and_respects_deadlines() -> Result<()> {
     let Some((server, url)) = mariadb().await? else {
         return Ok(());
     };
+    database_identity::check_shared_database(&url).await;
     let testbed = testbed(&url, Transport::Local).await;
     users::check_user_lifecycle(&testbed).await;
     users::check_ids_are_not_reused(&testbed).await;

@@ -58,6 +58,16 @@ pub struct Statement {
     pub positional: &'static str,
 }
 
+impl Statement {
+    /// A statement without parameters that all databases understand.
+    pub(crate) const fn portable(sql: &'static str) -> Self {
+        Self {
+            numbered: sql,
+            positional: sql,
+        }
+    }
+}
+
 impl Connection {
     /// Sets the time limit of the following statements.
     pub(super) async fn limit(

@@ -58,6 +58,18 @@ pub fn database_error(error: sqlx::Error) -> Error {
         .with_source(error)
 }
 
+/// Converts an error of the store, when it is used as a database.
+pub(crate) fn store_error(error: catena_client::Error) -> Error {
+    match error {
+        catena_client::Error::Deadline => Error::of(&reasons::DEADLINE_EXCEEDED),
+        _ => unavailable().with_source(error),
+    }
+}
+
+pub(crate) fn unavailable() -> Error {
+    Error::of(&DB_UNAVAILABLE).with_retry_after(RETRY_AFTER)
+}
+
 #[cfg(test)]
 mod tests {
     use std::{borrow::Cow, error::Error as StdError, fmt};

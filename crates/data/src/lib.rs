@@ -1,4 +1,5 @@
-//! Databases of services: SQLite, MariaDB or PostgreSQL, by the scheme of the URL.
+//! Databases of services: SQLite, MariaDB, PostgreSQL or the replicated store, by the scheme of
+//! the URL. The module `identity` keeps all instances of a service on one database.
 //!
 //! **Deadlines.** A connection is acquired for one request. Its statements get the remaining time
 //! of the request's deadline, and the database itself ends them, so that an abandoned request
@@ -10,6 +11,7 @@
 //! | SQLite | a progress handler in its virtual machine, and `busy_timeout` while it waits for a lock |
 //! | MariaDB | `max_statement_time` |
 //! | PostgreSQL | `statement_timeout` |
+//! | the store | the call is cancelled |
 //!
 //! While SQLite waits for another process' lock, it adds up its pauses instead of reading the
 //! clock. So it may wait up to 100 ms too long, and a write may then succeed although its client
@@ -34,20 +36,26 @@
 
 mod connection;
 mod error;
+mod identity;
 mod open;
 mod pools;
 #[cfg_attr(not(feature = "database-servers"), path = "no_servers.rs")]
 mod servers;
 mod sqlite_pool;
+mod store;
 
 #[doc(hidden)]
 pub use connection::{Connection, Statement};
 #[doc(hidden)]
 pub use error::database_error;
 pub use error::{DB_POOL_EXHAUSTED, DB_UNAVAILABLE};
+#[doc(hidden)]
+pub use identity::{Admission, IdentityGuard};
 pub use open::OpenError;
 #[doc(hidden)]
 pub use open::Schema;
 #[doc(hidden)]
 pub use pools::Access;
 pub use pools::Database;
+#[doc(hidden)]
+pub use store::StoreDatabase;

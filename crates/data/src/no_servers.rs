@@ -14,5 +14,5 @@ fn not_included(database: &str) -> OpenError {
     let text = format!(
         "this program was built without {database}; build it with `--features database-servers`"
     );
-    sqlx::Error::Configuration(text.into()).into()
+    OpenError::configuration(text)
 }

@@ -1,7 +1,8 @@
 //! Opening databases, and migrating their schema.
 
-use std::{fs::OpenOptions, os::unix::fs::OpenOptionsExt, path::Path, str::FromStr};
+use std::{fs::OpenOptions, os::unix::fs::OpenOptionsExt, path::Path, str::FromStr, sync::Arc};
 
+use catena_client::Kv;
 use catena_middleware::error::Result;
 use sqlx::{
     ConnectOptions, SqlStr,
@@ -10,7 +11,7 @@ use sqlx::{
 };
 
 use super::{
-    Database,
+    Database, StoreDatabase,
     pools::{ACQUIRE_TIMEOUT, Pools, STATEMENT_LIMIT},
     servers,
     sqlite_pool::SqlitePool,
@@ -27,7 +28,9 @@ const MIGRATION_ATTEMPTS: u32 = 5;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The URL has an unknown scheme.
-    #[error("database URL must begin with sqlite:, mysql:, mariadb:, postgres: or postgresql:")]
+    #[error(
+        "database URL must begin with sqlite:, mysql:, mariadb:, postgres:, postgresql: or store:"
+    )]
     Scheme,
     /// The URL is malformed, or the database cannot be reached.
     #[error("cannot open the database: {0}")]
@@ -35,6 +38,12 @@ pub enum OpenError {
     /// The schema cannot be migrated.
     #[error("cannot prepare the schema: {0}")]
     Migrate(#[from] sqlx::migrate::MigrateError),
+}
+
+impl OpenError {
+    pub(crate) fn configuration(text: impl Into<String>) -> Self {
+        sqlx::Error::Configuration(text.into().into()).into()
+    }
 }
 
 /// The migrations of a schema, in order: the name and the statements of each script. Released
@@ -51,20 +60,67 @@ pub struct Schema {
     pub postgres: Migrations,
 }
 
+/// The kind of database that a URL selects.
+enum Kind<'a> {
+    Sqlite,
+    /// With the part of the URL after the scheme.
+    MariaDb(&'a str),
+    Postgres,
+    Store,
+}
+
+impl<'a> Kind<'a> {
+    fn of(url: &'a str) -> Result<Self, OpenError> {
+        match url.split_once(':').ok_or(OpenError::Scheme)? {
+            ("sqlite", _) => Ok(Self::Sqlite),
+            ("mysql" | "mariadb", rest) => Ok(Self::MariaDb(rest)),
+            ("postgres" | "postgresql", _) => Ok(Self::Postgres),
+            ("store", "") => Ok(Self::Store),
+            ("store", _) => Err(OpenError::configuration(
+                "nothing may follow `store:`, which is the store of this process; \
+                 --endpoints and --namespace select the store and the data",
+            )),
+            _ => Err(OpenError::Scheme),
+        }
+    }
+}
+
 impl Database {
-    /// Opens the database and migrates its schema.
+    /// Checks that a URL selects a kind of database.
+    #[doc(hidden)]
+    pub fn check_url(url: &str) -> Result<(), OpenError> {
+        Kind::of(url).map(drop)
+    }
+
+    /// Opens an SQL database and migrates its schema.
     #[doc(hidden)]
     pub async fn open(url: &str, schema: &Schema) -> Result<Self, OpenError> {
-        let (scheme, rest) = url.split_once(':').ok_or(OpenError::Scheme)?;
-        let pools = match scheme {
-            "sqlite" => open_sqlite(url, schema.sqlite).await?,
-            "mysql" | "mariadb" => {
+        Ok(Self(match Kind::of(url)? {
+            Kind::Sqlite => open_sqlite(url, schema.sqlite).await?,
+            Kind::MariaDb(rest) => {
                 servers::open_mysql(&format!("mysql:{rest}"), schema.mysql).await?
             }
-            "postgres" | "postgresql" => servers::open_postgres(url, schema.postgres).await?,
-            _ => return Err(OpenError::Scheme),
+            Kind::Postgres => servers::open_postgres(url, schema.postgres).await?,
+            Kind::Store => {
+                let text = "`store:` needs a store: open the service with `open_in`";
+                return Err(OpenError::configuration(text));
+            }
+        }))
+    }
+
+    /// Like [`open`](Self::open), but the URL may also be `store:`. The store need not answer yet.
+    #[doc(hidden)]
+    pub async fn open_with_store(
+        url: &str,
+        schema: &Schema,
+        kv: Arc<dyn Kv>,
+        namespace: &str,
+    ) -> Result<Self, OpenError> {
+        let Kind::Store = Kind::of(url)? else {
+            return Self::open(url, schema).await;
         };
-        Ok(Self(pools))
+        let namespace = namespace.to_owned();
+        Ok(Self(Pools::Store(StoreDatabase { kv, namespace })))
     }
 }
 

@@ -2,17 +2,21 @@
 
 use std::time::{Duration, Instant};
 
+use catena_client::request;
 use catena_middleware::{deadline, error::Result};
 #[cfg(feature = "database-servers")]
 use sqlx::{MySqlPool, PgPool};
 
-use super::{Connection, database_error, sqlite_pool::SqlitePool};
+use super::{Connection, StoreDatabase, database_error, sqlite_pool::SqlitePool};
 
 /// How long a request waits for a connection.
 pub(super) const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time limit of a statement, unless the request's deadline is earlier.
 pub(super) const STATEMENT_LIMIT: Duration = Duration::from_secs(5);
+
+/// The key that is read to check the store. It need not exist.
+const PING_KEY: &str = "/databases/v1/";
 
 /// An open database.
 #[derive(Clone, Debug)]
@@ -28,6 +32,7 @@ pub(super) enum Pools {
     MySql(MySqlPool),
     #[cfg(feature = "database-servers")]
     Postgres(PgPool),
+    Store(StoreDatabase),
 }
 
 /// Whether a statement reads or writes.
@@ -40,9 +45,22 @@ pub enum Access {
 }
 
 impl Database {
+    /// The store, if it is the database. It has no connections for SQL statements.
+    #[doc(hidden)]
+    pub fn store(&self) -> Option<&StoreDatabase> {
+        match &self.0 {
+            Pools::Store(store) => Some(store),
+            _ => None,
+        }
+    }
+
     /// Checks that the database responds.
     #[doc(hidden)]
     pub async fn ping(&self) -> Result<()> {
+        if let Some(store) = self.store() {
+            let read = store.range(request::get(PING_KEY));
+            return store.limited(read).await.map(drop);
+        }
         let mut connection = self.acquire(Access::Read).await?;
         connection.ping().await.map_err(database_error)
     }
@@ -58,6 +76,7 @@ impl Database {
             Pools::MySql(pool) => pool.close().await,
             #[cfg(feature = "database-servers")]
             Pools::Postgres(pool) => pool.close().await,
+            Pools::Store(_) => {}
         }
     }
 
@@ -87,6 +106,9 @@ impl Database {
             Pools::MySql(pool) => Connection::MySql(pool.acquire().await?),
             #[cfg(feature = "database-servers")]
             Pools::Postgres(pool) => Connection::Postgres(pool.acquire().await?),
+            Pools::Store(_) => {
+                return Err(sqlx::Error::Configuration("the store has no SQL".into()));
+            }
         })
     }
 }

@@ -28,7 +28,7 @@ pub(super) async fn open_mysql(url: &str, migrations: Migrations) -> Result<Pool
     let probe = sqlx::raw_sql("SET max_statement_time = 0");
     if let Err(sqlx::Error::Database(error)) = probe.execute(&pool).await {
         let text = format!("the server must be MariaDB, and not MySQL: {error}");
-        return Err(sqlx::Error::Configuration(text.into()).into());
+        return Err(OpenError::configuration(text));
     }
     migrator(migrations).run(&pool).await?;
     Ok(Pools::MySql(pool))

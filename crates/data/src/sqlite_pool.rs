@@ -11,6 +11,7 @@
 
 use std::{
     fmt,
+    path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
@@ -61,6 +62,11 @@ impl SqlitePool {
             permits: Arc::new(Semaphore::new(connections_max as usize)),
             idle: Mutex::default(),
         }))
+    }
+
+    /// The path of the database file.
+    pub(super) fn path(&self) -> &Path {
+        self.0.options.get_filename()
     }
 
     /// Returns an idle connection, or opens one. Fails if all connections are in use for longer

@@ -3,7 +3,7 @@
 //!
 //! - [`chat`]: chat rooms in the store, with the gRPC service `example.ChatService`;
 //! - [`user`]: users, with the gRPC services `catena.user.v1.Users` and `example.UserService`;
-//! - [`database`]: SQLite, MariaDB or PostgreSQL, selected by URL.
+//! - [`database`]: SQLite, MariaDB, PostgreSQL or the store, selected by URL.
 //!
 //! The binary serves the gRPC interfaces with [`catena_app`]. Callers in the same process call the
 //! handlers directly.

@@ -1,6 +1,7 @@
 //! The user service.
 //!
 //! - [`UserStore`]: users in a database, and the rules for them;
+//! - `sql_table.rs` and `kv_table.rs`: the users in an SQL database, and in the replicated store;
 //! - `grpc.rs`: `catena.user.v1.Users` and `example.UserService`, which call the store;
 //! - [`UserService`]: both as a service of `catena-app`, with a check of the database;
 //! - [`LocalUsers`]: both for callers in the same process.
@@ -10,9 +11,12 @@
 
 mod cursor;
 mod grpc;
+mod kv_table;
 mod local;
 mod queries;
 mod server;
+mod sql_table;
+mod table;
 mod user_store;
 
 use catena_middleware::error::Reason;
@@ -21,7 +25,7 @@ use catena_middleware::error::Reason;
 #[allow(deprecated, reason = "former names")]
 pub use crate::deprecated::{Directory, Draft, Patch};
 pub use local::LocalUsers;
-pub use server::{NAME, UserOptions, UserService};
+pub use server::{NAME, UserOptions, UserService, check_database_url};
 pub use user_store::{User, UserFields, UserPatch, UserStore};
 
 /// No user has this id.

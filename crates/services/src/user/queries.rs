@@ -20,11 +20,6 @@ pub(super) const CREATE: Statement = Statement {
 
 /// MariaDB does not support `RETURNING` for updates, so the user is read afterwards.
 pub(super) const UPDATE: Statement = Statement {
-    numbered: "UPDATE users SET name = $1, email = $2, email_key = $3, age = $4 WHERE id = $5 RETURNING id, name, email, age",
-    positional: "UPDATE users SET name = ?, email = ?, email_key = ?, age = ? WHERE id = ?",
-};
-
-pub(super) const PATCH: Statement = Statement {
     numbered: "UPDATE users SET name = COALESCE($1, name), email = COALESCE($2, email), email_key = COALESCE($3, email_key), age = CASE WHEN $4 THEN NULL ELSE COALESCE($5, age) END WHERE id = $6 RETURNING id, name, email, age",
     positional: "UPDATE users SET name = COALESCE(?, name), email = COALESCE(?, email), email_key = COALESCE(?, email_key), age = CASE WHEN ? THEN NULL ELSE COALESCE(?, age) END WHERE id = ?",
 };

@@ -6,18 +6,21 @@ use axum::Router;
 use catena_api::{
     example::user_service_server::UserServiceServer, user::users_server::UsersServer,
 };
-use catena_app::{ProcessState, Service};
+use catena_app::{App, ProcessState, Service};
+use catena_data::{Database, IdentityGuard, OpenError};
 use catena_middleware::{
     Health, LocalCalls, Outbound, admit::host::Hosts, chain::ChainService, observe::RequestMetrics,
 };
 use catena_telemetry::metrics::Registry;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{LocalUsers, UserStore};
-use crate::database::OpenError;
+use super::{LocalUsers, UserStore, sql_table::SCHEMA};
 
 /// The name under which the service is registered.
 pub const NAME: &str = "user";
+
+/// The flag that sets the database, for messages.
+const DATABASE_FLAG: &str = "--user-database";
 
 /// Interval between checks of the database.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
@@ -50,14 +53,44 @@ pub struct UserService {
     app: ChainService<Router>,
     store: UserStore,
     metrics: Arc<RequestMetrics>,
+    identity: Option<IdentityGuard>,
     _database_check: AbortOnDropHandle<()>,
 }
 
 impl UserService {
-    /// Opens the database and creates the service.
+    /// Opens the database and creates the service, without a store. So the database cannot be
+    /// `store:`, and is not compared with that of other instances.
     pub async fn open(options: UserOptions) -> Result<Self, OpenError> {
         let store = UserStore::open(&options.database, options.age_min).await?;
-        options.health.set(DATABASE_CHECK, Ok(()));
+        Ok(Self::new(store, None, options))
+    }
+
+    /// Opens the database and creates the service as a part of `app`. `database` is a URL as in
+    /// [`UserOptions`], or `store:` for the store of `app`. Does not wait for the store.
+    ///
+    /// While other instances use another database, the check `database` fails and all requests are
+    /// refused.
+    pub async fn open_in(app: &App, database: &str, age_min: u8) -> Result<Self, OpenError> {
+        let options = UserOptions {
+            database: database.to_owned(),
+            age_min,
+            hosts: app.hosts(),
+            health: app.health(),
+            registry: app.metrics(),
+            metrics: app.request_metrics(),
+        };
+        let namespace = app.namespace();
+        let database = Database::open_with_store(database, &SCHEMA, app.kv(), namespace).await?;
+        let identity =
+            IdentityGuard::start(&database, app.kv(), namespace, NAME, DATABASE_FLAG).await?;
+        let store = UserStore::new(database, identity.admission(), age_min);
+        Ok(Self::new(store, Some(identity), options))
+    }
+
+    fn new(store: UserStore, identity: Option<IdentityGuard>, options: UserOptions) -> Self {
+        options
+            .health
+            .set(DATABASE_CHECK, store.admission().check());
         let process = ProcessState::new(
             options.health.clone(),
             options.registry,
@@ -68,12 +101,13 @@ impl UserService {
             .into_chained(&process.with_hosts(options.hosts))
             .expect("the committed descriptors are valid");
         let database_check = tokio::spawn(check_database(store.clone(), options.health));
-        Ok(Self {
+        Self {
             app,
             store,
             metrics: options.metrics,
+            identity,
             _database_check: AbortOnDropHandle::new(database_check),
-        })
+        }
     }
 
     /// The service, to be started by [`App::start`](catena_app::App::start).
@@ -96,8 +130,17 @@ impl UserService {
 
     /// Closes the database, after the last request.
     pub async fn close(self) {
+        if let Some(identity) = self.identity {
+            identity.release().await;
+        }
         self.store.database().close().await;
     }
+}
+
+/// Checks the form of a URL for [`UserService::open_in`], without opening the database. The error
+/// is a message for the user.
+pub fn check_database_url(url: &str) -> Result<(), String> {
+    Database::check_url(url).map_err(|error| error.to_string())
 }
 
 fn definition(store: &UserStore) -> Service {
@@ -108,15 +151,20 @@ fn definition(store: &UserStore) -> Service {
         .time_limit(CALL_LIMIT)
 }
 
-/// Checks the database at regular intervals.
+/// Checks the database at regular intervals, and follows the verdict on its identity.
 async fn check_database(store: UserStore, health: Health) {
+    let mut admission = store.admission().clone();
+    let mut reachable = Ok(());
     loop {
-        tokio::time::sleep(PING_INTERVAL).await;
-        let state = store.database().ping().await;
-        // The causes are not included, because anyone can read `/readyz`.
-        health.set(
-            DATABASE_CHECK,
-            state.map_err(|error| error.message().to_owned()),
-        );
+        let ping = async {
+            tokio::time::sleep(PING_INTERVAL).await;
+            store.database().ping().await
+        };
+        tokio::select! {
+            // The causes are not included, because anyone can read `/readyz`.
+            answer = ping => reachable = answer.map_err(|error| error.message().to_owned()),
+            () = admission.changed() => {}
+        }
+        health.set(DATABASE_CHECK, admission.check().and(reachable.clone()));
     }
 }

@@ -1,0 +1,257 @@
+//! [`IdentityGuard`]: decides whether an instance may serve its database.
+//!
+//! | the store | the instance |
+//! |---|---|
+//! | has not been asked yet | lets requests wait |
+//! | accepts the claim | serves |
+//! | refuses the claim | does not serve |
+//! | fails later | keeps its last verdict, and claims again when the lease is lost |
+//! | fails from the start | serves if the database was last confirmed |
+//! | cannot be reached from the start | also serves a database without a verdict |
+//!
+//! The last row lets a process run without any store. A store that has no quorum yet is different:
+//! its other members are starting, each possibly with a new database of its own.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_client::{Error as StoreError, Kv, Session};
+use catena_middleware::{
+    deadline,
+    error::{Error, Result},
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+use super::{
+    claim::{CLAIM_TTL, Claimant},
+    record::{Record, Verdict},
+};
+use crate::{Database, OpenError, error::unavailable, pools::STATEMENT_LIMIT};
+
+/// Time limit of one attempt to claim. A client needs 2.5 s to give up on an unreachable store.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Pause between two attempts.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Time limit for releasing the claim. If it is exceeded, the claim expires.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a refused instance keeps asking: until the claims of killed instances have certainly
+/// expired. An instance that asked forever would replace the service's database with its own as
+/// soon as the other instances restart.
+const REFUSAL_FINAL_AFTER: Duration = CLAIM_TTL.saturating_mul(3);
+
+/// Whether an instance serves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    /// The first attempt to claim has not ended.
+    Pending,
+    /// The store gives no verdict, and there is no earlier one to rely on.
+    Unconfirmed,
+    Serving,
+    /// With the message for the operator.
+    Refused(String),
+}
+
+/// Tells whether an instance may serve. Clones share the state.
+#[derive(Clone, Debug)]
+pub struct Admission(watch::Receiver<State>);
+
+impl Admission {
+    /// For a database that is used without a store: all requests are admitted.
+    pub fn always() -> Self {
+        Self(watch::channel(State::Serving).1)
+    }
+
+    /// The result for a readiness check.
+    pub fn check(&self) -> Result<(), String> {
+        match &*self.0.borrow() {
+            State::Serving => Ok(()),
+            State::Pending | State::Unconfirmed => Err(
+                "waiting for the store to confirm that all instances use this database".to_owned(),
+            ),
+            State::Refused(message) => Err(message.clone()),
+        }
+    }
+
+    /// Completes when the result of [`check`](Self::check) may have changed.
+    pub async fn changed(&mut self) {
+        if self.0.changed().await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Fails if the instance must not serve. A request that arrives just after the start waits for
+    /// the store's first answer.
+    pub async fn admit(&self) -> Result<()> {
+        if *self.0.borrow() == State::Pending {
+            let limit = deadline::outbound_timeout(STATEMENT_LIMIT)?;
+            let mut state = self.0.clone();
+            let decided = state.wait_for(|state| *state != State::Pending);
+            let _checked_below = timeout(limit, decided).await.is_ok();
+        }
+        self.check()
+            .map_err(|problem| unavailable().with_message(problem))
+    }
+}
+
+/// Holds the claim of an instance. If the guard is dropped, the claim expires.
+#[derive(Debug)]
+pub struct IdentityGuard {
+    admission: Admission,
+    release: CancellationToken,
+    task: AbortOnDropHandle<()>,
+}
+
+impl IdentityGuard {
+    /// Reads the identity of `database`, and claims it for `service` in the background. `flag` sets
+    /// the service's database, and is named in messages.
+    pub async fn start(
+        database: &Database,
+        kv: Arc<dyn Kv>,
+        namespace: &str,
+        service: &'static str,
+        flag: &'static str,
+    ) -> Result<Self, OpenError> {
+        let record = Record::load(database).await.map_err(load_error)?;
+        let (state, receiver) = watch::channel(State::Pending);
+        let task = ClaimTask {
+            claimant: Claimant::new(kv, namespace, service, &record.identity),
+            database: database.clone(),
+            record,
+            service,
+            flag,
+            state,
+            session: None,
+        };
+        let release = CancellationToken::new();
+        Ok(Self {
+            admission: Admission(receiver),
+            task: AbortOnDropHandle::new(tokio::spawn(task.run(release.clone()))),
+            release,
+        })
+    }
+
+    /// Tells whether the instance may serve.
+    pub fn admission(&self) -> Admission {
+        self.admission.clone()
+    }
+
+    /// Releases the claim, after the last request.
+    pub async fn release(self) {
+        self.release.cancel();
+        let _expires_otherwise = timeout(RELEASE_TIMEOUT, self.task).await;
+    }
+}
+
+fn load_error(error: Error) -> OpenError {
+    let cause = error.causes().unwrap_or_else(|| error.to_string());
+    OpenError::configuration(format!("cannot use the table catena_identity: {cause}"))
+}
+
+struct ClaimTask {
+    claimant: Claimant,
+    database: Database,
+    record: Record,
+    service: &'static str,
+    flag: &'static str,
+    state: watch::Sender<State>,
+    session: Option<Session>,
+}
+
+impl ClaimTask {
+    async fn run(mut self, release: CancellationToken) {
+        release.run_until_cancelled(self.keep_claimed()).await;
+        if let Some(session) = self.session
+            && let Err(error) = session.close().await
+        {
+            tracing::debug!(%error, "cannot release the claim on the database; it expires");
+        }
+    }
+
+    /// Returns when a refusal is final.
+    async fn keep_claimed(&mut self) {
+        let mut refused_since = None;
+        loop {
+            let claimed = timeout(CLAIM_TIMEOUT, self.claimant.claim()).await;
+            match claimed.unwrap_or(Err(StoreError::Deadline)) {
+                Ok(Some(session)) => {
+                    refused_since = None;
+                    self.hold(session).await;
+                    continue;
+                }
+                Ok(None) => {
+                    let since = refused_since.get_or_insert_with(Instant::now);
+                    let is_final = since.elapsed() >= REFUSAL_FINAL_AFTER;
+                    self.refuse().await;
+                    if is_final {
+                        return;
+                    }
+                }
+                Err(error) => self.continue_without_verdict(&error),
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Serves, and returns when the claim is lost.
+    async fn hold(&mut self, session: Session) {
+        self.session = Some(session);
+        self.save(Verdict::Confirmed).await;
+        if let State::Refused(_) = self.state.send_replace(State::Serving) {
+            let service = self.service;
+            tracing::info!(service, "no instance uses another database any more");
+        }
+        if let Some(session) = &self.session {
+            session.lost().await;
+        }
+        self.session = None;
+    }
+
+    async fn refuse(&mut self) {
+        let Self { service, flag, .. } = *self;
+        let message = format!(
+            "other instances of the service {service} use another database: restart this instance \
+             with the same {flag} as theirs. Several machines need `store:` or a database server, \
+             and cannot share an SQLite file. To change the database, stop all instances first"
+        );
+        let refused = State::Refused(message.clone());
+        if self.state.send_replace(refused.clone()) != refused {
+            tracing::error!(service, "{message}");
+        }
+        self.save(Verdict::Refused).await;
+    }
+
+    fn continue_without_verdict(&self, error: &StoreError) {
+        let state = self.state.borrow().clone();
+        if !matches!(state, State::Pending | State::Unconfirmed) {
+            return;
+        }
+        let is_serving = match self.record.verdict {
+            Some(verdict) => verdict == Verdict::Confirmed,
+            None => matches!(error, StoreError::Unreachable(_)),
+        };
+        if state == State::Pending {
+            tracing::warn!(
+                %error,
+                service = self.service,
+                is_serving,
+                "cannot check in the store that all instances use this database; trying again"
+            );
+        }
+        self.state.send_replace(match is_serving {
+            true => State::Serving,
+            false => State::Unconfirmed,
+        });
+    }
+
+    async fn save(&mut self, verdict: Verdict) {
+        if let Err(error) = self.record.save(&self.database, verdict).await {
+            tracing::warn!(%error, "cannot write to the table catena_identity");
+        }
+    }
+}

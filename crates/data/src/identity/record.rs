@@ -1,0 +1,139 @@
+//! The identity of a database, in its table `catena_identity`.
+//!
+//! The table is not created by a migration: sqlx refuses a database with a migration that it does
+//! not know, so earlier releases could not start on the database any more.
+
+use std::{fs, os::unix::fs::MetadataExt};
+
+use catena_middleware::error::Result;
+
+use crate::{Access, Database, Statement, database_error, pools::Pools, run_statement};
+
+/// Attempts to create the table. In PostgreSQL, all but one of several concurrent attempts fail.
+const ATTEMPTS_MAX: u32 = 3;
+
+/// Linux's random id of the running kernel. Containers on one machine have the same.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+const CREATE: Statement = Statement::portable(
+    "CREATE TABLE IF NOT EXISTS catena_identity (
+        id INTEGER PRIMARY KEY,
+        token VARCHAR(32) NOT NULL,
+        verdict VARCHAR(16) NOT NULL
+    )",
+);
+
+const INSERT: Statement = Statement {
+    numbered: "INSERT INTO catena_identity VALUES (1, $1, '') ON CONFLICT DO NOTHING",
+    positional: "INSERT IGNORE INTO catena_identity VALUES (1, ?, '')",
+};
+
+const SELECT: Statement = Statement::portable("SELECT token, verdict FROM catena_identity");
+
+const UPDATE: Statement = Statement {
+    numbered: "UPDATE catena_identity SET verdict = $1",
+    positional: "UPDATE catena_identity SET verdict = ?",
+};
+
+/// The store's answer to a claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// No instance uses another database.
+    Confirmed,
+    /// Other instances use another database.
+    Refused,
+}
+
+impl Verdict {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Confirmed => "confirmed",
+            Self::Refused => "refused",
+        }
+    }
+}
+
+/// What a database knows about itself.
+#[derive(Debug)]
+pub(super) struct Record {
+    /// The same for all processes that use this database, and for no others.
+    pub(super) identity: String,
+    /// The last verdict on a claim for this database.
+    pub(super) verdict: Option<Verdict>,
+}
+
+impl Record {
+    /// Reads the record of a database, or creates it.
+    pub(super) async fn load(database: &Database) -> Result<Self> {
+        if database.store().is_some() {
+            return Ok(Self {
+                identity: "store".to_owned(),
+                verdict: None,
+            });
+        }
+        let mut row = read(database).await;
+        for _ in 0..ATTEMPTS_MAX {
+            if row.is_ok() {
+                break;
+            }
+            row = match create(database).await {
+                Ok(()) => read(database).await,
+                Err(error) => Err(error),
+            };
+        }
+        let (token, verdict) = row?;
+        let mut verdicts = [Verdict::Confirmed, Verdict::Refused].into_iter();
+        Ok(Self {
+            identity: token + &file_location(database).unwrap_or_default(),
+            verdict: verdicts.find(|known| known.name() == verdict),
+        })
+    }
+
+    /// Keeps a verdict for the next start, at which the store may be down.
+    pub(super) async fn save(&mut self, database: &Database, verdict: Verdict) -> Result<()> {
+        if self.verdict != Some(verdict) && database.store().is_none() {
+            let mut connection = database.acquire(Access::Write).await?;
+            let updated = run_statement!(&mut connection, UPDATE, |sql, executor| async {
+                let query = sqlx::query(sql).bind(verdict.name());
+                query.execute(executor).await.map(drop)
+            });
+            updated.map_err(database_error)?;
+        }
+        self.verdict = Some(verdict);
+        Ok(())
+    }
+}
+
+async fn read(database: &Database) -> Result<(String, String)> {
+    let mut connection = database.acquire(Access::Read).await?;
+    let row = run_statement!(&mut connection, SELECT, |sql, executor| {
+        sqlx::query_as(sql).fetch_one(executor)
+    });
+    row.map_err(database_error)
+}
+
+/// Creates the table and its row, unless they exist.
+async fn create(database: &Database) -> Result<()> {
+    let token = format!("{:032x}", rand::random::<u128>());
+    let mut connection = database.acquire(Access::Write).await?;
+    let created = run_statement!(&mut connection, CREATE, |sql, executor| async {
+        sqlx::query(sql).execute(executor).await.map(drop)
+    });
+    created.map_err(database_error)?;
+    let inserted = run_statement!(&mut connection, INSERT, |sql, executor| async {
+        let query = sqlx::query(sql).bind(&token);
+        query.execute(executor).await.map(drop)
+    });
+    inserted.map_err(database_error)
+}
+
+/// The machine and the inode of an SQLite file. A copy of the file has the same token, but is
+/// another database.
+fn file_location(database: &Database) -> Option<String> {
+    let Pools::Sqlite { writer, .. } = &database.0 else {
+        return None;
+    };
+    let inode = fs::metadata(writer.path()).ok()?.ino();
+    let machine = fs::read_to_string(BOOT_ID).unwrap_or_default();
+    Some(format!("-{}-{inode}", machine.trim()))
+}

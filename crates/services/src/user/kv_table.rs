@@ -1,0 +1,178 @@
+//! [`KvTable`]: users in the replicated store.
+//!
+//! | key below `/users/v1/{namespace}/` | value |
+//! |---|---|
+//! | `ids/{id}`, with 19 digits | the user, as encoded protobuf |
+//! | `emails/{address in lower case}` | the id of the user with this address |
+//! | `last-id` | empty; the key's version is the last id that was given |
+//!
+//! A user and its address change in one transaction, which succeeds only if the user is unchanged
+//! since it was read and the address is free. A transaction with an unknown outcome is not sent
+//! again. If the client repeats a creation that has succeeded, the address is taken.
+
+use catena_api::user::User as Message;
+use catena_client::{
+    pb::{KeyValue, RangeRequest, TxnRequest, TxnResponse},
+    request::{self, Operation},
+};
+use catena_data::StoreDatabase;
+use catena_middleware::error::{Error, Result};
+use prost::Message as _;
+
+use super::{
+    USER_ALREADY_EXISTS, User,
+    table::{Changes, ValidatedUser, email_key},
+};
+
+/// The users of one namespace in the store.
+pub(super) struct KvTable<'a>(pub(super) &'a StoreDatabase);
+
+impl KvTable<'_> {
+    pub(super) async fn insert(&self, fields: ValidatedUser) -> Result<User> {
+        let ValidatedUser { name, email, age } = fields;
+        let address = self.address_key(&email);
+        let mut user = User {
+            id: 0,
+            name,
+            email,
+            age,
+        };
+        // Ends when the user is written, or when `next_id` finds the address taken.
+        loop {
+            user.id = self.next_id(&address).await?;
+            let key = self.user_key(user.id);
+            let insert = TxnRequest {
+                compare: vec![
+                    request::absent(address.clone()),
+                    request::absent(key.clone()),
+                ],
+                success: vec![
+                    request::put(key, encode(&user)).op(),
+                    request::put(address.clone(), user.id.to_string()).op(),
+                ],
+                failure: Vec::new(),
+            };
+            if self.0.txn(insert).await?.succeeded {
+                return Ok(user);
+            }
+        }
+    }
+
+    /// Takes an id, unless the address is taken. The store increments the version of a key with
+    /// each put, so concurrent writers need no retries.
+    async fn next_id(&self, address: &str) -> Result<i64> {
+        let counter = self.key("last-id");
+        let increment = TxnRequest {
+            compare: vec![request::absent(address.to_owned())],
+            success: vec![
+                request::put(counter.clone(), "").op(),
+                request::get(counter).op(),
+            ],
+            failure: Vec::new(),
+        };
+        let response = self.0.txn(increment).await?;
+        if !response.succeeded {
+            return Err(Error::of(&USER_ALREADY_EXISTS));
+        }
+        let id = last_read(&response).map(|kv| kv.view().version);
+        id.ok_or_else(|| Error::internal("the store has not returned the last id"))
+    }
+
+    pub(super) async fn get(&self, id: i64) -> Result<Option<User>> {
+        Ok(self.read(id).await?.map(|(user, _revision)| user))
+    }
+
+    pub(super) async fn list(&self, after: i64, limit: i64) -> Result<Vec<User>> {
+        let page = RangeRequest {
+            key: format!("{}\0", self.user_key(after)).into(),
+            limit,
+            ..request::get_prefix(self.key("ids/"))
+        };
+        self.0.range(page).await?.kvs.iter().map(decode).collect()
+    }
+
+    pub(super) async fn update(&self, id: i64, changes: Changes) -> Result<Option<User>> {
+        let key = self.user_key(id);
+        while let Some((old, revision)) = self.read(id).await? {
+            let new = changes.applied_to(&old);
+            let mut update = TxnRequest {
+                compare: vec![request::modified_at(key.clone(), revision)],
+                success: vec![request::put(key.clone(), encode(&new)).op()],
+                failure: vec![request::get(key.clone()).op()],
+            };
+            let (from, to) = (self.address_key(&old.email), self.address_key(&new.email));
+            if from != to {
+                update.compare.push(request::absent(to.clone()));
+                update.success.push(request::delete(from).op());
+                update.success.push(request::put(to, id.to_string()).op());
+            }
+            let response = self.0.txn(update).await?;
+            if response.succeeded {
+                return Ok(Some(new));
+            }
+            // If the user is unchanged, the condition on the address has failed.
+            if last_read(&response).is_some_and(|kv| kv.view().mod_revision == revision) {
+                return Err(Error::of(&USER_ALREADY_EXISTS));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether the user existed.
+    pub(super) async fn delete(&self, id: i64) -> Result<bool> {
+        while let Some((user, revision)) = self.read(id).await? {
+            let delete = TxnRequest {
+                compare: vec![request::modified_at(self.user_key(id), revision)],
+                success: vec![
+                    request::delete(self.user_key(id)).op(),
+                    request::delete(self.address_key(&user.email)).op(),
+                ],
+                failure: Vec::new(),
+            };
+            if self.0.txn(delete).await?.succeeded {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Reads a user, and the revision of its last change.
+    async fn read(&self, id: i64) -> Result<Option<(User, i64)>> {
+        let found = self.0.range(request::get(self.user_key(id))).await?;
+        let with_revision = |kv: &KeyValue| Ok((decode(kv)?, kv.view().mod_revision));
+        found.kvs.first().map(with_revision).transpose()
+    }
+
+    fn user_key(&self, id: i64) -> String {
+        self.key(&format!("ids/{id:019}"))
+    }
+
+    fn address_key(&self, email: &str) -> String {
+        self.key(&format!("emails/{}", email_key(email)))
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("/users/v1/{}/{name}", self.0.namespace())
+    }
+}
+
+/// The key that the last operation of a transaction has read.
+fn last_read(response: &TxnResponse) -> Option<KeyValue> {
+    request::range_response(response.responses.last()?)
+        .kvs
+        .pop()
+}
+
+fn encode(user: &User) -> Vec<u8> {
+    Message::from(user.clone()).encode_to_vec()
+}
+
+fn decode(kv: &KeyValue) -> Result<User> {
+    let message = Message::decode(kv.view().value).map_err(Error::internal)?;
+    Ok(User {
+        id: message.id,
+        name: message.name,
+        email: message.email,
+        age: message.age,
+    })
+}

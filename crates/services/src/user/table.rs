@@ -1,0 +1,44 @@
+//! What the two kinds of storage, `sql_table.rs` and `kv_table.rs`, have in common.
+
+use super::User;
+
+/// The fields of a user after validation.
+pub(super) struct ValidatedUser {
+    pub(super) name: String,
+    pub(super) email: String,
+    pub(super) age: Option<i32>,
+}
+
+/// Changes to a user after validation. Fields that are `None` stay as they are.
+pub(super) struct Changes {
+    pub(super) name: Option<String>,
+    pub(super) email: Option<String>,
+    /// `Some(None)` removes the age.
+    pub(super) age: Option<Option<i32>>,
+}
+
+impl Changes {
+    pub(super) fn applied_to(&self, user: &User) -> User {
+        User {
+            id: user.id,
+            name: self.name.as_ref().unwrap_or(&user.name).clone(),
+            email: self.email.as_ref().unwrap_or(&user.email).clone(),
+            age: self.age.unwrap_or(user.age),
+        }
+    }
+}
+
+impl From<ValidatedUser> for Changes {
+    fn from(user: ValidatedUser) -> Self {
+        Self {
+            name: Some(user.name),
+            email: Some(user.email),
+            age: Some(user.age),
+        }
+    }
+}
+
+/// The unique key of an email address, which ignores case. Addresses are ASCII.
+pub(super) fn email_key(email: &str) -> String {
+    email.to_ascii_lowercase()
+}
