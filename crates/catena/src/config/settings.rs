@@ -16,6 +16,8 @@ pub(crate) struct ServerSettings {
     /// `--bootstrap-defrag-threshold-megabytes` in bytes: the member defragments its store at start
     /// if so many bytes are unused; 0 = never.
     pub(crate) defragment_above: u64,
+    /// Whether `--auto-compaction-mode` or `--auto-compaction-retention` was given.
+    pub(crate) has_compaction_flags: bool,
     pub(crate) log: LogConfig,
     /// Messages to log first.
     pub(crate) notices: Vec<Notice>,
@@ -31,6 +33,8 @@ pub(crate) fn settings(mut values: FlagValues) -> Result<ServerSettings, String>
     Ok(ServerSettings {
         server,
         defragment_above: megabytes.saturating_mul(1 << 20),
+        has_compaction_flags: values.is_set("auto-compaction-mode")
+            || values.is_set("auto-compaction-retention"),
         log,
         notices,
     })

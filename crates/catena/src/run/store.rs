@@ -27,8 +27,12 @@ impl Store {
         match settings {
             StoreSettings::Embedded(settings) => {
                 let config = Box::new(settings.server.clone());
+                let has_compaction_flags = settings.has_compaction_flags;
                 match server::start(*settings).await {
-                    Ok(member) => {
+                    Ok(mut member) => {
+                        if !has_compaction_flags {
+                            member.compact_near_quota();
+                        }
                         let (kv, member) = (member.kv(), Box::new(member));
                         Ok((Self::Embedded { member, config }, kv))
                     }
