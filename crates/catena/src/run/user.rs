@@ -4,7 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result};
 use catena_middleware::{Outbound, serve::ConnectionLimits};
-use catena_services::user::{LocalUsers, UserOptions, UserService};
+use catena_services::user::{LocalUsers, UserService};
 use tokio::sync::watch;
 
 use super::{
@@ -26,14 +26,7 @@ impl UserServer {
     /// Opens the database, starts the server, and starts registering in the background.
     pub(crate) async fn start(context: &ServiceContext, settings: &UserSettings) -> Result<Self> {
         let app = &context.app;
-        let service = UserService::open(UserOptions {
-            database: settings.database.clone(),
-            age_min: settings.age_min,
-            hosts: app.hosts(),
-            health: app.health(),
-            registry: app.metrics(),
-            metrics: app.request_metrics(),
-        });
+        let service = UserService::open_in(app, &settings.database, settings.age_min);
         let service = service.await.context(
             "cannot use the database of the user service (--user-database takes sqlite:FILE in a writable directory, or the URL of a \
              running database server)",

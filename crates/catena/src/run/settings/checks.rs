@@ -6,10 +6,7 @@ use anyhow::{Result, bail, ensure};
 use catena_redis::RedisUrl;
 use catena_registry::{Endpoint, Error, Scheme, ServiceName, config::is_valid_name};
 use catena_server::Url;
-use catena_services::database::OpenError;
-
-/// Schemes of database URLs.
-const DATABASES: [&str; 5] = ["sqlite", "mysql", "mariadb", "postgres", "postgresql"];
+use catena_services::user::check_database_url;
 
 pub(crate) fn namespace(text: &str) -> Result<()> {
     let error = || Error::BadName {
@@ -21,9 +18,7 @@ pub(crate) fn namespace(text: &str) -> Result<()> {
 }
 
 pub(super) fn database(text: &str) -> Result<()> {
-    let scheme = text.split(':').next().unwrap_or_default();
-    ensure!(DATABASES.contains(&scheme), OpenError::Scheme);
-    Ok(())
+    check_database_url(text).map_err(anyhow::Error::msg)
 }
 
 /// The URL of a Redis server; `None` if it is empty.
