@@ -20,9 +20,9 @@ use super::{
 /// The most connections of one process. With SQLite, the most connections that read.
 pub(super) const CONNECTIONS_MAX: u32 = 10;
 
-/// Attempts to migrate an SQLite database. SQLite has no lock that prevents two processes from
+/// Attempts to migrate a database. With SQLite and MariaDB, sqlx does not prevent two processes from
 /// migrating at the same time.
-const MIGRATION_ATTEMPTS: u32 = 5;
+pub(super) const MIGRATION_ATTEMPTS: u32 = 5;
 
 /// Why a database cannot be opened.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! Opens databases that run as servers: MariaDB and PostgreSQL.
 
-use std::str::FromStr;
+use std::{str::FromStr, time::Duration};
 
 use sqlx::{
     ConnectOptions,
@@ -11,9 +11,12 @@ use sqlx::{
 
 use super::{
     OpenError,
-    open::{CONNECTIONS_MAX, Migrations, migrator},
+    open::{CONNECTIONS_MAX, MIGRATION_ATTEMPTS, Migrations, migrator},
     pools::{ACQUIRE_TIMEOUT, Pools},
 };
+
+/// Pause before a migration of MariaDB is tried again, in which another process can finish it.
+const MIGRATION_PAUSE: Duration = Duration::from_millis(250);
 
 fn pool<DB: sqlx::Database>(options: PoolOptions<DB>) -> PoolOptions<DB> {
     options
@@ -30,7 +33,15 @@ pub(super) async fn open_mysql(url: &str, migrations: Migrations) -> Result<Pool
         let text = format!("the server must be MariaDB, and not MySQL: {error}");
         return Err(OpenError::configuration(text));
     }
-    migrator(migrations).run(&pool).await?;
+    let migrator = migrator(migrations);
+    let mut attempt = 1;
+    while let Err(error) = migrator.run(&pool).await {
+        if attempt == MIGRATION_ATTEMPTS {
+            return Err(error.into());
+        }
+        attempt += 1;
+        tokio::time::sleep(MIGRATION_PAUSE).await;
+    }
     Ok(Pools::MySql(pool))
 }
 
