@@ -1,6 +1,6 @@
 //! The crate's errors, by what the caller can do about them.
 
-use crate::Ulid;
+use crate::{Ulid, model::LENIENT};
 
 /// A result with this crate's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -9,12 +9,9 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The name contains characters that are not allowed, or is empty or too long.
-    #[error(
-        "invalid {what} name {name:?}: use 1 to 128 characters of a-z, 0-9, '-', '.' and '_', with \
-         a letter or digit first and last"
-    )]
+    #[error("{}", bad_name(what, name))]
     BadName {
-        /// What the name is for: `service`, `instance` or `namespace`.
+        /// What the name is for: `service`, `called service`, `instance` or `namespace`.
         what: &'static str,
         /// The rejected name, truncated.
         name: String,
@@ -71,6 +68,19 @@ pub enum Error {
     /// The registry or the registration is closed.
     #[error("the registry is closed")]
     Closed,
+}
+
+fn bad_name(what: &str, name: &str) -> String {
+    match what {
+        LENIENT => format!(
+            "invalid service name {name:?}: use 1 to 128 bytes of letters, digits, '-', '.', '_' \
+             and single '/', with a letter or digit last"
+        ),
+        _ => format!(
+            "invalid {what} name {name:?}: use 1 to 128 characters of a-z, 0-9, '-', '.' and '_', \
+             with a letter or digit first and last"
+        ),
+    }
 }
 
 impl Error {

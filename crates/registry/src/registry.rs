@@ -1,13 +1,9 @@
 //! [`Registry`]: registration and discovery on one store.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use catena_client::{Kv, pb::RangeRequest, request};
+use catena_client::{Kv, request};
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, watch},
@@ -22,7 +18,7 @@ use crate::{
     ClientSlot, Discovery, Error, Instance, Layout, OnConflict, Override, RegisterOptions,
     Registrar, Registration, RegistrationState, RegistryOptions, Result, ServiceInfo, ServiceName,
     ServiceSettings, Snapshot, Subscriber, Ulid, Watcher,
-    discover::{DiskCache, FollowedServices, ServiceWatch, View},
+    discover::{DiskCache, FollowedServices, Lister, Listing, ServiceWatch, UnreadableKey, View},
     layout::{self, Area, EntryKind},
     model::check_name,
     register::{COMMANDS_MAX, Counters, RegistrationTask, StoreContext, claim_slot, subscribers},
@@ -158,6 +154,24 @@ impl Registry {
     pub async fn subscribers(&self, service: &ServiceName) -> Result<Vec<Subscriber>> {
         let prefix = layout::slot_prefix(self.namespace(), service);
         subscribers(self.kv().as_ref(), &prefix).await
+    }
+
+    /// The services of all layouts, and the keys that discovery cannot read. This is for operators:
+    /// it reads all keys of the store, because go-zero and grpc naming have no common prefix.
+    pub async fn listing(&self) -> Result<Listing> {
+        self.lister().listing().await
+    }
+
+    /// The keys of a service that discovery cannot read.
+    pub async fn unreadable_keys(&self, service: &ServiceName) -> Result<Vec<UnreadableKey>> {
+        self.lister().unreadable(service).await
+    }
+
+    fn lister(&self) -> Lister<'_> {
+        Lister {
+            kv: self.inner.store.kv.as_ref(),
+            namespace: self.namespace(),
+        }
     }
 
     pub(crate) fn counters(&self) -> &Counters {
@@ -381,26 +395,7 @@ impl Discovery for Registry {
     }
 
     async fn services(&self) -> Result<Vec<ServiceInfo>> {
-        let mut found: BTreeMap<ServiceName, usize> = BTreeMap::new();
-        for area in Area::ALL {
-            let Some(prefix) = area.services_prefix(self.namespace()) else {
-                continue;
-            };
-            let keys = RangeRequest {
-                keys_only: true,
-                ..request::get_prefix(prefix.clone())
-            };
-            for kv in self.kv().range(keys).await?.kvs {
-                let key = kv.key();
-                let rest = key.strip_prefix(prefix.as_bytes()).unwrap_or_default();
-                let name = rest.split(|byte| *byte == b'/').next().unwrap_or_default();
-                let name = std::str::from_utf8(name).ok();
-                if let Some(Ok(name)) = name.map(ServiceName::new) {
-                    *found.entry(name).or_default() += usize::from(area != Area::Settings);
-                }
-            }
-        }
-        let info = |(name, keys)| ServiceInfo { name, keys };
-        Ok(found.into_iter().map(info).collect())
+        let (services, _unreadable) = self.lister().prefixed_services().await?;
+        Ok(services)
     }
 }

@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 
 use super::{
     Class, EjectionOptions, Exclusion, InstanceKey, InstanceView, NoInstance, Options, Outcome,
-    Selector,
+    Selection, Selector,
     candidates::{Generations, Group, PickRequest, has_labels},
     state::{DEFAULT_RTT_SECS, EjectionState, InstanceState},
 };
@@ -71,15 +71,16 @@ pub struct Token {
 /// Picks instances for the calls to one service. See the [module documentation](super).
 #[derive(Debug)]
 pub struct Balancer {
-    /// The caller's own options, and the same with the service's settings applied.
+    /// The caller's own options, the service's settings and the caller's overrides, weakest first.
     own_options: Options,
+    settings: ServiceSettings,
+    overrides: Overrides,
+    /// The options in effect.
     options: Options,
     /// Sorted by id, so that all callers have the same order.
     states: Vec<InstanceState>,
     index_by_key: HashMap<InstanceKey, usize>,
-    /// The candidates for calls without a selector.
-    unfiltered: Group,
-    groups: HashMap<Selector, Group>,
+    groups: Groups,
     generations: Generations,
     next_key: u64,
     next_call: u64,
@@ -93,16 +94,53 @@ pub struct Balancer {
     ejections: u64,
 }
 
+/// Options that replace the caller's own options and the service's settings, if they are set.
+#[derive(Debug, Default)]
+struct Overrides {
+    settings: ServiceSettings,
+    zone: Option<String>,
+    slot: Option<u64>,
+}
+
+/// The candidates for each selection.
+#[derive(Debug)]
+struct Groups {
+    /// The candidates for calls without a selector.
+    unfiltered: Group,
+    filtered: HashMap<Selection, Group>,
+}
+
+impl Groups {
+    fn new() -> Self {
+        Self {
+            unfiltered: Group::new(),
+            filtered: HashMap::new(),
+        }
+    }
+
+    fn of(&mut self, selection: &Selection) -> &mut Group {
+        if selection.is_empty() {
+            return &mut self.unfiltered;
+        }
+        if self.filtered.len() >= GROUPS_MAX && !self.filtered.contains_key(selection) {
+            self.filtered.clear();
+        }
+        let group = self.filtered.entry(selection.clone());
+        group.or_insert_with(Group::new)
+    }
+}
+
 impl Balancer {
     /// Creates a balancer without instances.
     pub fn new(options: Options) -> Self {
         Self {
             own_options: options.clone(),
+            settings: ServiceSettings::default(),
+            overrides: Overrides::default(),
             options,
             states: Vec::new(),
             index_by_key: HashMap::new(),
-            unfiltered: Group::new(),
-            groups: HashMap::new(),
+            groups: Groups::new(),
             // Higher than the generations of a new group.
             generations: Generations { list: 1, health: 1 },
             next_key: 0,
@@ -157,26 +195,41 @@ impl Balancer {
 
     /// Applies the service's settings. An invalid setting is ignored and returned as an error.
     pub fn set_settings(&mut self, settings: &ServiceSettings) -> Result<(), String> {
-        let (options, result) = self.own_options.with_settings(settings);
-        self.set_options(options);
-        result
+        self.settings.clone_from(settings);
+        self.update_options();
+        self.own_options.with_settings(settings).1
     }
 
     /// Sets the caller's number among all callers, from which its subset of instances is derived.
     pub fn set_slot(&mut self, slot: Option<u64>) {
         self.own_options.slot = slot;
-        let options = Options {
-            slot,
-            ..self.options.clone()
-        };
-        self.set_options(options);
+        self.update_options();
     }
 
-    fn set_options(&mut self, options: Options) {
+    /// Sets options that take precedence over the caller's own options and the service's settings.
+    pub(crate) fn set_overrides(
+        &mut self,
+        settings: ServiceSettings,
+        zone: Option<String>,
+        slot: Option<u64>,
+    ) {
+        self.overrides = Overrides {
+            settings,
+            zone,
+            slot,
+        };
+        self.update_options();
+    }
+
+    fn update_options(&mut self) {
+        // `set_settings` reports invalid settings.
+        let (options, _) = self.own_options.with_settings(&self.settings);
+        let (mut options, _) = options.with_settings(&self.overrides.settings);
+        options.zone = self.overrides.zone.clone().or(options.zone);
+        options.slot = self.overrides.slot.or(options.slot);
         if options != self.options {
             self.options = options;
-            self.unfiltered = Group::new();
-            self.groups.clear();
+            self.groups = Groups::new();
         }
     }
 
@@ -187,20 +240,60 @@ impl Balancer {
         now: Duration,
         rng: &mut SmallRng,
     ) -> Result<Pick, NoInstance> {
+        let selection = Selection::from(context.selector.cloned().unwrap_or_default());
+        self.pick_among(&[&selection], context, now, rng)
+    }
+
+    /// Picks from the first selection that has a healthy instance, or else from the first that has
+    /// any instance. The selections replace the selector of the context. The error describes the
+    /// first selection.
+    pub(crate) fn pick_among(
+        &mut self,
+        selections: &[&Selection],
+        context: &Context<'_>,
+        now: Duration,
+        rng: &mut SmallRng,
+    ) -> Result<Pick, NoInstance> {
         self.end_ejections(now);
-        let none = Selector::default();
-        let selector = context.selector.unwrap_or(&none);
-        let group = if selector.is_empty() {
-            &mut self.unfiltered
-        } else {
-            if self.groups.len() >= GROUPS_MAX && !self.groups.contains_key(selector) {
-                self.groups.clear();
+        if let [only] = selections {
+            return self.pick_from(only, context, now, rng);
+        }
+        let healthy = selections.iter().find(|selection| {
+            let group = self.groups.of(selection);
+            group.refresh(
+                &self.states,
+                selection,
+                &self.options,
+                self.generations,
+                rng,
+            );
+            group.has_healthy(&self.states, context.tried)
+        });
+        let mut first_error = None;
+        for selection in healthy.into_iter().chain(selections) {
+            match self.pick_from(selection, context, now, rng) {
+                Ok(pick) => return Ok(pick),
+                Err(error) => first_error = first_error.or(Some(error)),
             }
-            self.groups
-                .entry(selector.clone())
-                .or_insert_with(Group::new)
-        };
-        group.refresh(&self.states, selector, &self.options, self.generations, rng);
+        }
+        Err(first_error.unwrap_or_default())
+    }
+
+    fn pick_from(
+        &mut self,
+        selection: &Selection,
+        context: &Context<'_>,
+        now: Duration,
+        rng: &mut SmallRng,
+    ) -> Result<Pick, NoInstance> {
+        let group = self.groups.of(selection);
+        group.refresh(
+            &self.states,
+            selection,
+            &self.options,
+            self.generations,
+            rng,
+        );
         let request = PickRequest {
             hash: context.hash,
             tried: context.tried,
@@ -213,7 +306,7 @@ impl Balancer {
         let chosen = chosen.and_then(|index| Some((index, self.states[index].endpoint.clone()?)));
         let Some((index, endpoint)) = chosen else {
             let is_selected = |state: &InstanceState| {
-                selector.matches(&state.instance)
+                selection.matches(&state.instance)
                     && has_labels(&state.instance, &self.options.labels)
             };
             return Err(explain(&self.states, group, is_selected, context.tried));
@@ -288,11 +381,18 @@ impl Balancer {
     /// The instances that calls may go to. If the caller uses a subset, it needs no connection to
     /// the others, not even for health checks.
     pub(crate) fn candidates(&mut self, rng: &mut SmallRng) -> Vec<InstanceView> {
-        let none = Selector::default();
-        let groups = std::iter::once((&none, &mut self.unfiltered)).chain(&mut self.groups);
+        let all = Selection::default();
+        let groups = std::iter::once((&all, &mut self.groups.unfiltered));
+        let groups = groups.chain(&mut self.groups.filtered);
         let mut is_candidate = vec![false; self.states.len()];
-        for (selector, group) in groups {
-            group.refresh(&self.states, selector, &self.options, self.generations, rng);
+        for (selection, group) in groups {
+            group.refresh(
+                &self.states,
+                selection,
+                &self.options,
+                self.generations,
+                rng,
+            );
             for (index, is_candidate) in is_candidate.iter_mut().enumerate() {
                 *is_candidate |= group.contains(index);
             }

@@ -16,7 +16,8 @@
 //!
 //! 1. The instance is enabled, up, and has an endpoint with a supported scheme ([`Exclusion`]).
 //! 2. It matches the call's version and labels ([`Selector`]). Instances with weight 0 are used
-//!    only if all have weight 0.
+//!    only if all have weight 0. A call with a [`Split`] has several selectors, and uses the first
+//!    that has a healthy instance.
 //! 3. Instances in the caller's zone take precedence, as far as their capacity allows
 //!    (`candidates::zone`).
 //! 4. A caller with a slot uses only a subset of the instances (`candidates::subset`), unless all
@@ -43,6 +44,7 @@ mod no_instance;
 mod options;
 mod outcome;
 mod rule;
+mod split;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -51,8 +53,10 @@ mod tests;
 #[expect(deprecated, reason = "kept for programs that use the old names")]
 pub use crate::deprecated::{Key, Otherwise, SlotView};
 pub use balancer::{Balancer, Context, Pick, Token};
+pub(crate) use candidates::Selection;
 pub use candidates::{Exclusion, Fallback, Selector};
 pub use no_instance::NoInstance;
 pub use options::{Algorithm, EjectionOptions, Options};
 pub use outcome::{Class, Outcome};
+pub use split::Split;
 pub use state::{InstanceKey, InstanceView};

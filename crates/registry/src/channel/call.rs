@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     Endpoint,
-    balance::{Class, Context, InstanceKey, Outcome},
+    balance::{Class, Context, InstanceKey, Outcome, Selection, Split},
 };
 
 /// The most attempts of one call, and so the most dead instances that a call can skip before they
@@ -80,7 +80,11 @@ pub(super) struct StartedResponse {
 /// State shared by all attempts of a call.
 struct Call<'a, B> {
     balancer: &'a Arc<SharedBalancer>,
-    options: CallOptions,
+    hash: Option<u64>,
+    /// The groups of instances that may take the call, in the order in which they are tried.
+    selections: Vec<&'a Selection>,
+    /// The groups that take the call if no instance of `selections` can be reached.
+    standby: Vec<&'a Selection>,
     /// If the caller repeats calls itself: the instances that it has used for this call before.
     used: Option<UsedInstances>,
     protocol: Protocol,
@@ -106,10 +110,25 @@ pub(super) async fn call<T: Transport>(
     balancer.count_call();
     let (mut parts, body) = request.into_parts();
     let options: CallOptions = parts.extensions.remove().unwrap_or_default();
-    let limit = options.limit;
+    let CallOptions {
+        selector,
+        hash,
+        limit,
+    } = options;
+    let selection = Selection::from(selector);
+    let split: Option<Split> = parts.extensions.remove();
+    let (selections, standby) = match &split {
+        Some(split) => (
+            split.weighted(hash.unwrap_or_else(rand::random)),
+            split.standby(),
+        ),
+        None => (vec![&selection], Vec::new()),
+    };
     let mut call = Call {
         balancer,
-        options,
+        hash,
+        selections,
+        standby,
         used: parts.extensions.remove(),
         protocol,
         source: ReplayableBody::new(body),
@@ -122,6 +141,9 @@ pub(super) async fn call<T: Transport>(
     for attempt in 0..ATTEMPTS_MAX {
         if attempt > 0 {
             balancer.count_retry();
+        }
+        if attempt == ATTEMPTS_MAX / 2 {
+            call.prefer_next_group();
         }
         let (picked, guard) = call.pick(settings.discovery_wait, &mut last_error).await?;
         match call.attempt(transport, picked, guard).await {
@@ -140,6 +162,16 @@ enum AttemptError {
 }
 
 impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Call<'_, B> {
+    /// Tries the first group last, so that its dead instances do not use up all attempts.
+    fn prefer_next_group(&mut self) {
+        if self.selections.len() < 2 {
+            self.selections.append(&mut self.standby);
+        }
+        if !self.selections.is_empty() {
+            self.selections.rotate_left(1);
+        }
+    }
+
     async fn pick(
         &mut self,
         wait: Duration,
@@ -155,13 +187,16 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Call<'_, B> {
         loop {
             let tried = [self.not_connected.as_slice(), &self.refused, &used_before].concat();
             let context = Context {
-                selector: Some(&self.options.selector),
-                hash: self.options.hash,
+                hash: self.hash,
                 tried: &tried,
                 ..Context::default()
             }
             .allow_ejected(allow_ejected);
-            match self.balancer.pick(&context, discovery_deadline).await {
+            match self
+                .balancer
+                .pick(&self.selections, &context, discovery_deadline)
+                .await
+            {
                 Ok((picked, guard)) => {
                     if let Some(used) = used {
                         used.add(picked.key);
@@ -174,6 +209,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin + 'static> Call<'_, B> {
                 Err(_none) if !allow_ejected && !self.not_connected.is_empty() => {
                     allow_ejected = true
                 }
+                Err(_none) if !self.standby.is_empty() => self.selections.append(&mut self.standby),
                 Err(why) => {
                     return Err(shared_balancer::no_instance(
                         self.balancer,

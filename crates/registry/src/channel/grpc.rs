@@ -11,12 +11,12 @@ use std::{
 use futures_util::{Stream, future::BoxFuture};
 use http::{Request, Response};
 use http_body_util::BodyExt;
-use tokio::task::JoinSet;
+use tokio::{sync::watch, task::JoinSet};
 use tonic::{Status, body::Body};
 use tower::Service;
 
 use super::{
-    ChannelOptions, ResponseBody, Totals, call,
+    ChannelOptions, Preferences, ResponseBody, Totals, call,
     shared_balancer::{self, SharedBalancer},
     timeout::Protocol,
     transport::Http2Pool,
@@ -121,6 +121,13 @@ impl Channel {
     /// The name of the service.
     pub fn service(&self) -> &ServiceName {
         self.shared.balancer.service()
+    }
+
+    /// Balances calls as the latest value of `preferences` says. This also applies to clones.
+    #[must_use]
+    pub fn with_preferences(self, preferences: watch::Receiver<Preferences>) -> Self {
+        self.shared.balancer.follow_preferences(preferences);
+        self
     }
 
     /// The instances and their state.

@@ -7,10 +7,10 @@ use futures_util::Stream;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Body;
-use tokio::task::JoinSet;
+use tokio::{sync::watch, task::JoinSet};
 
 use super::{
-    ChannelOptions, Error, Http1Pool, ResponseBody, Totals, call,
+    ChannelOptions, Error, Http1Pool, Preferences, ResponseBody, Totals, call,
     shared_balancer::{self, SharedBalancer},
     timeout::Protocol,
 };
@@ -100,6 +100,13 @@ impl HttpClient {
         } = &*self.shared;
         let response = call::call(balancer, connections, Protocol::Http, request, options).await?;
         Ok(ResponseBody::from_response(response, Protocol::Http))
+    }
+
+    /// Balances calls as the latest value of `preferences` says. This also applies to clones.
+    #[must_use]
+    pub fn with_preferences(self, preferences: watch::Receiver<Preferences>) -> Self {
+        self.shared.balancer.follow_preferences(preferences);
+        self
     }
 
     /// The instances and their state.

@@ -39,9 +39,9 @@ struct ReplayBuffer<B> {
     is_last_attempt: bool,
 }
 
-/// Creates the body of each attempt. Dropped when the response starts; then nothing more is
-/// buffered.
-pub(super) struct ReplayableBody<B> {
+/// A request body that can be sent several times, unless an attempt has read more than 64 KiB of
+/// it. Drop it when the response starts; then nothing more is buffered.
+pub struct ReplayableBody<B> {
     buffer: Arc<Mutex<ReplayBuffer<B>>>,
 }
 
@@ -65,7 +65,8 @@ pub(super) enum ReplayError<E> {
 }
 
 impl<B> ReplayableBody<B> {
-    pub(super) fn new(body: B) -> Self {
+    /// Wraps a body without reading it.
+    pub fn new(body: B) -> Self {
         let buffer = ReplayBuffer {
             body,
             frames: Vec::new(),
@@ -95,6 +96,24 @@ impl<B> ReplayableBody<B> {
             next: 0,
             done: false,
         })
+    }
+}
+
+impl<B> ReplayableBody<B>
+where
+    B: Body<Data = Bytes> + Send + Unpin + 'static,
+    B::Error: std::error::Error + Send + Sync,
+{
+    /// The whole body, for the next attempt. The previous attempt can no longer read. `None` if it
+    /// has read too much.
+    pub fn replay(&self) -> Option<tonic::body::Body> {
+        self.attempt().map(tonic::body::Body::new)
+    }
+}
+
+impl<B> std::fmt::Debug for ReplayableBody<B> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ReplayableBody").finish_non_exhaustive()
     }
 }
 

@@ -19,12 +19,12 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use super::Error;
+use super::{Error, Preferences, preferences::FollowedPreferences};
 use crate::{
     Change, ClientSlot, Endpoint, Instance, Scheme, ServiceName,
     balance::{
         Balancer, Class, Context, InstanceKey, InstanceView, NoInstance, Options, Outcome, Pick,
-        Token,
+        Selection, Token,
     },
 };
 
@@ -65,6 +65,7 @@ pub(crate) struct SharedBalancer {
 struct State {
     balancer: Balancer,
     rng: SmallRng,
+    preferences: Option<FollowedPreferences>,
 }
 
 impl SharedBalancer {
@@ -74,7 +75,11 @@ impl SharedBalancer {
         let balancer = Balancer::new(options);
         Self {
             service,
-            state: Mutex::new(State { balancer, rng }),
+            state: Mutex::new(State {
+                balancer,
+                rng,
+                preferences: None,
+            }),
             origin: Instant::now(),
             synced: watch::Sender::new(false),
             calls: AtomicU64::new(0),
@@ -87,21 +92,28 @@ impl SharedBalancer {
         &self.service
     }
 
-    /// Picks an instance. If discovery has no result yet, waits for an instance until
+    /// Uses these preferences, and their changes, from the next pick on.
+    pub(super) fn follow_preferences(&self, preferences: watch::Receiver<Preferences>) {
+        let state = &mut *self.state.lock();
+        state.preferences = Some(FollowedPreferences::new(preferences, &mut state.balancer));
+    }
+
+    /// Picks an instance from one of the selections. If discovery has no result yet, waits for an instance until
     /// `discovery_deadline`.
     pub(super) async fn pick(
         self: &Arc<Self>,
+        selections: &[&Selection],
         context: &Context<'_>,
         discovery_deadline: Instant,
     ) -> Result<(PickedInstance, CallGuard), NoInstance> {
         let mut changes = self.synced.subscribe();
         loop {
             let is_synced = *changes.borrow_and_update();
-            match self.pick_now(context) {
+            match self.pick_now(selections, context) {
                 Err(_none) if !is_synced && context.tried.is_empty() => {
                     let waited = timeout_at(discovery_deadline, changes.changed()).await;
                     if !matches!(waited, Ok(Ok(()))) {
-                        return self.pick_now(context);
+                        return self.pick_now(selections, context);
                     }
                 }
                 picked => return picked,
@@ -111,16 +123,22 @@ impl SharedBalancer {
 
     fn pick_now(
         self: &Arc<Self>,
+        selections: &[&Selection],
         context: &Context<'_>,
     ) -> Result<(PickedInstance, CallGuard), NoInstance> {
         let now = self.now();
         let state = &mut *self.state.lock();
+        if let Some(preferences) = &mut state.preferences {
+            preferences.refresh(&mut state.balancer);
+        }
         let Pick {
             key,
             instance,
             endpoint,
             token,
-        } = state.balancer.pick(context, now, &mut state.rng)?;
+        } = state
+            .balancer
+            .pick_among(selections, context, now, &mut state.rng)?;
         let picked = PickedInstance {
             key,
             instance,
@@ -400,7 +418,9 @@ mod tests {
             let _elapsed = tokio::time::timeout(HOUR, running).await;
             checks.load(Ordering::Relaxed) - before
         };
-        let (_picked, call) = balancer.pick_now(&Context::default()).unwrap();
+        let (_picked, call) = balancer
+            .pick_now(&[&Selection::default()], &Context::default())
+            .unwrap();
         assert!(checks_in_an_hour().await > 600);
         drop(call);
         assert_eq!(checks_in_an_hour().await, 0);

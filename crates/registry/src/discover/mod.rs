@@ -6,12 +6,14 @@
 //!
 //! - `followed_services` knows the tasks, and releases services that nobody uses.
 //! - `service_table` holds the keys and applies reads and events to them. It does no I/O.
+//! - `listing` lists the services in the store, and the keys that cannot be read.
 //! - `merge` combines the entries of all layouts into one list of instances.
 //! - `disk_cache` stores the last known instances in a file, which is used only if the store is
 //!   unreachable at start.
 
 mod disk_cache;
 mod followed_services;
+mod listing;
 mod merge;
 mod service_table;
 mod service_watch;
@@ -21,11 +23,15 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-pub use self::watcher::Watcher;
 pub(crate) use self::{
     disk_cache::DiskCache,
     followed_services::FollowedServices,
+    listing::Lister,
     service_watch::{ServiceWatch, View},
+};
+pub use self::{
+    listing::{Listing, UnreadableKey},
+    watcher::Watcher,
 };
 use crate::{Instance, Result, ServiceName, layout::ServiceSettings};
 
@@ -41,7 +47,7 @@ pub trait Discovery: Send + Sync {
     async fn watch(&self, service: &ServiceName) -> Result<Watcher>;
 
     /// All services with instances or settings, in the layouts that allow services to be listed:
-    /// native, plain and kratos.
+    /// native, plain and kratos. [`Registry::listing`](crate::Registry::listing) also finds the others.
     async fn services(&self) -> Result<Vec<ServiceInfo>>;
 }
 

@@ -8,13 +8,16 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use catena_client::pb::{Event, EventType, KeyValueView};
+use catena_client::{
+    pb::{Event, EventType, KeyValueView, RangeRequest},
+    request,
+};
 use tokio::time::Instant;
 
 use super::merge::{Candidate, merge};
 use crate::{
     Instance, Override, ServiceName, ServiceSettings,
-    layout::{self, Area, Entry},
+    layout::{self, Area, Entry, Unreadable},
 };
 
 /// The keys of a service by area, and the state published from them.
@@ -45,9 +48,9 @@ enum RowContent {
     Entry(Box<Entry>),
     Override(Override),
     Settings(Box<ServiceSettings>),
-    /// A copy of an entry in the native layout, for the programs of other projects.
-    Copy,
-    Unreadable,
+    /// A copy of an entry in the native layout, or an entry of a service with a longer name.
+    Ignored,
+    Unreadable(Unreadable),
 }
 
 /// How a read of the store relates to the previous one.
@@ -75,6 +78,17 @@ impl ServiceTable {
     /// The prefix of the area's keys. [`Area::Settings`] has one key, which is returned whole.
     pub(super) fn prefix(&self, area: Area) -> &str {
         self.prefixes.get(&area).map_or("", String::as_str)
+    }
+
+    /// The request for the area's keys.
+    pub(super) fn range(&self, area: Area) -> RangeRequest {
+        let prefix = self.prefix(area).to_owned();
+        match area {
+            Area::Settings => request::get(prefix),
+            Area::Native | Area::Kratos | Area::Root | Area::Plain | Area::Overrides => {
+                request::get_prefix(prefix)
+            }
+        }
     }
 
     /// Replaces the table by a complete read of the store.
@@ -147,8 +161,18 @@ impl ServiceTable {
 
     /// The number of values that no layout can decode.
     pub(super) fn skipped(&self) -> usize {
-        let unreadable = |row: &&Row| matches!(row.content, RowContent::Unreadable);
-        self.rows.values().filter(unreadable).count()
+        self.rows.values().filter(|row| !row.is_readable()).count()
+    }
+
+    /// The keys whose values no layout can decode, with the reasons.
+    pub(super) fn unreadable(&self) -> impl Iterator<Item = (String, String)> {
+        self.rows.iter().filter_map(|((area, rest), row)| {
+            let RowContent::Unreadable(Unreadable(reason)) = &row.content else {
+                return None;
+            };
+            let key = format!("{}{}", self.prefix(*area), String::from_utf8_lossy(rest));
+            Some((key, reason.clone()))
+        })
     }
 
     /// Whether `kvs` are exactly the area's keys, at the same revisions.
@@ -174,8 +198,8 @@ impl ServiceTable {
             }),
             RowContent::Override(_)
             | RowContent::Settings(_)
-            | RowContent::Copy
-            | RowContent::Unreadable => None,
+            | RowContent::Ignored
+            | RowContent::Unreadable(_) => None,
         });
         let mut merged = merge(candidates.collect());
         for instance in &mut merged {
@@ -222,8 +246,8 @@ impl ServiceTable {
             RowContent::Settings(settings) => Some(&**settings),
             RowContent::Entry(_)
             | RowContent::Override(_)
-            | RowContent::Copy
-            | RowContent::Unreadable => None,
+            | RowContent::Ignored
+            | RowContent::Unreadable(_) => None,
         });
         let settings = found.cloned().unwrap_or_default();
         if *self.settings != settings {
@@ -245,19 +269,26 @@ impl ServiceTable {
     }
 
     fn read(&self, (area, rest): &RowKey, value: &Bytes, revision: i64) -> RowContent {
+        let rest = std::str::from_utf8(rest).unwrap_or_default();
         let content = match area {
-            Area::Overrides => serde_json::from_slice(value).ok().map(RowContent::Override),
+            Area::Overrides => serde_json::from_slice(value)
+                .map(RowContent::Override)
+                .map_err(Unreadable::from),
             Area::Settings => serde_json::from_slice(value)
-                .ok()
-                .map(|settings| RowContent::Settings(Box::new(settings))),
-            Area::Kratos | Area::Root if layout::is_copy(value) => Some(RowContent::Copy),
+                .map(RowContent::Settings)
+                .map_err(Unreadable::from),
+            Area::Kratos | Area::Root
+                if layout::is_copy(value)
+                    || layout::is_of_nested_service(*area, &self.service, rest, value) =>
+            {
+                Ok(RowContent::Ignored)
+            }
             Area::Native | Area::Kratos | Area::Root | Area::Plain => {
-                let rest = std::str::from_utf8(rest).unwrap_or_default();
                 let entry = layout::decode(*area, &self.service, rest, value, revision);
-                entry.ok().map(|entry| RowContent::Entry(Box::new(entry)))
+                entry.map(|entry| RowContent::Entry(Box::new(entry)))
             }
         };
-        content.unwrap_or(RowContent::Unreadable)
+        content.unwrap_or_else(RowContent::Unreadable)
     }
 
     fn row_key(&self, area: Area, key: &Bytes) -> Option<RowKey> {
@@ -268,7 +299,7 @@ impl ServiceTable {
 
 impl Row {
     fn is_readable(&self) -> bool {
-        !matches!(self.content, RowContent::Unreadable)
+        !matches!(self.content, RowContent::Unreadable(_))
     }
 }
 

@@ -382,17 +382,7 @@ impl ServiceWatch {
 
     /// One range request for each area, adjusted by `shape`.
     fn ranges(&self, shape: impl Fn(RangeRequest, Area) -> RangeRequest) -> AreaRanges {
-        let range = |area: Area| {
-            let prefix = self.table.prefix(area).to_owned();
-            let range = match area {
-                Area::Settings => request::get(prefix),
-                Area::Native | Area::Kratos | Area::Root | Area::Plain | Area::Overrides => {
-                    request::get_prefix(prefix)
-                }
-            };
-            shape(range, area)
-        };
-        Area::ALL.map(range)
+        Area::ALL.map(|area| shape(self.table.range(area), area))
     }
 
     /// Reads one range in each area. Ranges without a revision are all read at the revision of the

@@ -69,8 +69,8 @@ impl Default for Options {
 pub enum Check {
     /// Asks the instance. For gRPC this calls `grpc.health.v1.Health/Check` with the given service
     /// name, by default the empty name for the whole process. For HTTP it is a GET request to the
-    /// given path, by default `/healthz`. An instance that does not implement the check, or
-    /// requires authentication for it, counts as healthy, because it answers.
+    /// given path, by default to `/healthz` and then to `/readyz`. An instance that does not
+    /// implement the check, or requires authentication for it, counts as healthy, because it answers.
     Ask(Option<String>),
     /// Opens a TCP connection.
     Connect,

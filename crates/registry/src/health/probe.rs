@@ -15,9 +15,12 @@ use crate::{
     channel::{Http1Pool, Http2Pool},
 };
 
-/// The default path for HTTP. It reports liveness, not readiness: an instance that is draining
-/// reports that in the registry.
+/// The default path for HTTP. It reports liveness.
 const HTTP_PATH: &str = "/healthz";
+
+/// The path that reports readiness, for instances that do not report it as their status. Only
+/// status 503 counts, because a server without this path may answer with any other error.
+const READINESS_PATH: &str = "/readyz";
 
 const GRPC_PATH: &str = "/grpc.health.v1.Health/Check";
 
@@ -130,10 +133,15 @@ impl Probe for HttpProbe {
             Check::Connect => return accepts_connection(endpoint).await,
         };
         let status = self.pool.get(endpoint, path).await?;
-        match Class::of_http(status) {
-            Class::Failure | Class::Unreachable => Err(format!("GET {path} returned {status}")),
-            Class::Success | Class::Canceled => Ok(()),
+        if let Class::Failure | Class::Unreachable = Class::of_http(status) {
+            return Err(format!("GET {path} returned {status}"));
         }
+        if self.check == Check::Ask(None)
+            && self.pool.get(endpoint, READINESS_PATH).await == Ok(503)
+        {
+            return Err(format!("GET {READINESS_PATH} returned 503"));
+        }
+        Ok(())
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::go_json;
-use crate::{Endpoint, Instance, Scheme, ServiceName};
+use super::{Unreadable, go_json, host_port};
+use crate::{Instance, Scheme, ServiceName};
 
 /// The `Op` of an existing endpoint. The other value, 1 for a deletion, is never stored.
 const ADD: u8 = 0;
@@ -32,13 +32,17 @@ pub(super) fn encode(address: &str) -> String {
 
 /// The id is the part of the key after the target. Go's client writes the address there, but
 /// accepts any key.
-pub(super) fn decode(service: &ServiceName, rest: &str, text: &str) -> Option<Instance> {
-    let value: Value = serde_json::from_str(text).ok()?;
+pub(super) fn decode(
+    service: &ServiceName,
+    rest: &str,
+    text: &str,
+) -> Result<Instance, Unreadable> {
+    let value: Value = serde_json::from_str(text)?;
     if value.op != ADD {
-        return None;
+        return Err(Unreadable::new("`Op` is not 0"));
     }
-    let endpoint = Endpoint::at(Scheme::Grpc, &value.addr).ok()?;
-    Some(Instance {
+    let endpoint = host_port::endpoint(Scheme::Grpc, &value.addr, "`Addr`")?;
+    Ok(Instance {
         metadata: strings(value.metadata),
         ..Instance::new(service.clone(), rest, vec![endpoint])
     })

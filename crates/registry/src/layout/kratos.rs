@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::go_json;
+use super::{Unreadable, go_json};
 use crate::{Endpoint, Instance, Scheme, ServiceName, WEIGHT_DEFAULT, WEIGHT_MAX};
 
 const WEIGHT: &str = "weight";
@@ -51,19 +51,35 @@ pub(super) fn encode(instance: &Instance) -> String {
     })
 }
 
-pub(super) fn decode(service: &ServiceName, text: &str) -> Option<Instance> {
-    let value: Value = serde_json::from_str(text).ok()?;
+/// The name of the service in a value.
+pub(super) fn service_name(value: &[u8]) -> Option<String> {
+    let value: Value = serde_json::from_slice(value).ok()?;
+    Some(value.name)
+}
+
+pub(super) fn decode(service: &ServiceName, text: &str) -> Result<Instance, Unreadable> {
+    let value: Value = serde_json::from_str(text)?;
     let endpoints = value.endpoints.unwrap_or_default();
     let endpoints: Vec<_> = endpoints.iter().filter_map(|text| endpoint(text)).collect();
-    if value.id.is_empty() || value.name != service.as_str() || endpoints.is_empty() {
-        return None;
+    if value.id.is_empty() {
+        return Err(Unreadable::new("`id` is empty"));
+    }
+    if value.name != service.as_str() {
+        return Err(Unreadable::new(
+            "`name` differs from the service in the key",
+        ));
+    }
+    if endpoints.is_empty() {
+        return Err(Unreadable::new(
+            "`endpoints` has no scheme://host:port with http, https, grpc or grpcs",
+        ));
     }
     let mut metadata = value.metadata.unwrap_or_default();
     let weight = metadata.get(WEIGHT).and_then(|text| text.parse().ok());
     if weight.is_some() {
         metadata.remove(WEIGHT);
     }
-    Some(Instance {
+    Ok(Instance {
         version: value.version,
         weight: weight.unwrap_or(WEIGHT_DEFAULT).min(WEIGHT_MAX),
         region: metadata.remove(REGION),

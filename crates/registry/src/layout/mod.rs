@@ -20,6 +20,9 @@
 //! ([`Layout::can_represent`]). go-zero and grpc naming share a prefix; the value shows which of
 //! the two layouts a key has.
 //!
+//! The names of services that kratos and go-zero have registered may contain slashes. The keys of
+//! `shop/order` then have the prefix of `shop`, but discovery keeps the two services apart.
+//!
 //! Known limitation: go-zero's own clients do not make this distinction. They take every value
 //! under the prefix for an address, including grpc naming's JSON. Do not register a service in both
 //! layouts if go-zero clients call it, or use
@@ -39,11 +42,14 @@ use bytes::Bytes;
 pub(crate) use copy::{EntryKind, is_copy};
 pub use settings::{Override, ServiceSettings};
 
-use crate::{Instance, ServiceName};
+use crate::{Endpoint, Instance, Scheme, ServiceName};
 
 /// The largest value, in bytes. Larger values are ignored. The limit is several times the size of
 /// the largest valid instance.
 const VALUE_BYTES_MAX: usize = 256 << 10;
+
+/// How much of a parser's error is kept. The error can quote the value.
+const CAUSE_CHARS_MAX: usize = 200;
 
 /// The format in which an instance is stored. Variants are ordered by how much information they
 /// carry, most first: where several layouts describe the same address, the first one is used.
@@ -206,9 +212,35 @@ pub(crate) struct Entry {
     pub(crate) instance: Instance,
 }
 
-/// The value cannot be decoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Unreadable;
+/// Why a key or its value cannot be decoded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Unreadable(pub(crate) String);
+
+impl Unreadable {
+    fn new(reason: impl Into<String>) -> Self {
+        Self(reason.into())
+    }
+}
+
+impl From<serde_json::Error> for Unreadable {
+    fn from(error: serde_json::Error) -> Self {
+        let expected = match error.classify() {
+            serde_json::error::Category::Data => "lacks a field or has a wrong one",
+            _ => "is not JSON",
+        };
+        // serde names the Rust type that it has expected.
+        let cause = error.to_string();
+        let cause = cause.split(", expected struct").next().unwrap_or_default();
+        let cause: String = cause.chars().take(CAUSE_CHARS_MAX).collect();
+        Self(format!("the value {expected}: {cause}"))
+    }
+}
+
+impl From<crate::Error> for Unreadable {
+    fn from(error: crate::Error) -> Self {
+        Self(error.to_string())
+    }
+}
 
 /// Decodes a value from one of the areas that hold instances. `rest` is the part of the key after
 /// the prefix.
@@ -219,10 +251,18 @@ pub(crate) fn decode(
     value: &Bytes,
     revision: i64,
 ) -> Result<Entry, Unreadable> {
-    if rest.is_empty() || value.len() > VALUE_BYTES_MAX {
-        return Err(Unreadable);
+    if rest.is_empty() {
+        return Err(Unreadable::new(
+            "the key does not end in the id of an instance",
+        ));
     }
-    let text = std::str::from_utf8(value).map_err(|_not_utf8| Unreadable)?;
+    if value.len() > VALUE_BYTES_MAX {
+        return Err(Unreadable(format!(
+            "the value has more than {VALUE_BYTES_MAX} bytes"
+        )));
+    }
+    let text = std::str::from_utf8(value);
+    let text = text.map_err(|_not_utf8| Unreadable::new("the value is not UTF-8"))?;
     let (layout, instance) = match area {
         Area::Native => (Layout::Native, native::decode(service, rest, text)),
         Area::Kratos => (Layout::Kratos, kratos::decode(service, text)),
@@ -234,11 +274,73 @@ pub(crate) fn decode(
             host_port::decode_go_zero(service, rest, text),
         ),
         Area::Plain => (Layout::Plain, host_port::decode_plain(service, rest, text)),
-        Area::Overrides | Area::Settings => return Err(Unreadable),
+        Area::Overrides | Area::Settings => {
+            return Err(Unreadable::new("the key holds no instance"));
+        }
     };
-    let mut instance = instance.ok_or(Unreadable)?;
+    let mut instance = instance?;
     instance.revision = revision;
     Ok(Entry { layout, instance })
+}
+
+/// Whether a key with the prefix of a service belongs to a service with a longer name, as
+/// `shop/order/7` has the prefix of `shop`. `rest` is the part of the key after the prefix.
+pub(crate) fn is_of_nested_service(
+    area: Area,
+    service: &ServiceName,
+    rest: &str,
+    value: &[u8],
+) -> bool {
+    match area {
+        Area::Kratos if rest.contains('/') => {
+            let name = kratos::service_name(value);
+            name.is_some_and(|name| name.starts_with(&format!("{service}/")))
+        }
+        Area::Root => rest.rsplit_once('/').is_some_and(|(_, id)| is_root_id(id)),
+        Area::Native | Area::Kratos | Area::Plain | Area::Overrides | Area::Settings => false,
+    }
+}
+
+/// The service of a key. `rest` is the part of the key after [`Area::services_prefix`].
+pub(crate) fn service_of(area: Area, rest: &str, value: &[u8]) -> Result<ServiceName, Unreadable> {
+    let name = match area {
+        Area::Settings => rest,
+        Area::Kratos => {
+            let is_in_key = |name: &String| rest.starts_with(&format!("{name}/"));
+            match kratos::service_name(value).filter(is_in_key) {
+                Some(name) => &rest[..name.len()],
+                None => rest.rsplit_once('/').map_or("", |(name, _id)| name),
+            }
+        }
+        Area::Native | Area::Root | Area::Plain | Area::Overrides => {
+            rest.split_once('/').map_or("", |(name, _id)| name)
+        }
+    };
+    match name {
+        "" => Err(Unreadable::new("the key does not end in SERVICE/ID")),
+        name => Ok(ServiceName::lenient(name)?),
+    }
+}
+
+/// The service and the id in a key that may be one of go-zero or grpc naming. `None` if it cannot be.
+pub(crate) fn split_root_key(key: &str) -> Option<(&str, &str)> {
+    let has_other_layout = ["/registry/", "/registry-", "/microservices/", "/services/"]
+        .iter()
+        .any(|prefix| key.starts_with(prefix));
+    let parts = key.rsplit_once('/');
+    parts.filter(|(_, id)| !has_other_layout && is_root_id(id))
+}
+
+/// Whether a text is the last part of a key of go-zero, a lease id, or of grpc naming, an address.
+fn is_root_id(id: &str) -> bool {
+    id.parse::<i64>().is_ok() || Endpoint::at(Scheme::Grpc, id).is_ok()
+}
+
+/// Whether a value is an instance that go-zero or grpc naming has registered.
+pub(crate) fn is_root_instance(id: &str, value: &Bytes) -> bool {
+    // These layouts do not store the name of the service in the value.
+    let any = ServiceName::new("any");
+    !is_copy(value) && any.is_ok_and(|any| decode(Area::Root, &any, id, value, 0).is_ok())
 }
 
 /// An instance as JSON in the native layout, for the cache on disk.

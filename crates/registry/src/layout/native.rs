@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::Unreadable;
 use crate::{Endpoint, Instance, ServiceName, Status, Ulid, WEIGHT_DEFAULT, WEIGHT_MAX};
 
 /// The format version of the value. There is only one so far.
@@ -66,10 +67,22 @@ impl From<&Instance> for Value {
 }
 
 impl Value {
-    fn into_instance(self, service: &ServiceName) -> Option<Instance> {
-        let good =
-            self.v == VERSION && self.service == service.as_str() && !self.endpoints.is_empty();
-        good.then(|| Instance {
+    fn into_instance(self, service: &ServiceName) -> Result<Instance, Unreadable> {
+        if self.v != VERSION {
+            return Err(Unreadable(format!(
+                "`v` is {}, but only format {VERSION} is known",
+                self.v
+            )));
+        }
+        if self.service != service.as_str() {
+            return Err(Unreadable::new(
+                "`service` differs from the service in the key",
+            ));
+        }
+        if self.endpoints.is_empty() {
+            return Err(Unreadable::new("`endpoints` is empty"));
+        }
+        Ok(Instance {
             id: self.id,
             service: service.clone(),
             version: self.version,
@@ -92,11 +105,18 @@ pub(super) fn encode(instance: &Instance) -> String {
     value.expect("the value has only string keys")
 }
 
-pub(super) fn decode(service: &ServiceName, rest: &str, text: &str) -> Option<Instance> {
-    let value: Value = serde_json::from_str(text).ok()?;
+pub(super) fn decode(
+    service: &ServiceName,
+    rest: &str,
+    text: &str,
+) -> Result<Instance, Unreadable> {
+    let value: Value = serde_json::from_str(text)?;
     // Ignore a value whose id differs from its key: two instances could otherwise have the same id.
     let instance = value.into_instance(service)?;
-    (instance.id == rest).then_some(instance)
+    match instance.id == rest {
+        true => Ok(instance),
+        false => Err(Unreadable::new("`id` differs from the id in the key")),
+    }
 }
 
 pub(super) fn to_json(instance: &Instance) -> serde_json::Value {
@@ -106,5 +126,5 @@ pub(super) fn to_json(instance: &Instance) -> serde_json::Value {
 
 pub(super) fn from_json(service: &ServiceName, json: serde_json::Value) -> Option<Instance> {
     let value: Value = serde_json::from_value(json).ok()?;
-    value.into_instance(service)
+    value.into_instance(service).ok()
 }

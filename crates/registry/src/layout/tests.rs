@@ -71,11 +71,7 @@ fn native_requires_four_fields_and_a_matching_key() {
         ("a", String::new()),
         ("", least.to_owned()),
     ] {
-        assert_eq!(
-            read(Area::Native, rest, &bad),
-            Err(Unreadable),
-            "{rest} {bad}"
-        );
+        assert!(read(Area::Native, rest, &bad).is_err(), "{rest} {bad}");
     }
 }
 
@@ -122,7 +118,7 @@ fn invalid_kratos_values_are_skipped() {
         r#"{"id":"","name":"user","endpoints":["http://h:1"]}"#,
         "10.0.0.3:9000",
     ] {
-        assert_eq!(read(Area::Kratos, "1", value), Err(Unreadable), "{value}");
+        assert!(read(Area::Kratos, "1", value).is_err(), "{value}");
     }
 }
 
@@ -145,7 +141,7 @@ fn grpc_naming_format_matches_go() {
         [("zone".to_owned(), "a".to_owned())]
     );
     let deletion = r#"{"Op":1,"Addr":"h:1","Metadata":null}"#;
-    assert_eq!(read(Area::Root, "x", deletion), Err(Unreadable));
+    assert!(read(Area::Root, "x", deletion).is_err());
 }
 
 #[test]
@@ -213,7 +209,7 @@ fn plain_value_is_the_first_address() {
         endpoints,
         ["http://192.168.1.100:8080", "grpc://192.168.1.100:8080"]
     );
-    assert_eq!(read(Area::Plain, "1", "nonsense"), Err(Unreadable));
+    assert!(read(Area::Plain, "1", "nonsense").is_err());
 }
 
 #[test]

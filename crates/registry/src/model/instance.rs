@@ -139,6 +139,7 @@ impl Instance {
 
     /// Checks whether the instance can be registered.
     pub(crate) fn check(&self) -> Result<()> {
+        service_name::check("service", self.service.as_str())?;
         service_name::check("instance", &self.id)?;
         let metadata = self.metadata.iter();
         let metadata_bytes: usize = metadata.map(|(key, value)| key.len() + value.len()).sum();

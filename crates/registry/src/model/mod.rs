@@ -5,7 +5,7 @@ mod instance;
 mod service_name;
 mod ulid;
 
-pub(crate) use self::service_name::check as check_name;
+pub(crate) use self::service_name::{LENIENT, check as check_name};
 pub use self::{
     endpoint::{Endpoint, Scheme},
     instance::{Instance, Status, WEIGHT_DEFAULT, WEIGHT_MAX},

@@ -6,7 +6,11 @@ use catena_config::{NAME_BYTES_MAX, is_valid_name};
 
 use crate::{Error, Result};
 
-/// The name of a service: `[a-z0-9]([-a-z0-9._]{0,126}[a-z0-9])?`.
+/// What [`Error::BadName`] calls a name that [`ServiceName::lenient`] refuses.
+pub(crate) const LENIENT: &str = "called service";
+
+/// The name of a service: `[a-z0-9]([-a-z0-9._]{0,126}[a-z0-9])?`. Services that other frameworks
+/// have registered can have [further names](Self::lenient).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServiceName(Arc<str>);
 
@@ -15,6 +19,22 @@ impl ServiceName {
     pub fn new(name: &str) -> Result<Self> {
         check("service", name)?;
         Ok(Self(name.into()))
+    }
+
+    /// Parses the name of a service that any framework may have registered, such as `Order.Rpc` or
+    /// `shop/order`. Letter case matters, as it does in the store. The service can be listed and
+    /// called, but an instance can only be registered under a name that [`new`](Self::new) accepts.
+    pub fn lenient(name: &str) -> Result<Self> {
+        let is_valid = name.len() <= NAME_BYTES_MAX
+            && name.ends_with(char::is_alphanumeric)
+            && !name.contains("//")
+            && name
+                .chars()
+                .all(|c| c.is_alphanumeric() || "-._/".contains(c));
+        match is_valid {
+            true => Ok(Self(name.into())),
+            false => Err(bad_name(LENIENT, name)),
+        }
     }
 
     /// The name.
@@ -46,14 +66,18 @@ impl fmt::Debug for ServiceName {
 /// Checks the name of a service, an instance or a namespace. `what` says which it is, for the
 /// error.
 pub(crate) fn check(what: &'static str, name: &str) -> Result<()> {
-    if is_valid_name(name) {
-        return Ok(());
+    match is_valid_name(name) {
+        true => Ok(()),
+        false => Err(bad_name(what, name)),
     }
-    Err(Error::BadName {
+}
+
+fn bad_name(what: &'static str, name: &str) -> Error {
+    Error::BadName {
         what,
         // The rejected name may be very long. This much shows what is wrong with it.
         name: name.chars().take(NAME_BYTES_MAX + 1).collect(),
-    })
+    }
 }
 
 #[cfg(test)]
@@ -72,6 +96,25 @@ mod tests {
         ] {
             let error = ServiceName::new(bad).unwrap_err();
             assert_eq!(error.reason(), "BAD_NAME", "{bad}");
+        }
+    }
+
+    #[test]
+    fn names_of_other_frameworks_have_capitals_and_slashes() {
+        for good in ["user", "Order.Rpc", "shop/order", "/dev/order.rpc", "订单"] {
+            assert_eq!(ServiceName::lenient(good).unwrap().as_str(), good);
+        }
+        for bad in [
+            "",
+            "/",
+            "shop/",
+            "a b",
+            "a\u{1b}b",
+            "http://shop",
+            "shop:80",
+        ] {
+            let error = ServiceName::lenient(bad).unwrap_err().to_string();
+            assert!(error.contains("'/'"), "{error}");
         }
     }
 }

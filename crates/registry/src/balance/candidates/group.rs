@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rand::{Rng, rngs::SmallRng};
 
-use super::{Fallback, Selector, has_labels, subset, zone};
+use super::{Fallback, Selection, has_labels, subset, zone};
 use crate::balance::{
     InstanceKey, Options,
     rule::{Rule, View},
@@ -98,14 +98,14 @@ impl Group {
     pub(in crate::balance) fn refresh(
         &mut self,
         states: &[InstanceState],
-        selector: &Selector,
+        selection: &Selection,
         options: &Options,
         generations: Generations,
         rng: &mut SmallRng,
     ) {
         let list_changed = self.list_generation != generations.list;
         if list_changed {
-            self.set_members(states, selector, options, options.slot, rng);
+            self.set_members(states, selection, options, options.slot, rng);
             let members = self.tiers.iter().flat_map(|tier| &tier.members);
             self.subset = members.copied().collect();
             self.beyond_subset = false;
@@ -115,7 +115,7 @@ impl Group {
             let beyond_subset = !self.subset.iter().any(|index| states[*index].alive);
             if beyond_subset != self.beyond_subset {
                 let slot = options.slot.filter(|_| !beyond_subset);
-                self.set_members(states, selector, options, slot, rng);
+                self.set_members(states, selection, options, slot, rng);
                 self.beyond_subset = beyond_subset;
             }
             self.set_pools(states, options.panic_threshold);
@@ -126,6 +126,17 @@ impl Group {
     /// Whether ejections are ignored because too many instances are ejected.
     pub(in crate::balance) fn is_in_panic(&self) -> bool {
         self.panic
+    }
+
+    /// Whether a healthy member is not among `tried`.
+    pub(in crate::balance) fn has_healthy(
+        &self,
+        states: &[InstanceState],
+        tried: &[InstanceKey],
+    ) -> bool {
+        let members = self.tiers.iter().flat_map(|tier| &tier.members);
+        let mut members = members.map(|index| &states[*index]);
+        members.any(|state| state.is_healthy() && !tried.contains(&state.key))
     }
 
     /// Whether the instance at `index` is a member.
@@ -171,12 +182,12 @@ impl Group {
     fn set_members(
         &mut self,
         states: &[InstanceState],
-        selector: &Selector,
+        selection: &Selection,
         options: &Options,
         slot: Option<u64>,
         rng: &mut SmallRng,
     ) {
-        let eligible = eligible(states, selector, options);
+        let eligible = eligible(states, selection, options);
         let in_zone = |index: &usize| {
             let zone = options.zone.as_ref();
             zone.is_some() && states[*index].instance.zone.as_ref() == zone
@@ -269,8 +280,8 @@ impl Tier {
     }
 }
 
-/// The indexes of the instances that may take calls with `selector`.
-fn eligible(states: &[InstanceState], selector: &Selector, options: &Options) -> Vec<usize> {
+/// The indexes of the instances that may take calls with `selection`.
+fn eligible(states: &[InstanceState], selection: &Selection, options: &Options) -> Vec<usize> {
     let usable = |admits: &dyn Fn(&InstanceState) -> bool| -> Vec<usize> {
         let states = states.iter().enumerate();
         states
@@ -279,8 +290,8 @@ fn eligible(states: &[InstanceState], selector: &Selector, options: &Options) ->
             .collect()
     };
     let always = |state: &InstanceState| has_labels(&state.instance, &options.labels);
-    let mut eligible = usable(&|state| always(state) && selector.matches(&state.instance));
-    if eligible.is_empty() && selector.otherwise == Fallback::Any {
+    let mut eligible = usable(&|state| always(state) && selection.matches(&state.instance));
+    if eligible.is_empty() && selection.selector.otherwise == Fallback::Any {
         eligible = usable(&always);
     }
     if eligible

@@ -6,6 +6,7 @@ mod selector;
 mod subset;
 mod zone;
 
+pub(crate) use self::selector::Selection;
 pub use self::selector::{Exclusion, Fallback, Selector};
 pub(super) use self::{
     group::{Generations, Group, PickRequest},

@@ -77,6 +77,34 @@ impl Selector {
     }
 }
 
+/// The instances that match a selector, and none of some other selectors.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Selection {
+    pub(crate) selector: Selector,
+    pub(crate) excluded: Vec<Selector>,
+}
+
+impl Selection {
+    /// Whether all instances are selected.
+    pub(in crate::balance) fn is_empty(&self) -> bool {
+        self.selector.is_empty() && self.excluded.is_empty()
+    }
+
+    pub(in crate::balance) fn matches(&self, instance: &Instance) -> bool {
+        let mut excluded = self.excluded.iter();
+        self.selector.matches(instance) && !excluded.any(|other| other.matches(instance))
+    }
+}
+
+impl From<Selector> for Selection {
+    fn from(selector: Selector) -> Self {
+        Self {
+            selector,
+            excluded: Vec::new(),
+        }
+    }
+}
+
 /// Whether the metadata of `instance` contains all of `labels`.
 pub(in crate::balance) fn has_labels(
     instance: &Instance,
