@@ -55,7 +55,7 @@ pub(crate) struct Inner {
     request_metrics: Arc<RequestMetrics>,
     /// Adds deadline, trace, language and authorization to gRPC calls.
     pub(crate) outbound: Outbound,
-    registration_check: RegistrationCheck,
+    pub(crate) registration_check: RegistrationCheck,
     /// The channels to other services, for their metrics.
     pub(crate) channels: Arc<Mutex<Vec<Channel>>>,
     pub(crate) upstreams: Upstreams,
