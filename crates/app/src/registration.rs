@@ -1,4 +1,11 @@
 //! Keeps the instance of a service registered, and the readiness check `registration` up to date.
+//!
+//! The status of the instance follows the readiness of the process, so that callers send no requests
+//! to an instance that is not ready:
+//!
+//! ```text
+//!   starting ──► up ◄──► down        any ──► draining, at shutdown
+//! ```
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -15,7 +22,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Interval for checking conditions that have no notification.
+use crate::App;
+
+/// Interval for checking conditions that have no notification. It is also the shortest time between
+/// two changes of the status, so that a check that flaps does not flood the store.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Time limit for each call to the store during shutdown. If it is exceeded, the leases expire by
@@ -29,6 +39,18 @@ pub(crate) struct RegistrationCheck {
     health: Health,
     /// Why services are not ready, by name.
     problems: Arc<Mutex<BTreeMap<ServiceName, String>>>,
+    /// The checks that concern only one service of the process, with the name of this service.
+    owners: Arc<Mutex<BTreeMap<&'static str, String>>>,
+}
+
+impl App {
+    /// Declares that a check of [`health`](Self::health) concerns only one service of the process.
+    /// While the check fails, the other services still get calls. By default, any failing check
+    /// takes all services of the process out of load balancing.
+    pub fn assign_check(&self, check: &'static str, service: &str) {
+        let owners = &self.inner.registration_check.owners;
+        owners.lock().insert(check, service.to_owned());
+    }
 }
 
 impl RegistrationCheck {
@@ -36,6 +58,25 @@ impl RegistrationCheck {
         Self {
             health,
             problems: Arc::default(),
+            owners: Arc::default(),
+        }
+    }
+
+    /// The status that follows `current`, given the checks that concern the service. The check
+    /// `registration` does not count, because it waits for this status.
+    fn next_status(&self, service: &ServiceName, current: Status) -> Status {
+        let checks = self.health.subscribe().borrow().clone();
+        let owners = self.owners.lock();
+        let is_ready = checks.iter().all(|(name, problem)| {
+            let is_for_another = owners
+                .get(name)
+                .is_some_and(|owner| owner != service.as_str());
+            problem.is_none() || *name == Readiness::NAME || is_for_another
+        });
+        match (is_ready, current) {
+            (true, _) => Status::Up,
+            (false, Status::Starting) => Status::Starting,
+            (false, _) => Status::Down,
         }
     }
 
@@ -85,12 +126,12 @@ impl Registrant {
         }
     }
 
-    /// Registers the instance, and updates the readiness check until the process shuts down.
-    /// Returns the registration, to be revoked.
+    /// Registers the instance, and updates its status and the readiness check until the process shuts
+    /// down. Returns the registration, to be revoked.
     async fn keep_registered(self) -> Option<Registration> {
         let Self {
             registry,
-            instance,
+            mut instance,
             mut options,
             ttl_later,
             check,
@@ -105,6 +146,7 @@ impl Registrant {
             {
                 options.ttl = ttl;
             }
+            instance.status = check.next_status(&service, Status::Starting);
             // The copies are for programs that use the layouts of other frameworks.
             registry.register_with_copies(instance, options).await
         };
@@ -120,25 +162,57 @@ impl Registrant {
                 return None;
             }
         };
-        let mut state = registration.state();
-        while !draining.is_cancelled() {
-            let registered = registration_problem(&state.borrow_and_update()).and_then(|()| {
-                let Readiness { reasons } = registry.readiness();
-                if reasons.is_empty() {
-                    Ok(())
-                } else {
-                    Err(reasons.join("; "))
-                }
-            });
-            check.set(&service, registered);
-            tokio::select! {
-                // The sender lives as long as `registration`, so this cannot fail.
-                _changed = state.changed() => {}
-                () = sleep(POLL_INTERVAL) => {}
-                () = draining.cancelled() => {}
-            }
+        let reporting = report_readiness(&registration, &registry, &check);
+        tokio::select! {
+            // Shutdown makes a check fail. The status must then be draining, and not down.
+            biased;
+            () = draining.cancelled() => {}
+            () = reporting => {}
         }
         Some(registration)
+    }
+}
+
+/// Keeps the status of the instance and the check `registration` up to date. Never returns.
+async fn report_readiness(
+    registration: &Registration,
+    registry: &Registry,
+    check: &RegistrationCheck,
+) {
+    let Instance {
+        service,
+        mut status,
+        ..
+    } = registration.instance();
+    let mut state = registration.state();
+    let mut checks = check.health.subscribe();
+    loop {
+        let next = check.next_status(&service, status);
+        let has_changed = std::mem::replace(&mut status, next) != next;
+        if has_changed {
+            tracing::info!(%service, ?status, "the readiness of the instance has changed");
+            // After an error, the registration writes the status when the store is back.
+            if let Err(error) = registration.update(|instance| instance.status = next).await {
+                tracing::warn!(%error, %service, "cannot write the status of this instance yet");
+            }
+        }
+        let registered = registration_problem(&state.borrow_and_update()).and_then(|()| {
+            let Readiness { reasons } = registry.readiness();
+            if !reasons.is_empty() {
+                Err(reasons.join("; "))
+            } else if status == Status::Starting {
+                Err("registered as starting, until the other checks pass".to_owned())
+            } else {
+                Ok(())
+            }
+        });
+        check.set(&service, registered);
+        // The senders live as long as `registration` and `check`, so waiting cannot fail.
+        tokio::select! {
+            _changed = state.changed() , if !has_changed => {}
+            _changed = checks.changed(), if !has_changed => {}
+            () = sleep(POLL_INTERVAL) => {}
+        }
     }
 }
 
