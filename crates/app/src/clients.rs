@@ -1,5 +1,6 @@
 //! The clients with which a program calls other services.
 
+use catena_config::{ConfigOptions, StoreOptions};
 use catena_middleware::{Outbound, Transport};
 use catena_registry::{
     Discovery, ServiceName, Watcher,
@@ -7,17 +8,28 @@ use catena_registry::{
 };
 use futures_util::{Stream, StreamExt, future::ready, stream};
 
-use crate::{App, ServiceClient, StartError, UpstreamSettings, balanced_transport};
+use crate::{
+    App, ServiceClient, StartError, UpstreamSettings,
+    address::registered_address_and_id,
+    balanced_transport,
+    upstream::{Caller, Documents, TABLE, Upstreams},
+};
 
 impl App {
     /// A client of an HTTP service. It finds the instances through the registry, and balances the
     /// load. Does not wait for the store: each call waits on its own, within its deadline.
+    ///
+    /// Calls follow the table `upstreams` ([`UpstreamSettings`]) in the program's configuration,
+    /// which includes the documents of `_shared`. `service` may also be a name that kratos or go-zero
+    /// has registered, such as `Order.Rpc` or `shop/order`.
     pub fn http_client(&self, service: &str) -> Result<ServiceClient, StartError> {
-        let service = ServiceName::new(service)?;
-        let upstream = self.inner.upstreams.of(&service);
+        let service = ServiceName::lenient(service)?;
+        let upstream = self.upstreams().of(&service);
+        let preferences = self.upstreams().preferences(&service);
         let instances = self.instances(service.clone());
         let options = self.inner.settings.tls.channel_options();
-        let client = HttpClient::new(service, instances, None, options);
+        let client =
+            HttpClient::new(service, instances, None, options).with_preferences(preferences);
         Ok(ServiceClient::protected(upstream.protect(client)))
     }
 
@@ -43,7 +55,7 @@ impl App {
     /// `balanced_transport(app.channel("shop")?, &Outbound::new(limit))`. There is one channel for
     /// each service, and `/metrics` includes its metrics.
     pub fn channel(&self, service: &str) -> Result<Channel, StartError> {
-        let service = ServiceName::new(service)?;
+        let service = ServiceName::lenient(service)?;
         let mut channels = self.inner.channels.lock();
         if let Some(known) = channels
             .iter()
@@ -51,19 +63,62 @@ impl App {
         {
             return Ok(known.clone());
         }
-        let upstream = self.inner.upstreams.of(&service);
+        let upstream = self.upstreams().of(&service);
+        let preferences = self.upstreams().preferences(&service);
         let instances = self.instances(service.clone());
         let options = self.inner.settings.tls.channel_options();
-        let channel = Channel::new(service, instances, None, options).with_extension(upstream);
+        let channel = Channel::new(service, instances, None, options)
+            .with_preferences(preferences)
+            .with_extension(upstream);
         channels.push(channel.clone());
         Ok(channel)
     }
 
-    /// Changes how calls to other services are protected, from the next call on. By default, calls
-    /// are protected too. State that the change does not concern is kept, such as open circuit
-    /// breakers.
+    /// Changes how calls to other services are balanced and protected, from the next call on. Each
+    /// key of a service here replaces that key in the table `upstreams` of the program's
+    /// configuration. State that the change does not concern is kept, such as open circuit breakers.
     pub fn set_upstreams(&self, settings: &UpstreamSettings) {
         self.inner.upstreams.apply(settings);
+    }
+
+    /// The called services. Their settings are followed from the first use on, so a program that
+    /// calls no service does not read them.
+    fn upstreams(&self) -> &Upstreams {
+        let settings = &self.inner.settings;
+        self.inner.upstreams.start(|| {
+            let id = self.caller_id();
+            let mut store = StoreOptions::new(self.kv(), &settings.namespace, &settings.name, &id);
+            store.last_good = settings.cache_file_for(&format!("{}.{TABLE}", settings.name));
+            let documents = Documents {
+                local: ConfigOptions {
+                    defaults: settings.config.clone(),
+                    environment: catena_config::environment("CATENA_CONFIG", std::env::vars_os()),
+                    keys: settings.keyring.clone(),
+                    ..ConfigOptions::default()
+                },
+                store,
+                closing: self.closing(),
+            };
+            let caller = Caller {
+                registry: self.registry(),
+                id,
+                zone: settings.attributes.zone.clone(),
+            };
+            (caller, documents)
+        });
+        &self.inner.upstreams
+    }
+
+    /// The id of the service at `--listen`, if it is known before the service starts. Otherwise the
+    /// name of the program.
+    fn caller_id(&self) -> String {
+        let own = &self.inner.settings;
+        let listening = own.listen.parse().ok();
+        let known = listening.and_then(|address| {
+            registered_address_and_id(own.advertise.clone(), own.id.clone(), address)
+        });
+        let id = known.map(|(_address, id)| id).or_else(|| own.id.clone());
+        id.unwrap_or_else(|| own.name.clone())
     }
 
     fn instances(
@@ -71,6 +126,8 @@ impl App {
         service: ServiceName,
     ) -> impl Stream<Item = catena_registry::Change> + Send + 'static {
         let registry = self.registry();
+        // The settings are followed as long as a client exists, even if the `App` is dropped.
+        let upstreams = self.inner.upstreams.clone();
         stream::once(async move {
             let watcher = registry.watch(&service).await;
             if let Err(error) = &watcher {
@@ -79,6 +136,9 @@ impl App {
             watcher.ok()
         })
         .filter_map(ready)
-        .flat_map(Watcher::into_stream)
+        .flat_map(move |watcher| {
+            let _kept = &upstreams;
+            Watcher::into_stream(watcher)
+        })
     }
 }

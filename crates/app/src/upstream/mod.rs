@@ -1,8 +1,10 @@
 //! Protects calls to other services with fallbacks, retries, hedging, circuit breakers and a
-//! concurrency limit.
+//! concurrency limit, and tells the channels how to balance them.
 //!
 //! This applies to all clients of an [`App`](crate::App), also without settings.
 //! `docs/upstreams.md` describes it for users, with the format of the settings.
+//! This applies to all clients of an [`App`](crate::App), also without settings. `docs/upstreams.md`
+//! describes it for users, with the format of the settings.
 //!
 //! # The steps of a call
 //!
@@ -41,6 +43,8 @@
 
 mod call;
 mod concurrency_limit;
+mod documents;
+mod hash_key;
 mod method;
 mod metrics;
 mod response_cache;
@@ -54,6 +58,7 @@ mod upstreams;
 
 pub use call::{BREAKER_OPEN, ResponseDeadline};
 pub(crate) use call::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender, retry_after};
+pub(crate) use documents::{Documents, TABLE};
 pub use settings::UpstreamSettings;
 pub(crate) use upstream::Upstream;
-pub(crate) use upstreams::Upstreams;
+pub(crate) use upstreams::{Caller, Upstreams};

@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use arc_swap::ArcSwap;
-use catena_registry::ServiceName;
+use catena_registry::{ServiceName, balance::Split, channel::CallOptions};
+use http::Request;
+use tokio::sync::watch;
 
 use super::{
     call::{ProtectedClient, RequestSender},
@@ -30,25 +32,56 @@ struct Methods {
     settings: ServiceSettings,
     service: ServiceState,
     by_name: BTreeMap<Arc<str>, Arc<MethodState>>,
+    /// Closed when the settings have been read for the first time.
+    loading: Option<watch::Receiver<()>>,
 }
 
 impl Upstream {
-    pub(super) fn new(service: &ServiceName, settings: ServiceSettings) -> Self {
+    /// The protection with default settings. Calls wait until `loading` is closed.
+    pub(super) fn new(service: &ServiceName, loading: Option<watch::Receiver<()>>) -> Self {
+        let settings = ServiceSettings::default();
         Self(Arc::new(ArcSwap::from_pointee(Methods {
             service: ServiceState::new(service, settings.concurrency()),
             settings,
             by_name: BTreeMap::new(),
+            loading,
         })))
     }
 
     /// The protection with default settings.
     pub(crate) fn with_defaults(service: &ServiceName) -> Self {
-        Self::new(service, ServiceSettings::default())
+        Self::new(service, None)
     }
 
     /// Protects a client of the service.
     pub(crate) fn protect<S: RequestSender>(&self, sender: S) -> ProtectedClient<S> {
         ProtectedClient::new(self.clone(), sender)
+    }
+
+    /// Waits until the settings have been read, so that the first calls of a process follow them too.
+    pub(super) async fn wait_for_settings(&self) {
+        let is_open = |loading: &&watch::Receiver<()>| loading.has_changed().is_ok();
+        let loading = self.0.load().loading.as_ref().filter(is_open).cloned();
+        if let Some(mut loading) = loading {
+            let _closed = loading.changed().await;
+        }
+    }
+
+    /// Adds the hash and the split of the settings to a request, unless the request has its own hash,
+    /// or selects instances itself.
+    pub(super) fn add_balancing<B>(&self, request: &mut Request<B>) {
+        let settings = &self.0.load().settings;
+        if let Some(hash) = settings.hash_key().and_then(|key| key.hash(request)) {
+            let options: &mut CallOptions = request.extensions_mut().get_or_insert_default();
+            options.hash.get_or_insert(hash);
+        }
+        if let Some(split) = settings.split() {
+            let extensions = request.extensions_mut();
+            let options = extensions.get::<CallOptions>();
+            if options.is_none_or(|options| options.selector.is_empty()) {
+                extensions.get_or_insert_with::<Split, _>(|| split.clone());
+            }
+        }
     }
 
     /// The state of the method with this name. The first call creates it.
@@ -114,6 +147,7 @@ impl Methods {
         Self {
             by_name: methods.collect(),
             settings: settings.clone(),
+            loading: self.loading.clone(),
             service,
         }
     }

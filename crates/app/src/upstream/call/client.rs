@@ -36,7 +36,9 @@ impl<S: RequestSender> ProtectedClient<S> {
     }
 
     /// Makes a call.
-    pub(crate) async fn send(&self, request: Request<Body>) -> Result<Response<Body>> {
+    pub(crate) async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>> {
+        self.upstream.wait_for_settings().await;
+        self.upstream.add_balancing(&mut request);
         let method = self.upstream.method(match S::PROTOCOL {
             Protocol::Grpc => request.uri().path().trim_start_matches('/'),
             Protocol::Http => request.method().as_str(),

@@ -3,6 +3,9 @@
 //! ```yaml
 //! user: { read-only: [Get, List] }
 //! inventory: { breaker: classic, concurrency: 64 }
+//! shop:
+//!   hash-key: { cookie: session }
+//!   split: [{ weight: 98 }, { labels: { track: canary }, weight: 2 }]
 //! catalog:
 //!   fallback: 60s
 //!   methods:
@@ -13,9 +16,11 @@
 //! Errors name the path of the setting and what is expected. `catena_config` leaves out the value,
 //! which can be a secret.
 
+mod balancing;
 mod breaker;
 mod fallback;
 mod method;
+mod method_name;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -29,13 +34,15 @@ use serde::{
     de::{Error, Unexpected},
 };
 
+pub(super) use balancing::Zones;
 pub(super) use breaker::{BreakerKind, BreakerSettings};
 pub(super) use fallback::FallbackSettings;
 pub(super) use method::{IdempotencyLevel, MethodSettings};
+use service::CheckedService;
 pub(super) use service::ServiceSettings;
 
-/// How calls to other services are protected, by the name of the service. Services without settings
-/// are protected with the defaults.
+/// How calls to other services are balanced and protected, by the name of the service. Services
+/// without settings have the defaults.
 ///
 /// It is read from configuration: `docs/upstreams.md` describes the format.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -46,6 +53,16 @@ pub struct UpstreamSettings {
 }
 
 impl UpstreamSettings {
+    /// The settings that are accepted but have no effect, such as a misspelt method. Each has its
+    /// path below `upstreams`, and a message that says what to write instead.
+    pub fn warnings(&self) -> Vec<(String, String)> {
+        let warnings = self.services.iter().flat_map(|(service, settings)| {
+            let warnings = settings.warnings();
+            warnings.map(move |(path, message)| (format!("{service}.{path}"), message.to_owned()))
+        });
+        warnings.collect()
+    }
+
     pub(super) fn of(&self, service: &ServiceName) -> ServiceSettings {
         let settings = self.services.get(service.as_str());
         settings.cloned().unwrap_or_default()
@@ -56,11 +73,16 @@ fn services<'de, D>(from: D) -> Result<BTreeMap<String, ServiceSettings>, D::Err
 where
     D: Deserializer<'de>,
 {
-    let services = BTreeMap::<String, ServiceSettings>::deserialize(from)?;
-    let invalid = services.keys().find(|name| ServiceName::new(name).is_err());
+    let services = BTreeMap::<String, CheckedService>::deserialize(from)?;
+    let invalid = services
+        .keys()
+        .find(|name| ServiceName::lenient(name).is_err());
     match invalid {
         Some(name) => Err(invalid_text(name, "the names of services as keys")),
-        None => Ok(services),
+        None => Ok(services
+            .into_iter()
+            .map(|(name, checked)| (name, checked.0))
+            .collect()),
     }
 }
 
@@ -91,6 +113,6 @@ fn integer<'de, D: Deserializer<'de>>(
     }
 }
 
-fn invalid_text<E: Error>(text: &str, expected: &'static str) -> E {
+fn invalid_text<E: Error>(text: &str, expected: &str) -> E {
     E::invalid_value(Unexpected::Str(text), &expected)
 }

@@ -2,20 +2,33 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Deserializer};
+use catena_registry::balance::{Algorithm, Split};
+use serde::{
+    Deserialize, Deserializer,
+    de::{Error, Unexpected},
+};
 
 use super::{
-    BreakerSettings, FallbackSettings, MethodSettings, integer,
+    BreakerSettings, FallbackSettings, MethodSettings,
+    balancing::{SplitSettings, Zones, algorithm, subset, zones},
+    integer,
     method::{IdempotencyLevel, ProtectionSettings, retries},
+    method_name::{self, is_exactly, is_http_method, short_name},
     word_or_table::word_or_table,
 };
+use crate::upstream::hash_key::HashKey;
 
 /// The default number of concurrent calls.
 const CONCURRENCY: u32 = 256;
 
 /// The settings for calls to one service.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(
+    default,
+    rename_all = "kebab-case",
+    deny_unknown_fields,
+    expecting = "a table of settings"
+)]
 pub(crate) struct ServiceSettings {
     /// gRPC methods that change nothing.
     read_only: Vec<String>,
@@ -33,9 +46,108 @@ pub(crate) struct ServiceSettings {
     #[serde(deserialize_with = "word_or_table")]
     fallback: Option<FallbackSettings>,
     methods: BTreeMap<String, ProtectionSettings>,
+    #[serde(deserialize_with = "algorithm")]
+    balance: Option<Algorithm>,
+    hash_key: Option<HashKey>,
+    #[serde(deserialize_with = "zones")]
+    zones: Option<Zones>,
+    #[serde(deserialize_with = "subset")]
+    subset: Option<u32>,
+    labels: Option<BTreeMap<String, String>>,
+    split: Option<SplitSettings>,
+}
+
+/// Settings that do not contradict each other.
+pub(super) struct CheckedService(pub(super) ServiceSettings);
+
+impl<'de> Deserialize<'de> for CheckedService {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let settings = ServiceSettings::deserialize(from)?;
+        let is_hashing = matches!(
+            settings.algorithm(),
+            Some(Algorithm::Ring | Algorithm::Maglev)
+        );
+        let expected = match (is_hashing, &settings.hash_key) {
+            (true, None) => "a `hash-key` together with the algorithm ring or maglev",
+            (false, Some(_)) if settings.split().is_none() => {
+                "`hash-key` only with the algorithm ring or maglev, or with a `split`"
+            }
+            (true, Some(_)) | (false, _) => return Ok(Self(settings)),
+        };
+        Err(D::Error::invalid_value(Unexpected::Map, &expected))
+    }
 }
 
 impl ServiceSettings {
+    /// These settings, with those of `weaker` for each key that is not set here.
+    pub(crate) fn or(self, mut weaker: Self) -> Self {
+        let or = |names: Vec<String>, weaker| if names.is_empty() { weaker } else { names };
+        weaker.methods.extend(self.methods);
+        Self {
+            read_only: or(self.read_only, weaker.read_only),
+            idempotent: or(self.idempotent, weaker.idempotent),
+            concurrency: self.concurrency.or(weaker.concurrency),
+            breaker: self.breaker.or(weaker.breaker),
+            retries: self.retries.or(weaker.retries),
+            hedge: self.hedge.or(weaker.hedge),
+            fallback: self.fallback.or(weaker.fallback),
+            methods: weaker.methods,
+            // A `hash-key` alone also selects an algorithm.
+            balance: self
+                .balance
+                .or(weaker.balance.filter(|_| self.hash_key.is_none())),
+            hash_key: self.hash_key.or(weaker.hash_key),
+            zones: self.zones.or(weaker.zones),
+            subset: self.subset.or(weaker.subset),
+            labels: self.labels.or(weaker.labels),
+            split: self.split.or(weaker.split),
+        }
+    }
+
+    /// The balancing algorithm, if the settings select one.
+    pub(crate) fn algorithm(&self) -> Option<Algorithm> {
+        self.balance
+            .or(self.hash_key.as_ref().map(|_| Algorithm::Maglev))
+    }
+
+    pub(in crate::upstream) fn hash_key(&self) -> Option<&HashKey> {
+        self.hash_key.as_ref()
+    }
+
+    pub(crate) fn zones(&self) -> Zones {
+        self.zones.unwrap_or_default()
+    }
+
+    /// How many instances a caller uses; 0 for all.
+    pub(crate) fn subset(&self) -> Option<usize> {
+        self.subset.map(|size| size as usize)
+    }
+
+    /// The labels that an instance must have to receive any call.
+    pub(crate) fn labels(&self) -> BTreeMap<String, String> {
+        self.labels.clone().unwrap_or_default()
+    }
+
+    pub(crate) fn split(&self) -> Option<&Split> {
+        self.split.as_ref()?.0.as_ref()
+    }
+
+    /// The names of methods that match no call, by their paths below the service.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = (String, &'static str)> {
+        let lists = [
+            ("read-only", &self.read_only),
+            ("idempotent", &self.idempotent),
+        ];
+        let listed = lists.into_iter().flat_map(|(key, names)| {
+            let names = names.iter().enumerate();
+            names.map(move |(index, name)| (format!("{key}.{index}"), name))
+        });
+        let keys = self.methods.keys();
+        let keys = keys.map(|name| (format!("methods.{}", name.escape_debug()), name));
+        let names = listed.chain(keys);
+        names.filter_map(|(path, name)| Some((path, method_name::problem(name)?)))
+    }
+
     /// The most calls that wait for the service at the same time.
     pub(crate) fn concurrency(&self) -> u32 {
         self.concurrency.unwrap_or(CONCURRENCY)
@@ -46,7 +158,8 @@ impl ServiceSettings {
     pub(crate) fn configured_name<'a>(&self, name: &'a str) -> Option<&'a str> {
         let is_mentioned = |name: &&str| {
             let lists = self.read_only.iter().chain(&self.idempotent);
-            lists.chain(self.methods.keys()).any(|known| known == name)
+            let mut known = lists.chain(self.methods.keys());
+            known.any(|known| is_exactly(known, name) || is_http_method(known, name))
         };
         [name, short_name(name)].into_iter().find(is_mentioned)
     }
@@ -55,7 +168,15 @@ impl ServiceSettings {
     /// settings, the name of a gRPC method may be the last part alone.
     pub(crate) fn method(&self, name: &str) -> MethodSettings {
         let short = short_name(name);
-        let is_in = |names: &[String]| names.iter().any(|known| known == name || known == short);
+        // `Post` in a list is a gRPC method. It must not cause retries of the HTTP method `POST`.
+        let is_lower_case = |known: &str| !known.contains(char::is_uppercase);
+        let is_in = |names: &[String]| {
+            names.iter().any(|known| {
+                is_exactly(known, name)
+                    || is_exactly(known, short)
+                    || is_http_method(known, name) && is_lower_case(known)
+            })
+        };
         let idempotency = if is_in(&self.read_only) {
             IdempotencyLevel::ReadOnly
         } else if is_in(&self.idempotent) {
@@ -63,7 +184,13 @@ impl ServiceSettings {
         } else {
             IdempotencyLevel::Unknown
         };
-        let method = self.methods.get(name).or_else(|| self.methods.get(short));
+        let find = |is_same: fn(&str, &str) -> bool, name: &str| {
+            let mut methods = self.methods.iter();
+            methods.find_map(|(known, method)| is_same(known, name).then_some(method))
+        };
+        let method = find(is_exactly, name)
+            .or_else(|| find(is_exactly, short))
+            .or_else(|| find(is_http_method, name));
         let service = ProtectionSettings {
             breaker: self.breaker,
             retries: self.retries,
@@ -72,11 +199,6 @@ impl ServiceSettings {
         };
         MethodSettings::new(idempotency, method.copied().unwrap_or_default(), service)
     }
-}
-
-/// The name of a gRPC method without its service: `GetUser` for `example.UserService/GetUser`.
-fn short_name(name: &str) -> &str {
-    name.rsplit('/').next().unwrap_or(name)
 }
 
 fn concurrency<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {

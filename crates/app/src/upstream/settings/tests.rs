@@ -95,6 +95,70 @@ async fn settings_of_a_method_override_those_of_its_service() {
 }
 
 #[tokio::test]
+async fn http_methods_match_in_any_letter_case() {
+    let shop = json!({
+        "methods": {"get": {"retries": 0}, "Put": {"retries": 1}, "/shop.Shop/Buy": {"retries": 3}},
+        "idempotent": ["patch", "Post"],
+    });
+    let settings = read(json!({ "shop": shop })).await.unwrap();
+    assert_eq!(settings.warnings(), []);
+    let shop = settings.of(&service("shop"));
+    let retries =
+        ["GET", "PUT", "shop.Shop/Buy", "shop.Shop/Get"].map(|it| shop.method(it).retries);
+    assert_eq!(retries, [0, 1, 3, 2]);
+    assert_eq!(
+        shop.method("PATCH").idempotency,
+        IdempotencyLevel::Idempotent
+    );
+    assert_eq!(shop.method("POST").idempotency, IdempotencyLevel::Unknown);
+}
+
+#[tokio::test]
+async fn methods_that_match_nothing_load_with_a_warning() {
+    for name in [
+        "*",
+        "ALL",
+        "GETT",
+        "GET,POST",
+        "GET /orders",
+        "shop.Shop/*",
+        "",
+    ] {
+        let shop = json!({"methods": {name: {"retries": 0}}, "read-only": ["Get", name]});
+        let warnings = read(json!({ "shop": shop })).await.unwrap().warnings();
+        let paths: Vec<_> = warnings.into_iter().map(|(path, _)| path).collect();
+        assert_eq!(
+            paths,
+            [
+                "shop.read-only.1".to_owned(),
+                format!("shop.methods.{name}")
+            ]
+        );
+    }
+}
+
+#[tokio::test]
+async fn stronger_settings_replace_single_keys() {
+    let shop = async |settings| {
+        read(json!({ "shop": settings }))
+            .await
+            .unwrap()
+            .of(&service("shop"))
+    };
+    let shared = shop(json!({"retries": 1, "split": [{"version": "2", "weight": 1}]})).await;
+    let merged = shop(json!({"retries": 0})).await.or(shared.clone());
+    assert_eq!(merged.method("GET").retries, 0);
+    assert!(merged.split().is_some());
+    assert!(
+        shop(json!({"split": []}))
+            .await
+            .or(shared)
+            .split()
+            .is_none()
+    );
+}
+
+#[tokio::test]
 async fn errors_name_the_setting_but_not_its_value() {
     for (settings, error) in [
         (
@@ -128,6 +192,22 @@ async fn errors_name_the_setting_but_not_its_value() {
         (
             json!({"shop": {"concurrency": 0}}),
             "upstreams.shop.concurrency: expected a number of calls from 1 to 1000000, found an integer",
+        ),
+        (
+            json!({"shop": {"balance": "hunter2"}}),
+            "upstreams.shop.balance: expected one of p2c-ewma, wrr, rr, random, least-request, ring, maglev, found a string",
+        ),
+        (
+            json!({"shop": {"balance": "ring"}}),
+            "upstreams.shop: expected a `hash-key` together with the algorithm ring or maglev, found a map",
+        ),
+        (
+            json!({"shop": {"balance": "rr", "hash-key": "user"}}),
+            "upstreams.shop: expected `hash-key` only with the algorithm ring or maglev, or with a `split`, found a map",
+        ),
+        (
+            json!({"shop": {"split": [{"weight": 0}]}}),
+            "upstreams.shop.split: expected at least one weight above 0, found a list",
         ),
         (
             json!({"shop": {"retry": 1}}),
