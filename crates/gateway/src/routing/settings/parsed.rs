@@ -56,6 +56,6 @@ impl FromText for ServiceName {
     const EXPECTED: &'static str = "the name of a service in the registry, such as shop";
 
     fn from_text(text: &str) -> Option<Self> {
-        Self::new(text).ok()
+        Self::lenient(text).ok()
     }
 }
