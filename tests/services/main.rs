@@ -29,6 +29,7 @@
 //! - [`descriptor_sets`]: REST calls of a gRPC service without reflection;
 //! - [`annotated_routes`]: routes that a built-in service declares in its `.proto` file;
 //! - [`grpc_web`]: gRPC calls of web pages;
+//! - [`canary`]: canary releases through the services of a route;
 //! - [`live_routes`]: routes that change while the gateway runs.
 
 #![allow(
@@ -40,6 +41,7 @@ mod annotated_routes;
 mod api_documentation;
 mod authentication;
 mod browsers;
+mod canary;
 mod chat;
 mod compression;
 mod database_identity;

@@ -11,6 +11,7 @@
 //! copied without being interpreted.
 
 mod body;
+mod destinations;
 mod headers;
 mod mirror;
 mod route;

@@ -12,7 +12,6 @@ use catena_middleware::{
     observe::StreamedBody,
     protocol::Protocol,
 };
-use catena_registry::channel::CallOptions;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header, uri::PathAndQuery};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -20,12 +19,13 @@ use tokio_util::sync::CancellationToken;
 use super::{
     UpstreamClient,
     body::{BodyFailure, ForwardedBody},
+    destinations::Destinations,
     headers,
     mirror::Mirror,
     websocket::{self, Handshake},
 };
 use crate::{
-    routing::settings::{Address, BaseUrl, RouteSettings, Target, choose_service},
+    routing::settings::{Address, BaseUrl, RouteSettings, Target},
     transcode::{GrpcMethod, Transcoder},
 };
 
@@ -39,8 +39,7 @@ pub(in crate::routing) struct Route {
     settings: Arc<RouteSettings>,
     /// The path, as it is shown in logs and metrics.
     label: Arc<str>,
-    /// One for each service of the target.
-    upstreams: Vec<Arc<UpstreamClient>>,
+    destinations: Destinations,
     mirror: Option<Mirror>,
     transcoder: Transcoder,
     closing: CancellationToken,
@@ -54,19 +53,16 @@ impl Route {
         transcoder: Transcoder,
         closing: CancellationToken,
     ) -> Self {
-        let upstreams = match &settings.target {
-            Target::Services(services) => {
-                let names = services.iter().map(|service| service.name.clone());
-                names.map(|name| upstream(Address::Service(name))).collect()
-            }
-            Target::Url(url) => vec![upstream(Address::Url(url.clone()))],
-            Target::Grpc(_) | Target::Annotated(_) => Vec::new(),
+        let destinations = match &settings.target {
+            Target::Services(services) => Destinations::services(services, &mut upstream),
+            Target::Url(url) => Destinations::one(upstream(Address::Url(url.clone()))),
+            Target::Grpc(_) | Target::Annotated(_) => Destinations::default(),
         };
         let mirror = settings.mirror.clone();
         let mirror = mirror.map(|name| upstream(Address::Service(name)));
         Self {
             label: settings.path.as_str().into(),
-            upstreams,
+            destinations,
             mirror: mirror.map(|upstream| Mirror::new(upstream, closing.clone())),
             settings,
             transcoder,
@@ -141,11 +137,10 @@ impl Route {
         let mirror = self.mirror.as_ref().filter(|_| handshake.is_none());
         let copy = mirror.and_then(|mirror| mirror.copy(&request));
         let failure = BodyFailure::default();
-        let mut request =
+        let request =
             request.map(|body| Body::new(ForwardedBody::new(body, failure.clone(), copy)));
-        let upstream = self.choose(&mut request);
-        let sent = upstream.send(request).await;
-        let mut response = sent.map_err(|error| failure.or(error))?;
+        let sent = self.destinations.send(request).await;
+        let (mut response, upstream) = sent.map_err(|error| failure.or(error))?;
         websocket::relay(handshake, &mut response, self.closing.clone())?;
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             headers::remove_hop_by_hop(response.headers_mut());
@@ -197,18 +192,5 @@ impl Route {
         // For browsers, `//name` and `/\name` are URLs of another site, also with tabs in between.
         let path = path.trim_start_matches(['/', '\\', '\t']);
         HeaderValue::try_from(format!("/{path}")).ok()
-    }
-
-    /// Selects the service for a request, and adds the options that select its instances.
-    fn choose(&self, request: &mut Request<Body>) -> &UpstreamClient {
-        let Target::Services(services) = &self.settings.target else {
-            return &self.upstreams[0];
-        };
-        let index = choose_service(services, &mut rand::rng());
-        request.extensions_mut().insert(CallOptions {
-            selector: services[index].selector.clone(),
-            ..CallOptions::default()
-        });
-        &self.upstreams[index]
     }
 }

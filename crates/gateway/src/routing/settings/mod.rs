@@ -11,4 +11,4 @@ mod target;
 pub(super) use conditions::{Conditions, host};
 pub use list::RoutingSettings;
 pub use route::RouteSettings;
-pub(super) use target::{Address, BaseUrl, Target, WeightedService, choose_service};
+pub(super) use target::{Address, BaseUrl, Target, WeightedService};

@@ -4,8 +4,13 @@ use std::{collections::BTreeMap, fmt};
 
 use catena_registry::{Endpoint, Scheme, ServiceName, balance::Selector};
 use http::{Uri, uri::PathAndQuery};
-use rand::Rng;
-use serde::{Deserialize, Deserializer};
+use serde::{
+    Deserialize, Deserializer,
+    de::{
+        self, MapAccess, Visitor,
+        value::{MapAccessDeserializer, StrDeserializer},
+    },
+};
 
 use super::parsed::{FromText, Parsed};
 use crate::transcode::GrpcMethod;
@@ -43,24 +48,28 @@ impl WeightedService {
     }
 }
 
-/// The position of the service that gets the next request, in proportion to the weights.
-pub(in crate::routing) fn choose_service(
-    services: &[WeightedService],
-    rng: &mut impl Rng,
-) -> usize {
-    let total = services.iter().map(|service| u64::from(service.weight));
-    let mut remaining = rng.random_range(0..total.sum::<u64>());
-    let chosen = services.iter().position(|service| {
-        let weight = u64::from(service.weight);
-        let is_chosen = remaining < weight;
-        remaining = remaining.saturating_sub(weight);
-        is_chosen
-    });
-    chosen.expect("the random number is below the sum of the weights")
-}
-
 impl<'de> Deserialize<'de> for WeightedService {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_any(NameOrTable)
+    }
+}
+
+/// Reads an entry of `services`.
+struct NameOrTable;
+
+impl<'de> Visitor<'de> for NameOrTable {
+    type Value = WeightedService;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the name of a service, or a table such as { name: shop, weight: 8 }")
+    }
+
+    fn visit_str<E: de::Error>(self, name: &str) -> Result<WeightedService, E> {
+        let Parsed(name) = Parsed::deserialize(StrDeserializer::<E>::new(name))?;
+        Ok(WeightedService::new(name))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<WeightedService, A::Error> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
         struct Fields {
@@ -76,8 +85,8 @@ impl<'de> Deserialize<'de> for WeightedService {
             weight,
             version,
             labels,
-        } = Fields::deserialize(from)?;
-        Ok(Self {
+        } = Fields::deserialize(MapAccessDeserializer::new(table))?;
+        Ok(WeightedService {
             name,
             weight: weight.unwrap_or(1),
             selector: Selector {
@@ -139,7 +148,7 @@ impl fmt::Display for BaseUrl {
 }
 
 impl FromText for BaseUrl {
-    const EXPECTED: &'static str = "a URL without a path, such as https://shop.example.com";
+    const EXPECTED: &'static str = "a URL that starts with the scheme http:// or https:// and has no path, such as https://shop.example.com";
 
     fn from_text(text: &str) -> Option<Self> {
         let url: Uri = text.parse().ok()?;
@@ -191,23 +200,24 @@ impl FromText for GrpcTarget {
 
 #[cfg(test)]
 mod tests {
-    use rand::{SeedableRng, rngs::SmallRng};
+    use serde_json::json;
 
     use super::*;
 
     #[test]
-    fn services_are_chosen_by_weight() {
-        let services = [8, 0, 2].map(|weight| WeightedService {
-            weight,
-            ..WeightedService::new(ServiceName::new("shop").unwrap())
-        });
-        let mut rng = SmallRng::seed_from_u64(7);
-        let mut chosen = [0; 3];
-        for _ in 0..10_000 {
-            chosen[choose_service(&services, &mut rng)] += 1;
+    fn entry_of_services_is_a_name_or_a_table() {
+        for entry in [json!("shop"), json!({"name": "shop"})] {
+            let service = WeightedService::deserialize(entry).unwrap();
+            assert_eq!((service.name.as_str(), service.weight), ("shop", 1));
         }
-        assert!((7_800..8_200).contains(&chosen[0]), "{chosen:?}");
-        assert_eq!(chosen[1], 0);
+        let error = WeightedService::deserialize(json!(7)).unwrap_err();
+        assert!(error.to_string().contains("or a table"), "{error}");
+    }
+
+    #[test]
+    fn error_names_the_missing_scheme() {
+        let error = Parsed::<BaseUrl>::deserialize(json!("localhost:8081")).err();
+        assert!(error.unwrap().to_string().contains("scheme http://"));
     }
 
     #[test]

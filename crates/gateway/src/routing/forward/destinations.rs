@@ -1,0 +1,133 @@
+//! [`Destinations`]: the services of a route, and the choice among them.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use catena_app::{BREAKER_OPEN, NO_INSTANCE};
+use catena_middleware::error::{Error, Result};
+use catena_registry::{ServiceName, balance::Split, channel::ReplayableBody};
+use http::{Request, Response};
+use rand::{Rng, seq::IndexedRandom};
+
+use super::UpstreamClient;
+use crate::routing::settings::{Address, WeightedService};
+
+/// The services that get the requests of a route, or a server outside the registry.
+///
+/// The entries of `services` with the same name are one destination, whose channel divides the
+/// requests among the groups of instances. If a whole service cannot take a request, the request
+/// goes to the next destination.
+#[derive(Default)]
+pub(super) struct Destinations(Vec<Destination>);
+
+struct Destination {
+    client: Arc<UpstreamClient>,
+    /// The sum of the weights of the entries.
+    weight: u64,
+    /// `None` if no entry selects instances. The `split` in `upstreams` then applies.
+    split: Option<Split>,
+}
+
+impl Destinations {
+    /// A single destination.
+    pub(super) fn one(client: Arc<UpstreamClient>) -> Self {
+        Self(vec![Destination {
+            client,
+            weight: 1,
+            split: None,
+        }])
+    }
+
+    /// `client` returns the client for an address.
+    pub(super) fn services(
+        services: &[WeightedService],
+        mut client: impl FnMut(Address) -> Arc<UpstreamClient>,
+    ) -> Self {
+        let mut names: Vec<&ServiceName> = services.iter().map(|entry| &entry.name).collect();
+        names.sort();
+        names.dedup();
+        let destination = |name: &ServiceName| {
+            let entries = services.iter().filter(|entry| entry.name == *name);
+            let groups: Vec<_> = entries
+                .map(|entry| (entry.selector.clone(), entry.weight))
+                .collect();
+            let selects_instances = groups.iter().any(|(selector, _)| !selector.is_empty());
+            Destination {
+                client: client(Address::Service(name.clone())),
+                weight: groups.iter().map(|(_, weight)| u64::from(*weight)).sum(),
+                split: selects_instances.then(|| Split::new(&groups)),
+            }
+        };
+        Self(names.into_iter().map(destination).collect())
+    }
+
+    /// Sends a request. Returns the response, and the client of the service that has sent it.
+    pub(super) async fn send(
+        &self,
+        request: Request<Body>,
+    ) -> Result<(Response<Body>, &UpstreamClient)> {
+        if let [only] = self.0.as_slice() {
+            return only.send(request).await;
+        }
+        let (head, body) = request.into_parts();
+        let body = ReplayableBody::new(body);
+        let mut untried: Vec<(&Destination, u64)> =
+            self.0.iter().map(|it| (it, it.weight)).collect();
+        let mut last_error = None;
+        loop {
+            let next = take_by_weight(&mut untried, &mut rand::rng());
+            let Some((destination, body)) = next.and_then(|next| Some((next, body.replay()?)))
+            else {
+                return Err(last_error.unwrap_or_else(|| Error::of(&NO_INSTANCE)));
+            };
+            let request = Request::from_parts(head.clone(), Body::new(body));
+            match destination.send(request).await {
+                // No instance has processed the request, or it is one that may be repeated.
+                Err(error) if error.is(&NO_INSTANCE) || error.is(&BREAKER_OPEN) => {
+                    last_error = Some(error);
+                }
+                result => return result,
+            }
+        }
+    }
+}
+
+impl Destination {
+    async fn send(&self, mut request: Request<Body>) -> Result<(Response<Body>, &UpstreamClient)> {
+        if let Some(split) = &self.split {
+            request.extensions_mut().insert(split.clone());
+        }
+        Ok((self.client.send(request).await?, &self.client))
+    }
+}
+
+/// Removes an item at random, in proportion to the weights. Items with weight 0 come last.
+fn take_by_weight<T>(items: &mut Vec<(T, u64)>, rng: &mut impl Rng) -> Option<T> {
+    let indexes: Vec<usize> = (0..items.len()).collect();
+    let chosen = indexes.choose_weighted(rng, |index| items[*index].1).ok();
+    let (item, _weight) = items.remove(*chosen.or(indexes.first())?);
+    Some(item)
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{SeedableRng, rngs::SmallRng};
+
+    use super::*;
+
+    #[test]
+    fn services_are_chosen_by_weight() {
+        let mut rng = SmallRng::seed_from_u64(7);
+        let mut first_is_heaviest = 0;
+        for _ in 0..10_000 {
+            let mut items = vec![("standby", 0), ("old", 8), ("new", 2)];
+            let order = [(); 4].map(|()| take_by_weight(&mut items, &mut rng));
+            assert_eq!(order[2..], [Some("standby"), None]);
+            first_is_heaviest += usize::from(order[0] == Some("old"));
+        }
+        assert!(
+            (7_800..8_200).contains(&first_is_heaviest),
+            "{first_is_heaviest}"
+        );
+    }
+}
