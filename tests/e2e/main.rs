@@ -51,6 +51,7 @@ const CASES: &[(&[Case], &[Etcdctl])] = &[
     (services::up::CASES, LATEST),
     (services::run::CASES, LATEST),
     (services::ctl::CASES, LATEST),
+    (services::listing::CASES, LATEST),
     (services::dev::CASES, LATEST),
     (services::doctor::CASES, LATEST),
     (services::live_config::CASES, LATEST),

@@ -4,6 +4,7 @@
 pub(crate) mod ctl;
 pub(crate) mod dev;
 pub(crate) mod doctor;
+pub(crate) mod listing;
 pub(crate) mod live_config;
 mod operator;
 pub(crate) mod process;

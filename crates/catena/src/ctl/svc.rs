@@ -1,9 +1,11 @@
 //! `catena ctl svc`: lists services and their instances, and overrides instances.
 
-use std::pin::pin;
+use std::{collections::BTreeSet, pin::pin};
 
 use anyhow::{Result, bail, ensure};
-use catena_registry::{Discovery, Instance, Override, Registry, ServiceName, Status};
+use catena_registry::{
+    Discovery, Instance, Override, Registry, ServiceName, Status, discover::UnreadableKey,
+};
 
 use crate::run::report::table;
 
@@ -11,6 +13,10 @@ use crate::run::report::table;
 #[derive(clap::Subcommand, Clone, Debug)]
 pub(super) enum Command {
     /// List services, or the instances of one
+    ///
+    /// Services that kratos and go-zero have registered are included. The columns for versions,
+    /// zones and labels appear if an instance has any. Registrations that cannot be read are
+    /// reported on the standard error stream, with the reason.
     Ls {
         /// The service; without it, all services are listed
         service: Option<String>,
@@ -51,8 +57,8 @@ pub(super) async fn run(registry: &Registry, command: Command) -> Result<()> {
         Command::Ls { service: None } => services(registry).await,
         Command::Ls {
             service: Some(service),
-        } => instances(registry, &ServiceName::new(&service)?).await,
-        Command::Watch { service } => watch(registry, &ServiceName::new(&service)?).await,
+        } => instances(registry, &ServiceName::lenient(&service)?).await,
+        Command::Watch { service } => watch(registry, &ServiceName::lenient(&service)?).await,
         Command::Override {
             service,
             id,
@@ -60,7 +66,7 @@ pub(super) async fn run(registry: &Registry, command: Command) -> Result<()> {
             ..
         } => {
             registry
-                .clear_override(&ServiceName::new(&service)?, &id)
+                .clear_override(&ServiceName::lenient(&service)?, &id)
                 .await?;
             crate::print(&format!("{service}/{id}: override removed"));
             Ok(())
@@ -79,31 +85,60 @@ pub(super) async fn run(registry: &Registry, command: Command) -> Result<()> {
                 weight,
                 status,
             };
-            set_override(registry, &ServiceName::new(&service)?, &id, change).await
+            set_override(registry, &ServiceName::lenient(&service)?, &id, change).await
         }
     }
 }
 
 async fn services(registry: &Registry) -> Result<()> {
-    let mut rows = vec![["SERVICE", "INSTANCES"].map(str::to_owned)];
-    for service in registry.services().await? {
-        let snapshot = registry.instances(&service.name).await?;
-        let count = snapshot.instances.len().to_string();
-        rows.push([service.name.to_string(), count]);
+    let listing = registry.listing().await?;
+    let mut rows = vec![["SERVICE", "INSTANCES", "VERSIONS"].map(str::to_owned)];
+    let mut has_versions = false;
+    for service in &listing.services {
+        let instances = registry.instances(service).await?.instances;
+        let versions = instances.iter().map(|instance| instance.version.as_str());
+        let versions: BTreeSet<_> = versions.filter(|version| !version.is_empty()).collect();
+        has_versions |= !versions.is_empty();
+        let versions = Vec::from_iter(versions).join(",");
+        rows.push([
+            cell(service.as_str()),
+            instances.len().to_string(),
+            cell(&versions),
+        ]);
+    }
+    if !has_versions {
+        rows.iter_mut().for_each(|[.., versions]| versions.clear());
     }
     crate::print(table(&rows).trim_end());
+    warn_of(&listing.unreadable);
+    if !listing.is_complete {
+        crate::print_to_stderr(
+            "warning: not all keys of the store were searched, so services of go-zero and grpc \
+             naming may be missing; `catena ctl svc ls SERVICE` lists any service",
+        );
+    }
     Ok(())
 }
 
 async fn instances(registry: &Registry, service: &ServiceName) -> Result<()> {
-    let snapshot = registry.instances(service).await?;
-    let mut rows = vec![row(["ID", "ENDPOINTS", "STATE"])];
-    rows.extend(snapshot.instances.iter().map(|instance| {
-        let endpoints: Vec<String> = instance.endpoints.iter().map(ToString::to_string).collect();
-        row([&instance.id, &endpoints.join(","), &state(instance)])
-    }));
+    let instances = registry.instances(service).await?.instances;
+    let mut rows = vec![COLUMNS.map(str::to_owned)];
+    rows.extend(instances.iter().map(|instance| row(instance)));
+    if !instances.iter().any(|instance| has_attributes(instance)) {
+        for row in &mut rows {
+            row[BASIC_COLUMNS..].fill(String::new());
+        }
+    }
     crate::print(table(&rows).trim_end());
+    warn_of(&registry.unreadable_keys(service).await?);
     Ok(())
+}
+
+fn warn_of(unreadable: &[UnreadableKey]) {
+    for UnreadableKey { key, reason, .. } in unreadable {
+        let (key, reason) = (cell(key), cell(reason));
+        crate::print_to_stderr(format!("warning: cannot read {key}: {reason}"));
+    }
 }
 
 async fn watch(registry: &Registry, service: &ServiceName) -> Result<()> {
@@ -116,10 +151,13 @@ async fn watch(registry: &Registry, service: &ServiceName) -> Result<()> {
             interrupted = &mut interrupt => return Ok(interrupted?),
         };
         let line = |sign: &str, instance: &Instance| {
-            let endpoints: Vec<String> =
-                instance.endpoints.iter().map(ToString::to_string).collect();
-            let (id, endpoints) = (&instance.id, endpoints.join(","));
-            crate::print(&format!("{sign} {id}  {endpoints}  {}", state(instance)));
+            let cells = row(instance);
+            let shown = if has_attributes(instance) {
+                cells.len()
+            } else {
+                BASIC_COLUMNS
+            };
+            crate::print(&format!("{sign} {}", cells[..shown].join("  ")));
         };
         change.added.iter().for_each(|instance| line("+", instance));
         change
@@ -197,6 +235,41 @@ fn status_of(word: &str) -> Result<Status> {
     )
 }
 
-fn row(cells: [&str; 3]) -> [String; 3] {
-    cells.map(str::to_owned)
+/// The columns of the table of instances. The weight is part of the state.
+const COLUMNS: [&str; 6] = ["ID", "ENDPOINTS", "STATE", "VERSION", "ZONE", "LABELS"];
+
+/// The number of columns that are always shown.
+const BASIC_COLUMNS: usize = 3;
+
+fn has_attributes(instance: &Instance) -> bool {
+    !instance.version.is_empty() || instance.zone.is_some() || !instance.metadata.is_empty()
+}
+
+fn row(instance: &Instance) -> [String; COLUMNS.len()] {
+    let endpoints: Vec<String> = instance.endpoints.iter().map(ToString::to_string).collect();
+    let labels = instance.metadata.iter();
+    let labels: Vec<String> = labels
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    [
+        instance.id.as_str(),
+        &endpoints.join(","),
+        &state(instance),
+        &instance.version,
+        instance.zone.as_deref().unwrap_or_default(),
+        &labels.join(","),
+    ]
+    .map(cell)
+}
+
+/// Stored text with its control characters escaped, or `-` if it is empty.
+fn cell(text: &str) -> String {
+    let escape = |c: char| match c {
+        '"' | '\'' | '\\' => c.to_string(),
+        _ => c.escape_debug().to_string(),
+    };
+    match text {
+        "" => "-".to_owned(),
+        _ => text.chars().map(escape).collect(),
+    }
 }
