@@ -3,8 +3,6 @@
 //!
 //! This applies to all clients of an [`App`](crate::App), also without settings.
 //! `docs/upstreams.md` describes it for users, with the format of the settings.
-//! This applies to all clients of an [`App`](crate::App), also without settings. `docs/upstreams.md`
-//! describes it for users, with the format of the settings.
 //!
 //! # The steps of a call
 //!
