@@ -2,6 +2,7 @@
 
 mod endpoint;
 mod instance;
+mod native_value;
 mod service_name;
 mod ulid;
 
