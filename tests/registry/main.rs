@@ -36,6 +36,7 @@ const SHARED: &[&[Case]] = &[
     registration::lifecycle::CASES,
     registration::conflicts::CASES,
     registration::layouts::CASES,
+    registration::nacos::CASES,
     registration::overrides::CASES,
     discovery::watch::CASES,
     outages::disconnect::CASES,
@@ -53,6 +54,7 @@ const SHARED_ONCE: &[&[Case]] = &[
     outages::killed_instance::CASES,
     config::websocket::CASES,
     config::nacos_clients::CASES,
+    registration::nacos::CLIENT_CASES,
     config::nginx::CASES,
 ];
 

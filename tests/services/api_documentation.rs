@@ -266,6 +266,20 @@ async fn routes_need_a_token_if_the_description_says_so() {
     }
 }
 
+/// Whoever can register an instance receives requests of its service.
+#[tokio::test]
+async fn naming_routes_of_nacos_need_the_scope_admin() {
+    let gateway = FullGateway::with_authentication().await;
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
+    let path = "/nacos/v1/ns/instance?serviceName=shop&ip=127.0.0.1&port=1";
+    for (scope, status) in [("metrics", 403), ("admin", 200)] {
+        let token = gateway.log_in(scope, &[scope]).await;
+        let headers = [("authorization", token.as_str())];
+        let response = client.call_with("POST", path, &headers, "").await;
+        assert_eq!(response.status, status, "{response:?}");
+    }
+}
+
 /// The requests are generated from the description.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn generated_requests_get_described_responses() {

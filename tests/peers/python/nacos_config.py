@@ -1,7 +1,6 @@
-"""Reads and writes configuration with Nacos' own SDK: `nacos_config.py ADDRESS NAMESPACE DIRECTORY`.
+"""Uses configuration and naming with Nacos' own SDK: `nacos_config.py ADDRESS NAMESPACE DIRECTORY`.
 
-Each line of the input is a command: `get GROUP DOC`, `publish GROUP DOC CONTENT`, `remove GROUP DOC` or `watch GROUP DOC`. Its result is
-printed as a line `> RESULT`, in JSON. When a watched document changes, `> changed CONTENT` is printed. Lines without `> ` come from the SDK.
+tests/registry/config/nacos.rs describes the commands that it reads. Lines of the output without `> ` come from the SDK.
 """
 
 import json
@@ -45,3 +44,9 @@ for line in sys.stdin:
     elif verb == "watch":
         client.add_config_watcher(doc, group, on_change)
         say("watching")
+    elif verb == "register":
+        say(client.add_naming_instance(doc, "127.0.0.1", content[0], metadata={"version": "2"}, group_name=group, heartbeat_interval=1))
+    elif verb == "deregister":
+        say(client.remove_naming_instance(doc, "127.0.0.1", content[0], group_name=group))
+    elif verb == "count":
+        say(len(client.list_naming_instance(doc, group_name=group, healthy_only=True)["hosts"]))

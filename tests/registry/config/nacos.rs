@@ -25,7 +25,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// The last release that uses the HTTP API.
-const PACKAGE: &str = "nacos-sdk-python==1.0.0";
+pub(crate) const PACKAGE: &str = "nacos-sdk-python==1.0.0";
 
 pub(crate) fn routes(
     fixture: &Fixture,
@@ -81,6 +81,12 @@ async fn deleted_document_continues_its_version_numbers(fixture: &Fixture) -> Re
 /// - `betaIps GROUP DOC ADDRESSES CONTENT`: publishes for these clients
 /// - `remove GROUP DOC`
 /// - `watch GROUP DOC`: from now on, prints `> changed CONTENT` whenever the document changes
+///
+/// All programs but that for Node also have commands for naming:
+///
+/// - `register GROUP SERVICE PORT`: registers an instance at 127.0.0.1 with version 2, and sends beats
+/// - `deregister GROUP SERVICE PORT`
+/// - `count GROUP SERVICE`: the number of healthy instances
 pub(crate) struct Client(RunningTool);
 
 impl Client {

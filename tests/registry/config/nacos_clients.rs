@@ -92,7 +92,7 @@ async fn complete_session(fixture: &Fixture, program: Tool) -> Result<()> {
     Ok(())
 }
 
-fn program(language: &str, installed: io::Result<Tool>) -> Result<Tool, MissingProgram> {
+pub(crate) fn program(language: &str, installed: io::Result<Tool>) -> Result<Tool, MissingProgram> {
     let what = format!("the client of Nacos for {language}");
     installed.map_err(|error| MissingProgram::new(&what, error))
 }
@@ -101,7 +101,7 @@ fn source(path: &str) -> PathBuf {
     peers_dir().join("nacos").join(path)
 }
 
-fn go() -> io::Result<Tool> {
+pub(crate) fn go() -> io::Result<Tool> {
     let mut pin = fs::read(source("go/go.sum"))?;
     pin.extend(fs::read(source("go/main.go"))?);
     let dir = install_once("nacos-go", &pin, |dir| {
@@ -114,7 +114,7 @@ fn go() -> io::Result<Tool> {
     Ok(Tool::new(dir.join("program")))
 }
 
-fn java() -> io::Result<Tool> {
+pub(crate) fn java() -> io::Result<Tool> {
     let (pom, program) = (source("java/pom.xml"), source("java/NacosConfig.java"));
     let mut pin = fs::read(&pom)?;
     pin.extend(fs::read(&program)?);

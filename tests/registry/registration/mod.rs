@@ -3,4 +3,5 @@
 pub(crate) mod conflicts;
 pub(crate) mod layouts;
 pub(crate) mod lifecycle;
+pub(crate) mod nacos;
 pub(crate) mod overrides;

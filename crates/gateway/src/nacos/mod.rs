@@ -1,4 +1,5 @@
 //! The HTTP API of Nacos, versions 1 and 2, for clients that read and publish configuration.
+//! [`naming_router`] adds the registration and discovery of services (`naming/`).
 //!
 //! | request | response |
 //! |---|---|
@@ -20,8 +21,7 @@
 //! Conditions and parameters that are not supported are refused, so that no request does more than
 //! it says.
 //!
-//! Nacos' service discovery, its login, and its gRPC API, which clients use from version 2 on, are
-//! not supported.
+//! Nacos' login and its gRPC API, which clients use from version 2 on, are not supported.
 //!
 //! Writes are HTML forms, which any web page can send. Therefore the gateway's middleware refuses
 //! requests from browsers here, and the routes are only served if they are enabled.
@@ -31,7 +31,9 @@ mod client;
 mod documents;
 mod headers;
 mod listener;
+mod naming;
 mod params;
 mod router;
 
+pub use naming::naming_router;
 pub use router::{PREFIX, router};

@@ -17,7 +17,7 @@ use crate::{
 
 /// The group that clients use by default. Its documents belong to the application [`DEFAULT_APP`].
 /// So do those of the group `default_group`, because version 0.1.0 stored them there.
-const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
+pub(super) const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 const DEFAULT_APP: &str = "default_group";
 
 /// Parameters that change what a request of Nacos does, and are not supported. A request with one
@@ -41,10 +41,10 @@ pub(super) struct Params {
     headers: HeaderMap,
 }
 
-impl FromRequest<Nacos> for Params {
+impl<S: Send + Sync> FromRequest<S> for Params {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request<Body>, _state: &Nacos) -> Result<Self> {
+    async fn from_request(request: Request<Body>, _state: &S) -> Result<Self> {
         let (parts, body) = request.into_parts();
         let query = parts.uri.query().unwrap_or_default();
         let headers = parts.headers;
@@ -61,7 +61,7 @@ impl FromRequest<Nacos> for Params {
 }
 
 /// The error for a parameter or header that cannot be accepted.
-pub(super) fn refused(name: &'static str, message: &'static str) -> ApiError {
+pub(super) fn refused(name: &str, message: &str) -> ApiError {
     Error::invalid(vec![Violation::new(name, "supported", message)])
         .with_message(format!("{name} {message}"))
         .into()
@@ -86,10 +86,14 @@ impl Params {
     /// Takes a parameter out of the request. Returns whether it is `true`, or another word for it,
     /// such as `True` or `1`.
     pub(super) fn take_flag(&mut self, name: &'static str) -> Result<bool> {
-        let Some(text) = self.take_optional(name) else {
-            return Ok(false);
-        };
-        boolean(&text).map_err(|_invalid| refused(name, "must be true or false"))
+        Ok(self.take_boolean(name)?.unwrap_or(false))
+    }
+
+    /// Like [`take_flag`](Self::take_flag), but returns `None` if the parameter is missing.
+    pub(super) fn take_boolean(&mut self, name: &'static str) -> Result<Option<bool>> {
+        let value = self.take_optional(name).map(|text| boolean(&text));
+        let value = value.transpose();
+        value.map_err(|_invalid| refused(name, "must be true or false"))
     }
 
     /// A condition of a publication, which clients send as a header or as a parameter.

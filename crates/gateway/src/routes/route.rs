@@ -50,7 +50,8 @@ pub enum Group {
     Config,
     /// Logins: [`auth::router`](crate::routes::auth::router). They exist only with authentication.
     Login,
-    /// The API for Nacos clients: [`nacos::router`](crate::nacos::router).
+    /// The API for Nacos clients: [`nacos::router`](crate::nacos::router) and
+    /// [`nacos::naming_router`](crate::nacos::naming_router).
     Nacos,
 }
 

@@ -1,4 +1,4 @@
-// Reads and writes configuration with Nacos' client for Go: `nacos-go ADDRESS NAMESPACE DIRECTORY`.
+// Uses configuration and naming with Nacos' client for Go: `nacos-go ADDRESS NAMESPACE DIRECTORY`.
 //
 // tests/registry/config/nacos_clients.rs describes the commands that it reads. The client has no functions for conditional and beta
 // publications, so its server connection sends them.
@@ -40,13 +40,17 @@ func orNil(content string) any {
 	return content
 }
 
+func parsePort(text string) uint64 {
+	port, err := strconv.ParseUint(text, 10, 64)
+	check(err)
+	return port
+}
+
 func main() {
 	host, text, err := net.SplitHostPort(os.Args[1])
 	check(err)
-	port, err := strconv.ParseUint(text, 10, 64)
-	check(err)
 	namespace, directory := os.Args[2], os.Args[3]
-	servers := []constant.ServerConfig{*constant.NewServerConfig(host, port)}
+	servers := []constant.ServerConfig{*constant.NewServerConfig(host, parsePort(text))}
 	config := *constant.NewClientConfig(
 		constant.WithNamespaceId(namespace),
 		constant.WithCacheDir(directory+"/cache"),
@@ -57,6 +61,8 @@ func main() {
 	client, err := clients.NewConfigClient(vo.NacosClientParam{ClientConfig: &config, ServerConfigs: servers})
 	check(err)
 	server, err := nacos_server.NewNacosServer(servers, config, &http_agent.HttpAgent{}, config.TimeoutMs, "")
+	check(err)
+	naming, err := clients.NewNamingClient(vo.NacosClientParam{ClientConfig: &config, ServerConfigs: servers})
 	check(err)
 
 	lines := bufio.NewScanner(os.Stdin)
@@ -88,6 +94,23 @@ func main() {
 			param.OnChange = func(_, _, _, content string) { say("changed ", orNil(content)) }
 			check(client.ListenConfig(param))
 			say("", "watching")
+		case "register":
+			registered, err := naming.RegisterInstance(vo.RegisterInstanceParam{
+				GroupName: words[1], ServiceName: words[2], Ip: "127.0.0.1", Port: parsePort(words[3]),
+				Weight: 1, Enable: true, Healthy: true, Ephemeral: true, Metadata: map[string]string{"version": "2"},
+			})
+			check(err)
+			say("", registered)
+		case "deregister":
+			deregistered, err := naming.DeregisterInstance(vo.DeregisterInstanceParam{
+				GroupName: words[1], ServiceName: words[2], Ip: "127.0.0.1", Port: parsePort(words[3]), Ephemeral: true,
+			})
+			check(err)
+			say("", deregistered)
+		case "count":
+			// An empty list is an error for this client.
+			instances, _ := naming.SelectInstances(vo.SelectInstancesParam{GroupName: words[1], ServiceName: words[2], HealthyOnly: true})
+			say("", len(instances))
 		}
 	}
 }

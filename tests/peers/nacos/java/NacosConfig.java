@@ -1,6 +1,8 @@
 import com.alibaba.nacos.api.NacosFactory;
 import com.alibaba.nacos.api.config.ConfigService;
 import com.alibaba.nacos.api.config.listener.Listener;
+import com.alibaba.nacos.api.naming.NamingService;
+import com.alibaba.nacos.api.naming.pojo.Instance;
 import com.alibaba.nacos.client.config.http.ServerHttpAgent;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
@@ -10,7 +12,7 @@ import java.util.Properties;
 import java.util.concurrent.Executor;
 
 /**
- * Reads and writes configuration with Nacos' client for Java: {@code NacosConfig ADDRESS NAMESPACE DIRECTORY}.
+ * Uses configuration and naming with Nacos' client for Java: {@code NacosConfig ADDRESS NAMESPACE DIRECTORY}.
  *
  * <p>tests/registry/config/nacos_clients.rs describes the commands that it reads. The client has no methods for conditional and beta
  * publications, so its HTTP agent sends them.
@@ -34,6 +36,7 @@ public class NacosConfig {
     ConfigService service = NacosFactory.createConfigService(properties);
     ServerHttpAgent agent = new ServerHttpAgent(properties);
     agent.start();
+    NamingService naming = NacosFactory.createNamingService(properties);
 
     BufferedReader lines = new BufferedReader(new InputStreamReader(System.in));
     for (String line = lines.readLine(); line != null; line = lines.readLine()) {
@@ -68,6 +71,19 @@ public class NacosConfig {
           });
           say("", "watching");
         }
+        case "register" -> {
+          Instance instance = new Instance();
+          instance.setIp("127.0.0.1");
+          instance.setPort(Integer.parseInt(words[3]));
+          instance.addMetadata("version", "2");
+          naming.registerInstance(words[2], group, instance);
+          say("", true);
+        }
+        case "deregister" -> {
+          naming.deregisterInstance(words[2], group, "127.0.0.1", Integer.parseInt(words[3]));
+          say("", true);
+        }
+        case "count" -> say("", naming.selectInstances(words[2], group, true).size());
         default -> throw new IllegalArgumentException(line);
       }
     }

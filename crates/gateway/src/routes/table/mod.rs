@@ -80,6 +80,14 @@ table! {
     nacos::READ_CONFIG_V2,
     nacos::PUBLISH_CONFIG_V2,
     nacos::DELETE_CONFIG_V2,
+    nacos::REGISTER_INSTANCE,
+    nacos::UPDATE_INSTANCE,
+    nacos::DEREGISTER_INSTANCE,
+    nacos::READ_INSTANCE,
+    nacos::RENEW_INSTANCE,
+    nacos::LIST_INSTANCES,
+    nacos::LIST_SERVICES,
+    nacos::READ_NAMING_STATUS,
 }
 
 /// Whether a path matches a pattern such as `/users/{id}`.

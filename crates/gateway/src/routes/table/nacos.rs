@@ -4,7 +4,7 @@ use catena_middleware::error::{Reason, reasons};
 use serde_json::{Value, json};
 
 use crate::routes::{
-    openapi::schema::{any, integer, object, partial_object, text},
+    openapi::schema::{any, integer, list_of, map_of, object, partial_object, text},
     route::{Content, DocumentedResponse, DocumentedRoute, Group, Parameter},
 };
 
@@ -93,6 +93,116 @@ pub(crate) static DELETE_CONFIG_V2: DocumentedRoute = DocumentedRoute {
     ..route("DELETE", V2, "delete a document")
 };
 
+pub(crate) static REGISTER_INSTANCE: DocumentedRoute = DocumentedRoute {
+    parameters: INSTANCE_PARAMETERS,
+    responses: OK,
+    errors: REGISTRATION_ERRORS,
+    ..route("POST", INSTANCE, "register an instance")
+};
+
+pub(crate) static UPDATE_INSTANCE: DocumentedRoute = DocumentedRoute {
+    parameters: INSTANCE_PARAMETERS,
+    responses: OK,
+    errors: &[&BAD_NAME, &BAD_INSTANCE, &INSTANCE_NOT_FOUND],
+    ..route("PUT", INSTANCE, "change an instance")
+};
+
+pub(crate) static DEREGISTER_INSTANCE: DocumentedRoute = DocumentedRoute {
+    parameters: ADDRESS_PARAMETERS,
+    responses: OK,
+    errors: &[&BAD_NAME],
+    ..route("DELETE", INSTANCE, "deregister an instance")
+};
+
+pub(crate) static READ_INSTANCE: DocumentedRoute = DocumentedRoute {
+    parameters: ADDRESS_PARAMETERS,
+    responses: &[DocumentedResponse::new(
+        200,
+        "the instance",
+        Some(Content::Json(host)),
+    )],
+    errors: &[&BAD_NAME, &INSTANCE_NOT_FOUND, &TOO_MANY_SERVICES],
+    ..route("GET", INSTANCE, "read an instance")
+};
+
+pub(crate) static RENEW_INSTANCE: DocumentedRoute = DocumentedRoute {
+    parameters: &[
+        SERVICE_NAME,
+        GROUP_NAME,
+        NAMESPACE_ID,
+        Parameter::query("ip", "the host, if there is no `beat`", text),
+        Parameter::query("port", "the port, if there is no `beat`", integer),
+        Parameter::query(
+            "beat",
+            "the instance as JSON; it is registered if it is unknown",
+            text,
+        ),
+    ],
+    responses: &[DocumentedResponse::new(
+        200,
+        "`code` is 10200, or 20404 if the instance must be registered again",
+        Some(Content::Json(|| {
+            object(json!({"code": integer(), "clientBeatInterval": integer()}))
+        })),
+    )],
+    errors: REGISTRATION_ERRORS,
+    ..route(
+        "PUT",
+        "/nacos/v1/ns/instance/beat",
+        "keep an instance registered",
+    )
+};
+
+pub(crate) static LIST_INSTANCES: DocumentedRoute = DocumentedRoute {
+    parameters: &[
+        SERVICE_NAME,
+        GROUP_NAME,
+        NAMESPACE_ID,
+        Parameter::query("clusters", "only these clusters, separated by commas", text),
+        Parameter::query("healthyOnly", "only instances that are up", boolean),
+    ],
+    responses: &[DocumentedResponse::new(
+        200,
+        "the enabled instances",
+        Some(Content::Json(|| {
+            object(json!({"name": text(), "hosts": list_of(host())}))
+        })),
+    )],
+    errors: &[&BAD_NAME, &TOO_MANY_SERVICES],
+    ..route(
+        "GET",
+        "/nacos/v1/ns/instance/list",
+        "list the instances of a service",
+    )
+};
+
+pub(crate) static LIST_SERVICES: DocumentedRoute = DocumentedRoute {
+    parameters: &[
+        GROUP_NAME,
+        NAMESPACE_ID,
+        Parameter::query("pageNo", "the page; the first one is 1", integer),
+        Parameter::query("pageSize", "the number of services on a page", integer),
+    ],
+    responses: &[DocumentedResponse::new(
+        200,
+        "the number of services, and the names on this page",
+        Some(Content::Json(|| {
+            object(json!({"count": integer(), "doms": list_of(text())}))
+        })),
+    )],
+    ..route("GET", "/nacos/v1/ns/service/list", "list services")
+};
+
+pub(crate) static READ_NAMING_STATUS: DocumentedRoute = DocumentedRoute {
+    responses: &[DocumentedResponse::new(
+        200,
+        "`UP` if the store is reachable, otherwise `DOWN`",
+        Some(Content::Json(|| object(json!({ "status": text() })))),
+    )],
+    ..route("GET", "/nacos/v1/ns/operator/metrics", "check the registry")
+};
+
+const INSTANCE: &str = "/nacos/v1/ns/instance";
 const V1: &str = "/nacos/v1/cs/configs";
 const V2: &str = "/nacos/v2/cs/config";
 
@@ -107,6 +217,37 @@ const NAMESPACE_ID: Parameter = Parameter::query("namespaceId", "the namespace",
 const TAG: Parameter =
     Parameter::query("tag", "a tag of the client, which selects a version", text);
 
+const SERVICE_NAME: Parameter =
+    Parameter::query("serviceName", "the service: `NAME` or `GROUP@@NAME`", text).required();
+const GROUP_NAME: Parameter = Parameter::query("groupName", "the group of the service", text);
+const IP: Parameter = Parameter::query("ip", "the host of the instance", text).required();
+const PORT: Parameter = Parameter::query("port", "the port of the instance", integer).required();
+
+static ADDRESS_PARAMETERS: &[Parameter] = &[SERVICE_NAME, GROUP_NAME, NAMESPACE_ID, IP, PORT];
+
+static INSTANCE_PARAMETERS: &[Parameter] = &[
+    SERVICE_NAME,
+    GROUP_NAME,
+    NAMESPACE_ID,
+    IP,
+    PORT,
+    Parameter::query("clusterName", "the cluster of the instance", text),
+    Parameter::query("weight", "its share of calls, from 0 to 100", number),
+    Parameter::query("enabled", "whether it may be called", boolean),
+    Parameter::query(
+        "healthy",
+        "`false`: it is down until its next beat",
+        boolean,
+    ),
+    Parameter::query("metadata", "its labels, as a JSON object", text),
+];
+
+static OK: &[DocumentedResponse] = &[DocumentedResponse::new(
+    200,
+    "`ok`",
+    Some(Content::Text("text/plain")),
+)];
+
 static DONE: &[DocumentedResponse] = &[DocumentedResponse::new(
     200,
     "`true`",
@@ -120,6 +261,32 @@ static DONE_V2: &[DocumentedResponse] = &[DocumentedResponse::new(
 )];
 
 static BAD_NAME: Reason = Reason::with_text(400, "BAD_NAME", "a name is invalid");
+
+static BAD_INSTANCE: Reason = Reason::with_text(
+    400,
+    "BAD_INSTANCE",
+    "the instance cannot be registered as it is",
+);
+
+pub(crate) static INSTANCE_NOT_FOUND: Reason = Reason::with_text(
+    404,
+    "INSTANCE_NOT_FOUND",
+    "the service has no such instance",
+);
+
+pub(crate) static TOO_MANY_INSTANCES: Reason = Reason::with_text(
+    429,
+    "TOO_MANY_INSTANCES",
+    "the registry has too many instances",
+);
+
+pub(crate) static TOO_MANY_SERVICES: Reason = Reason::with_text(
+    429,
+    "TOO_MANY_SERVICES",
+    "clients have asked this gateway for too many different services",
+);
+
+static REGISTRATION_ERRORS: &[&Reason] = &[&BAD_NAME, &BAD_INSTANCE, &TOO_MANY_INSTANCES];
 
 static CHANGE_ERRORS: &[&Reason] = &[
     &BAD_NAME,
@@ -155,4 +322,25 @@ fn publication(namespace: &str) -> Value {
 
 fn result() -> Value {
     object(json!({"code": integer(), "message": text(), "data": any()}))
+}
+
+fn host() -> Value {
+    object(json!({
+        "instanceId": text(),
+        "ip": text(),
+        "port": integer(),
+        "weight": number(),
+        "healthy": boolean(),
+        "enabled": boolean(),
+        "clusterName": text(),
+        "metadata": map_of(text())
+    }))
+}
+
+fn number() -> Value {
+    json!({"type": "number"})
+}
+
+fn boolean() -> Value {
+    json!({"type": "boolean"})
 }

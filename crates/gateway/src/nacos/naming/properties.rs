@@ -1,0 +1,288 @@
+//! The properties of an instance, in the terms of Nacos and in those of the registry.
+//!
+//! | Nacos | here |
+//! |---|---|
+//! | weight 1.0 | weight 100 |
+//! | `healthy` | the status is up |
+//! | cluster | the label `nacos.cluster`, unless it is `DEFAULT` |
+//! | metadata | labels; `version`, `zone`, `scheme` and `secure` also set these properties |
+
+use std::{collections::BTreeMap, time::Duration};
+
+use catena_registry::{Endpoint, Instance, Scheme, Status, WEIGHT_DEFAULT, WEIGHT_MAX};
+use serde_json::{Value, json};
+
+use super::names::Service;
+use crate::{
+    config_api::error::Result,
+    nacos::params::{Params, refused},
+};
+
+const CLUSTER_LABEL: &str = "nacos.cluster";
+const DEFAULT_CLUSTER: &str = "DEFAULT";
+
+/// The keys in the metadata with which a client sets its times, in milliseconds.
+const INTERVAL_KEY: &str = "preserved.heart.beat.interval";
+const TIMEOUT_KEY: &str = "preserved.heart.beat.timeout";
+
+/// The longest of these times. An instance whose client has died must disappear eventually.
+const TIME_MS_MAX: u64 = 3_600_000;
+
+/// The properties that a request sets.
+#[derive(Debug, Default)]
+pub(super) struct Properties {
+    cluster: Option<String>,
+    weight: Option<u32>,
+    enabled: Option<bool>,
+    healthy: Option<bool>,
+    metadata: Option<BTreeMap<String, String>>,
+}
+
+impl Properties {
+    /// Takes the properties out of the parameters of a request.
+    pub(super) fn take(params: &mut Params) -> Result<Self> {
+        if params.take_boolean("ephemeral")? == Some(false) {
+            return Err(refused(
+                "ephemeral",
+                "must be true, because the gateway does not probe instances: send beats, or let \
+                 `catena register` check the instance",
+            ));
+        }
+        let weight = params.take_optional("weight").map(|text| weight(&text));
+        let text = params.take_optional("metadata");
+        Ok(Self {
+            cluster: params.take_optional("clusterName"),
+            weight: weight.transpose()?,
+            // Clients use both names.
+            enabled: (params.take_boolean("enabled")?).or(params.take_boolean("enable")?),
+            healthy: params.take_boolean("healthy")?,
+            metadata: text.map(|text| parse_metadata(&text)).transpose()?,
+        })
+    }
+
+    /// The properties in the JSON of a beat.
+    pub(super) fn of_beat(beat: &Value) -> Result<Self> {
+        let weight = scalar(&beat["weight"]).map(|text| weight(&text));
+        Ok(Self {
+            cluster: scalar(&beat["cluster"]),
+            weight: weight.transpose()?,
+            metadata: Some(metadata(&beat["metadata"])?),
+            ..Self::default()
+        })
+    }
+
+    /// Sets these properties of the instance, and leaves the others.
+    pub(super) fn apply(&self, mut instance: Instance) -> Result<Instance> {
+        let old_cluster = instance.metadata.remove(CLUSTER_LABEL);
+        if let Some(metadata) = &self.metadata {
+            let scheme = scheme(metadata)?;
+            let endpoints = instance.endpoints.iter_mut();
+            endpoints.for_each(|endpoint| endpoint.scheme = scheme);
+            instance.version = metadata.get("version").cloned().unwrap_or_default();
+            instance.zone = metadata.get("zone").cloned();
+            instance.metadata.clone_from(metadata);
+        }
+        // The client for Python sends `None` if no cluster is set.
+        let is_named = |name: &String| !matches!(name.as_str(), "" | "None" | DEFAULT_CLUSTER);
+        if let Some(cluster) = self.cluster.clone().or(old_cluster).filter(is_named) {
+            instance.metadata.insert(CLUSTER_LABEL.to_owned(), cluster);
+        }
+        instance.weight = self.weight.unwrap_or(instance.weight);
+        instance.enabled = self.enabled.unwrap_or(instance.enabled);
+        instance.status = match self.healthy {
+            Some(true) => Status::Up,
+            Some(false) => Status::Down,
+            None => instance.status,
+        };
+        Ok(instance)
+    }
+}
+
+/// How often a client sends beats, and for how long a beat keeps its instance registered.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Heartbeat {
+    pub(super) interval: Duration,
+    pub(super) timeout: Duration,
+}
+
+impl Heartbeat {
+    /// The defaults of Nacos.
+    pub(super) const DEFAULT: Self = Self {
+        interval: Duration::from_secs(5),
+        timeout: Duration::from_secs(15),
+    };
+
+    /// The times in the metadata of an instance.
+    pub(super) fn of(instance: &Instance) -> Result<Self> {
+        let time = |key: &str, default| {
+            let Some(text) = instance.metadata.get(key) else {
+                return Ok(default);
+            };
+            let ms = text.parse().ok();
+            let ms = ms.filter(|ms| (1..=TIME_MS_MAX).contains(ms));
+            ms.map(Duration::from_millis)
+                .ok_or_else(|| refused(key, &format!("must be 1 to {TIME_MS_MAX} milliseconds")))
+        };
+        let interval = time(INTERVAL_KEY, Self::DEFAULT.interval)?;
+        let timeout = time(TIMEOUT_KEY, Self::DEFAULT.timeout)?;
+        if interval >= timeout {
+            let message = format!("must be less than {TIMEOUT_KEY}: {interval:?} ≥ {timeout:?}");
+            return Err(refused(INTERVAL_KEY, &message));
+        }
+        Ok(Self { interval, timeout })
+    }
+}
+
+/// The cluster of an instance.
+pub(super) fn cluster(instance: &Instance) -> &str {
+    let label = instance.metadata.get(CLUSTER_LABEL);
+    label.map_or(DEFAULT_CLUSTER, String::as_str)
+}
+
+/// An instance with one of its endpoints, as Nacos describes it.
+pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) -> Value {
+    let mut metadata = instance.metadata.clone();
+    metadata.remove(CLUSTER_LABEL);
+    let scheme = endpoint.scheme;
+    for (key, value) in [
+        ("version", Some(instance.version.as_str())),
+        ("zone", instance.zone.as_deref()),
+        ("scheme", scheme.is_grpc().then_some(scheme.as_str())),
+        ("secure", scheme.is_secure().then_some("true")),
+    ] {
+        if let Some(value) = value.filter(|value| !value.is_empty()) {
+            let entry = metadata.entry(key.to_owned());
+            entry.or_insert_with(|| value.to_owned());
+        }
+    }
+    let is_healthy = instance.status == Status::Up;
+    json!({
+        "instanceId": instance.id,
+        "serviceName": service.grouped_name,
+        "clusterName": cluster(instance),
+        "ip": endpoint.host,
+        "port": endpoint.port,
+        "weight": f64::from(instance.weight) / f64::from(WEIGHT_DEFAULT),
+        "healthy": is_healthy,
+        // The name of `healthy` in older clients.
+        "valid": is_healthy,
+        "enabled": instance.enabled,
+        "ephemeral": true,
+        "metadata": metadata,
+    })
+}
+
+/// A string, a number or a boolean as text.
+pub(super) fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+/// Converts a weight. A positive weight stays positive.
+fn weight(text: &str) -> Result<u32> {
+    let scale = f64::from(WEIGHT_DEFAULT);
+    let weight = text.trim().parse().ok().map(|weight: f64| weight * scale);
+    match weight.filter(|weight| (0.0..=f64::from(WEIGHT_MAX)).contains(weight)) {
+        Some(weight) => Ok((weight.round() as u32).max(u32::from(weight > 0.0))),
+        None => Err(refused("weight", "must be a number from 0 to 100")),
+    }
+}
+
+/// Parses metadata in one of the two forms that Nacos accepts: JSON, or `a=b,c=d`.
+fn parse_metadata(text: &str) -> Result<BTreeMap<String, String>> {
+    if let Ok(json) = serde_json::from_str(text) {
+        return metadata(&json);
+    }
+    let pairs = catena_text::list(text).map(|pair| {
+        let (key, value) = pair.split_once('=').filter(|_| !pair.starts_with('{'))?;
+        Some((key.to_owned(), value.to_owned()))
+    });
+    let pairs: Option<_> = pairs.collect();
+    pairs.ok_or_else(|| {
+        refused(
+            "metadata",
+            "must be a JSON object, or have the form a=b,c=d",
+        )
+    })
+}
+
+fn metadata(json: &Value) -> Result<BTreeMap<String, String>> {
+    let pairs = match json {
+        Value::Null => Some(BTreeMap::new()),
+        Value::Object(fields) => {
+            let fields = fields.iter().filter(|(_, value)| !value.is_null());
+            let pairs = fields.map(|(key, value)| Some((key.clone(), scalar(value)?)));
+            pairs.collect()
+        }
+        _ => None,
+    };
+    pairs.ok_or_else(|| {
+        refused(
+            "metadata",
+            "must be a JSON object without lists and objects",
+        )
+    })
+}
+
+/// The protocol of an instance. Spring Cloud marks instances with TLS as `secure`.
+fn scheme(metadata: &BTreeMap<String, String>) -> Result<Scheme> {
+    let name = metadata.get("scheme").map_or("http", String::as_str);
+    let mut schemes = [Scheme::Http, Scheme::Https, Scheme::Grpc, Scheme::Grpcs].into_iter();
+    let Some(scheme) = schemes.find(|scheme| scheme.as_str().eq_ignore_ascii_case(name)) else {
+        return Err(refused(
+            "metadata.scheme",
+            "must be http, https, grpc or grpcs",
+        ));
+    };
+    match metadata
+        .get("secure")
+        .map(|text| catena_text::boolean(text))
+    {
+        None | Some(Ok(false)) => Ok(scheme),
+        Some(Ok(true)) => Ok(scheme.secure()),
+        Some(Err(_)) => Err(refused("metadata.secure", "must be true or false")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn weights_are_scaled() {
+        for (text, expected) in [
+            ("1.0", Some(100)),
+            ("0.29", Some(29)),
+            ("0.0001", Some(1)),
+            ("0", Some(0)),
+            ("100", Some(10_000)),
+            ("100.5", None),
+            ("-1", None),
+            ("NaN", None),
+            ("heavy", None),
+        ] {
+            assert_eq!(weight(text).ok(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn metadata_has_two_forms() {
+        for (text, expected) in [
+            (
+                r#"{"a":"b","c":1,"d":null}"#,
+                Some(json!({"a": "b", "c": "1"})),
+            ),
+            ("a=b, c=1", Some(json!({"a": "b", "c": "1"}))),
+            ("null", Some(json!({}))),
+            (r#"{"a":["b"]}"#, None),
+            (r#"{"a":"b=c""#, None),
+            ("canary", None),
+        ] {
+            let parsed = parse_metadata(text).ok().map(|metadata| json!(metadata));
+            assert_eq!(parsed, expected, "{text}");
+        }
+    }
+}
