@@ -1,0 +1,150 @@
+//! The command itself: the order of start and shutdown.
+
+use std::{future::pending, process::ExitCode, sync::Arc, time::Duration};
+
+use anyhow::Result;
+use catena_registry::{Registration, RegistrationState, Registry, Status};
+use tokio::time::{sleep, timeout};
+
+use super::{
+    options::{Options, Settings},
+    program::{Program, exit_code, is_terminated},
+};
+use crate::{remote_store::RemoteStore, shutdown::StopRequests};
+
+/// Time limit for each call to the store during shutdown. If it is exceeded, the lease expires by
+/// itself.
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why the instance leaves the registry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Signal,
+    CommandExited,
+}
+
+/// Runs until a signal arrives or the command exits.
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(options: Options) -> Result<ExitCode> {
+    let settings = options.settings()?;
+    let store = Arc::new(settings.store.connect()?);
+    catena_telemetry::log::init(&settings.log)?;
+    let registry = Registry::new(store, settings.registry.clone())?;
+    let mut signals = StopRequests::listen()?;
+    let start = |(name, arguments)| Program::start(name, arguments, settings.stop_timeout);
+    let mut program = settings.command.split_first().map(start).transpose()?;
+    let mut registration = None;
+    let end = tokio::select! {
+        Err(error) = keep_registered(&registry, &settings, &mut registration) => return Err(error),
+        _request = signals.next() => End::Signal,
+        () = exited(program.as_mut()) => End::CommandExited,
+    };
+    let shutdown = async {
+        if let (Some(registration), End::Signal) = (&registration, end) {
+            tokio::select! {
+                () = drain(registration, settings.drain_delay) => {}
+                () = exited(program.as_mut()) => {}
+            }
+        }
+        deregister(&registry).await;
+        stop(program.as_mut(), end).await
+    };
+    tokio::select! {
+        code = shutdown => code,
+        // A further signal skips the orderly shutdown. The registration expires with its lease.
+        _request = signals.next() => {
+            program.iter().for_each(Program::kill);
+            Ok(ExitCode::FAILURE)
+        }
+    }
+}
+
+/// Registers the instance, and keeps its status up to date. Returns only with an error. The
+/// registration is put into `slot`, so that it outlives this future.
+async fn keep_registered(
+    registry: &Registry,
+    settings: &Settings,
+    slot: &mut Option<Registration>,
+) -> Result<()> {
+    let (instance, options) = (settings.instance.clone(), settings.registration.clone());
+    let registration = &*slot.insert(registry.register_with_copies(instance, options).await?);
+    tokio::join!(
+        settings.health.report_to(registration),
+        log_store_failures(registration, &settings.store),
+    );
+    Ok(())
+}
+
+/// Logs the first failure of each series of attempts to register.
+async fn log_store_failures(registration: &Registration, store: &RemoteStore) {
+    let mut states = registration.state();
+    let mut was_failing = false;
+    loop {
+        let error = match &*states.borrow_and_update() {
+            RegistrationState::Registering { last_error, .. }
+            | RegistrationState::Lost { last_error, .. } => last_error.clone(),
+            RegistrationState::Registered { .. }
+            | RegistrationState::Conflict { .. }
+            | RegistrationState::Draining
+            | RegistrationState::Deregistered => None,
+        };
+        if let (Some(error), false) = (&error, was_failing) {
+            tracing::warn!(
+                %error,
+                endpoints = %store,
+                "not registered, trying again; if the store is not running, start it, or set its \
+                 address with --endpoints"
+            );
+        }
+        was_failing = error.is_some();
+        if states.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Completes when the command exits; never if there is none.
+async fn exited(program: Option<&mut Program>) {
+    match program {
+        // `stop` reads the status again.
+        Some(program) => drop(program.wait().await),
+        None => pending().await,
+    }
+}
+
+/// Marks the instance as draining, and waits for `delay` so that callers notice. An instance that
+/// has never been healthy has no callers.
+async fn drain(registration: &Registration, delay: Duration) {
+    if registration.instance().status == Status::Starting {
+        return;
+    }
+    tracing::info!("draining");
+    let marked = registration.update(|instance| instance.status = Status::Draining);
+    match timeout(STORE_TIMEOUT, marked).await {
+        Ok(Ok(())) => sleep(delay).await,
+        Ok(Err(error)) => tracing::warn!(%error, "cannot mark the instance as draining"),
+        Err(_elapsed) => {
+            tracing::warn!("cannot mark the instance as draining: the store does not answer");
+        }
+    }
+}
+
+/// Revokes the lease, also of a registration whose first attempt has not returned yet.
+async fn deregister(registry: &Registry) {
+    if timeout(STORE_TIMEOUT, registry.close()).await.is_err() {
+        tracing::warn!("the store does not answer; the registration expires with its lease");
+    }
+}
+
+/// Stops all processes of the command that still run. Returns the exit code of this process.
+async fn stop(program: Option<&mut Program>, end: End) -> Result<ExitCode> {
+    let Some(program) = program else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let status = program.stop().await?;
+    tracing::info!(%status, "the command has exited");
+    Ok(match end == End::Signal && is_terminated(status) {
+        true => ExitCode::SUCCESS,
+        false => exit_code(status).into(),
+    })
+}

@@ -1,0 +1,23 @@
+//! `catena register`: keeps a program registered that does not use the registry itself.
+//!
+//! ```text
+//! starting ──► up ◄──► down       by the health check; only `up` gets requests
+//!
+//! at SIGTERM or SIGINT:  draining ─► wait for callers ─► deregister ─► SIGTERM ─► SIGKILL
+//! if the command exits:  deregister ─► exit with its code
+//! ```
+//!
+//! | module | contents |
+//! |---|---|
+//! | `options` | the flags, and their validation |
+//! | `command` | the order of start and shutdown |
+//! | `health` | the checks of the program |
+//! | `program` | the processes of the command after `--` |
+
+mod command;
+mod health;
+mod options;
+mod program;
+
+pub(crate) use command::run;
+pub(crate) use options::Options;
