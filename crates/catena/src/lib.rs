@@ -10,6 +10,8 @@
 //! | `server` | `catena server`: one store member |
 //! | `run` | `catena run`: the services; `catena config explain`; `catena routes` |
 //! | `up`, `dev` | a local cluster of several processes; everything in one process |
+//! | `etcdctl` | `catena etcdctl`: the command line client of etcd's API |
+//! | `register` | `catena register`: keeps a program in another language registered |
 //! | `new` | `catena new`: creates the package of a service |
 //! | `ctl`, `doctor`, `snapshot`, `man` | tools |
 //! | `config` | the settings of a member: etcd's flags, variables and configuration file |
@@ -26,6 +28,7 @@ pub mod fuzzing;
 mod man;
 mod new;
 mod notify;
+mod register;
 mod remote_store;
 mod run;
 mod server;
@@ -81,6 +84,12 @@ enum Command {
     /// Takes the same arguments as `catena run`, to find the store. Routes are configured with
     /// documents for the application `gateway`, under the key `gateway.routes`.
     Routes(run::routes::RoutesOptions),
+    /// Register a program in any language as an instance of a service
+    ///
+    /// The instance gets requests while its health check passes. At SIGTERM or Ctrl-C, it is drained
+    /// and deregistered, and then the command gets SIGTERM. If the command exits, this process
+    /// deregisters the instance and exits with the same code.
+    Register(Box<register::Options>),
     /// Create the package of a new service
     New(new::NewOptions),
     /// Manage registered services, configuration documents and accounts
@@ -144,6 +153,7 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
         Command::Up(options) => up::main(options),
         Command::Dev(options) => dev::main(options),
         Command::Run(options) => run::main(&options),
+        Command::Register(options) => register::run(*options),
         Command::New(options) => new::main(&options),
         Command::Config(options) => run::explain::main(&options),
         Command::Routes(options) => run::routes::main(&options),

@@ -63,6 +63,7 @@ impl GatewayServer {
             let namespace = &settings.namespace;
             groups.push(Group::Nacos);
             routes = routes.merge(nacos::router(center, namespace, app.closing()));
+            routes = routes.merge(nacos::naming_router(app));
         }
         if let Some(authenticator) = app.authenticator() {
             groups.push(Group::Login);
