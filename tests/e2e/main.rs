@@ -55,6 +55,7 @@ const CASES: &[(&[Case], &[Etcdctl])] = &[
     (services::dev::CASES, LATEST),
     (services::doctor::CASES, LATEST),
     (services::live_config::CASES, LATEST),
+    (services::other_languages::CASES, LATEST),
     (services::sealed_config::CASES, LATEST),
     (damage::files::CASES, LATEST),
     (damage::directory::CASES, LATEST),

@@ -7,6 +7,7 @@ pub(crate) mod doctor;
 pub(crate) mod listing;
 pub(crate) mod live_config;
 mod operator;
+pub(crate) mod other_languages;
 pub(crate) mod process;
 pub(crate) mod run;
 pub(crate) mod sealed_config;
