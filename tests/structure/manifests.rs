@@ -212,7 +212,7 @@ fn packages_are_named_after_their_folder() {
 /// Crates that define features, and dependencies with features of their own. These features are
 /// parts of the program that a first build does not need and the tests enable, the fuzzers, and
 /// features that programs of users must not get.
-const WITH_FEATURES: [(&str, &str); 15] = [
+const WITH_FEATURES: [(&str, &str); 16] = [
     ("app", "tokio"),
     ("catena", "[features]"),
     ("catena", "tracing"),

@@ -166,7 +166,7 @@ fn openraft_is_used_in_one_crate() {
 #[test]
 fn the_program_installs_the_panic_hook_first() {
     let library = fs::read_to_string(root().join("crates/catena/src/lib.rs")).unwrap();
-    let (_, main) = library.split_once("pub fn main() -> ExitCode {").unwrap();
+    let (_, main) = library.split_once("dyn Module]) -> ExitCode {").unwrap();
     let mut statements = main.lines().map(str::trim);
     let first = statements.find(|line| !line.is_empty() && !line.starts_with("//"));
     assert_eq!(first, Some("catena_telemetry::panic::install_hook();"));

@@ -28,17 +28,11 @@ pub(crate) fn listen_address(address: &str) -> String {
     }
 }
 
-/// The address to register for a listener. Callers cannot connect to 0.0.0.0, so it is replaced by
-/// the address of the default route; `None` if there is no such route.
-pub(crate) fn advertised_address(listening: SocketAddr) -> Option<String> {
-    if !listening.ip().is_unspecified() {
-        return Some(listening.to_string());
-    }
-    let host = default_route_address()?;
-    Some(match host.contains(':') {
-        true => format!("[{host}]:{}", listening.port()),
-        false => format!("{host}:{}", listening.port()),
-    })
+/// The address of a listener at `host`, or else at the address of the default route; `None` if
+/// there is no such route.
+fn machine_address(host: Option<&str>, port: u16) -> Option<String> {
+    let host = host.map(str::to_owned).or_else(default_route_address)?;
+    Some(catena_text::Url::http(host, port).address())
 }
 
 /// Whether only callers on this machine can connect to an address.
@@ -50,14 +44,26 @@ pub(crate) fn is_loopback(address: &str) -> bool {
 }
 
 /// The address and the id under which a service is registered. What is not set is made from the
-/// address that it listens on; `None` if that is not possible, because there is no default route.
+/// address that it listens on. Callers cannot connect to 0.0.0.0, so the address of the machine
+/// replaces it; `None` if that address is unknown.
+///
+/// `host` is the address of a machine that shares its store with other machines. Their instances
+/// can all listen on the same loopback address, so the id is made from `host`.
 pub(crate) fn registered_address_and_id(
     advertise: Option<String>,
     id: Option<String>,
     listening: SocketAddr,
+    host: Option<&str>,
 ) -> Option<(String, String)> {
-    let address = advertise.or_else(|| advertised_address(listening))?;
-    let id = id.unwrap_or_else(|| instance_id(&address));
+    let address = match advertise {
+        Some(address) => address,
+        None if listening.ip().is_unspecified() => machine_address(host, listening.port())?,
+        None => listening.to_string(),
+    };
+    let id = id.unwrap_or_else(|| match host.filter(|_| is_loopback(&address)) {
+        Some(host) => instance_id(&format!("{host}-{}", listening.port())),
+        None => instance_id(&address),
+    });
     Some((address, id))
 }
 
@@ -103,11 +109,22 @@ mod tests {
     }
 
     #[test]
-    fn unspecified_address_is_not_advertised() {
-        let listening = "0.0.0.0:80".parse().unwrap();
-        let advertised = advertised_address(listening);
-        assert!(advertised.is_none_or(|address| !address.starts_with("0.0.0.0")));
-        let listening = "127.0.0.1:80".parse().unwrap();
-        assert_eq!(advertised_address(listening).unwrap(), "127.0.0.1:80");
+    fn address_and_id_are_made_from_the_listener_and_the_machine() {
+        for (listening, host, address, id) in [
+            ("127.0.0.1:80", None, "127.0.0.1:80", "127.0.0.1-80"),
+            (
+                "127.0.0.1:80",
+                Some("10.0.0.2"),
+                "127.0.0.1:80",
+                "10.0.0.2-80",
+            ),
+            ("0.0.0.0:80", Some("10.0.0.2"), "10.0.0.2:80", "10.0.0.2-80"),
+            ("[::]:80", Some("fd00::2"), "[fd00::2]:80", "fd00--2--80"),
+        ] {
+            let found = registered_address_and_id(None, None, listening.parse().unwrap(), host);
+            assert_eq!(found, Some((address.to_owned(), id.to_owned())));
+        }
+        let detected = registered_address_and_id(None, None, "0.0.0.0:80".parse().unwrap(), None);
+        assert!(detected.is_none_or(|(address, _)| !address.starts_with("0.0.0.0")));
     }
 }

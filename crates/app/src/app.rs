@@ -30,6 +30,7 @@ use crate::{
     ProcessState, RunningService, Service, Settings, StartError,
     address::{default_route_address, instance_id, is_loopback, registered_address_and_id},
     authentication::Authentication,
+    gate::Gate,
     registration::{Registrant, RegistrationCheck, RegistrationHandle},
     service::RegistrationSettings,
     upstream::Upstreams,
@@ -61,6 +62,8 @@ pub(crate) struct Inner {
     pub(crate) upstreams: Upstreams,
     /// The configuration, once it was read.
     config: OnceCell<Config>,
+    /// Closed while the documents of [`App::config`] are unusable.
+    gate: Gate,
     pub(crate) authentication: Option<Authentication>,
     /// Cancelled when shutdown begins.
     pub(crate) draining: CancellationToken,
@@ -95,8 +98,11 @@ impl App {
     pub fn new(settings: Settings) -> Result<Self, StartError> {
         let mut store = Remote::builder(&settings.endpoints);
         let tls = &settings.store_tls;
-        if let Some(ca) = &tls.ca {
-            store = store.ca_certificate(ca.clone());
+        if !tls.ca.is_empty() {
+            let ca = std::fs::read(&tls.ca).map_err(|error| {
+                StartError::Setting(format!("cannot read --cacert {}: {error}", tls.ca))
+            })?;
+            store = store.ca_certificate(ca);
         }
         match (tls.certificate.as_str(), tls.key.as_str()) {
             ("", "") => {}
@@ -112,6 +118,9 @@ impl App {
     /// Uses a store that the program has already, such as a member in the same process.
     pub fn with_store(kv: Arc<dyn Kv>, settings: Settings) -> Result<Self, StartError> {
         Language::set_default(settings.language);
+        for warning in &settings.warnings {
+            tracing::warn!("{warning}");
+        }
         let options = RegistryOptions {
             namespace: settings.namespace.clone(),
             ..RegistryOptions::default()
@@ -143,6 +152,7 @@ impl App {
                 kv,
                 registry,
                 registration_check: RegistrationCheck::new(health.clone()),
+                gate: Gate::new(health.clone(), "configuration"),
                 health,
                 channels,
                 upstreams,
@@ -196,18 +206,24 @@ impl App {
         // The id contains the port, so it is not known earlier. New connections wait meanwhile.
         self.start_authentication(&id).await?;
         let connection_limits = service.connection_limits;
-        let routes = service.into_chained(&self.process_state())?;
-        let handle = serve_routes(listener, routes.clone(), connection_limits, tls)?;
+        let before_serving = service.before_serving.take();
+        service.gate.get_or_insert_with(|| self.inner.gate.clone());
+        let started = RunningService {
+            address,
+            id,
+            scheme: schemes.last().copied().unwrap_or(Scheme::Http),
+            routes: service.into_chained(&self.process_state())?,
+        };
+        if let Some(prepare) = before_serving {
+            prepare(started.clone()).await;
+        }
+        let handle = serve_routes(listener, started.routes.clone(), connection_limits, tls)?;
         let mut running = self.inner.running.lock();
         running.listeners.push(handle);
         running
             .registrations
             .extend(registrant.map(Registrant::start));
-        Ok(RunningService {
-            address,
-            id,
-            routes,
-        })
+        Ok(started)
     }
 
     /// Listens on an address. If other machines can reach it, authentication or `--insecure` is
@@ -221,15 +237,9 @@ impl App {
             .await
             .map_err(|cause| error(format!("{cause}: {}", listen_remedy(address, flag, &cause))))?;
         let is_local = listener.local_addr()?.ip().is_loopback();
-        match is_local || self.inner.settings.is_insecure || self.inner.authentication.is_some() {
+        match is_local || self.inner.settings.allows_other_machines() {
             true => Ok(listener),
-            false => {
-                let port = address.rsplit_once(':').map_or("", |(_, port)| port);
-                Err(StartError::Setting(format!(
-                    "other machines can reach {address} without authentication: turn it on with --auth, set {flag} to a loopback \
-                     address, such as 127.0.0.1:{port}, or allow access with --insecure"
-                )))
-            }
+            false => Err(StartError::Setting(unprotected(address, flag))),
         }
     }
 
@@ -245,7 +255,8 @@ impl App {
         let own = &self.inner.settings;
         // A service at `--user-listen` has the flag `--user-advertise`.
         let advertise_flag = listen_flag.replace("listen", "advertise");
-        let known = registered_address_and_id(settings.advertise, settings.id, listening);
+        let host = own.host.as_deref();
+        let known = registered_address_and_id(settings.advertise, settings.id, listening, host);
         let (address, id) = known.ok_or_else(|| {
             StartError::Setting(format!(
                 "cannot detect the address of this machine for callers of the service: \
@@ -266,12 +277,13 @@ impl App {
         let mut instance = Instance::new(ServiceName::new(service)?, &id, endpoints);
         own.attributes.apply_to(&mut instance);
         let defaults = RegisterOptions::default();
+        let layouts = own.layouts.clone().or(settings.layouts);
         Ok(Registrant {
             registry: self.registry(),
             instance,
             options: RegisterOptions {
                 ttl: settings.ttl.unwrap_or(own.ttl),
-                layouts: settings.layouts.unwrap_or(defaults.layouts.clone()),
+                layouts: layouts.unwrap_or(defaults.layouts.clone()),
                 ..defaults
             },
             ttl_later: settings.ttl_later,
@@ -284,7 +296,8 @@ impl App {
     /// centre, it is the id of the process.
     fn own_id(&self, listening: SocketAddr) -> String {
         let own = &self.inner.settings;
-        let known = registered_address_and_id(own.advertise.clone(), own.id.clone(), listening);
+        let (advertise, id) = (own.advertise.clone(), own.id.clone());
+        let known = registered_address_and_id(advertise, id, listening, own.host.as_deref());
         // With a shared store, instances on several machines may all listen on 127.0.0.1.
         let known = known.filter(|(address, _id)| own.has_local_store() || !is_loopback(address));
         match known {
@@ -298,7 +311,9 @@ impl App {
     fn instance_id(&self, port: u16) -> String {
         let id = self.inner.settings.id.clone();
         id.unwrap_or_else(|| {
-            let host = default_route_address().unwrap_or_else(|| "127.0.0.1".to_owned());
+            let host = self.inner.settings.host.clone();
+            let host = host.or_else(default_route_address);
+            let host = host.unwrap_or_else(|| "127.0.0.1".to_owned());
             instance_id(&format!("{host}-{port}"))
         })
     }
@@ -314,14 +329,16 @@ impl App {
     /// The service's configuration, kept up to date. It has three layers, the strongest last: the
     /// table `[config]` of the settings file, the documents that `catena ctl config` or Nacos
     /// clients publish for the service, and variables such as `CATENA_CONFIG__DATABASE`. An invalid
-    /// document changes nothing, and the store shows why it was rejected.
+    /// document changes nothing, and the store shows why it was rejected. A program that starts
+    /// later uses the last valid version of that document. If that version is unknown, the program
+    /// is not ready, and refuses requests until the document is corrected.
     ///
     /// `T` must be readable from an empty document, so give its fields `#[serde(default)]`. If the
     /// store does not answer within five seconds, the program continues without its documents, or
     /// with those of the last run if [`Settings::cache_file`] is set.
     ///
     /// Gray rules, which give some instances other documents, select the program by the id of the
-    /// service at `--listen`.
+    /// service at `--listen`, or by its labels.
     pub async fn config<T>(&self) -> Result<WatchedValue<T>, StartError>
     where
         T: DeserializeOwned + Send + Sync + 'static,
@@ -331,6 +348,7 @@ impl App {
         let value = config.watch("")?;
         // The program accepts this configuration, so it may be cached for the next start.
         config.confirm();
+        self.inner.gate.follow(config);
         Ok(value)
     }
 
@@ -342,19 +360,25 @@ impl App {
             // The service gets its port, and so its id, only when it starts.
             _ => self.instance_id(0),
         };
-        let mut store =
-            StoreOptions::new(self.kv(), &settings.namespace, &settings.name, &instance)
-                .with_cold_start_timeout(CONFIG_TIMEOUT)
-                .with_optional_store();
-        store.last_good = settings.cache_file_for(&settings.name);
         let config = Config::open(ConfigOptions {
-            store: Some(store),
+            store: Some(self.documents_of(&settings.name, &instance)),
             keys: settings.keyring.clone(),
             ..self.local_config()
         });
         let config = config.await?;
         self.close_on_stop(&config);
         Ok(config)
+    }
+
+    /// How an instance of this process follows the documents of an application.
+    pub(crate) fn documents_of(&self, application: &str, instance: &str) -> StoreOptions {
+        let settings = &self.inner.settings;
+        let mut store = StoreOptions::new(self.kv(), &settings.namespace, application, instance)
+            .with_cold_start_timeout(CONFIG_TIMEOUT)
+            .with_optional_store();
+        store.last_good = settings.cache_file_for(application);
+        store.identity.labels = settings.attributes.labels.clone();
+        store
     }
 
     /// Closes a configuration at the end of shutdown. This also deletes the record in the store
@@ -429,7 +453,7 @@ impl App {
     /// The accepted values of the `Host` header. With authentication, all values are accepted,
     /// because a web page of another site has no token.
     pub fn hosts(&self) -> Hosts {
-        match self.inner.settings.is_insecure || self.inner.authentication.is_some() {
+        match self.inner.settings.allows_other_machines() {
             true => Hosts::Any,
             false => Hosts::Loopback(Vec::new()),
         }
@@ -453,6 +477,15 @@ fn serve_routes(
     tls: Option<ServerTls>,
 ) -> std::io::Result<ServerHandle> {
     serve_with_tls(listener, routes, limits, tls)
+}
+
+/// The error for an address that other machines can reach without authentication.
+pub(crate) fn unprotected(address: &str, flag: &str) -> String {
+    let port = address.rsplit_once(':').map_or("", |(_, port)| port);
+    format!(
+        "other machines can reach {address} without authentication: turn it on with --auth, set {flag} to a loopback address, such as \
+         127.0.0.1:{port}, or allow access with --insecure"
+    )
 }
 
 /// What to do if a process cannot listen on an address, which `flag` sets.

@@ -115,7 +115,12 @@ impl App {
         let own = &self.inner.settings;
         let listening = own.listen.parse().ok();
         let known = listening.and_then(|address| {
-            registered_address_and_id(own.advertise.clone(), own.id.clone(), address)
+            registered_address_and_id(
+                own.advertise.clone(),
+                own.id.clone(),
+                address,
+                own.host.as_deref(),
+            )
         });
         let id = known.map(|(_address, id)| id).or_else(|| own.id.clone());
         id.unwrap_or_else(|| own.name.clone())

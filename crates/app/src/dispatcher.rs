@@ -2,7 +2,11 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use axum::{Router, extract::Request, response::Response};
+use axum::{
+    Router,
+    extract::Request,
+    response::{IntoResponse, Response},
+};
 use catena_auth::AuthMiddleware;
 use catena_middleware::{
     chain::RequestHandler,
@@ -11,7 +15,7 @@ use catena_middleware::{
 use http::Method;
 use tower::{ServiceExt, service_fn};
 
-use crate::{plain_errors::into_envelope, routes::Routers};
+use crate::{gate::Gate, plain_errors::into_envelope, routes::Routers};
 
 /// Handles all requests to a service, between the [`Chain`](catena_middleware::Chain) and the
 /// routers.
@@ -21,6 +25,7 @@ use crate::{plain_errors::into_envelope, routes::Routers};
 pub(crate) struct Dispatcher {
     pub(crate) authentication: Option<AuthMiddleware>,
     pub(crate) compression: Option<Compression>,
+    pub(crate) gate: Option<Gate>,
     pub(crate) routers: Routers,
 }
 
@@ -40,6 +45,13 @@ impl Dispatcher {
     }
 
     async fn respond_uncompressed(&self, mut request: Request) -> Response {
+        if let Some(refusal) = self
+            .gate
+            .as_ref()
+            .and_then(|gate| gate.refusal(request.uri().path()))
+        {
+            return refusal.into_response();
+        }
         let identity = match &self.authentication {
             Some(authentication) => match authentication.authenticate(&mut request).await {
                 Ok(identity) => identity,

@@ -60,7 +60,10 @@ mod client;
 mod clients;
 mod dispatcher;
 mod error;
+mod gate;
 mod grpc_client;
+#[doc(hidden)]
+pub mod module;
 mod plain_errors;
 mod process_state;
 mod registration;

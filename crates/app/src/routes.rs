@@ -22,6 +22,13 @@ const COMMON_SERVICES: [&str; 3] = [
 /// served.
 const OPERATIONS: [&str; 3] = ["healthz", "readyz", "metrics"];
 
+/// Whether a path belongs to the probes, the metrics or the gRPC services that every service has.
+pub(crate) fn is_operational(path: &str) -> bool {
+    let path = path.trim_start_matches('/');
+    let service = path.split('/').next().unwrap_or_default();
+    OPERATIONS.contains(&path) || COMMON_SERVICES.contains(&service)
+}
+
 /// The routes of a service.
 #[derive(Default)]
 pub(crate) struct Routes {
@@ -174,6 +181,7 @@ mod tests {
         let dispatcher = Dispatcher {
             authentication: None,
             compression: None,
+            gate: None,
             routers: routes.into_routers(&process).unwrap(),
         };
         router_for(dispatcher.into_handler())

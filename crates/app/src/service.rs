@@ -12,14 +12,14 @@ use catena_middleware::{
     cors::Cors,
     serve::{ConnectionLimits, ServerTlsFiles},
 };
-use catena_registry::Layout;
+use catena_registry::{Layout, Scheme};
 use futures_util::future::BoxFuture;
 use tonic::server::NamedService;
 use tower::{Layer, Service as TowerService};
 
 use crate::{
     ProcessState, StartError, address::listen_address, authentication::common_access,
-    dispatcher::Dispatcher, routes::Routes,
+    dispatcher::Dispatcher, gate::Gate, routes::Routes,
 };
 
 /// The streaming methods that every gRPC service has. They have no time limit.
@@ -47,7 +47,12 @@ pub struct Service {
     pub(crate) listen_flag: &'static str,
     pub(crate) should_register: bool,
     pub(crate) registration: RegistrationSettings,
+    pub(crate) gate: Option<Gate>,
+    pub(crate) before_serving: Option<BeforeServing>,
 }
+
+/// Runs when a service has its address and id. Connections wait until it has finished.
+pub(crate) type BeforeServing = Box<dyn FnOnce(RunningService) -> BoxFuture<'static, ()> + Send>;
 
 /// How an instance is registered.
 #[derive(Default)]
@@ -81,6 +86,8 @@ impl Service {
             listen_flag: "--listen",
             should_register: true,
             registration: RegistrationSettings::default(),
+            gate: None,
+            before_serving: None,
         }
     }
 
@@ -301,6 +308,7 @@ impl Service {
                 .as_ref()
                 .map(|authenticator| authenticator.middleware(self.access, common_access())),
             compression: self.compression,
+            gate: self.gate,
             routers: self.routes.into_routers(process)?,
         };
         let service = chain.layer(Router::new());
@@ -322,6 +330,8 @@ impl std::fmt::Debug for Service {
 pub struct RunningService {
     pub(crate) address: SocketAddr,
     pub(crate) id: String,
+    /// The scheme of gRPC if the service has gRPC methods, and otherwise that of HTTP.
+    pub(crate) scheme: Scheme,
     pub(crate) routes: ChainService<Router>,
 }
 

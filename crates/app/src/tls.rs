@@ -15,9 +15,20 @@ pub(crate) struct TlsSettings {
     pub(crate) key: String,
     pub(crate) client_ca: String,
     pub(crate) services_ca: String,
+    pub(crate) services_certificate: String,
+    pub(crate) services_key: String,
 }
 
 impl TlsSettings {
+    /// Checks that each certificate has its key.
+    pub(crate) fn check(&self) -> Result<(), StartError> {
+        if self.services_certificate.is_empty() != self.services_key.is_empty() {
+            let text = "--services-cert and --services-key belong together: set both, or neither";
+            return Err(StartError::Setting(text.to_owned()));
+        }
+        self.server_files().map(drop)
+    }
+
     fn server_files(&self) -> Result<Option<ServerTlsFiles>, StartError> {
         let Self {
             certificate,
@@ -42,12 +53,16 @@ impl TlsSettings {
         tls.map_err(|error| StartError::Setting(format!("cannot serve with TLS: {error}")))
     }
 
-    /// The options of clients of other services. They present the certificate of this program to
-    /// services that require one.
+    /// The options of clients of other services. To services that require a certificate, they
+    /// present the client certificate, or else the certificate that this program serves with.
     pub(crate) fn channel_options(&self) -> ChannelOptions {
-        let identity = (!self.certificate.is_empty() && !self.key.is_empty()).then(|| Identity {
-            certificates: PathBuf::from(&self.certificate),
-            key: PathBuf::from(&self.key),
+        let (certificate, key) = match self.services_certificate.is_empty() {
+            true => (&self.certificate, &self.key),
+            false => (&self.services_certificate, &self.services_key),
+        };
+        let identity = (!certificate.is_empty() && !key.is_empty()).then(|| Identity {
+            certificates: PathBuf::from(certificate),
+            key: PathBuf::from(key),
         });
         let roots = match self.services_ca.as_str() {
             "" => Roots::System,

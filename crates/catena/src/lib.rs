@@ -8,16 +8,17 @@
 //! | module | contents |
 //! |---|---|
 //! | `server` | `catena server`: one store member |
+//! | `modules` | the list of built-in services |
 //! | `run` | `catena run`: the services; `catena config explain`; `catena routes` |
-//! | `up`, `dev` | a local cluster of several processes; everything in one process |
-//! | `etcdctl` | `catena etcdctl`: the command line client of etcd's API |
+//! | `up`, `dev`, `local` | a local cluster of several processes; everything in one process |
 //! | `register` | `catena register`: keeps a program in another language registered |
 //! | `new` | `catena new`: creates the package of a service |
 //! | `ctl`, `doctor`, `snapshot`, `man` | tools |
 //! | `config` | the settings of a member: etcd's flags, variables and configuration file |
 //! | `shutdown`, `notify` | requests to stop; notifications to systemd |
 //!
-//! This crate is a library only so that the parsing of settings can be fuzzed (`tests/fuzz`).
+//! This crate is a library only so that the parsing of settings can be fuzzed (`tests/fuzz`), and
+//! so that a test can add a service.
 
 mod config;
 mod ctl;
@@ -25,7 +26,9 @@ mod dev;
 mod doctor;
 #[doc(hidden)]
 pub mod fuzzing;
+mod local;
 mod man;
+mod modules;
 mod new;
 mod notify;
 mod register;
@@ -35,6 +38,7 @@ mod server;
 mod shutdown;
 mod snapshot;
 mod up;
+mod variables;
 mod version;
 
 use std::{
@@ -44,7 +48,7 @@ use std::{
     process::ExitCode,
 };
 
-use catena_app::Language;
+use catena_app::{Language, module::Module};
 use catena_etcdctl::{self as etcdctl, hidden_input, print_to_stderr, table};
 use clap::{CommandFactory, Parser, Subcommand};
 
@@ -64,7 +68,7 @@ enum Command {
     Up(up::UpOptions),
     /// Start a store and all services in one process, with temporary data
     Dev(dev::Options),
-    /// Run the user service, the gateway or the chat service
+    /// Run built-in services, such as the gateway
     ///
     /// Services register in a store and find each other there. By default, the store is the cluster
     /// at --endpoints, which can be Catena or etcd. With --registry embedded, this process also
@@ -118,8 +122,15 @@ enum Command {
 
 /// Runs the subcommand that the command line names.
 pub fn main() -> ExitCode {
+    main_with(&[])
+}
+
+/// Like [`main`], with further built-in services.
+#[doc(hidden)]
+pub fn main_with(more: &[&'static dyn Module]) -> ExitCode {
     // Must come first, before any task or thread starts: see the release profile in `Cargo.toml`.
     catena_telemetry::panic::install_hook();
+    modules::extend(more);
     let raw: Vec<OsString> = std::env::args_os().collect();
     let arguments: Vec<String> = raw
         .iter()
@@ -151,14 +162,20 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
     let result = match Catena::parse_from(arguments).command {
         Command::Server | Command::Etcdctl(_) => unreachable!("`main` handles this command"),
         Command::Up(options) => up::main(options),
-        Command::Dev(options) => dev::main(options),
+        Command::Dev(options) => dev::main(&options),
         Command::Run(options) => run::main(&options),
-        Command::Register(options) => register::run(*options),
+        Command::Register(options) => {
+            variables::warn_about_typos("register");
+            register::run(*options)
+        }
         Command::New(options) => new::main(&options),
         Command::Config(options) => run::explain::main(&options),
         Command::Routes(options) => run::routes::main(&options),
-        Command::Ctl(options) => ctl::run(options),
-        Command::Doctor(options) => doctor::main(&options),
+        Command::Ctl(options) => {
+            variables::warn_about_typos("ctl");
+            ctl::run(options)
+        }
+        Command::Doctor(options) => doctor::run(&options),
         Command::Completions { shell } => {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Catena::command(), "catena", &mut text);
@@ -203,11 +220,4 @@ fn print_to_reader(text: &str) -> io::Result<bool> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn command_line_definition_is_valid() {
-        Catena::command().debug_assert();
-    }
-}
+mod tests;

@@ -35,6 +35,7 @@ mod invalid;
 mod jobs;
 mod live;
 mod long_requests;
+mod module;
 pub mod nacos;
 mod page;
 pub mod policies;
@@ -52,5 +53,7 @@ pub use catena_app::{NO_INSTANCE, balanced_transport};
 pub use deprecated::{UserCalls, balanced};
 pub use gateway::{Gateway, GatewayOptions, MIDDLEWARE, definition};
 pub use live::{LiveFeatureSettings, LiveFeatures};
+#[doc(hidden)]
+pub use module::GatewayModule;
 pub use transcode::annotated::annotated_routes;
 pub use user_client::UserClient;

@@ -93,7 +93,7 @@ impl LiveFeatures {
         Ok(())
     }
 
-    /// Uses these settings from the next request on.
+    /// Uses these settings from the next request on. Jobs run only after the first call.
     pub fn apply(&self, settings: &LiveFeatureSettings) {
         self.transcoder
             .set_descriptor_sets(&settings.descriptor_sets);
@@ -101,6 +101,7 @@ impl LiveFeatures {
         self.app.set_upstreams(&settings.upstreams);
         self.policies.apply(&settings.policies);
         self.web.apply(&settings.web);
+        self.jobs.enable();
     }
 
     /// Creates the function that responds to requests. It applies the policies, then the configured

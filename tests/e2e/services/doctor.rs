@@ -1,16 +1,18 @@
 //! `catena doctor` on a healthy machine and store, and with one fault at a time.
 
 use anyhow::{Result, ensure};
-use framework::{Target, Tool, ToolOutput, free_port, programs::MissingProgram, skip};
+use framework::{Target, Tool, ToolOutput, free_port, programs::MissingProgram, skip, wait_until};
 use tempfile::TempDir;
 
-use super::process::catena;
+use super::process::{STEP_TIMEOUT, Service, catena};
 use crate::fixture::{Case, Fixture, case};
 
 pub(crate) const CASES: &[Case] = &[
     case!(each_fault_is_reported_with_its_remedy).catena_only(),
     case!(slow_disk_is_reported).catena_only(),
     case!(clock_offset_is_reported).catena_only(),
+    case!(running_services_are_no_failure).catena_only(),
+    case!(store_near_its_quota_is_reported).fresh(&["--quota-backend-bytes=16777216"]),
     case!(lost_quorum_is_reported).members(3).fresh(&[]),
 ];
 
@@ -184,5 +186,59 @@ async fn lost_quorum_is_reported(f: &mut Fixture<'_>) -> Result<()> {
             && remedy.contains("a majority of the members must run")
     });
     ensure!(lost, "{output}");
+    Ok(())
+}
+
+async fn running_services_are_no_failure(f: &Fixture<'_>) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let chat = Service::start(
+        "chat",
+        &f.cluster.endpoints(),
+        dir.path(),
+        &["--chat-listen=127.0.0.1:0"],
+    )
+    .await?;
+    chat.wait_ready().await?;
+    let mut args = healthy_args(f, &dir).to_vec();
+    args.push(format!("--chat-listen={}", chat.address));
+    let output = catena()?.run(&args)?.ok()?;
+    ensure!(
+        output.contains("is in use by a service that is ready"),
+        "{output}"
+    );
+    // A user who names a service wants to start it.
+    args.push("chat".to_owned());
+    let output = catena()?.run(&args)?.err()?;
+    ensure!(output.contains("ss -ltnp"), "{output}");
+    chat.running.terminate().await?;
+    Ok(())
+}
+
+async fn store_near_its_quota_is_reported(f: &Fixture<'_>) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (args, doctor) = (healthy_args(f, &dir), catena()?);
+    let quota = || -> Result<String> {
+        let output = doctor.run(&args)?.ok()?;
+        let found = find_check(&output, "quota");
+        Ok(found.map_or(output.clone(), |(line, remedy)| format!("{line}\n{remedy}")))
+    };
+    let found = quota()?;
+    ensure!(
+        found.starts_with("ok") && found.contains("of 16 MiB"),
+        "{found}"
+    );
+    let value = "x".repeat(100_000);
+    let filled = wait_until("the doctor warns", STEP_TIMEOUT, async || {
+        let written = (0..4).try_for_each(|_| f.ok(&["put", "key", &value]).map(drop));
+        match written.and_then(|()| quota()) {
+            Ok(found) if found.starts_with("ok") => None,
+            found => Some(found),
+        }
+    });
+    let found = filled.await??;
+    ensure!(
+        found.starts_with("warn") && found.contains("--auto-compaction-retention"),
+        "{found}"
+    );
     Ok(())
 }

@@ -145,11 +145,11 @@ async fn invalid_document_is_rejected_with_the_reason(f: &Fixture<'_>) -> Result
     let invalid = [
         (
             "request-timeout = 'soon'",
-            "gateway.request-timeout: expected a duration above 0, such as 3s, found a string",
+            "gateway.request-timeout: expected a duration above 0, with its unit",
         ),
         (
             "listen = '0.0.0.0:80'",
-            "gateway.listen cannot be set in a document",
+            "gateway.listen: cannot be set in a document",
         ),
         (
             "body-idle = '${missing}'",
@@ -158,7 +158,7 @@ async fn invalid_document_is_rejected_with_the_reason(f: &Fixture<'_>) -> Result
         ("body-byte-max = 1", "gateway.body-byte-max: unknown key"),
     ];
     for (n, (line, why)) in invalid.into_iter().enumerate() {
-        operator.put(
+        operator.put_invalid(
             "gateway",
             &format!("[gateway]\nbody-bytes-max = 512\n{line}\n"),
         )?;
@@ -177,17 +177,18 @@ async fn invalid_document_is_rejected_with_the_reason(f: &Fixture<'_>) -> Result
     let explained = operator.explain(&[])?;
     let line = "gateway/app.toml version 5 is rejected by gateway: gateway.body-byte-max";
     ensure!(
-        explained.contains("gateway.body-bytes-max 1048576 default") && explained.contains(line),
+        explained.contains("gateway.body-bytes-max 256 gateway/app.toml version 1")
+            && explained.contains(line),
         "{explained}"
     );
 
-    // A process that starts now uses its own settings and reports why the document was rejected.
+    // A process that starts now uses the last valid version, and reports why the document was rejected.
     let two = operator.start("gateway", &[]).await?;
     let (_, reason) = operator
         .wait_for_state("gateway", &two, "app.toml", "5 rejected")
         .await?;
     ensure!(reason.contains("gateway.body-byte-max"), "{reason}");
-    ensure!(status_for_body(&two, 300).await? == 400);
+    ensure!(status_for_body(&two, 300).await? == 413);
     operator.put("gateway", "[gateway]\nbody-bytes-max = 128\n")?;
     for gateway in [&one, &two] {
         operator
@@ -243,7 +244,7 @@ async fn routes_are_applied_and_listed(f: &Fixture<'_>) -> Result<()> {
         ensure!(found == format!("{titles} {row}"), "{found}");
     }
 
-    operator.put("gateway", &format!("{route}timeout = 'soon'\n"))?;
+    operator.put_invalid("gateway", &format!("{route}timeout = 'soon'\n"))?;
     let (_, reason) = operator
         .wait_for_state("gateway", &one, "app.toml", "2 rejected")
         .await?;

@@ -59,6 +59,14 @@ impl Operator {
         Ok(())
     }
 
+    /// Stores a document without checks. The command fails if an instance rejects it in time, so
+    /// callers check the states of the instances.
+    pub(super) fn put_invalid(&self, app: &str, text: &str) -> Result<()> {
+        let file = self.file("document", text)?;
+        self.run(&["put", app, "app.toml", &file, "--force"])?;
+        Ok(())
+    }
+
     /// The output of `catena config explain --live` with these flags, with columns separated by
     /// single spaces.
     pub(super) fn explain(&self, more: &[&str]) -> Result<String> {

@@ -55,7 +55,11 @@ impl Service {
             &database,
         ];
         let running = tool.spawn(&[&fixed, more].concat())?;
-        let scheme = if name == "user" { "grpc://" } else { "http://" };
+        let scheme = if name == "gateway" {
+            "http://"
+        } else {
+            "grpc://"
+        };
         let begin = format!("{name} ");
         let table = running.wait_for_output(&begin).await?;
         let line = table.lines().find(|line| line.starts_with(&begin));

@@ -114,7 +114,10 @@ async fn services_wait_for_an_unreachable_store(f: &mut Fixture<'_>) -> Result<(
         "{answer:?}"
     );
     let answer = http_get(&gateway.address, "/ping").await?;
-    ensure!(answer.status == 200, "{answer:?}");
+    ensure!(
+        answer.status == 503 && answer.body.contains("NOT_CONFIGURED"),
+        "{answer:?}"
+    );
 
     f.cluster.start_all().await?;
     for service in [&gateway, &user] {
@@ -231,7 +234,7 @@ async fn startup_errors_name_the_cause_and_the_remedy(f: &Fixture<'_>) -> Result
         (&["run"], &["nothing to run", "catena run user"]),
         (
             &["run", "order"],
-            &["unknown service", "expected user, gateway, chat"],
+            &["unknown service", "expected gateway, user, chat"],
         ),
         (
             &["run", "user", &listen, &database, &endpoints],

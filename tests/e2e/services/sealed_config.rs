@@ -50,7 +50,7 @@ async fn sealed_values_open_only_with_their_key(f: &Fixture<'_>) -> Result<()> {
     let impostor = catena()?.env("CATENA_CONFIG_KEY", &format!("{id}:{}", other.trim()));
     let impostor = operator.start_as(&impostor, "gateway", &[debug]).await?;
 
-    operator.put("gateway", &document(&idle))?;
+    operator.put_invalid("gateway", &document(&idle))?;
     for gateway in [&by_file, &by_variable] {
         operator
             .wait_for_state("gateway", gateway, "app.toml", "1 applied")
@@ -81,7 +81,7 @@ async fn sealed_values_open_only_with_their_key(f: &Fixture<'_>) -> Result<()> {
 
     // A sealed value can be decrypted only at the path for which it was sealed. A truncated value
     // is refused when it is published.
-    operator.put("gateway", &format!("moved = '{idle}'\n"))?;
+    operator.put_invalid("gateway", &format!("moved = '{idle}'\n"))?;
     let (_, reason) = operator
         .wait_for_state("gateway", &by_file, "app.toml", "2 rejected")
         .await?;
@@ -94,7 +94,7 @@ async fn sealed_values_open_only_with_their_key(f: &Fixture<'_>) -> Result<()> {
         "{refused}"
     );
 
-    operator.put("gateway", &document(&seal("gateway.body-idle", SECRET)?))?;
+    operator.put_invalid("gateway", &document(&seal("gateway.body-idle", SECRET)?))?;
     operator
         .wait_for_state("gateway", &by_file, "app.toml", "3 applied")
         .await?;

@@ -43,7 +43,7 @@ fn start(fixture: &Fixture, id: &str, dir: &Path) -> Result<RunningTool> {
         &format!("--namespace={}", fixture.namespace()),
         &format!("--user-id={id}"),
         &format!("--user-ttl={}s", TTL.as_secs()),
-        &format!("--user-database=sqlite:{}", dir.join(id).display()),
+        &format!("--user-database=sqlite:{}", dir.join("users.db").display()),
     ])
 }
 

@@ -313,31 +313,5 @@ pub(crate) fn nearest(name: &str) -> Option<&'static str> {
         .iter()
         .flat_map(|topic| topic.flags)
         .map(|flag| flag.name);
-    nearest_of(name, names)
-}
-
-/// The most similar of `names`, if it is similar enough to be a typo.
-pub(crate) fn nearest_of(
-    name: &str,
-    names: impl Iterator<Item = &'static str>,
-) -> Option<&'static str> {
-    let (distance, nearest) = names
-        .map(|candidate| (edit_distance(name, candidate), candidate))
-        .min()?;
-    (distance <= name.len().max(3) / 3).then_some(nearest)
-}
-
-/// The Levenshtein distance, in bytes.
-pub(super) fn edit_distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.bytes().enumerate() {
-            let replaced = diagonal + usize::from(from != to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
+    catena_app::module::nearest(name, names)
 }

@@ -58,7 +58,7 @@ pub(crate) fn read_values(arguments: &[String]) -> Result<Action<FlagValues>, Er
     match parse::config_file(&values, variable) {
         Some(path) => values = read_file(&path).map_err(Error::InvalidSettings)?,
         None => {
-            let variables = parse::variables().map_err(Error::InvalidSettings)?;
+            let variables = catena_app::module::variables().map_err(Error::InvalidSettings)?;
             parse::environment(&mut values, variables).map_err(Error::InvalidSettings)?;
         }
     }
@@ -93,12 +93,6 @@ pub(crate) fn from_assignments(assignments: &[FlagAssignment]) -> Result<ServerS
         })?;
     }
     settings::settings(values).map_err(Error::InvalidSettings)
-}
-
-/// Parses and validates flags only, for members that other commands start.
-pub(crate) fn from_flags(flags: &[String]) -> Result<ServerSettings, Error> {
-    let line = parse::command_line(flags).map_err(Error::Usage)?;
-    settings::settings(line.values).map_err(Error::InvalidSettings)
 }
 
 /// Parses arguments and environment variables.

@@ -27,11 +27,11 @@ mod validate;
 mod values;
 
 pub(crate) use load::{
-    Error, FlagAssignment, from_assignments, from_flags, read_settings, read_values,
-    settings_from_values, values_from_arguments, values_from_file,
+    Error, FlagAssignment, from_assignments, read_settings, read_values, settings_from_values,
+    values_from_arguments, values_from_file,
 };
 pub(crate) use notice::Notice;
-pub(crate) use parse::{Action, flag_for_variable, variables};
+pub(crate) use parse::{Action, flag_for_variable};
 pub(crate) use settings::ServerSettings;
-pub(crate) use syntax::{ValueKind, parse_initial_cluster};
+pub(crate) use syntax::parse_initial_cluster;
 pub(crate) use values::FlagValues;

@@ -113,25 +113,6 @@ pub(crate) fn flag_for_variable(variable: &str) -> Option<&'static flags::Flag> 
     flags::find(&rest.to_ascii_lowercase().replace('_', "-"))
 }
 
-/// The environment variables of this process. It is an error if the value of an `ETCD_` or
-/// `CATENA_` variable is not valid UTF-8, because the setting would otherwise be ignored silently.
-pub(crate) fn variables() -> Result<Vec<(String, String)>, String> {
-    let mut variables = Vec::new();
-    for (name, text) in std::env::vars_os() {
-        let Ok(name) = name.into_string() else {
-            continue;
-        };
-        match text.into_string() {
-            Ok(text) => variables.push((name, text)),
-            Err(_) if name.starts_with(PREFIX) || name.starts_with("CATENA_") => {
-                return Err(format!("the value of {name} is not valid UTF-8"));
-            }
-            Err(_) => {}
-        }
-    }
-    Ok(variables)
-}
-
 /// Adds the values of environment variables. The error text is etcd's.
 pub(crate) fn environment(
     values: &mut FlagValues,

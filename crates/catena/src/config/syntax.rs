@@ -19,14 +19,10 @@ pub(crate) enum ValueKind {
     Uint,
     /// An unsigned 32-bit integer.
     Uint32,
-    /// An unsigned 64-bit integer, for settings that etcd does not have. Leading zeros are ignored.
-    Decimal,
     /// A duration with units, such as `1h30m`.
     Duration,
     /// URLs separated by commas.
     Urls,
-    /// Endpoints of a store, separated by commas; see [`parse_endpoints`].
-    Endpoints,
     /// URLs separated by commas, or empty.
     UrlsOrNone,
     /// One of these words.
@@ -55,14 +51,12 @@ impl ValueKind {
                 0..=0xffff_ffff => Ok(number.to_string()),
                 _ => Err(ValueError::Range),
             }),
-            ValueKind::Decimal => catena_text::unsigned(text).map(|number| number.to_string()),
             ValueKind::Duration => catena_text::nanoseconds(text).map(|_| text.to_owned()),
             ValueKind::UrlsOrNone if text.is_empty() => Ok(String::new()),
             ValueKind::Urls | ValueKind::UrlsOrNone => {
                 let urls: Vec<String> = parse_urls(text)?.iter().map(Url::to_string).collect();
                 Ok(urls.join(","))
             }
-            ValueKind::Endpoints => return parse_endpoints(text).map(|urls| urls.join(",")),
             ValueKind::OneOf(words) => return one_of(words, text),
             ValueKind::Gates => return super::gates::parse(text).map(|_| text.to_owned()),
         };
@@ -111,7 +105,7 @@ pub(crate) fn parse_urls(text: &str) -> Result<Vec<Url>, String> {
 
 /// Whether there is a user without a scheme after a comma. The comma is then probably a part of the
 /// password, so the text before it must not be shown either.
-pub(crate) fn has_user_after_comma(text: &str) -> bool {
+fn has_user_after_comma(text: &str) -> bool {
     let mut others = catena_text::list(text).skip(1);
     others.any(|url| url.contains('@') && !url.contains("://"))
 }
@@ -236,8 +230,6 @@ mod tests {
             (ValueKind::Int, "-017", "-15"),
             (ValueKind::Uint, "017", "15"),
             (ValueKind::Uint, "8e9", "8000000000"),
-            (ValueKind::Decimal, "016", "16"),
-            (ValueKind::Decimal, "1_048_576", "1048576"),
             (ValueKind::Duration, "5s\r", "5s"),
             (
                 ValueKind::Urls,

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use catena_app::module::{CONFIG_KEY_VARIABLE, parse};
 use catena_app::{
     AuthSource,
     auth::{self, Account, Accounts, AuthSettings},
@@ -16,14 +17,7 @@ use catena_client::Kv;
 use catena_registry::config::Format;
 
 use super::private_file::create_private_file;
-use crate::{
-    hidden_input::HiddenInput,
-    run::{
-        report::table,
-        settings::{self, CONFIG_KEY_ENV},
-    },
-    server::shell_quoted,
-};
+use crate::{hidden_input::HiddenInput, run::report::table, server::shell_quoted};
 
 /// The longest password.
 const PASSWORD_BYTES_MAX: usize = 1024;
@@ -105,15 +99,16 @@ pub(super) struct Source {
 impl Source {
     /// Reads the settings, and prints their warnings.
     async fn read(&self, kv: Arc<dyn Kv>, namespace: &str) -> Result<AuthSettings> {
-        let keys = settings::keyring(
+        let keys = parse::keyring(
             self.config_keys.as_deref(),
-            std::env::var(CONFIG_KEY_ENV).ok().as_deref(),
-        )?;
+            std::env::var(CONFIG_KEY_VARIABLE).ok().as_deref(),
+        )
+        .map_err(anyhow::Error::msg)?;
         let source = AuthSource::parse(&self.auth).context("--auth must not be empty")?;
         let settings = source.read(kv, namespace, keys).await;
         let settings = settings.context("cannot read the settings for authentication")?;
         for (key, message) in settings.warnings() {
-            crate::print_to_stderr(&format!("warning: auth.{key}: {message}"));
+            crate::print_to_stderr(format_args!("warning: auth.{key}: {message}"));
         }
         Ok(settings)
     }

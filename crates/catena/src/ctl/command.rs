@@ -3,14 +3,15 @@
 use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Result, bail};
+use catena_app::module::{config_center, parse};
 use catena_client::{Kv, request};
-use catena_registry::{Registry, RegistryOptions, config::ConfigCenter};
+use catena_registry::{Registry, RegistryOptions};
 use tokio::time::timeout;
 
-use super::{auth, config, svc};
+use super::{auth, config, service::ServiceCommand, svc};
 use crate::{
+    modules,
     remote_store::{PERMISSION_DENIED, RemoteStore, TlsFiles},
-    run::settings::check_namespace,
 };
 
 /// Time for the store to answer, after which the command fails.
@@ -64,6 +65,8 @@ enum Resource {
     /// Manage accounts that can log in, and create keys and tokens
     #[command(subcommand)]
     Auth(auth::Command),
+    #[command(flatten)]
+    Service(ServiceCommand),
 }
 
 /// Runs the subcommand.
@@ -92,7 +95,7 @@ pub(crate) async fn run(mut options: CtlOptions) -> Result<ExitCode> {
     }
     // Documents also have the namespaces of Nacos, which have more characters.
     if !matches!(options.resource, Resource::Config(_)) {
-        check_namespace(&options.namespace)?;
+        parse::namespace(&options.namespace).map_err(anyhow::Error::msg)?;
     }
     let kv = options.connect().await?;
     let namespace = options.namespace;
@@ -107,8 +110,18 @@ pub(crate) async fn run(mut options: CtlOptions) -> Result<ExitCode> {
             registry.close().await;
         }
         Resource::Config(command) => {
-            config::run(&ConfigCenter::new(kv), &namespace, command).await?
+            let published = command.published_application();
+            config::run(
+                &config_center(kv.clone(), modules::all()),
+                &namespace,
+                command,
+            )
+            .await?;
+            if let Some(application) = published {
+                config::hidden_lists::warn(kv, &namespace, &application).await;
+            }
         }
+        Resource::Service(command) => command.run(kv, &namespace).await?,
         Resource::Auth(command) => auth::run(kv, &namespace, command).await?,
     }
     Ok(ExitCode::SUCCESS)

@@ -7,6 +7,7 @@ mod auth;
 mod command;
 mod config;
 mod private_file;
+mod service;
 mod svc;
 
 pub(crate) use command::{CtlOptions, run};

@@ -3,18 +3,17 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
+use catena_app::module::{Finding, ModuleSettings, Severity};
 
-use super::{
-    finding::{Finding, Severity},
-    machine, store,
-};
+use super::{machine, quota, store};
 use crate::run::{
     self, RunOptions,
     settings::{RunSettings, StoreSettings},
 };
 
 /// Runs all checks and prints the findings. The exit code is 1 if the services could not run.
-pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
     let settings = match read_settings(options) {
         Ok(settings) => settings,
         Err(error) => {
@@ -29,12 +28,33 @@ pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
         }
     };
     let mut findings = vec![Finding::ok("configuration", "all settings are valid")];
-    findings.extend(machine::ports(&settings));
+    let warnings = settings.values.warnings().iter();
+    findings.extend(
+        warnings.map(|text| Finding::warning("configuration", text, "correct or unset it")),
+    );
+    findings.extend(machine::ports(&settings, options.services_or_file.is_empty()).await);
     findings.push(machine::files());
     let has_member = matches!(settings.store, StoreSettings::Embedded(_));
-    let dir = machine::data_directory(&settings);
-    findings.extend(dir.map(|dir| machine::disk(&dir, has_member)));
-    findings.extend(check_store(&settings)?);
+    let dirs = machine::data_directories(&settings);
+    findings.extend(dirs.iter().map(|dir| machine::disk(dir, has_member)));
+    // An embedded store does not run yet.
+    if let StoreSettings::Remote(store) = &settings.store {
+        let found = store::check(store).await;
+        let answers = found
+            .iter()
+            .all(|found| found.severity != Severity::Failure);
+        findings.extend(found);
+        if answers {
+            findings.extend(quota::check(store).await);
+        }
+    }
+    for module in &settings.services {
+        findings.extend(
+            module
+                .examine(&ModuleSettings::of(*module, &settings.values))
+                .await,
+        );
+    }
     Ok(print_findings(&findings))
 }
 
@@ -45,15 +65,6 @@ fn read_settings(options: &RunOptions) -> Result<RunSettings> {
         values.default_to_all_services();
     }
     values.settings()
-}
-
-/// Checks the endpoints of a remote store. An embedded store is skipped: it does not run yet.
-#[tokio::main(flavor = "current_thread")]
-async fn check_store(settings: &RunSettings) -> Result<Vec<Finding>> {
-    Ok(match &settings.store {
-        StoreSettings::Embedded(_) => Vec::new(),
-        StoreSettings::Remote(store) => store::check(store).await,
-    })
 }
 
 fn print_findings(findings: &[Finding]) -> ExitCode {

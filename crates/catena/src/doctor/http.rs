@@ -9,8 +9,8 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Maximum number of bytes that are read of a response. A health check has a few hundred.
-const RESPONSE_BYTES_MAX: usize = 16 << 10;
+/// The most bytes of a response. The metrics of a member have about 200 KiB.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The response to a health check.
 #[derive(Clone, Debug, PartialEq, Eq)]

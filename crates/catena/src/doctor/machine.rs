@@ -1,18 +1,20 @@
 //! Checks of this machine: ports, open files, and the latency of disk syncs.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
-    io::{self, Write},
-    net::TcpListener,
+    io::{self, Read, Write},
+    net::{TcpListener, TcpStream},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
+use catena_app::module::{Finding, ModuleSettings};
 use catena_server::Url;
 use rustix::process::{Resource, getrlimit};
 
-use super::finding::Finding;
-use crate::run::settings::{RunSettings, Service, StoreSettings};
+use super::http::get;
+use crate::run::settings::{RunSettings, StoreSettings};
 
 /// Open files that a process should be allowed: one for each client connection, and some for
 /// itself.
@@ -32,17 +34,15 @@ const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// documentation.
 const FSYNC_P99_MAX: Duration = Duration::from_millis(10);
 
+/// Time for a program on this machine to answer.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// All addresses that the services would listen on, each with its flag.
-fn addresses(settings: &RunSettings) -> Vec<(String, &'static str)> {
+fn addresses(settings: &RunSettings) -> Vec<(String, String)> {
     let mut all = Vec::new();
-    if settings.services.contains(&Service::User) {
-        all.push((settings.user.listen.clone(), "--user-listen"));
-    }
-    if settings.services.contains(&Service::Gateway) {
-        all.push((settings.gateway_listen.clone(), "--gateway-listen"));
-    }
-    if settings.services.contains(&Service::Chat) {
-        all.push((settings.chat.listen.clone(), "--chat-listen"));
+    for name in settings.services.iter().map(|module| module.name()) {
+        let address = settings.values.text(&format!("{name}.listen"));
+        all.push((address.to_owned(), format!("--{name}-listen")));
     }
     if let StoreSettings::Embedded(member) = &settings.store {
         let server = &member.server;
@@ -53,17 +53,18 @@ fn addresses(settings: &RunSettings) -> Vec<(String, &'static str)> {
             (&server.listen_peer, "--listen-peer-urls"),
         ] {
             let urls = urls.iter().filter(|url| matches!(url, Url::Http { .. }));
-            all.extend(urls.map(|url| (url.address(), flag)));
+            all.extend(urls.map(|url| (url.address(), flag.to_owned())));
         }
     }
     all
 }
 
-/// Checks that every port is free, and has only one use.
-pub(super) fn ports(settings: &RunSettings) -> Vec<Finding> {
+/// Checks that every port is free, and has only one use. If the services `may_run` already, their
+/// readiness is checked instead.
+pub(super) async fn ports(settings: &RunSettings, may_run: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     // Each port stays in use until all are checked, so that a second use is noticed.
-    let mut listeners: Vec<(TcpListener, &str)> = Vec::new();
+    let mut listeners: Vec<(TcpListener, String)> = Vec::new();
     for (address, flag) in addresses(settings) {
         let has_same_port = |listener: &TcpListener| {
             let port = listener.local_addr().map_or(0, |own| own.port());
@@ -82,13 +83,68 @@ pub(super) fn ports(settings: &RunSettings) -> Vec<Finding> {
                         format!("cannot listen on {address}: {other} has the same port"),
                         format!("set another port with {flag}"),
                     ),
-                    None => port_taken(&address, flag, &error),
+                    None if may_run => match running_service(&address).await {
+                        Some(finding) => finding,
+                        None => port_taken(&address, &flag, &error),
+                    },
+                    None => port_taken(&address, &flag, &error),
                 }
             }
         };
         findings.push(finding);
     }
     findings
+}
+
+/// The state of the service that listens on an address; `None` if another program listens there.
+async fn running_service(address: &str) -> Option<Finding> {
+    let Ok(Url::Http { host, port }) = address.parse() else {
+        return None;
+    };
+    let response = tokio::time::timeout(PROBE_TIMEOUT, get(&host, port, "/readyz"));
+    let Ok(response) = response.await.ok()? else {
+        return speaks_tls(address).then(|| {
+            let detail = format!("{address} is in use by a server with TLS");
+            Finding::warning(
+                "port",
+                detail,
+                "if this is not a running service, stop it or choose another port",
+            )
+        });
+    };
+    let body: serde_json::Value = serde_json::from_str(&response.body).ok()?;
+    let checks = body["checks"].as_object()?.iter();
+    let failed = checks
+        .filter_map(|(name, state)| Some((name, state.as_str()?)))
+        .filter(|(_, state)| *state != "ok");
+    let failed: Vec<String> = failed
+        .map(|(name, state)| format!("{name}: {}", catena_text::printable(state)))
+        .collect();
+    Some(match failed.is_empty() {
+        true => Finding::ok(
+            "port",
+            format!("{address} is in use by a service that is ready"),
+        ),
+        false => Finding::warning(
+            "port",
+            format!("{address} is in use by a service that is not ready"),
+            failed.join("; "),
+        ),
+    })
+}
+
+/// Whether a server answers a malformed TLS record with a TLS alert.
+fn speaks_tls(address: &str) -> bool {
+    const HANDSHAKE: u8 = 22;
+    const ALERT: u8 = 21;
+    let first_byte = || {
+        let mut stream = TcpStream::connect(address)?;
+        stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
+        stream.write_all(&[HANDSHAKE, 3, 1, 0, 4, 1, 0, 0, 0])?;
+        let mut byte = [0];
+        stream.read_exact(&mut byte).map(|()| byte[0])
+    };
+    first_byte().is_ok_and(|byte: u8| byte == ALERT)
 }
 
 fn port_taken(address: &str, flag: &str, error: &io::Error) -> Finding {
@@ -119,17 +175,16 @@ fn file_limit_finding(limit: Option<u64>) -> Finding {
     }
 }
 
-/// The directory whose disk matters: the data directory of an embedded member, or else that of the
-/// SQLite database. It need not exist yet.
-pub(super) fn data_directory(settings: &RunSettings) -> Option<PathBuf> {
+/// The directories whose disks matter: the data directory of an embedded member, or else those of
+/// the services. They need not exist yet.
+pub(super) fn data_directories(settings: &RunSettings) -> BTreeSet<PathBuf> {
     if let StoreSettings::Embedded(member) = &settings.store {
-        return Some(member.server.data_dir.clone());
+        return [member.server.data_dir.clone()].into();
     }
-    let file = settings.user.database.strip_prefix("sqlite:")?;
-    let file = file.trim_start_matches("//").split('?').next()?;
-    let runs = settings.services.contains(&Service::User);
-    (runs && file != ":memory:")
-        .then(|| Path::new(file).parent().unwrap_or(Path::new("")).to_owned())
+    let services = settings.services.iter();
+    let dirs = services
+        .filter_map(|module| module.data_directory(&ModuleSettings::of(*module, &settings.values)));
+    dirs.collect()
 }
 
 /// Measures how long a synced write takes. `has_member` says whether a store member writes there.
@@ -142,7 +197,7 @@ pub(super) fn disk(dir: &Path, has_member: bool) -> Finding {
         Err(error) => Finding::failure(
             "disk",
             format!("cannot write in {}: {error}", existing.display()),
-            "set a writable directory: --data-dir for a store member, --user-database for the user service",
+            "set a writable directory: --data-dir for a store member, or the database of a service",
         ),
     }
 }
@@ -176,7 +231,7 @@ fn sync_latency_finding(dir: &Path, mut times: Vec<Duration>, has_member: bool) 
              raise --heartbeat-interval and --election-timeout of all members"
         }
         false => {
-            "slow syncs delay requests that change users: put the directory on a local SSD, or keep other programs from writing to it"
+            "slow syncs delay requests that write: put the directory on a local SSD, or keep other programs from writing to it"
         }
     };
     Finding::warning("disk", detail, format!("above {max} ms, {remedy}"))
@@ -184,11 +239,10 @@ fn sync_latency_finding(dir: &Path, mut times: Vec<Duration>, has_member: bool) 
 
 #[cfg(test)]
 mod tests {
+    use catena_app::module::Severity;
+
     use super::*;
-    use crate::{
-        doctor::finding::Severity,
-        run::{RunOptions, settings::SettingValues},
-    };
+    use crate::run::{RunOptions, settings::SettingValues};
 
     #[test]
     fn ipv6_addresses_have_brackets() {
@@ -200,14 +254,14 @@ mod tests {
             ("ETCD_ADVERTISE_CLIENT_URLS", url),
         ];
         let variables = variables.map(|(name, text)| (name.to_owned(), text.to_owned()));
-        let values = SettingValues::read(&RunOptions::default(), variables).unwrap();
+        let values = SettingValues::read(&RunOptions::default(), &variables).unwrap();
         let addresses = addresses(&values.settings().unwrap());
-        let expected = ("[::1]:2379".to_owned(), "--listen-client-urls");
+        let expected = ("[::1]:2379".to_owned(), "--listen-client-urls".to_owned());
         assert!(addresses.contains(&expected), "{addresses:?}");
     }
 
-    #[test]
-    fn port_with_two_uses_is_reported() {
+    #[tokio::test]
+    async fn port_with_two_uses_is_reported() {
         // Nothing else uses this address, so the port stays free.
         let unused = TcpListener::bind("127.0.0.2:0").unwrap();
         let address = unused.local_addr().unwrap().to_string();
@@ -218,8 +272,8 @@ mod tests {
             ("CATENA_GATEWAY_LISTEN", address.as_str()),
         ];
         let variables = variables.map(|(name, text)| (name.to_owned(), text.to_owned()));
-        let values = SettingValues::read(&RunOptions::default(), variables).unwrap();
-        let findings = ports(&values.settings().unwrap());
+        let values = SettingValues::read(&RunOptions::default(), &variables).unwrap();
+        let findings = ports(&values.settings().unwrap(), true).await;
         let severities: Vec<Severity> = findings.iter().map(|found| found.severity).collect();
         assert_eq!(severities, [Severity::Ok, Severity::Failure]);
         let detail = &findings[1].detail;

@@ -1,14 +1,14 @@
 //! `catena doctor`: checks that this machine and the store can run what `catena run` would start
 //! with the same arguments.
 //!
-//! Each check returns a [`Finding`](finding::Finding): the severity, a description, and what to do
+//! Each check returns a [`Finding`](catena_app::module::Finding): the severity, a description, and what to do
 //! about it. No check changes anything, apart from a temporary file that is written to measure the
 //! disk.
 
 mod command;
-mod finding;
 mod http;
 mod machine;
+mod quota;
 mod store;
 
-pub(crate) use command::main;
+pub(crate) use command::run;

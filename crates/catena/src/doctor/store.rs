@@ -3,15 +3,13 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use catena_app::module::{Finding, Severity};
 use catena_client::{Kv, request};
 use catena_server::Url;
 use catena_text::without_user;
 use tokio::time::timeout;
 
-use super::{
-    finding::{Finding, Severity},
-    http::{HealthResponse, get},
-};
+use super::http::{HealthResponse, get};
 use crate::remote_store::{PERMISSION_DENIED, RemoteStore};
 
 /// Timeout of a health check. A member that has lost its leader needs some seconds to report that.
@@ -135,7 +133,10 @@ fn quorum(healthy: usize, answered: usize) -> Finding {
         ),
         _ => Finding::ok(
             "quorum",
-            format!("all {answered} members that answer serve linearizable reads"),
+            match answered {
+1 => "the member serves linearizable reads; to check the others too, list them in --endpoints".to_owned(),
+_ => format!("all {answered} members that answer serve linearizable reads"),
+},
         ),
     }
 }

@@ -1,9 +1,9 @@
 //! The flags of `catena register`, and their validation.
 
-use std::{collections::BTreeMap, ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
+use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use catena_app::instance_id;
+use catena_app::{instance_id, module};
 use catena_middleware::lifecycle::PROPAGATION;
 use catena_registry::{
     Endpoint, Instance, RegisterOptions, RegistryOptions, ServiceName, Status, WEIGHT_DEFAULT,
@@ -14,10 +14,7 @@ use catena_registry::{
 use catena_telemetry::log::{Format, LogConfig};
 
 use super::health::{HealthCheck, Method};
-use crate::{
-    remote_store::{RemoteStore, TlsFiles},
-    run::settings::parse_layouts,
-};
+use crate::remote_store::{RemoteStore, TlsFiles};
 
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
 const DEFAULT_HEALTH_INTERVAL: Duration = Duration::from_secs(2);
@@ -175,7 +172,9 @@ impl Options {
         instance.status = Status::Starting;
         let version = given(self.service_version.as_deref());
         instance.version = version.unwrap_or_default().to_owned();
-        let labels = parse("--labels", Some(&self.labels.join(",")), labels)?;
+        let labels = parse("--labels", Some(&self.labels.join(",")), |text| {
+            module::parse::labels(text).map_err(anyhow::Error::msg)
+        })?;
         instance.metadata = labels.unwrap_or_default();
         let weight = parse("--weight", self.weight.as_deref(), weight)?;
         instance.weight = weight.unwrap_or(WEIGHT_DEFAULT);
@@ -187,7 +186,9 @@ impl Options {
     fn registration(&self) -> Result<RegisterOptions> {
         let mut options = RegisterOptions::default();
         options.ttl = parse("--ttl", self.ttl.as_deref(), ttl)?.unwrap_or(options.ttl);
-        let layouts = parse("--layouts", self.layouts.as_deref(), parse_layouts)?;
+        let layouts = parse("--layouts", self.layouts.as_deref(), |text| {
+            module::parse::layouts(text).map_err(anyhow::Error::msg)
+        })?;
         options.layouts = layouts.unwrap_or(options.layouts);
         Ok(options)
     }
@@ -252,17 +253,6 @@ fn name(text: &str) -> Result<String> {
          and last"
     );
     Ok(text.to_owned())
-}
-
-fn labels(text: &str) -> Result<BTreeMap<String, String>> {
-    let mut labels = BTreeMap::new();
-    for label in catena_text::list(text) {
-        let pair = label.split_once('=').filter(|(name, _)| !name.is_empty());
-        let (name, value) = pair.context("expected NAME=VALUE, such as track=canary")?;
-        let earlier = labels.insert(name.trim().to_owned(), value.trim().to_owned());
-        ensure!(earlier.is_none(), "the label {name:?} is set twice");
-    }
-    Ok(labels)
 }
 
 fn weight(text: &str) -> Result<u32> {

@@ -1,19 +1,19 @@
 //! The command itself: starts the store and the services, and stops them in order.
 
-use std::{io::IsTerminal, pin::pin, process::ExitCode};
+use std::{io::IsTerminal, pin::pin, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result};
-use catena_telemetry::log;
+use catena_app::{Health, module::variables};
+use catena_telemetry::log::{self, LevelControl};
 
 use super::{
-    live::LogLevels,
     process::Process,
     report,
     settings::{RunOptions, RunSettings, SettingValues},
     store::Store,
 };
 use crate::{
-    config, notify,
+    notify,
     shutdown::{StopRequest, StopRequests},
 };
 
@@ -24,14 +24,21 @@ Examples:
   catena run user gateway --registry embedded  Run a store and both services in one process, with data in ./default.etcd and ./users.db
   catena run services.toml                     Run the services that the file lists: services = [\"user\", \"gateway\"]
   catena run gateway --endpoints http://10.0.0.1:2379,http://10.0.0.2:2379
-  catena run user gateway --registry embedded --name a --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380
-  CATENA_USER_DATABASE=postgres://user:password@db/users catena run user";
+  CATENA_USER_DATABASE=postgres://user:password@db/users catena run user
+
+On each of three machines in a trusted network, with its own --name:
+  catena run user chat gateway --registry embedded --insecure --gateway-listen :8080 --user-database store: \\
+    --name a --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380";
+
+/// How long a process with a member waits for its services to become ready, before it reports that
+/// it has started.
+const READINESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs until a signal, or until an embedded store member stops.
 pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
     let settings = read_values(options)?.settings()?;
-    let log_levels = LogLevels::new(log::init(&settings.log)?);
-    let ended = run_until_stopped(settings, log_levels);
+    let log_level = log::init(&settings.log)?;
+    let ended = run_until_stopped(settings, log_level);
     match ended {
         // On a terminal, the error is printed as plain text instead.
         Err(error) if !std::io::stderr().is_terminal() => {
@@ -45,15 +52,14 @@ pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
 
 /// Reads the settings from the command line, the environment and the file.
 pub(crate) fn read_values(options: &RunOptions) -> Result<SettingValues> {
-    let variables = config::variables().map_err(anyhow::Error::msg)?;
-    SettingValues::read(options, variables)
+    SettingValues::read(options, &variables().map_err(anyhow::Error::msg)?)
 }
 
 #[tokio::main]
-async fn run_until_stopped(settings: RunSettings, log_levels: LogLevels) -> Result<ExitCode> {
+async fn run_until_stopped(settings: RunSettings, log_level: LevelControl) -> Result<ExitCode> {
     let mut requests = StopRequests::listen().context("cannot listen for signals")?;
     let process = tokio::select! {
-        process = Process::start(settings, log_levels) => process.context("failed to start")?,
+        process = Process::start(settings, log_level) => process.context("failed to start")?,
         // Nothing is served before the start has finished, so the process can exit at once.
         request = requests.next() => request.end_process(),
     };
@@ -67,8 +73,10 @@ pub(crate) async fn serve(
     requests: &mut StopRequests,
     ready: impl FnOnce(),
 ) -> Result<ExitCode> {
-    let (store, services) = process.into_parts();
-    let mut cause = wait_for_stop(&store, requests, ready).await;
+    let Process {
+        store, services, ..
+    } = process;
+    let mut cause = wait_for_stop(&store, services.app().health(), requests, ready).await;
     tracing::info!("shutting down");
     notify::send_state(notify::STOPPING);
     let mut shutdown = pin!(services.shut_down());
@@ -120,11 +128,22 @@ enum StopCause {
 
 async fn wait_for_stop(
     store: &Store,
+    health: Health,
     requests: &mut StopRequests,
     ready: impl FnOnce(),
 ) -> StopCause {
+    let started = async {
+        store.ready().await;
+        if store.is_embedded() {
+            let mut checks = health.subscribe();
+            let passed = checks.wait_for(|checks| checks.values().all(Option::is_none));
+            let _late = tokio::time::timeout(READINESS_TIMEOUT, passed)
+                .await
+                .is_err();
+        }
+    };
     tokio::select! {
-        () = store.ready() => {}
+        () = started => {}
         ended = store.member_stopped() => return StopCause::MemberStopped(ended),
         request = requests.next() => return StopCause::Requested(request),
     }

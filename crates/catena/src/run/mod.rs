@@ -1,5 +1,4 @@
-//! `catena run`: runs the user service, the gateway and the chat service on a store, which is
-//! remote or embedded in the same process.
+//! `catena run`: runs built-in services on a store, which is remote or embedded in the same process.
 //!
 //! ```text
 //!   catena run user ──registers──► store ◄──follows── catena run gateway
@@ -7,23 +6,18 @@
 //!         └────────────── load-balanced calls ─────────────┘
 //! ```
 //!
-//! No service waits for the store when it starts. The user service serves while its registration is
-//! retried, and `/readyz` reports the state; the gateway answers 503 until it knows an instance. If
-//! both run in one process, the gateway calls the user service without a socket. The first signal
-//! starts an orderly shutdown, and the second one ends the process at once.
+//! The store need not answer when the services start; `/readyz` reports what each still lacks. The
+//! first signal starts an orderly shutdown, and the second one ends the process at once.
 
-mod chat;
 mod command;
-mod context;
-mod gateway;
-pub(crate) mod live;
+mod documents;
+pub(crate) mod explain;
 mod process;
 pub(crate) mod report;
 pub(crate) mod routes;
 pub(crate) mod settings;
 mod store;
-mod user;
 
 pub(crate) use command::{EXAMPLES, main, read_values, serve};
 pub(crate) use process::Process;
-pub(crate) use settings::{RunOptions, explain};
+pub(crate) use settings::RunOptions;

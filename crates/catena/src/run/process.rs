@@ -1,119 +1,83 @@
-//! Everything that one process runs: an embedded store member, if there is one, and the services.
+//! [`Process`]: the services of one process, and its store.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::time::Duration;
 
 use anyhow::Result;
-use catena_client::Kv;
-
-use super::{
-    chat::ChatServer,
-    context::ServiceContext,
-    gateway::GatewayServer,
-    live::LogLevels,
-    settings::{RunSettings, Service},
-    store::Store,
-    user::UserServer,
+use catena_app::{
+    App, Registry,
+    module::{Host, Module},
 };
+use catena_telemetry::log::LevelControl;
+use tokio_util::task::AbortOnDropHandle;
 
-/// Everything that one process runs.
+use super::{settings::RunSettings, store::Store};
+use crate::modules;
+
+/// Interval between checks whether the store answers.
+const STORE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Everything that one process runs. The services must stop before the store.
 pub(crate) struct Process {
-    store: Store,
-    services: Services,
-}
-
-/// The services of one process.
-pub(crate) struct Services {
-    context: ServiceContext,
-    user: Option<UserServer>,
-    gateway: Option<GatewayServer>,
-    chat: Option<ChatServer>,
-}
-
-impl Services {
-    async fn start(
-        store: &Store,
-        kv: Arc<dyn Kv>,
-        settings: &RunSettings,
-        log_levels: LogLevels,
-    ) -> Result<Self> {
-        let context = ServiceContext::new(kv, settings, log_levels, store.address()).await?;
-        let mut services = Self {
-            context,
-            user: None,
-            gateway: None,
-            chat: None,
-        };
-        match services.start_all(settings).await {
-            Ok(()) => Ok(services),
-            Err(error) => {
-                services.shut_down().await;
-                Err(error)
-            }
-        }
-    }
-
-    async fn start_all(&mut self, settings: &RunSettings) -> Result<()> {
-        let runs = |service| settings.services.contains(&service);
-        if runs(Service::User) {
-            self.user = Some(UserServer::start(&self.context, &settings.user).await?);
-        }
-        if runs(Service::Gateway) {
-            let user = self.user.as_ref();
-            self.gateway = Some(GatewayServer::start(&self.context, settings, user).await?);
-        }
-        if runs(Service::Chat) {
-            self.chat = Some(ChatServer::start(&self.context, &settings.chat).await?);
-        }
-        Ok(())
-    }
-
-    /// Shuts the services down in order, and closes the database after the last request.
-    pub(crate) async fn shut_down(self) {
-        self.context.app.shut_down().await;
-        if let Some(user) = self.user {
-            user.close().await;
-        }
-    }
+    pub(crate) store: Store,
+    pub(super) services: Host,
+    /// The services, in the order of their start, with their URLs.
+    pub(crate) urls: Vec<(&'static dyn Module, String)>,
+    pub(super) _store_watcher: AbortOnDropHandle<()>,
 }
 
 impl Process {
-    /// Starts everything. Waits only for local files and listeners, not for the store or other
-    /// services.
-    pub(crate) async fn start(settings: RunSettings, log_levels: LogLevels) -> Result<Self> {
+    /// Starts everything. The store and other services need not answer yet.
+    pub(crate) async fn start(settings: RunSettings, log_level: LevelControl) -> Result<Self> {
         // Servers derive their limit of connections from it.
         catena_server::raise_descriptor_limit();
-        let (store, kv) = Store::open(settings.store.clone()).await?;
-        match Services::start(&store, kv, &settings, log_levels).await {
-            Ok(services) => Ok(Self { store, services }),
+        let (store, kv) = Store::open(settings.store).await?;
+        let app = match App::with_store(kv, settings.app) {
+            Ok(app) => app,
             Err(error) => {
                 store.stop().await;
-                Err(error)
+                return Err(error.into());
+            }
+        };
+        let watcher = watch_store(app.registry(), store.address(), store.is_embedded());
+        let mut process = Self {
+            store,
+            services: Host::new(app, settings.values, modules::all(), log_level),
+            urls: Vec::new(),
+            _store_watcher: AbortOnDropHandle::new(tokio::spawn(watcher)),
+        };
+        for module in settings.services {
+            match process.services.start(module).await {
+                Ok(url) => process.urls.push((module, url)),
+                Err(error) => {
+                    process.services.shut_down().await;
+                    process.store.stop().await;
+                    return Err(error.into());
+                }
             }
         }
+        Ok(process)
     }
+}
 
-    /// The store that the services use.
-    pub(crate) fn store(&self) -> &Store {
-        &self.store
-    }
-
-    /// The address of the user service, if it runs in this process.
-    pub(crate) fn user(&self) -> Option<SocketAddr> {
-        self.services.user.as_ref().map(UserServer::address)
-    }
-
-    /// The URL of the gateway, if it runs in this process.
-    pub(crate) fn gateway(&self) -> Option<String> {
-        self.services.gateway.as_ref().map(GatewayServer::url)
-    }
-
-    /// The address of the chat service, if it runs in this process.
-    pub(crate) fn chat(&self) -> Option<SocketAddr> {
-        self.services.chat.as_ref().map(ChatServer::address)
-    }
-
-    /// Splits into the store and the services, which must stop before it.
-    pub(crate) fn into_parts(self) -> (Store, Services) {
-        (self.store, self.services)
+/// Prints a line when the store stops answering, and another one when it answers again.
+async fn watch_store(registry: Registry, address: String, is_embedded: bool) {
+    let remedy = match is_embedded {
+        true => {
+            "It needs a majority of its members: start the others, or check the network between them"
+        }
+        false => "If it is not running, start it, or set its address with --endpoints",
+    };
+    let wait_for = async |is_up: bool| {
+        while registry.is_store_up() != is_up {
+            tokio::time::sleep(STORE_CHECK_INTERVAL).await;
+        }
+    };
+    loop {
+        wait_for(false).await;
+        crate::print(&format!(
+            "waiting for the store at {address}: it does not answer. {remedy}. The services keep running meanwhile"
+        ));
+        wait_for(true).await;
+        crate::print(&format!("the store at {address} answers"));
     }
 }

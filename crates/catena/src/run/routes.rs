@@ -5,18 +5,17 @@ use std::{borrow::Cow, process::ExitCode};
 use anyhow::{Context, Result};
 use axum::http::Request;
 use catena_gateway::{
-    MIDDLEWARE,
+    GatewayModule, MIDDLEWARE, annotated_routes,
     routes::{TABLE, matches},
     routing::{RouteRow, RoutingSettings},
 };
 
 use super::{
-    live::gateway_routes,
-    read_values,
+    documents, read_values,
     report::table,
     settings::{RunOptions, RunSettings},
-    store::Store,
 };
+use crate::modules;
 
 /// The beginnings of paths that the gateway serves only with a flag.
 const FLAGS: [(&str, &str); 3] = [
@@ -88,8 +87,14 @@ fn print_route(routes: &RoutingSettings, request: &Request<()>) {
 
 #[tokio::main(flavor = "current_thread")]
 async fn read_routes(settings: RunSettings) -> Result<(RoutingSettings, Vec<String>)> {
-    let (store, kv) = Store::open_running(&settings.store, "this command").await?;
-    gateway_routes(kv, &settings, &store.address()).await
+    let read = documents::read(
+        &GatewayModule,
+        &settings,
+        "this command",
+        GatewayModule::read_tables,
+    );
+    let stored = read.await?.context("the gateway follows no documents")?;
+    Ok((stored.documents.tables.routes.clone(), stored.rejected))
 }
 
 impl RoutesOptions {
@@ -138,12 +143,24 @@ fn configured(rows: Vec<RouteRow>) -> Vec<[String; 6]> {
 
 /// The routes that the gateway serves itself.
 fn built_in() -> impl Iterator<Item = [String; 6]> {
-    TABLE.iter().map(|route| {
+    let annotated = modules::all().iter().flat_map(|module| {
+        // A gateway does not start with invalid annotations.
+        let routes = annotated_routes(module.descriptors(), module.grpc_services());
+        routes
+            .unwrap_or_default()
+            .into_iter()
+            .map(|(method, path, grpc)| {
+                let target = format!("{} {grpc}", module.name());
+                [&*method, "*", &path, "", &target, ""].map(str::to_owned)
+            })
+    });
+    let own = TABLE.iter().map(|route| {
         let mut flags = FLAGS.iter();
         let flag = flags.find(|(beginning, _)| route.path.starts_with(beginning));
         let flag = flag.map_or("", |(_, flag)| *flag);
         [route.method, "*", route.path, flag, "built in", ""].map(str::to_owned)
-    })
+    });
+    own.chain(annotated)
 }
 
 fn with_titles(mut rows: Vec<[String; 6]>) -> Vec<[String; 6]> {

@@ -4,7 +4,6 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, Result};
-use catena_redis::RedisUrl;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until},
@@ -15,7 +14,10 @@ use super::{
     ports, report,
     supervisor::{ProcessEvent, STOP_TIMEOUT, StopLevel, Supervisor},
 };
-use crate::shutdown::StopRequests;
+use crate::{
+    local::{self, ServiceFlags},
+    shutdown::StopRequests,
+};
 
 /// Events that can wait to be printed: a few for each of up to fourteen processes, so that none of
 /// them waits for the terminal.
@@ -47,20 +49,8 @@ pub(crate) struct UpOptions {
     )]
     pub(super) first_port: u16,
 
-    /// HTTP port of the first gateway; each further gateway uses the next port. 0 selects free
-    /// ports
-    #[arg(long, value_name = "PORT", default_value_t = 8080)]
-    pub(super) http_port: u16,
-
-    /// gRPC port of the first user service; each further one uses the next port. 0 selects free
-    /// ports
-    #[arg(long, value_name = "PORT", default_value_t = 50051)]
-    pub(super) grpc_port: u16,
-
-    /// gRPC port of the first chat service; each further one uses the next port [default: a free
-    /// port for each]
-    #[arg(long, value_name = "PORT")]
-    pub(super) chat_port: Option<u16>,
+    #[command(flatten)]
+    pub(super) services: ServiceFlags,
 
     /// Serve the gateways over HTTPS, with a certificate for localhost that is created in the data
     /// directory
@@ -72,10 +62,6 @@ pub(crate) struct UpOptions {
     /// configuration documents of the application named `auth`
     #[arg(long, value_name = "FILE", conflicts_with = "members_only")]
     pub(super) auth: Option<String>,
-
-    /// Redis server for the gateways, as for `catena run gateway`
-    #[arg(long, value_name = "URL", conflicts_with = "members_only")]
-    pub(super) gateway_redis: Option<RedisUrl>,
 
     /// Start only the store members, without services
     #[arg(long, conflicts_with = "etcd")]
@@ -89,6 +75,7 @@ pub(crate) struct UpOptions {
 
 /// Runs the cluster until a signal, then stops it.
 pub(crate) fn main(options: UpOptions) -> Result<ExitCode> {
+    local::warn_about_variables("up");
     let plan = Plan::new(&options)?;
     plan.check_ports()?;
     plan.prepare()?;

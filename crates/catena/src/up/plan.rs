@@ -9,15 +9,17 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use catena_app::module::Source;
 use catena_runtime::{Disk, SystemDisk};
 
 use super::{
     UpOptions,
     certificate::DevelopmentCertificate,
     ports::member_ports,
+    report::has_column,
     spec::{MemberSpec, ProcessSpec, ServiceSpec, StoreKind},
 };
-use crate::config::syntax;
+use crate::{config::syntax, modules};
 
 const DEFAULT_MEMBERS: u8 = 3;
 
@@ -78,7 +80,10 @@ impl Plan {
             StoreKind::Catena | StoreKind::Etcd(_) => members(options, count, &data_dir, &store)?,
         };
         let services = match options.members_only {
-            true => Vec::new(),
+            true => match options.services.first_setting() {
+                Some(flag) => bail!("--{flag} cannot be used with --members-only"),
+                None => Vec::new(),
+            },
             false => services(options, count, &data_dir)?,
         };
         Ok(Self {
@@ -113,7 +118,7 @@ impl Plan {
         if self.store != StoreKind::Catena {
             let endpoints = self.endpoints();
             processes.extend(self.services.iter().map(|services| {
-                let mut args = services.args(&self.data_dir);
+                let mut args = services.args();
                 args.push(format!("--endpoints={endpoints}"));
                 ProcessSpec {
                     name: services.name.clone(),
@@ -132,7 +137,7 @@ impl Plan {
         let (program, mut args) = match (&self.store, services) {
             (StoreKind::Etcd(program), _) => (Some(program.clone()), Vec::new()),
             (StoreKind::Catena | StoreKind::External(_), Some(services)) => {
-                let mut args = services.args(&self.data_dir);
+                let mut args = services.args();
                 args.push("--registry=embedded".to_owned());
                 (None, args)
             }
@@ -152,10 +157,16 @@ impl Plan {
     /// Checks that every port is free and has only one use, before anything is started.
     pub(super) fn check_ports(&self) -> Result<()> {
         let ports = self.ports();
+        let flags = modules::all()
+            .iter()
+            .filter_map(|module| module.port_flag());
+        let flags = flags.fold("--first-port".to_owned(), |flags, flag| {
+            format!("{flags}, --{}", flag.name)
+        });
         let shared = shared_ports(&ports);
         ensure!(
             shared.is_empty(),
-            "nothing was started:\n  {}\nChoose other ports with --first-port, --http-port, --grpc-port and --chat-port.",
+            "nothing was started:\n  {}\nChoose other ports with {flags}.",
             shared.join("\n  ")
         );
         let mut unavailable = Vec::new();
@@ -169,7 +180,7 @@ impl Plan {
         }
         ensure!(
             unavailable.is_empty(),
-            "nothing was started:\n  {}\nStop the programs that use these ports (perhaps another `catena up`, or etcd), or choose other ports with --first-port, --http-port, --grpc-port and --chat-port.",
+            "nothing was started:\n  {}\nStop the programs that use these ports (perhaps another `catena up`, or etcd), or choose other ports with {flags}.",
             unavailable.join("\n  ")
         );
         Ok(())
@@ -185,12 +196,13 @@ impl Plan {
             ]
         });
         let services = self.services.iter().flat_map(|services| {
-            let name = &services.name;
-            [
-                (services.http_port, format!("{name}, gateway")),
-                (services.grpc_port, format!("{name}, user service")),
-                (services.chat_port, format!("{name}, chat service")),
-            ]
+            let ports = services.ports.iter().zip(modules::all());
+            ports.map(|(port, module)| {
+                (
+                    *port,
+                    format!("{}, {}", services.name, module.title().to_lowercase()),
+                )
+            })
         });
         members.chain(services).collect()
     }
@@ -305,9 +317,14 @@ fn flags(member: &MemberSpec, cluster: &str) -> Vec<String> {
 /// The services, on consecutive ports. If the first port is 0, free ports are selected, so that
 /// `catena up` can print them.
 fn services(options: &UpOptions, count: u8, data_dir: &Path) -> Result<Vec<ServiceSpec>> {
-    if let Some(url) = &options.gateway_redis {
-        url.check().context("invalid value for --gateway-redis")?;
-    }
+    let values = options.services.values(data_dir)?;
+    // The processes inherit the variables.
+    let flags = values
+        .iter()
+        .filter(|setting| setting.source == Source::Flag);
+    let flags: Vec<String> = flags
+        .map(|setting| format!("--{}={}", setting.flag(), setting.text))
+        .collect();
     // Selected ports stay in use until the end of this function, so that they differ.
     let mut listeners = Vec::new();
     let mut port = |first: u16, index: u8| -> Result<u16> {
@@ -326,16 +343,17 @@ fn services(options: &UpOptions, count: u8, data_dir: &Path) -> Result<Vec<Servi
         .then(|| DevelopmentCertificate::new(options.data_dir.join(TLS_DIR)));
     let service = |index: u8| -> Result<ServiceSpec> {
         let name = format!("services{}", index + 1);
+        let ports = modules::all()
+            .iter()
+            .map(|module| match options.services.port(*module) {
+                0 if !has_column(*module) => Ok(0),
+                first => port(first, index),
+            });
         Ok(ServiceSpec {
-            http_port: port(options.http_port, index)?,
-            grpc_port: port(options.grpc_port, index)?,
-            chat_port: match options.chat_port {
-                Some(first) => port(first, index)?,
-                None => 0,
-            },
+            ports: ports.collect::<Result<_>>()?,
             certificate: certificate.clone(),
             auth: options.auth.clone(),
-            redis: options.gateway_redis.clone(),
+            flags: flags.clone(),
             log: data_dir.join(format!("{name}.log")),
             name,
         })

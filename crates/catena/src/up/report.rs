@@ -1,17 +1,15 @@
 //! The messages of `catena up`.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
+
+use catena_app::module::{Examples, Module};
 
 use super::{
     plan::Plan,
     spec::{MemberSpec, ServiceSpec, StoreKind},
     supervisor::{ProcessEvent, StopLevel},
 };
-use crate::{
-    run::{self, report::Examples},
-    server::shell_quoted,
-    shutdown::StopRequest,
-};
+use crate::{local, modules, run, server::shell_quoted, shutdown::StopRequest};
 
 pub(super) fn starting(plan: &Plan) -> String {
     let dir = plan.data_dir.display();
@@ -120,35 +118,56 @@ pub(super) fn ready(plan: &Plan, removed: &[String]) -> String {
         StoreKind::External(endpoints) => endpoints.clone(),
         StoreKind::Catena | StoreKind::Etcd(_) => endpoints(members.iter().copied()),
     };
-    let mut lines = vec![
+    let commands = vec![
         format!("etcdctl --endpoints={endpoints} put greeting hello"),
         format!("etcdctl --endpoints={endpoints} get greeting"),
         format!("etcdctl --endpoints={endpoints} endpoint status -w table"),
     ];
-    let mut chat_page = String::new();
-    if let Some(services) = running_services(plan, removed).next() {
-        chat_page = format!(
-            "\n{}\n",
-            run::report::chat_page_line(&services.gateway_url())
-        );
-        let examples = Examples {
-            gateway: &services.gateway_url(),
-            curl: &services.curl(),
-            user: &format!("127.0.0.1:{}", services.grpc_port),
-            endpoints: &endpoints,
-            has_auth: services.auth.is_some(),
-        };
-        lines.extend(examples.commands());
-    }
+    let examples = match running_services(plan, removed).next() {
+        Some(services) => examples(services, endpoints, commands),
+        None => format!("  {}\n", commands.join("\n  ")),
+    };
+    let others = modules::all().iter().filter(|module| !has_column(**module));
+    let others: Vec<&str> = others.map(|module| module.name()).collect();
+    let others = match plan.services.is_empty() {
+        true => String::new(),
+        false => format!(
+            "Further services: {} (`catena ctl svc ls NAME` lists their addresses)\n",
+            others.join(", ")
+        ),
+    };
     format!(
-        "\n{}\n{subject} are ready. Try:\n\n  {}\n{chat_page}\nCtrl-C stops {}; run the same command to start again with the same data.",
+        "\n{}{others}\n{subject} are ready. Try:\n\n{examples}\nCtrl-C stops {}; run the same command to start again with the same data.",
         run::report::table(&rows(plan, &members, removed)),
-        lines.join("\n  "),
         match plan.store {
             StoreKind::External(_) => "the services",
             StoreKind::Catena | StoreKind::Etcd(_) => "the cluster",
         }
     )
+}
+
+fn examples(services: &ServiceSpec, endpoints: String, commands: Vec<String>) -> String {
+    let examples = Examples {
+        gateway: services.gateway_url(),
+        curl: services.curl(),
+        token: match services.auth {
+            Some(_) => " -H 'authorization: Bearer TOKEN'",
+            None => "",
+        },
+        endpoints,
+        commands,
+        ..Examples::default()
+    };
+    local::examples(examples, |name| {
+        let mut ports = services.ports.iter().zip(modules::all());
+        let port = ports.find(|(_, module)| module.name() == name);
+        format!("127.0.0.1:{}", port.map_or(0, |(port, _)| *port))
+    })
+}
+
+/// Whether the table shows the addresses of a service: it does if they are fixed by default.
+pub(super) fn has_column(module: &dyn Module) -> bool {
+    module.port_flag().is_some_and(|flag| flag.default != 0)
 }
 
 /// The services that are running.
@@ -167,44 +186,30 @@ fn running_services<'a>(
 }
 
 /// One row per process. Services that run in a member's process are in the member's row.
-fn rows(plan: &Plan, members: &[&MemberSpec], removed: &[String]) -> Vec<[String; 6]> {
-    let titles = [
-        "PROCESS",
-        "CLIENTS",
-        "PEERS",
-        "GATEWAY",
-        "USER SERVICE",
-        "LOG",
-    ];
-    let mut rows = vec![titles.map(str::to_owned)];
+fn rows(plan: &Plan, members: &[&MemberSpec], removed: &[String]) -> Vec<Vec<String>> {
+    let columns = || {
+        modules::all()
+            .iter()
+            .enumerate()
+            .filter(|(_, module)| has_column(**module))
+    };
     let none = || "-".to_owned();
-    let run_in_members = plan.store == StoreKind::Catena;
+    let row = |first: [String; 3], services: Option<&ServiceSpec>, log: &Path| {
+        let urls = columns().map(|(index, _)| services.map_or_else(none, |own| own.url(index)));
+        let cells = first.into_iter().chain(urls);
+        cells.chain([log.display().to_string()]).collect()
+    };
+    let mut titles = ["PROCESS", "CLIENTS", "PEERS"].map(str::to_owned).to_vec();
+    titles.extend(columns().map(|(_, module)| module.title().to_uppercase()));
+    titles.push("LOG".to_owned());
+    let mut rows = vec![titles];
     let mut services = running_services(plan, removed);
     for member in members {
-        let own = if run_in_members {
-            services.next()
-        } else {
-            None
-        };
-        rows.push([
-            member.name.clone(),
-            member.client_url(),
-            member.peer_url(),
-            own.map_or_else(none, ServiceSpec::gateway_url),
-            own.map_or_else(none, ServiceSpec::user_url),
-            member.log.display().to_string(),
-        ]);
+        let own = (plan.store == StoreKind::Catena).then(|| services.next());
+        let first = [member.name.clone(), member.client_url(), member.peer_url()];
+        rows.push(row(first, own.flatten(), &member.log));
     }
-    rows.extend(services.map(|services| {
-        [
-            services.name.clone(),
-            none(),
-            none(),
-            services.gateway_url(),
-            services.user_url(),
-            services.log.display().to_string(),
-        ]
-    }));
+    rows.extend(services.map(|own| row([own.name.clone(), none(), none()], Some(own), &own.log)));
     rows
 }
 

@@ -1,14 +1,9 @@
 //! The processes of a local cluster, and the store that they use.
 
-use std::path::{Path, PathBuf};
-
-use catena_redis::RedisUrl;
+use std::path::PathBuf;
 
 use super::certificate::DevelopmentCertificate;
-use crate::server::shell_quoted;
-
-/// File name of the user database. All user services share it, since they run on one machine.
-const USER_DATABASE: &str = "users.db";
+use crate::{modules, server::shell_quoted};
 
 /// Which store the services use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,25 +21,33 @@ pub(super) enum StoreKind {
 pub(super) struct ServiceSpec {
     /// Name of their process, if they have their own.
     pub(super) name: String,
-    pub(super) http_port: u16,
-    pub(super) grpc_port: u16,
-    /// 0 means any free port.
-    pub(super) chat_port: u16,
+    /// The port of each service of [`modules::all`]; 0 means any free port.
+    pub(super) ports: Vec<u16>,
     /// The certificate of the gateway, if it serves HTTPS.
     pub(super) certificate: Option<DevelopmentCertificate>,
     /// The value of `--auth`, if requests need a token.
     pub(super) auth: Option<String>,
-    /// The Redis server of the gateway.
-    pub(super) redis: Option<RedisUrl>,
+    /// Further flags of `catena run`.
+    pub(super) flags: Vec<String>,
     pub(super) log: PathBuf,
 }
 
 impl ServiceSpec {
-    pub(super) fn gateway_url(&self) -> String {
-        match &self.certificate {
-            Some(_) => format!("https://localhost:{}", self.http_port),
-            None => format!("http://127.0.0.1:{}", self.http_port),
+    /// The URL of the service at an index of [`modules::all`].
+    pub(super) fn url(&self, index: usize) -> String {
+        let port = self.ports[index];
+        match (modules::all()[index].is_entry_point(), &self.certificate) {
+            (true, Some(_)) => format!("https://localhost:{port}"),
+            (true, None) => format!("http://127.0.0.1:{port}"),
+            (false, _) => format!("grpc://127.0.0.1:{port}"),
         }
+    }
+
+    pub(super) fn gateway_url(&self) -> String {
+        let gateway = modules::all()
+            .iter()
+            .position(|module| module.is_entry_point());
+        gateway.map(|index| self.url(index)).unwrap_or_default()
     }
 
     /// The command that calls the gateway.
@@ -55,35 +58,24 @@ impl ServiceSpec {
         }
     }
 
-    pub(super) fn user_url(&self) -> String {
-        format!("grpc://127.0.0.1:{}", self.grpc_port)
-    }
-
     /// The arguments of `catena run` for these services, without those for the store.
-    pub(super) fn args(&self, data_dir: &Path) -> Vec<String> {
-        let mut args = vec![
-            "run".to_owned(),
-            "user".to_owned(),
-            "gateway".to_owned(),
-            "chat".to_owned(),
-            format!("--user-listen=127.0.0.1:{}", self.grpc_port),
-            format!(
-                "--user-database=sqlite:{}",
-                data_dir.join(USER_DATABASE).display()
-            ),
-            format!("--gateway-listen=127.0.0.1:{}", self.http_port),
-            format!("--chat-listen=127.0.0.1:{}", self.chat_port),
-        ];
-        if let Some(tls) = &self.certificate {
-            args.push(format!(
-                "--gateway-tls-cert={}",
-                tls.certificate().display()
-            ));
-            args.push(format!("--gateway-tls-key={}", tls.key().display()));
+    pub(super) fn args(&self) -> Vec<String> {
+        let mut args = vec!["run".to_owned()];
+        args.extend(modules::all().iter().map(|module| module.name().to_owned()));
+        for (module, port) in modules::all().iter().zip(&self.ports) {
+            let name = module.name();
+            args.push(format!("--{name}-listen=127.0.0.1:{port}"));
+            if let Some(tls) = self
+                .certificate
+                .as_ref()
+                .filter(|_| module.is_entry_point())
+            {
+                args.push(format!("--{name}-tls-cert={}", tls.certificate().display()));
+                args.push(format!("--{name}-tls-key={}", tls.key().display()));
+            }
         }
         args.extend(self.auth.iter().map(|auth| format!("--auth={auth}")));
-        let redis = self.redis.iter().map(RedisUrl::expose);
-        args.extend(redis.map(|url| format!("--gateway-redis={url}")));
+        args.extend(self.flags.iter().cloned());
         args
     }
 }

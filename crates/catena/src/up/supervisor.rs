@@ -23,8 +23,7 @@ use super::{
     spec::ProcessSpec,
 };
 use crate::{
-    notify,
-    run::settings::{CONFIG_KEY_ENV, GATEWAY_REDIS_ENV},
+    local, notify,
     shutdown::{DRAIN_LINE, SUPERVISED_ENV},
 };
 
@@ -302,13 +301,10 @@ async fn stop_child(mut child: Child, stop: &watch::Receiver<StopLevel>) -> Opti
 }
 
 /// Whether a process must not get this environment variable, because it would conflict with
-/// arguments or change other settings. Secrets are passed on: the keys that decrypt documents, for
-/// which `up` has no flag, and the URL of Redis, which can contain a password.
+/// arguments or change other settings.
 fn is_removed_from_environment(variable: &str) -> bool {
     let has_prefix = variable.starts_with("ETCD_") || variable.starts_with("CATENA_");
-    // CATENA_CONFIG_KEY holds a key, and CATENA_CONFIG_KEYS the path of a file.
-    let is_secret = variable.starts_with(CONFIG_KEY_ENV) || variable == GATEWAY_REDIS_ENV;
-    has_prefix && !is_secret
+    has_prefix && !local::is_passed_on(variable)
 }
 
 fn open_log(path: &Path) -> Result<File> {
@@ -337,7 +333,7 @@ mod tests {
             "PATH",
             "CATENA_CONFIG_KEY",
             "CATENA_CONFIG_KEYS",
-            GATEWAY_REDIS_ENV,
+            "CATENA_GATEWAY_REDIS",
         ] {
             assert!(!is_removed_from_environment(name), "{name}");
         }

@@ -14,20 +14,22 @@ use super::{
     spec::ProcessSpec,
 };
 
+#[derive(clap::Parser)]
+struct CommandLine {
+    #[command(flatten)]
+    options: UpOptions,
+}
+
+fn with_flags(data_dir: &Path, flags: &[&str]) -> UpOptions {
+    let mut options = <CommandLine as clap::Parser>::parse_from([&["up"], flags].concat()).options;
+    options.data_dir = data_dir.to_owned();
+    options
+}
+
 fn options(data_dir: &Path, members: Option<u8>) -> UpOptions {
     UpOptions {
-        auth: None,
-        gateway_redis: None,
-        data_dir: data_dir.to_owned(),
         members,
-        storage_engine: "redb".to_owned(),
-        first_port: FIRST_PORT,
-        http_port: 8080,
-        grpc_port: 50051,
-        chat_port: None,
-        tls: false,
-        members_only: false,
-        etcd: None,
+        ..with_flags(data_dir, &[])
     }
 }
 
@@ -139,10 +141,7 @@ fn ports_in_use_are_reported_before_the_start() {
 #[test]
 fn port_with_two_uses_is_reported_before_the_start() {
     let dir = tempfile::tempdir().unwrap();
-    let mut options = options(dir.path(), None);
-    options.http_port = FIRST_PORT + 1;
-    options.grpc_port = 50051;
-    options.chat_port = Some(50053);
+    let options = with_flags(dir.path(), &["--http-port=2380", "--chat-port=50053"]);
     let check = |options: &UpOptions| Plan::new(options).unwrap().check_ports().unwrap_err();
     let error = check(&options).to_string();
     for port in [
@@ -152,7 +151,7 @@ fn port_with_two_uses_is_reported_before_the_start() {
         assert!(error.contains(port), "{error}");
     }
     // 0 selects a free port for each chat service.
-    options.chat_port = Some(0);
+    let options = with_flags(dir.path(), &["--http-port=2380", "--chat-port=0"]);
     let error = check(&options).to_string();
     assert_eq!(error.matches("is planned for").count(), 1, "{error}");
 }
@@ -160,12 +159,11 @@ fn port_with_two_uses_is_reported_before_the_start() {
 #[test]
 fn port_0_selects_a_free_port_for_each_service() {
     let dir = tempfile::tempdir().unwrap();
-    let mut options = options(dir.path(), None);
-    (options.http_port, options.grpc_port) = (0, 0);
+    let options = with_flags(dir.path(), &["--http-port=0", "--grpc-port=0"]);
     let services = Plan::new(&options).unwrap().services;
     let ports = services
         .iter()
-        .flat_map(|services| [services.http_port, services.grpc_port]);
+        .flat_map(|services| [services.ports[0], services.ports[1]]);
     let ports: BTreeSet<u16> = ports.collect();
     assert!(ports.len() == 6 && !ports.contains(&0), "{ports:?}");
 }
@@ -173,8 +171,7 @@ fn port_0_selects_a_free_port_for_each_service() {
 #[test]
 fn services_run_in_catena_members_or_in_own_processes() {
     let dir = tempfile::tempdir().unwrap();
-    let mut options = options(dir.path(), None);
-    options.chat_port = Some(50061);
+    let mut options = with_flags(dir.path(), &["--chat-port=50061"]);
     let names = |plan: &Plan| {
         let processes = plan.processes();
         processes

@@ -17,6 +17,9 @@ use std::{cmp::Reverse, sync::Arc};
 
 use crate::{Error, Result, documents::Document};
 
+/// The name of a document, and why its latest version is not used.
+type Rejection = (Arc<str>, Error);
+
 /// The most earlier states of the store that step 1 tries. Each costs one check of the whole
 /// configuration.
 const STATES_MAX: usize = 256;
@@ -120,7 +123,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
 
     /// Step 2. Returns the chosen versions, and why the latest version of a document is not among
     /// them, by the document's name.
-    pub(super) fn improve(mut self) -> (Vec<Arc<Document>>, Vec<(Arc<str>, Error)>) {
+    pub(super) fn improve(mut self) -> (Vec<Arc<Document>>, Vec<Rejection>) {
         let mut has_improved = true;
         while has_improved {
             has_improved = false;

@@ -19,7 +19,7 @@ use catena_middleware::{
     protocol::Protocol,
 };
 use http::{HeaderValue, Method, Request, header};
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     executor::Executor,
@@ -73,6 +73,8 @@ struct Inner {
     store: Arc<JobStore>,
     authenticator: Option<Authenticator>,
     routing: Routing,
+    /// Cancelled when the gateway has its routes and policies.
+    is_configured: CancellationToken,
 }
 
 impl Jobs {
@@ -81,7 +83,13 @@ impl Jobs {
             store: Arc::new(JobStore::new(app.kv(), app.namespace())),
             authenticator: app.authenticator(),
             routing,
+            is_configured: CancellationToken::new(),
         }))
+    }
+
+    /// Lets this gateway run jobs. Without its routes, it would store 404 as their responses.
+    pub(crate) fn enable(&self) {
+        self.0.is_configured.cancel();
     }
 
     /// The route with which clients read the state of a job.
@@ -91,7 +99,7 @@ impl Jobs {
             .with_state(self.clone())
     }
 
-    /// Runs the jobs of the namespace, together with the other gateways, until the gateway closes.
+    /// Runs the jobs of the namespace, together with the other gateways, from [`enable`](Self::enable) until the gateway closes.
     /// `router` has the gateway's own routes, with idempotency keys.
     pub(crate) fn start(&self, app: &App, router: Router, policies: Policies) {
         let executor = Executor {
@@ -101,7 +109,16 @@ impl Jobs {
             authenticator: self.0.authenticator.clone(),
         };
         let runner = Runner::new(self.0.store.clone(), executor);
-        let task = AbortOnDropHandle::new(tokio::spawn(runner.run(app.closing())));
+        let (is_configured, closing) = (self.0.is_configured.clone(), app.closing());
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+            if closing
+                .run_until_cancelled(is_configured.cancelled())
+                .await
+                .is_some()
+            {
+                runner.run(closing).await;
+            }
+        }));
         app.on_stop(async {
             if let Err(error) = task.await {
                 tracing::error!(%error, "the task that runs jobs has failed");

@@ -126,7 +126,7 @@ fn errors_of_any_deserializer_have_no_values() {
     let error = serde_json::from_value::<RoutingSettings>(routes).unwrap_err();
     let error = error.to_string();
     assert!(
-        error.contains("a URL without a path") && !error.contains("hunter2"),
+        error.contains("has no path") && !error.contains("hunter2"),
         "{error}"
     );
 }

@@ -31,6 +31,7 @@
 mod deliver;
 mod heartbeat;
 mod metrics;
+mod module;
 mod options;
 mod rate_limit;
 mod reader;
@@ -47,6 +48,8 @@ mod validate;
 use catena_middleware::error::Reason;
 
 pub use metrics::ChatMetrics;
+#[doc(hidden)]
+pub use module::ChatModule;
 pub use options::{ChatOptions, SlowReaderPolicy};
 pub use rate_limit::MESSAGES_PER_SECOND;
 pub use room_store::HISTORY_MAX;

@@ -13,6 +13,7 @@ mod cursor;
 mod grpc;
 mod kv_table;
 mod local;
+mod module;
 mod queries;
 mod server;
 mod sql_table;
@@ -25,6 +26,8 @@ use catena_middleware::error::Reason;
 #[allow(deprecated, reason = "former names")]
 pub use crate::deprecated::{Directory, Draft, Patch};
 pub use local::LocalUsers;
+#[doc(hidden)]
+pub use module::UserModule;
 pub use server::{NAME, UserOptions, UserService, check_database_url};
 pub use user_store::{User, UserFields, UserPatch, UserStore};
 

@@ -121,6 +121,4 @@ fn similar_flag_is_suggested_only_for_typos() {
         Some("initial-cluster-token")
     );
     assert_eq!(nearest("frobnicate-the-thing"), None);
-    assert_eq!(edit_distance("kitten", "sitting"), 3);
-    assert_eq!(edit_distance("", "abc"), 3);
 }

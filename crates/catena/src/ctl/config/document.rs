@@ -174,6 +174,28 @@ impl DocumentArgs {
     }
 }
 
+impl Command {
+    /// The application in which `put` publishes a document.
+    pub(in crate::ctl) fn published_application(&self) -> Option<String> {
+        match self {
+            Self::Put { name, .. } => Some(name.app.clone()),
+            _ => None,
+        }
+    }
+}
+
+/// Warns if an application has almost the name of a built-in one. Any name is valid, so nothing
+/// else reports such a typo.
+fn warn_about_similar_application(name: &str) {
+    let built_in = crate::modules::all().iter().map(|module| module.name());
+    let near = catena_app::module::nearest(name, built_in.chain(["_shared", "auth"]));
+    if let Some(near) = near.filter(|near| *near != name && !name.contains('@')) {
+        crate::print_to_stderr(format_args!(
+            "note: no built-in service follows the application {name}; did you mean {near}?"
+        ));
+    }
+}
+
 /// Runs a subcommand.
 pub(in crate::ctl) async fn run(
     center: &ConfigCenter,
@@ -192,6 +214,7 @@ pub(in crate::ctl) async fn run(
             author,
             force,
         } => {
+            warn_about_similar_application(&name.app);
             let name = name.document(namespace)?;
             let change = Change {
                 content: read_document(&file)?.into(),

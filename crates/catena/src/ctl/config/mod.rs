@@ -3,6 +3,7 @@
 
 mod document;
 mod gray;
+pub(super) mod hidden_lists;
 mod schema;
 mod seal;
 mod verdict;

@@ -6,13 +6,11 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use catena_app::module::{CONFIG_KEY_VARIABLE, parse};
 use catena_registry::config::Keyring;
 
 use super::document::{DocumentArgs, read_input};
-use crate::{
-    ctl::{auth::read_secret, private_file::create_private_file},
-    run::settings::{self, CONFIG_KEY_ENV},
-};
+use crate::ctl::{auth::read_secret, private_file::create_private_file};
 
 /// The longest secret that can be sealed.
 const SECRET_BYTES_MAX: usize = 64 * 1024;
@@ -66,10 +64,11 @@ pub(in crate::ctl) fn run(namespace: &str, command: Command) -> Result<()> {
             config_keys,
         } => {
             let name = name.document(namespace)?;
-            let keys = settings::keyring(
+            let keys = parse::keyring(
                 config_keys.as_deref(),
-                std::env::var(CONFIG_KEY_ENV).ok().as_deref(),
-            )?;
+                std::env::var(CONFIG_KEY_VARIABLE).ok().as_deref(),
+            )
+            .map_err(anyhow::Error::msg)?;
             ensure!(
                 keys.ids().next().is_some(),
                 "there is no key to seal with: create one with `catena ctl config key FILE`, and pass it with --config-keys FILE"

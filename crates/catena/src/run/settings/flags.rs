@@ -1,12 +1,14 @@
-//! The command line of `catena run`, `catena doctor` and `catena config explain`, generated from
-//! the tables of settings and of etcd's flags.
+//! The command line of `catena run`, `catena doctor` and `catena config explain`.
 
-use clap::{Arg, ArgAction, ArgMatches, Command, parser::ValueSource};
+use catena_app::{
+    Language, Settings,
+    module::{self, Key, Setting, Values, parse},
+};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::keys::{KEYS, OLD_NAMES, SettingKey};
-use crate::config::{
-    ValueKind,
-    flags::{self, Flag},
+use crate::{
+    config::flags::{self, Flag},
+    modules,
 };
 
 /// The flag for etcd's configuration file.
@@ -15,95 +17,88 @@ pub(super) const CONFIG_FILE: &str = "config-file";
 /// etcd's flags that only make sense for `catena server` itself.
 const SERVER_ONLY: [&str; 2] = [CONFIG_FILE, "version"];
 
-/// Values from the command line.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct CommandLineValues {
-    /// Settings of the services.
-    pub(crate) settings: Vec<(&'static SettingKey, String)>,
-    /// Settings of the embedded store member.
-    pub(crate) member: Vec<(&'static Flag, String)>,
-}
+#[rustfmt::skip]
+const SERVICES: Key = Key::new("services", "NAMES", "Services to run, separated by commas; the same as naming them as arguments");
+
+#[rustfmt::skip]
+const REGISTRY: Key = Key::new("registry", "STORE", "Store to register in; etcd: the cluster at --endpoints, which can be Catena or etcd; embedded: a store member in this process, configured by the flags of `catena server`")
+    .default("etcd").parse(|text| parse::one_of(text, &["embedded", "etcd"]));
 
 /// Arguments of `catena run`.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(crate) struct RunOptions {
-    /// Services to run: user, gateway, chat, or several of them; or a TOML file with settings,
-    /// which can list the services under the key `services`
-    #[arg(value_name = "SERVICE|FILE.toml")]
+    #[arg(value_name = "SERVICE|FILE.toml", help = format!(
+        "Services to run: {}, or several of them; or a TOML file with settings, which can list the services under the key `services`",
+        modules::names()
+    ))]
     pub(crate) services_or_file: Vec<String>,
 
     #[command(flatten)]
-    pub(crate) given: CommandLineValues,
+    pub(super) flags: Flags,
 }
 
-/// The flags of an embedded store member: those of `catena server` whose names no service setting
+/// The flags of all settings.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Flags(pub(super) ArgMatches);
+
+/// The defaults of the process.
+pub(super) fn defaults() -> Settings {
+    // Error texts are in Chinese for clients that send no `Accept-Language`.
+    Settings::new("catena").language(Language::Chinese)
+}
+
+/// All settings apart from those of the member, with their defaults.
+pub(crate) fn all_settings() -> Values {
+    let mut values = Values::default();
+    values.declare("", "Instance", SERVICES);
+    defaults().declare_process(&mut values);
+    values.declare("", "Store", REGISTRY);
+    for module in modules::all() {
+        module::declare(*module, &mut values);
+    }
+    values
+}
+
+/// The flags of an embedded store member: those of `catena server` whose names no other setting
 /// uses.
-pub(crate) fn member_flags() -> impl Iterator<Item = &'static Flag> {
-    flags::all().filter(|flag| {
-        let taken = KEYS.iter().any(|key| key.flag == flag.name);
-        !taken && !SERVER_ONLY.contains(&flag.name)
+pub(super) fn member_flags() -> impl Iterator<Item = &'static Flag> {
+    let taken: Vec<String> = all_settings().iter().map(Setting::flag).collect();
+    flags::all().filter(move |flag| {
+        !taken.iter().any(|taken| taken == flag.name) && !SERVER_ONLY.contains(&flag.name)
     })
 }
 
-impl clap::FromArgMatches for CommandLineValues {
+impl clap::FromArgMatches for Flags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut given = Self::default();
-        given.update_from_arg_matches(matches)?;
-        Ok(given)
+        Ok(Self(matches.clone()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        let text = |id: &str| {
-            let from_user = matches.value_source(id) == Some(ValueSource::CommandLine);
-            let text = matches.get_one::<String>(id).filter(|_| from_user);
-            text.cloned()
-        };
-        let keys = KEYS.iter();
-        self.settings = keys
-            .filter_map(|key| Some((key, text(key.flag)?)))
-            .collect();
-        self.member = member_flags()
-            .filter_map(|flag| Some((flag, text(flag.name)?)))
-            .collect();
+        self.0 = matches.clone();
         Ok(())
     }
 }
 
-impl clap::Args for CommandLineValues {
+impl clap::Args for Flags {
     fn augment_args(command: Command) -> Command {
-        let settings = KEYS.iter().map(|key| {
-            // The default is part of the help text, and not clap's, so that only values from the
-            // user count as given.
-            let help = match key.default {
-                "" => key.about.to_owned(),
-                default => format!("{} [default: {default}]", key.about),
-            };
-            let old_names = OLD_NAMES.iter().filter(|(_, current)| *current == key.flag);
-            argument(key.flag, key.kind)
-                .aliases(old_names.map(|(old, _)| *old))
-                .value_name(key.value)
-                .help(help)
-                .help_heading(key.topic)
+        let member = member_flags().map(|flag| {
+            let argument = Arg::new(flag.name).long(flag.name).action(ArgAction::Set);
+            let argument = argument.overrides_with(flag.name).hide(true);
+            match flag.kind.value_is_optional() {
+                true => argument
+                    .num_args(0..=1)
+                    .require_equals(true)
+                    .default_missing_value("true"),
+                false => argument,
+            }
         });
-        let member = member_flags().map(|flag| argument(flag.name, flag.kind).hide(true));
-        command.args(settings).args(member)
+        let settings = all_settings();
+        command
+            .args(settings.iter().map(Setting::argument))
+            .args(member)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
         Self::augment_args(command)
-    }
-}
-
-/// A flag with a value. A boolean flag can be given without one. If a flag is repeated, its last
-/// value applies.
-fn argument(name: &'static str, kind: ValueKind) -> Arg {
-    let argument = Arg::new(name).long(name).action(ArgAction::Set);
-    let argument = argument.overrides_with(name);
-    match kind.value_is_optional() {
-        true => argument
-            .num_args(0..=1)
-            .require_equals(true)
-            .default_missing_value("true"),
-        false => argument,
     }
 }

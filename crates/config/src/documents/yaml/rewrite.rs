@@ -123,30 +123,30 @@ fn scalar(value: &str, style: ScalarStyle) -> String {
 /// The position and the reason of an error. The parser's own message may quote the document.
 fn explain(error: &ScanError) -> ParseError {
     let reason = match error.kind() {
-        ErrorKind::RecursionLimitExceeded { .. } => TOO_DEEP,
-        ErrorKind::TabNotAllowed { .. }
-        | ErrorKind::TabInBlockIndentation { .. }
-        | ErrorKind::TabInIndentation { .. }
-        | ErrorKind::TabInPlainScalar { .. }
-        | ErrorKind::TabAtBlockScalarStart { .. } => "not YAML: indent with spaces, not with tabs",
-        ErrorKind::UnknownAnchor { .. } | ErrorKind::MissingAnchorOrAliasName { .. } => {
+        ErrorKind::RecursionLimitExceeded => TOO_DEEP,
+        ErrorKind::TabNotAllowed
+        | ErrorKind::TabInBlockIndentation
+        | ErrorKind::TabInIndentation
+        | ErrorKind::TabInPlainScalar
+        | ErrorKind::TabAtBlockScalarStart => "not YAML: indent with spaces, not with tabs",
+        ErrorKind::UnknownAnchor | ErrorKind::MissingAnchorOrAliasName => {
             "not YAML: `*` begins an alias and `&` an anchor; put a value that begins with one of \
              them in quotes"
         }
         ErrorKind::UnexpectedCharacter { .. } => {
             "not YAML: this character is not allowed here; put the value in quotes"
         }
-        ErrorKind::MappingValueNotAllowed { .. } => {
+        ErrorKind::MappingValueNotAllowed => {
             "not YAML: unexpected `:`; check the indentation, or put the value in quotes"
         }
-        ErrorKind::UnclosedQuotedScalar { .. } => "not YAML: a quote is not closed",
+        ErrorKind::UnclosedQuotedScalar => "not YAML: a quote is not closed",
         ErrorKind::UnclosedFlowCollection { .. } => "not YAML: a bracket is not closed",
-        ErrorKind::UnknownQuotedScalarEscape { .. } => {
+        ErrorKind::UnknownQuotedScalarEscape => {
             "not YAML: unknown escape after `\\`; put the value in single quotes"
         }
-        ErrorKind::InvalidIndentation { .. }
-        | ErrorKind::ExpectedBlockMappingKey { .. }
-        | ErrorKind::ExpectedBlockSequenceEntry { .. } => "not YAML: check the indentation",
+        ErrorKind::InvalidIndentation
+        | ErrorKind::ExpectedBlockMappingKey
+        | ErrorKind::ExpectedBlockSequenceEntry => "not YAML: check the indentation",
         _ => NOT_YAML,
     };
     (error.marker().line(), error.marker().col() + 1, reason)

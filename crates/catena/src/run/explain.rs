@@ -5,15 +5,13 @@ use std::process::ExitCode;
 use anyhow::{Result, anyhow};
 use catena_server::ServerConfig;
 
-use super::{RunOptions, RunSettings, StoreSettings};
+use super::{
+    documents, read_values,
+    report::table,
+    settings::{RunOptions, RunSettings, StoreSettings},
+};
 use crate::{
     config::{self, Action, flags},
-    run::{
-        live::{DocumentReport, document_report, initial_settings},
-        read_values,
-        report::table,
-        store::Store,
-    },
     server::check_initial_cluster,
 };
 
@@ -45,31 +43,20 @@ pub(crate) fn main(config: &ConfigCommand) -> Result<ExitCode> {
         values.default_to_all_services();
     }
     if *live {
-        let report = read_documents(values.settings()?)?;
-        for row in &mut rows {
-            if let Some(document) = report.rows.iter().find(|[name, ..]| *name == row[0]) {
-                row.clone_from(document);
-            }
-        }
-        notes = report.notes;
+        notes = apply_documents(&values.settings()?, &mut rows)?;
     }
     crate::print(table(&with_titles(rows)).trim_end());
     for note in notes {
         crate::print(&note);
     }
-    check(&values.settings()?)?;
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Checks what `catena run` checks when it starts the store and the services.
-#[tokio::main(flavor = "current_thread")]
-async fn check(settings: &RunSettings) -> Result<()> {
+    let settings = values.settings()?;
+    for warning in settings.values.warnings() {
+        crate::print_to_stderr(format_args!("warning: {warning}"));
+    }
     if let StoreSettings::Embedded(member) = &settings.store {
         check_member(&member.server)?;
     }
-    initial_settings(&settings.document_options.layers)
-        .await
-        .map(drop)
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Checks the initial cluster, unless the member has data, which says to what cluster it belongs.
@@ -80,11 +67,48 @@ fn check_member(member: &ServerConfig) -> Result<()> {
     }
 }
 
-/// Reads the documents that a process with these settings would follow.
+/// Replaces the rows of the settings that documents set. Returns one line for each rejected
+/// document, and for each service that follows no documents.
 #[tokio::main(flavor = "current_thread")]
-async fn read_documents(settings: RunSettings) -> Result<DocumentReport> {
-    let (store, kv) = Store::open_running(&settings.store, "--live").await?;
-    document_report(kv, &settings, &store.address()).await
+async fn apply_documents(settings: &RunSettings, rows: &mut [[String; 3]]) -> Result<Vec<String>> {
+    let mut notes = Vec::new();
+    // The services share the log of their process, so the most verbose level applies.
+    let mut log_level = None;
+    for module in settings.services.iter().copied() {
+        let name = module.name();
+        let read = documents::read(module, settings, "--live", move |reader| {
+            module.check_tables(reader)
+        });
+        let Some(stored) = read.await? else {
+            notes.push(format!(
+                "configuration documents do not change the settings of the {name} service"
+            ));
+            continue;
+        };
+        notes.extend(stored.rejected);
+        let is_most_verbose = log_level < Some(stored.documents.log_level);
+        log_level = log_level.max(Some(stored.documents.log_level));
+        for (setting, row) in settings.values.iter().zip(&mut *rows) {
+            let applies = match setting.name.split_once('.') {
+                Some((table, _)) => table == name,
+                None => is_most_verbose,
+            };
+            if setting.key.is_live && applies {
+                let effective = stored.config.explain(&setting.name).pop();
+                [row[1], row[2]] = match effective.filter(|value| value.layer.is_stored()) {
+                    Some(found) => [
+                        found
+                            .value
+                            .as_str()
+                            .map_or_else(|| found.value.to_string(), str::to_owned),
+                        format!("{} version {}", found.document, found.version),
+                    ],
+                    None => [setting.shown(), setting.origin.clone()],
+                };
+            }
+        }
+    }
+    Ok(notes)
 }
 
 /// `catena config explain server`: the same for `catena server`, with etcd's flags.

@@ -1,8 +1,9 @@
-//! The result of a check.
+//! [`Finding`]: the result of a check of `catena doctor`.
 
 /// How severe a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Severity {
+pub enum Severity {
+    /// There is nothing to do.
     Ok,
     /// It works, but not as well as it should.
     Warning,
@@ -12,15 +13,20 @@ pub(crate) enum Severity {
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Finding {
-    pub(super) severity: Severity,
-    pub(super) check: &'static str,
-    pub(super) detail: String,
-    pub(super) remedy: Option<String>,
+pub struct Finding {
+    /// How severe it is.
+    pub severity: Severity,
+    /// The name of the check.
+    pub check: &'static str,
+    /// What the check has found.
+    pub detail: String,
+    /// What to do.
+    pub remedy: Option<String>,
 }
 
 impl Finding {
-    pub(super) fn ok(check: &'static str, detail: impl Into<String>) -> Self {
+    /// A check that has passed.
+    pub fn ok(check: &'static str, detail: impl Into<String>) -> Self {
         Self {
             severity: Severity::Ok,
             check,
@@ -29,7 +35,8 @@ impl Finding {
         }
     }
 
-    pub(super) fn warning(
+    /// A problem that does not stop the services.
+    pub fn warning(
         check: &'static str,
         detail: impl Into<String>,
         remedy: impl Into<String>,
@@ -41,7 +48,8 @@ impl Finding {
         }
     }
 
-    pub(super) fn failure(
+    /// A problem that stops the services.
+    pub fn failure(
         check: &'static str,
         detail: impl Into<String>,
         remedy: impl Into<String>,
@@ -53,7 +61,7 @@ impl Finding {
     }
 
     /// One line, and a second one if there is something to do.
-    pub(super) fn render(&self) -> String {
+    pub fn render(&self) -> String {
         let word = match self.severity {
             Severity::Ok => "ok",
             Severity::Warning => "warn",

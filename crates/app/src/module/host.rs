@@ -1,0 +1,285 @@
+//! [`Host`]: starts the built-in services of a process, and stops them.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_config::{Config, ConfigOptions, Keyring, Parser, Reader};
+use catena_middleware::Outbound;
+use catena_telemetry::log::LevelControl;
+use futures_util::{FutureExt, future::BoxFuture};
+use http::Extensions;
+use parking_lot::Mutex;
+use tokio::{sync::watch, time::timeout};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+use super::{
+    DocumentResult, Documents, Module, ModuleSettings, Values, log_levels::LogLevels, parse,
+};
+use crate::{
+    App, RunningService, Service, StartError,
+    gate::{self, Gate},
+    settings::keys::{ADVERTISE, ID, LAYOUTS, LISTEN, TTL},
+};
+
+/// How long new connections to an entry point wait for its documents. After that, their requests
+/// are refused until the documents are applied.
+const CONNECTIONS_WAIT: Duration = Duration::from_secs(2);
+
+/// The built-in services of a process.
+pub struct Host {
+    app: App,
+    values: Values,
+    modules: &'static [&'static dyn Module],
+    log_levels: Arc<LogLevels>,
+    /// What services provide to other services of the process.
+    provided: Mutex<Extensions>,
+    /// What runs after shutdown, the last entry first.
+    cleanups: Mutex<Vec<BoxFuture<'static, ()>>>,
+}
+
+impl Host {
+    /// A process without services. `modules` are all built-in services, including those that run
+    /// elsewhere.
+    pub fn new(
+        app: App,
+        values: Values,
+        modules: &'static [&'static dyn Module],
+        log_level: LevelControl,
+    ) -> Self {
+        Self {
+            app,
+            values,
+            modules,
+            log_levels: Arc::new(LogLevels::new(log_level)),
+            provided: Mutex::default(),
+            cleanups: Mutex::default(),
+        }
+    }
+
+    /// The state that the services share.
+    pub fn app(&self) -> &App {
+        &self.app
+    }
+
+    /// Starts a service, and returns its URL.
+    pub async fn start(&self, module: &'static dyn Module) -> Result<String, StartError> {
+        let context = Context {
+            host: self,
+            module,
+            settings: ModuleSettings::of(module, &self.values),
+        };
+        let running = module.start(&context).await?;
+        Ok(format!("{}://{}", running.scheme.as_str(), running.address))
+    }
+
+    /// Shuts all services down in order.
+    pub async fn shut_down(self) {
+        self.app.shut_down().await;
+        for cleanup in self.cleanups.into_inner().into_iter().rev() {
+            cleanup.await;
+        }
+    }
+}
+
+/// A gRPC service for callers in the same process.
+pub struct Local<T: ?Sized> {
+    /// The methods.
+    pub service: Arc<T>,
+    /// The time limit of calls, which the caller sets.
+    pub outbound: Outbound,
+}
+
+impl<T: ?Sized> Clone for Local<T> {
+    fn clone(&self) -> Self {
+        Self {
+            service: self.service.clone(),
+            outbound: self.outbound.clone(),
+        }
+    }
+}
+
+/// What a service needs to start.
+pub struct Context<'a> {
+    host: &'a Host,
+    module: &'static dyn Module,
+    /// The settings of the service, without its documents.
+    pub settings: ModuleSettings,
+}
+
+impl Context<'_> {
+    /// The state that the services of the process share.
+    pub fn app(&self) -> &App {
+        &self.host.app
+    }
+
+    /// All built-in services, including those that run elsewhere.
+    pub fn modules(&self) -> &'static [&'static dyn Module] {
+        self.host.modules
+    }
+
+    /// The keys for sealed values.
+    pub fn keyring(&self) -> &Keyring {
+        &self.app().inner.settings.keyring
+    }
+
+    /// Lets services that start later in this process call a gRPC service without a socket.
+    pub fn provide<T: ?Sized + Send + Sync + 'static>(&self, service: Local<T>) {
+        self.host.provided.lock().insert(service);
+    }
+
+    /// A gRPC service that runs in this process.
+    pub fn local<T: ?Sized + Send + Sync + 'static>(&self) -> Option<Local<T>> {
+        self.host.provided.lock().get().cloned()
+    }
+
+    /// Runs a future when all services of the process have stopped, for example to close a
+    /// database.
+    pub fn after_shutdown(&self, cleanup: impl Future<Output = ()> + Send + 'static) {
+        self.host.cleanups.lock().push(Box::pin(cleanup));
+    }
+
+    /// Runs a task until all services of the process have stopped.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let task = AbortOnDropHandle::new(tokio::spawn(task));
+        self.after_shutdown(async { drop(task) });
+    }
+
+    /// Serves at the address in the settings, and registers the instance.
+    pub async fn serve(&self, service: Service) -> Result<RunningService, StartError> {
+        self.serve_with_documents(service, |_| Ok(()), |_, _| {})
+            .await
+    }
+
+    /// Like [`serve`](Self::serve), for a service with live settings. `read_tables` reads the
+    /// values of [`Module::tables`]. `apply` gets the documents before the first request to an
+    /// entry point, and again after each change.
+    pub async fn serve_with_documents<T: Send + Sync + 'static>(
+        &self,
+        service: Service,
+        read_tables: fn(&Reader<'_>) -> DocumentResult<T>,
+        apply: impl Fn(&RunningService, &Documents<T>) + Send + Sync + 'static,
+    ) -> Result<RunningService, StartError> {
+        let (app, module) = (self.app().clone(), self.module);
+        let mut service = self.with_settings(service)?;
+        let Some((options, parser)) = Documents::source(module, &self.host.values, read_tables)
+        else {
+            return self.app().start(service).await;
+        };
+        let check: &str = format!("{}-configuration", module.name()).leak();
+        app.assign_check(check, module.name());
+        let gate = Gate::new(app.health(), check);
+        service.gate = Some(gate.clone());
+        // The settings with the documents, once the store has answered or has failed to.
+        let (first, mut applied) = watch::channel(None::<ModuleSettings>);
+        if module.is_entry_point() {
+            gate.set(Some("the documents have not been read yet".to_owned()));
+        } else {
+            let mut applied = applied.clone();
+            service = service.ttl_later(async move {
+                let settings = applied.wait_for(Option::is_some).await.ok()?;
+                Some(settings.as_ref()?.duration(TTL.name))
+            });
+        }
+        let log_levels = self.host.log_levels.clone();
+        service.before_serving = Some(Box::new(move |running| {
+            let options = ConfigOptions {
+                store: Some(app.documents_of(module.name(), running.id())),
+                keys: app.inner.settings.keyring.clone(),
+                ..options
+            };
+            let follower = Follower {
+                module,
+                gate,
+                first,
+                apply: Box::new(move |documents| {
+                    log_levels.request(module.name(), documents.log_level);
+                    apply(&running, documents);
+                }),
+            };
+            let task = tokio::spawn(follower.run(options, parser, app.closing()));
+            // Shutdown waits for the task, which deletes the listener's record in the store.
+            app.on_stop(AbortOnDropHandle::new(task).map(drop));
+            Box::pin(async move {
+                if module.is_entry_point() {
+                    let _late = timeout(CONNECTIONS_WAIT, applied.wait_for(Option::is_some)).await;
+                }
+            })
+        }));
+        self.app().start(service).await
+    }
+
+    /// Applies the settings that every service has.
+    fn with_settings(&self, service: Service) -> Result<Service, StartError> {
+        let settings = &self.settings;
+        let flag = format!("--{}-listen", self.module.name()).leak();
+        let service = service.listen(settings.text(LISTEN.name), flag);
+        if self.module.is_entry_point() {
+            return Ok(service.without_registration());
+        }
+        let layouts = parse::layouts(settings.text(LAYOUTS.name));
+        Ok(service
+            .advertise(settings.optional(ADVERTISE.name))
+            .id(settings.optional(ID.name))
+            .layouts(layouts.map_err(StartError::Setting)?)
+            .ttl(settings.duration(TTL.name)))
+    }
+}
+
+/// The task that applies the documents of a service.
+struct Follower<T> {
+    module: &'static dyn Module,
+    gate: Gate,
+    first: watch::Sender<Option<ModuleSettings>>,
+    apply: Apply<T>,
+}
+
+type Apply<T> = Box<dyn Fn(&Documents<T>) + Send + Sync>;
+
+impl<T: Send + Sync + 'static> Follower<T> {
+    async fn run(
+        self,
+        options: ConfigOptions,
+        parser: Parser<Documents<T>>,
+        closing: CancellationToken,
+    ) {
+        if let Err(error) = self.follow(options, parser, &closing).await {
+            tracing::error!(%error, "cannot follow the configuration documents in the store");
+            self.gate.set(Some(error.to_string()));
+        }
+    }
+
+    async fn follow(
+        &self,
+        options: ConfigOptions,
+        parser: Parser<Documents<T>>,
+        closing: &CancellationToken,
+    ) -> DocumentResult<()> {
+        let Some(config) = closing.run_until_cancelled(Config::open(options)).await else {
+            return Ok(());
+        };
+        let config = config?;
+        let mut status = config.status();
+        let mut watched = config.watch_with(parser)?;
+        // The service accepts these settings, so they may be cached for the next start.
+        config.confirm();
+        let mut applied = None;
+        loop {
+            // The problem is read first: once it is gone, the watched value has the documents.
+            let problem = gate::problem(&config, self.module.is_entry_point());
+            let documents = watched.load();
+            let is_new = !applied
+                .as_ref()
+                .is_some_and(|applied| Arc::ptr_eq(applied, &documents));
+            if problem.is_none() && is_new {
+                (self.apply)(&documents);
+                applied = Some(documents.clone());
+            }
+            self.gate.set(problem);
+            self.first.send_replace(Some(documents.settings.clone()));
+            tokio::select! {
+                changed = watched.changed() => drop(changed?),
+                Ok(()) = status.changed() => {}
+                () = closing.cancelled() => return config.close().await,
+            }
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Built-in services of the `catena` program. Internal: this interface can change in any release.
+//!
+//! A built-in service is one folder with a type that implements [`Module`], its `.proto` file, and
+//! one line in the list in `catena/src/modules.rs`. The commands iterate over that list:
+//!
+//! | the module declares | who uses it |
+//! |---|---|
+//! | [`name`](Module::name), [`settings`](Module::settings) | the flags, variables and file keys of `run`; `config explain`; the reference |
+//! | [`start`](Module::start) | `run`, `up`, `dev` |
+//! | [`grpc_services`](Module::grpc_services) with `google.api.http` options | the routes and `/openapi.json` of every gateway |
+//! | settings that are [`live`](Key::live), [`tables`](Module::tables) | the service while it runs; `ctl config put`, which refuses what the service would reject |
+//! | [`check`](Module::check), [`examine`](Module::examine) | `doctor` |
+//! | [`command`](Module::command) | `ctl NAME` |
+//!
+//! `crates/catena/tests/module/notes` is a small service that uses all of these.
+
+mod documents;
+mod finding;
+mod host;
+mod log_levels;
+#[expect(clippy::module_inception, reason = "a file is named after its type")]
+mod module;
+mod settings;
+
+pub use catena_config::{Reader, Result as DocumentResult};
+pub use clap;
+pub use documents::{Documents, config_center};
+pub use finding::{Finding, Severity};
+pub use host::{Context, Host, Local};
+pub use module::{Examples, Module, PortFlag};
+pub use settings::{ModuleSettings, check, declare};
+
+pub use crate::settings::{
+    Key, Setting, Source, Values, keys::CONFIG_KEY_VARIABLE, nearest, parse, toml_text, variables,
+};

@@ -1,0 +1,132 @@
+//! [`Module`]: what the `catena` program knows about a built-in service.
+
+use std::path::{Path, PathBuf};
+
+use super::{Context, DocumentResult, Finding, Key, ModuleSettings, Reader};
+use crate::{App, RunningService, StartError};
+
+/// A built-in service.
+#[tonic::async_trait]
+pub trait Module: Sync {
+    /// The name in `catena run NAME`, in the registry and in configuration documents.
+    fn name(&self) -> &'static str;
+
+    /// The heading of its settings, such as "User service".
+    fn title(&self) -> &'static str;
+
+    /// What it serves, for the table of addresses.
+    fn serves(&self) -> &'static str;
+
+    /// Its own settings. Every service also has `listen`, and a registered service has `advertise`,
+    /// `id`, `ttl` and `layouts`.
+    fn settings(&self) -> Vec<Key> {
+        Vec::new()
+    }
+
+    /// Other defaults for the settings that every service has. By default, a service listens on a
+    /// free port of 127.0.0.1.
+    fn defaults(&self) -> &'static [(&'static str, &'static str)] {
+        &[]
+    }
+
+    /// Whether this is the entry point for clients. An entry point is not registered, starts after
+    /// the other services of its process, and refuses requests until it has read its documents.
+    fn is_entry_point(&self) -> bool {
+        false
+    }
+
+    /// The encoded `FileDescriptorSet` with its gRPC services.
+    fn descriptors(&self) -> &'static [u8] {
+        catena_api::SERVICES
+    }
+
+    /// The full names of its gRPC services. Gateways serve their methods that have the option
+    /// `google.api.http`.
+    fn grpc_services(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// Checks the settings together, if the service is to run.
+    fn check(&self, _settings: &ModuleSettings) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// The keys of its table in configuration documents that have no flag, such as `routes`.
+    fn tables(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// Checks the values of [`tables`](Self::tables).
+    fn check_tables(&self, _documents: &Reader<'_>) -> DocumentResult<()> {
+        Ok(())
+    }
+
+    /// Starts the service with [`Context::serve`]. Must not wait for the store or other services.
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError>;
+
+    /// The directory that the service writes to, so that `catena doctor` can measure its disk.
+    fn data_directory(&self, _settings: &ModuleSettings) -> Option<PathBuf> {
+        None
+    }
+
+    /// Its own checks for `catena doctor`.
+    async fn examine(&self, _settings: &ModuleSettings) -> Vec<Finding> {
+        Vec::new()
+    }
+
+    /// The flag with which `catena up` and `catena dev` set its port. Without a flag, they select a
+    /// free port.
+    fn port_flag(&self) -> Option<PortFlag> {
+        None
+    }
+
+    /// Its settings in `catena up` and `catena dev`, whose services keep their data in `dir`.
+    fn local_settings(&self, _dir: &Path) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// Adds what a user of `catena up` or `catena dev` can try.
+    fn examples(&self, _examples: &mut Examples) {}
+
+    /// Adds subcommands to `catena ctl NAME`; `None` if it has none.
+    fn command(&self, _command: clap::Command) -> Option<clap::Command> {
+        None
+    }
+
+    /// Runs `catena ctl NAME`, and returns the text to print.
+    async fn run_command(
+        &self,
+        _app: &App,
+        _flags: &clap::ArgMatches,
+    ) -> Result<String, StartError> {
+        Ok(String::new())
+    }
+}
+
+/// A flag of `catena up` and `catena dev` for the port of a service.
+#[derive(Clone, Copy, Debug)]
+pub struct PortFlag {
+    /// The name, without the dashes.
+    pub name: &'static str,
+    /// The default; 0 for any free port.
+    pub default: u16,
+}
+
+/// What a user of `catena up` or `catena dev` can try.
+#[derive(Clone, Debug, Default)]
+pub struct Examples {
+    /// The URL of a gateway.
+    pub gateway: String,
+    /// The command `curl`, with the options that the gateway needs.
+    pub curl: String,
+    /// The option of `curl` for the token, with a space before it. Empty without authentication.
+    pub token: &'static str,
+    /// The client URLs of the store.
+    pub endpoints: String,
+    /// The address of an instance of the service that adds its examples.
+    pub address: String,
+    /// Commands for a shell.
+    pub commands: Vec<String>,
+    /// Lines with the addresses of web pages.
+    pub pages: Vec<String>,
+}

@@ -1,0 +1,214 @@
+//! Parsers for the values of settings. Their errors say what is expected.
+//!
+//! Functions that return a `String` are for [`Key::parse`](super::Key::parse): they return the
+//! usual spelling of the value.
+
+use std::{
+    collections::BTreeMap,
+    net::{Ipv6Addr, SocketAddr},
+    ops::RangeInclusive,
+};
+
+use catena_config::Keyring;
+use catena_registry::{Endpoint, Layout, Scheme};
+use catena_text::Url;
+
+use super::keys::CONFIG_KEY_VARIABLE;
+
+/// The names of the layouts.
+const LAYOUTS: [(&str, Layout); 5] = [
+    ("native", Layout::Native),
+    ("kratos", Layout::Kratos),
+    ("grpc-naming", Layout::GrpcNaming),
+    ("go-zero", Layout::GoZero),
+    ("plain", Layout::Plain),
+];
+
+/// `true` or `false`.
+pub fn boolean(text: &str) -> Result<String, String> {
+    let value = catena_text::boolean(text).map_err(|error| error.to_string())?;
+    Ok(value.to_string())
+}
+
+/// A duration above 0.
+pub fn duration(text: &str) -> Result<String, String> {
+    match catena_text::duration(text) {
+        Ok(time) if !time.is_zero() => Ok(text.to_owned()),
+        Ok(_) | Err(_) => Err("expected a duration above 0, with its unit, such as 3s".to_owned()),
+    }
+}
+
+/// A whole number in a range. `what` names it, such as "a number of bytes".
+pub fn number(text: &str, what: &str, range: RangeInclusive<u64>) -> Result<String, String> {
+    match catena_text::unsigned(text) {
+        Ok(number) if range.contains(&number) => Ok(number.to_string()),
+        Ok(_) | Err(_) => {
+            let (first, last) = range.into_inner();
+            Err(format!("expected {what} from {first} to {last}"))
+        }
+    }
+}
+
+/// One of these words, in any letter case.
+pub fn one_of(text: &str, words: &[&str]) -> Result<String, String> {
+    let found = words.iter().find(|word| word.eq_ignore_ascii_case(text));
+    found.map(|word| (*word).to_owned()).ok_or_else(|| {
+        let (last, others) = words.split_last().unwrap_or((&"", &[]));
+        format!("expected {} or {last}", others.join(", "))
+    })
+}
+
+pub(super) fn log_level(text: &str) -> Result<String, String> {
+    match text.eq_ignore_ascii_case("warning") {
+        true => Ok("warn".to_owned()),
+        false => one_of(text, &["debug", "info", "warn", "error"]),
+    }
+}
+
+/// The path of a file that exists, or nothing. The file is not read, because it can be a pipe.
+pub(super) fn file(path: &str) -> Result<String, String> {
+    if !path.is_empty() {
+        std::fs::metadata(path).map_err(|error| error.to_string())?;
+    }
+    Ok(path.to_owned())
+}
+
+/// An address to listen on, `host:port`. Without a host, it means all addresses of this machine.
+pub(super) fn listen_address(text: &str) -> Result<String, String> {
+    let url = match text.rsplit_once(':') {
+        Some(("", port)) => format!("0.0.0.0:{port}"),
+        // An IPv6 address can be written without brackets.
+        Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
+        Some(_) | None => text.to_owned(),
+    };
+    match url.parse() {
+        Ok(Url::Http { host, port }) if host.is_empty() => Ok(format!("0.0.0.0:{port}")),
+        Ok(url @ Url::Http { .. }) => Ok(url.address()),
+        Ok(Url::Unix { .. }) | Err(_) => {
+            Err("expected a host and a port, such as 127.0.0.1:8080".to_owned())
+        }
+    }
+}
+
+pub(super) fn advertised_address(text: &str) -> Result<String, String> {
+    let address = text.parse::<SocketAddr>();
+    let is_wildcard =
+        address.is_ok_and(|address| address.ip().is_unspecified() || address.port() == 0);
+    match text.is_empty() || (Endpoint::at(Scheme::Grpc, text).is_ok() && !is_wildcard) {
+        true => Ok(text.to_owned()),
+        false => Err(
+            "expected a host and a port that callers can reach, such as 10.0.0.7:8080".to_owned(),
+        ),
+    }
+}
+
+/// The name of a namespace.
+pub fn namespace(text: &str) -> Result<String, String> {
+    let error = catena_registry::Error::BadName {
+        what: "namespace",
+        name: text.to_owned(),
+    };
+    match catena_config::is_valid_name(text) {
+        true => Ok(text.to_owned()),
+        false => Err(error.to_string()),
+    }
+}
+
+/// Labels such as `track=canary,team=shop`.
+pub fn labels(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let label = |label: &str| {
+        let (name, value) = label.split_once('=')?;
+        let [name, value] = [name, value].map(|text| catena_text::trim(text).to_owned());
+        let is_valid = !name.is_empty() && !label.contains(char::is_control);
+        is_valid.then_some((name, value))
+    };
+    let mut labels = BTreeMap::new();
+    for text in catena_text::list(text) {
+        let (name, value) =
+            label(text).ok_or("expected names with values, such as track=canary,team=shop")?;
+        if labels.insert(name.clone(), value).is_some() {
+            return Err(format!("the label {name} is given twice"));
+        }
+    }
+    Ok(labels)
+}
+
+/// Names of layouts, separated by commas. The native layout is always included.
+pub fn layouts(text: &str) -> Result<Vec<Layout>, String> {
+    let mut layouts = vec![Layout::Native];
+    for name in catena_text::list(text) {
+        let mut known = LAYOUTS.iter();
+        let found = known.find(|(known, _)| known.eq_ignore_ascii_case(name));
+        let (_, layout) = found.ok_or_else(|| {
+            let known = LAYOUTS.map(|(known, _)| known).join(", ");
+            format!("unknown layout {name:?}: expected some of {known}")
+        })?;
+        layouts.push(*layout);
+    }
+    layouts.sort();
+    layouts.dedup();
+    Ok(layouts)
+}
+
+/// The keys for sealed values in a file, followed by those in the variable `CATENA_CONFIG_KEY`. An
+/// empty path counts as not set.
+pub fn keyring(file: Option<&str>, variable: Option<&str>) -> Result<Keyring, String> {
+    let file = file.map(catena_text::trim).filter(|path| !path.is_empty());
+    let mut text = match file {
+        Some(path) => catena_text::read_file(path)
+            .map_err(|error| format!("cannot read the encryption keys in {path}: {error}"))?,
+        None => String::new(),
+    };
+    // The variable comes last, so that the line numbers in errors are those of the file.
+    text.push('\n');
+    text.push_str(variable.unwrap_or_default());
+    Keyring::parse(&text).map_err(|error| {
+        let path = file.map_or_else(String::new, |path| format!("{path} and "));
+        format!("invalid encryption keys in {path}{CONFIG_KEY_VARIABLE}: {error}")
+    })
+}
+
+/// Endpoints without their users and passwords.
+pub(super) fn without_users(endpoints: &str) -> String {
+    // A user without a scheme after a comma is probably the rest of a password with a comma.
+    let mut others = catena_text::list(endpoints).skip(1);
+    if others.any(|url| url.contains('@') && !url.contains("://")) {
+        return catena_text::without_user(endpoints);
+    }
+    let endpoints = catena_text::list(endpoints).map(catena_text::without_user);
+    endpoints.collect::<Vec<_>>().join(",")
+}
+
+/// Replaces the password in `scheme://user:password@host/database?password=…` with stars.
+pub fn without_password(url: &str) -> String {
+    let shown = without_login_password(url).unwrap_or_else(|| url.to_owned());
+    let Some((address, parameters)) = shown.split_once('?') else {
+        return shown;
+    };
+    let parameters = parameters
+        .split('&')
+        .map(|pair| match pair.split_once('=') {
+            Some((name, _)) if name.to_ascii_lowercase().contains("password") => {
+                format!("{name}=***")
+            }
+            _ => pair.to_owned(),
+        });
+    format!("{address}?{}", parameters.collect::<Vec<_>>().join("&"))
+}
+
+/// Replaces the password before the host, if there is one.
+fn without_login_password(url: &str) -> Option<String> {
+    let (scheme, rest) = url.split_once("://")?;
+    let before_parameters = rest.split('?').next()?;
+    // A password must not contain `/` or `?`, but errors show invalid URLs too. Text after the
+    // first colon that is not a port is then the beginning of a password.
+    let has_password = || {
+        let authority = before_parameters.split('/').next()?;
+        let (_, port) = authority.split_once(':')?;
+        let is_port = port.bytes().all(|byte| byte.is_ascii_digit());
+        (!is_port).then(|| rest.rfind('@'))?
+    };
+    let at = before_parameters.rfind('@').or_else(has_password)?;
+    let (user, _password) = rest[..at].split_once(':')?;
+    Some(format!("{scheme}://{user}:***{}", &rest[at..]))
+}

@@ -1,0 +1,94 @@
+//! The check whether a store is heading for its quota.
+
+use std::time::Duration;
+
+use catena_api::etcd::etcdserverpb::{StatusRequest, maintenance_client::MaintenanceClient};
+use catena_app::module::Finding;
+use catena_client::Retry;
+use catena_server::Url;
+use tokio::time::timeout;
+
+use super::http::get;
+use crate::remote_store::RemoteStore;
+
+/// The share of the quota above which a store gets a warning, in percent. Members that compact by
+/// themselves stay below it.
+const USED_PERCENT_MAX: i64 = 70;
+
+/// etcd's default quota, which is assumed for a member that does not report its own.
+const DEFAULT_QUOTA: i64 = 2 << 30;
+
+/// Time for a member to answer.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Checks the member that is closest to its quota. `None` if no member reports its size, for
+/// example because the user lacks the permission.
+pub(super) async fn check(store: &RemoteStore) -> Option<Finding> {
+    let mut sizes = Vec::new();
+    for endpoint in &store.endpoints {
+        let member = RemoteStore {
+            endpoints: vec![endpoint.clone()],
+            ..store.clone()
+        };
+        sizes.extend(
+            timeout(RESPONSE_TIMEOUT, size_and_quota(&member))
+                .await
+                .ok()
+                .flatten(),
+        );
+    }
+    let (size, quota) = sizes
+        .into_iter()
+        .max_by_key(|(size, quota)| percent(*size, *quota))?;
+    Some(finding(size, quota))
+}
+
+async fn size_and_quota(member: &RemoteStore) -> Option<(i64, i64)> {
+    let client = member.connect().ok()?;
+    let status = client
+        .call(
+            Retry::Always,
+            StatusRequest {},
+            |channel, request| async move { MaintenanceClient::new(channel).status(request).await },
+        )
+        .await
+        .ok()?;
+    let quota = match status.db_size_quota {
+        0 => quota_in_metrics(member).await.unwrap_or(DEFAULT_QUOTA),
+        quota => quota,
+    };
+    // A negative quota is no limit.
+    (quota > 0).then_some((status.db_size, quota))
+}
+
+/// Before 3.6, etcd reports its quota only as a metric.
+async fn quota_in_metrics(member: &RemoteStore) -> Option<i64> {
+    let Ok(Url::Http { host, port }) = member.to_string().parse() else {
+        return None;
+    };
+    let metrics = get(&host, port, "/metrics").await.ok()?.body;
+    let mut lines = metrics.lines();
+    let quota = lines.find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;
+    catena_text::signed(quota).ok()
+}
+
+fn percent(size: i64, quota: i64) -> i64 {
+    size.saturating_mul(100) / quota
+}
+
+fn finding(size: i64, quota: i64) -> Finding {
+    let used = percent(size, quota);
+    let detail = format!(
+        "the store uses {used} % of its quota of {} MiB",
+        quota >> 20
+    );
+    match used <= USED_PERCENT_MAX {
+        true => Finding::ok("quota", detail),
+        false => Finding::warning(
+            "quota",
+            detail,
+            "a full store refuses writes: start the members with --auto-compaction-retention 1h, or run `etcdctl compaction REVISION`; \
+             then run `etcdctl defrag --cluster`. If the live data needs the space, raise --quota-backend-bytes",
+        ),
+    }
+}

@@ -1,0 +1,31 @@
+//! The list of built-in services. The commands know nothing else about them.
+
+use std::sync::OnceLock;
+
+use catena_app::module::Module;
+
+/// The built-in services.
+static MODULES: &[&dyn Module] = &[
+    &catena_gateway::GatewayModule,
+    &catena_services::user::UserModule,
+    &catena_services::chat::ChatModule,
+];
+
+/// The list of this program. It is global, because clap builds the commands without arguments.
+static IN_USE: OnceLock<Vec<&'static dyn Module>> = OnceLock::new();
+
+/// Adds services to [`MODULES`], before the command line is parsed.
+pub(crate) fn extend(more: &[&'static dyn Module]) {
+    IN_USE.get_or_init(|| [MODULES, more].concat());
+}
+
+/// All services of this program.
+pub(crate) fn all() -> &'static [&'static dyn Module] {
+    IN_USE.get().map_or(MODULES, Vec::as_slice)
+}
+
+/// Their names, separated by commas and spaces.
+pub(crate) fn names() -> String {
+    let names: Vec<&str> = all().iter().map(|module| module.name()).collect();
+    names.join(", ")
+}

@@ -1,0 +1,114 @@
+//! A built-in service needs one folder, `notes`, and one entry in the list of services.
+//!
+//! This executable is both the test and, when a variable is set, the `catena` program with the
+//! further service.
+
+mod notes;
+
+use std::{env, process::ExitCode, time::Duration};
+
+use anyhow::{Result, ensure};
+use framework::{Suite, Tool, free_port, free_port_range, http_get, wait_until};
+use tokio::runtime::Runtime;
+
+/// The variable that makes this executable the program.
+const IS_PROGRAM: &str = "MODULE_TEST_IS_PROGRAM";
+
+/// Time limit for each step, on a busy machine.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+
+fn main() -> ExitCode {
+    if env::var_os(IS_PROGRAM).is_some() {
+        return catena::main_with(&[&notes::NotesModule]);
+    }
+    let mut suite = Suite::from_args();
+    suite.add(
+        "service_appears_in_dev_ctl_doctor_and_the_gateway".to_owned(),
+        || Runtime::new()?.block_on(dev()),
+    );
+    suite.add("service_appears_in_up_and_run".to_owned(), || {
+        Runtime::new()?.block_on(up_and_run())
+    });
+    suite.run()
+}
+
+/// The program, with the address of its store.
+fn catena(port: u16) -> Result<Tool> {
+    let program = Tool::new(env::current_exe()?).env(IS_PROGRAM, "1");
+    Ok(program.env("CATENA_ENDPOINTS", &format!("http://127.0.0.1:{port}")))
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Waits until the gateway returns a note with this signature.
+async fn wait_for_note(gateway: u16, signature: &str) -> Result<()> {
+    let expected = format!(r#""text":"tea, by {signature}""#);
+    wait_until(&expected, STEP_TIMEOUT, async || {
+        let response = http_get(&format!("127.0.0.1:{gateway}"), "/notes/tea").await;
+        response.ok()?.body.contains(&expected).then_some(())
+    })
+    .await
+}
+
+async fn dev() -> Result<()> {
+    let [store, peer, gateway] = [(); 3].map(|()| free_port());
+    let catena = catena(store)?;
+    let line =
+        format!("dev --client-port={store} --peer-port={peer} --http-port={gateway} --grpc-port=0");
+    let dev = catena.spawn(&words(&line))?;
+    dev.wait_for_output("notes.Notes").await?;
+    wait_for_note(gateway, "Ann").await?;
+    let document = http_get(&format!("127.0.0.1:{gateway}"), "/openapi.json")
+        .await?
+        .body;
+    for part in ["/notes/{text}", "Returns the note about a topic"] {
+        ensure!(document.contains(part), "{part}: {document}");
+    }
+
+    let put = |text| catena.run_with_input(&words("ctl config put notes a.yaml -"), text);
+    let refusal = put("notes: { signatur: Bob }")?.err()?;
+    ensure!(refusal.contains("did you mean signature?"), "{refusal}");
+    put("notes: { signature: Bob }")?.ok()?;
+    wait_for_note(gateway, "Bob").await?;
+
+    for (line, expected) in [
+        (
+            "doctor notes --notes-signature=Cy",
+            "notes are signed by Cy",
+        ),
+        ("config explain --live", "notes/a.yaml version 1"),
+        ("ctl notes namespace --namespace=test", "notes of test"),
+        ("ctl svc ls notes", "grpc://127.0.0.1:"),
+        ("routes --path=/notes/tea", "notes.Notes/Read"),
+        ("run --help", "--notes-signature"),
+    ] {
+        let output = catena.run(&words(line))?.ok()?;
+        ensure!(output.contains(expected), "{line}: {output}");
+    }
+    let (code, printed) = dev.interrupt().await?;
+    ensure!(code == 0, "{printed}");
+    Ok(())
+}
+
+async fn up_and_run() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (store, gateway) = (free_port_range(2), free_port());
+    let catena = catena(store)?;
+    let line = format!(
+        "up --members=1 --first-port={store} --http-port={gateway} --grpc-port=0 --data-dir={}",
+        dir.path().display()
+    );
+    let up = catena.spawn(&words(&line))?;
+    up.wait_for_output("Further services: chat, notes").await?;
+    wait_for_note(gateway, "Ann").await?;
+    // The gateway balances between this instance and that of `up`.
+    let run = catena.spawn(&words("run notes --notes-signature=Cy"))?;
+    wait_for_note(gateway, "Cy").await?;
+    for process in [run, up] {
+        let (code, printed) = process.interrupt().await?;
+        ensure!(code == 0, "{printed}");
+    }
+    Ok(())
+}

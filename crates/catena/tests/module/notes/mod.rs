@@ -1,0 +1,74 @@
+//! A small built-in service: it signs notes, with a signature that documents can change.
+
+mod grpc;
+
+use std::sync::Arc;
+
+use catena_app::{
+    App, RunningService, Service, StartError,
+    module::{Context, Finding, Key, Module, ModuleSettings},
+};
+use clap::{ArgMatches, Command};
+use parking_lot::Mutex;
+
+use self::grpc::{DESCRIPTORS, Note, NotesServer};
+
+pub(crate) struct NotesModule;
+
+#[tonic::async_trait]
+impl Module for NotesModule {
+    fn name(&self) -> &'static str {
+        "notes"
+    }
+
+    fn title(&self) -> &'static str {
+        "Notes service"
+    }
+
+    fn serves(&self) -> &'static str {
+        "notes.Notes"
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        let signature = Key::new("signature", "NAME", "Name below each note");
+        vec![signature.default("Ann").live()]
+    }
+
+    fn descriptors(&self) -> &'static [u8] {
+        &DESCRIPTORS
+    }
+
+    fn grpc_services(&self) -> &'static [&'static str] {
+        &["notes.Notes"]
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let settings = Arc::new(Mutex::new(context.settings.clone()));
+        let current = settings.clone();
+        let server = NotesServer(Arc::new(move |Note { text }| Note {
+            text: format!("{text}, by {}", current.lock().text("signature")),
+        }));
+        let service = Service::new(self.name()).grpc(server);
+        let served = context.serve_with_documents(
+            service.descriptors(self.descriptors()),
+            |_| Ok(()),
+            move |_, documents| *settings.lock() = documents.settings.clone(),
+        );
+        served.await
+    }
+
+    async fn examine(&self, settings: &ModuleSettings) -> Vec<Finding> {
+        let detail = format!("notes are signed by {}", settings.text("signature"));
+        vec![Finding::ok("notes", detail)]
+    }
+
+    fn command(&self, command: Command) -> Option<Command> {
+        Some(
+            command.subcommand(Command::new("namespace").about("Print the namespace of the notes")),
+        )
+    }
+
+    async fn run_command(&self, app: &App, _: &ArgMatches) -> Result<String, StartError> {
+        Ok(format!("notes of {}", app.namespace()))
+    }
+}

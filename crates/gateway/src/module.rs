@@ -1,0 +1,280 @@
+//! The gateway as a part of the `catena` program.
+
+use std::time::Duration;
+
+use axum::Router;
+use catena_api::{example::user_service_server::UserService, user::users_server::Users};
+use catena_app::{
+    App, Outbound, RunningService, StartError, balanced_transport,
+    module::{
+        Context, DocumentResult, Examples, Key, Module, ModuleSettings, PortFlag, Reader, parse,
+    },
+};
+use catena_middleware::{
+    Limits,
+    admit::body::BodyLimits,
+    serve::{ServerTls, ServerTlsFiles},
+};
+use catena_redis::{Redis, RedisUrl};
+use catena_registry::channel::Channel;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    LiveFeatureSettings, LiveFeatures, UserClient, chat, config_api, nacos,
+    routes::{Group, auth, openapi},
+};
+
+const NAME: &str = "gateway";
+
+/// The upper limit of `body-bytes-max`. Each request can use this much memory.
+const BODY_BYTES_MAX: u64 = 64 << 20;
+
+/// The readiness check that fails until the gateway has something to pass requests on to.
+const DISCOVERY_CHECK: &str = "discovery";
+
+/// Interval between checks whether the user service has an instance.
+const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
+
+#[rustfmt::skip]
+const SETTINGS: [Key; 9] = [
+    Key::new("tls-cert", "FILE", "Certificate, in PEM format; the gateway then serves only HTTPS. A renewed certificate needs no restart"),
+    Key::new("tls-key", "FILE", "Key of the certificate in --gateway-tls-cert, in PEM format"),
+    Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the authority in this file, in PEM format"),
+    Key::new("body-bytes-max", "BYTES", "Maximum size of a request body")
+        .default("1048576").parse(|text| parse::number(text, "a number of bytes", 1..=BODY_BYTES_MAX)).live(),
+    Key::duration("body-idle", "10s", "Time limit for the next bytes of a request body to arrive").live(),
+    Key::duration("request-timeout", "3s", "Time limit for a request, except long polling and streams").live(),
+    Key::duration("call-timeout", "2s", "Time limit for each call to a service behind the gateway").live(),
+    Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients, below /nacos"),
+    Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
+        .parse(redis_url).redact(catena_text::without_user).local(),
+];
+
+/// The gateway.
+pub struct GatewayModule;
+
+#[tonic::async_trait]
+impl Module for GatewayModule {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn title(&self) -> &'static str {
+        "Gateway"
+    }
+
+    fn serves(&self) -> &'static str {
+        "/ping, /user/{id}, /users, /chat, /v1/config/, /healthz, /readyz, /metrics"
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        SETTINGS.to_vec()
+    }
+
+    fn defaults(&self) -> &'static [(&'static str, &'static str)] {
+        &[("listen", "127.0.0.1:8080")]
+    }
+
+    fn is_entry_point(&self) -> bool {
+        true
+    }
+
+    fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
+        let opened = tls_files(settings)?.map(ServerTls::open).transpose();
+        opened.map_err(|error| format!("the gateway cannot serve HTTPS: {error}"))?;
+        Ok(())
+    }
+
+    fn tables(&self) -> &'static [&'static str] {
+        &["routes", "descriptor-sets", "upstreams", "policies", "web"]
+    }
+
+    fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
+        Self::read_tables(documents).map(drop)
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let (app, settings) = (context.app(), &context.settings);
+        let has_routes = CancellationToken::new();
+        let (users, outbound) = user_client(context, has_routes.clone())?;
+        let features = LiveFeatures::with_redis(app, connect_redis(context)?);
+        for module in context.modules() {
+            let (descriptors, services) = (module.descriptors(), module.grpc_services());
+            let served = features.serve_annotated(module.name(), descriptors, services);
+            served.map_err(StartError::Setting)?;
+        }
+        let routes = own_routes(context, &features)?;
+        let definition = crate::definition(users, routes, Some(features.clone()))
+            .limits(limits(settings))
+            .without_time_limit(chat::PATH)
+            .without_time_limit(config_api::PREFIX)
+            .without_time_limit(nacos::PREFIX)
+            .tls(tls_files(settings).map_err(StartError::Setting)?);
+        let served = context.serve_with_documents(
+            definition,
+            Self::read_tables,
+            move |running, documents| {
+                running.set_limits(limits(&documents.settings));
+                outbound.set_limit(documents.settings.duration("call-timeout"));
+                features.apply(&documents.tables);
+                if !documents.tables.routes.rows().is_empty() {
+                    has_routes.cancel();
+                }
+            },
+        );
+        served.await
+    }
+
+    fn port_flag(&self) -> Option<PortFlag> {
+        Some(PortFlag {
+            name: "http-port",
+            default: 8080,
+        })
+    }
+
+    fn examples(&self, examples: &mut Examples) {
+        let Examples {
+            gateway,
+            curl,
+            endpoints,
+            commands,
+            ..
+        } = examples;
+        if !examples.token.is_empty() {
+            let login = r#"-H 'content-type: application/json' -d '{"username":"alice","password":"secret"}'"#;
+            commands.extend([
+                format!(
+                    "echo secret | catena ctl auth put alice --scope admin --endpoints {endpoints}"
+                ),
+                format!("{curl} -X POST {gateway}/auth/login {login}"),
+            ]);
+        }
+        commands.push(format!("{curl} {gateway}/ping"));
+    }
+}
+
+impl GatewayModule {
+    /// Reads the tables of the gateway from its documents.
+    pub fn read_tables(documents: &Reader<'_>) -> DocumentResult<LiveFeatureSettings> {
+        let tables: LiveFeatureSettings = documents.get(NAME)?;
+        for (table, warnings) in [
+            ("routes", tables.routes.warnings()),
+            ("upstreams", tables.upstreams.warnings()),
+            ("policies", tables.policies.warnings()),
+            ("web", tables.web.warnings()),
+        ] {
+            for (path, warning) in warnings {
+                documents.warn(&format!("{NAME}.{table}.{path}"), warning);
+            }
+        }
+        if documents.own_keys().iter().any(|key| key == "access") {
+            let advice = "has no effect here: write it below the key auth, in the settings that --auth names";
+            documents.warn("access", advice);
+        }
+        Ok(tables)
+    }
+}
+
+/// The routes that the gateway serves itself, apart from those for users.
+fn own_routes(context: &Context<'_>, features: &LiveFeatures) -> Result<Router, StartError> {
+    let app = context.app();
+    let chat_service = balanced_transport(app.channel("chat")?, &Outbound::without_limit());
+    let center = catena_app::module::config_center(app.kv(), context.modules());
+    let mut groups = vec![Group::Config, Group::Chat, Group::Jobs];
+    let mut routes = config_api::router(center.clone(), app.closing())
+        .merge(chat::router(chat_service, app.closing()));
+    if context.settings.boolean("nacos") {
+        groups.push(Group::Nacos);
+        routes = routes
+            .merge(nacos::router(center, app.namespace(), app.closing()))
+            .merge(nacos::naming_router(app));
+    }
+    if let Some(authenticator) = app.authenticator() {
+        groups.push(Group::Login);
+        routes = routes.merge(auth::router(authenticator));
+    }
+    Ok(routes.merge(openapi::router_with(&groups, features)))
+}
+
+/// The client of the user service in this process, or else of its instances in the registry, and
+/// the time limit of its calls.
+fn user_client(
+    context: &Context<'_>,
+    has_routes: CancellationToken,
+) -> Result<(UserClient, Outbound), StartError> {
+    let local = context.local::<dyn UserService>();
+    if let Some((example, users)) = local.zip(context.local::<dyn Users>()) {
+        let client = UserClient {
+            example: example.service,
+            users: users.service,
+        };
+        return Ok((client, users.outbound));
+    }
+    let (app, outbound) = (context.app(), Outbound::default());
+    let channel = app.channel("user")?;
+    let problem = "the gateway has no routes, and no instance of the service \"user\" is known yet: publish routes, or start one with \
+                   `catena run user`";
+    app.assign_check(DISCOVERY_CHECK, NAME);
+    app.health().set(DISCOVERY_CHECK, Err(problem.to_owned()));
+    context.spawn(pass_discovery_check(
+        app.clone(),
+        channel.clone(),
+        has_routes,
+    ));
+    let client = UserClient::remote(balanced_transport(channel, &outbound));
+    Ok((client, outbound))
+}
+
+/// Waits for the first instance or route. If all of them leave later, the gateway stays ready.
+async fn pass_discovery_check(app: App, users: Channel, has_routes: CancellationToken) {
+    let has_instance = async {
+        while users.instances().is_empty() {
+            tokio::time::sleep(DISCOVERY_INTERVAL).await;
+        }
+    };
+    has_routes.run_until_cancelled(has_instance).await;
+    app.health().set(DISCOVERY_CHECK, Ok(()));
+}
+
+/// Connects to Redis, and shares verified tokens there if there are keys to sign the entries.
+fn connect_redis(context: &Context<'_>) -> Result<Option<Redis>, StartError> {
+    let Some(url) = context.settings.optional("redis") else {
+        return Ok(None);
+    };
+    let redis = Redis::connect(&RedisUrl::from(url));
+    let redis = redis.map_err(|error| StartError::Setting(error.to_string()))?;
+    let keys = context.keyring();
+    match context.app().authenticator() {
+        Some(_) if keys.ids().next().is_none() => tracing::info!(
+            "verified tokens are not shared through Redis, because there are no keys to sign them; \
+             to share them, set --config-keys"
+        ),
+        Some(authenticator) => authenticator.share_verified_tokens(redis.clone(), keys.clone()),
+        None => {}
+    }
+    Ok(Some(redis))
+}
+
+fn redis_url(text: &str) -> Result<String, String> {
+    if !text.is_empty() {
+        let checked = RedisUrl::from(text.to_owned()).check();
+        checked.map_err(|error| error.to_string())?;
+    }
+    Ok(text.to_owned())
+}
+
+fn tls_files(settings: &ModuleSettings) -> Result<Option<ServerTlsFiles>, String> {
+    let [certificate, key, client_ca] =
+        ["tls-cert", "tls-key", "tls-client-ca"].map(|name| settings.text(name));
+    ServerTlsFiles::from_settings("--gateway-tls", certificate, key, client_ca)
+}
+
+fn limits(settings: &ModuleSettings) -> Limits {
+    Limits {
+        body: BodyLimits {
+            bytes_max: settings.number("body-bytes-max"),
+            idle: settings.duration("body-idle"),
+        },
+        route: Some(settings.duration("request-timeout")),
+    }
+}

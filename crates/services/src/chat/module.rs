@@ -1,0 +1,61 @@
+//! The chat service as a part of the `catena` program.
+
+use catena_api::example::chat_service_server::ChatServiceServer;
+use catena_app::{
+    ConnectionLimits, RunningService, Service, StartError,
+    module::{Context, Examples, Module, PortFlag},
+};
+
+use super::{ChatMetrics, ChatOptions, ChatService};
+
+/// The chat service.
+pub struct ChatModule;
+
+#[tonic::async_trait]
+impl Module for ChatModule {
+    fn name(&self) -> &'static str {
+        "chat"
+    }
+
+    fn title(&self) -> &'static str {
+        "Chat service"
+    }
+
+    fn serves(&self) -> &'static str {
+        "example.ChatService, health, reflection, /readyz, /metrics"
+    }
+
+    fn defaults(&self) -> &'static [(&'static str, &'static str)] {
+        &[("listen", "127.0.0.1:50061")]
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let app = context.app();
+        let metrics = ChatMetrics::register(&app.metrics())?;
+        let chat = ChatService::new(ChatOptions::new(app.kv(), app.namespace()).metrics(metrics));
+        let definition = Service::new(self.name())
+            .grpc(ChatServiceServer::new(chat.clone()))
+            .descriptors(self.descriptors())
+            // A stream ends at the deadline of its client, if it has one.
+            .without_time_limit("/example.ChatService/")
+            .connection_limits(ConnectionLimits::GRPC);
+        let closing = app.closing();
+        context.spawn(async move {
+            closing.cancelled().await;
+            chat.drain().await;
+        });
+        context.serve(definition).await
+    }
+
+    fn port_flag(&self) -> Option<PortFlag> {
+        Some(PortFlag {
+            name: "chat-port",
+            default: 0,
+        })
+    }
+
+    fn examples(&self, examples: &mut Examples) {
+        let page = format!("Chat page: {}/chat", examples.gateway);
+        examples.pages.push(page);
+    }
+}

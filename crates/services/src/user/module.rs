@@ -1,0 +1,137 @@
+//! The user service as a part of the `catena` program.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use catena_api::{example::user_service_server, user::users_server::Users};
+use catena_app::{
+    ConnectionLimits, Outbound, RunningService, StartError,
+    module::{Context, Examples, Key, Local, Module, ModuleSettings, PortFlag, parse},
+};
+use catena_middleware::{Limits, admit::body::BodyLimits};
+
+use super::{NAME, UserService, check_database_url};
+
+#[rustfmt::skip]
+const SETTINGS: [Key; 3] = [
+    Key::new("database", "URL", "Database for the users: sqlite:FILE, mysql://…, mariadb://…, postgres://…, or store: for the replicated store")
+        .default("sqlite:users.db").parse(|url| check_database_url(url).map(|()| url.to_owned())).redact(parse::without_password),
+    Key::new("age-min", "YEARS", "Minimum age of a user")
+        .default("0").parse(|text| parse::number(text, "a number of years", 0..=255)),
+    Key::duration("call-timeout", "30s", "Time limit for a call, even if the caller allows more").live(),
+];
+
+/// The user service.
+pub struct UserModule;
+
+#[tonic::async_trait]
+impl Module for UserModule {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn title(&self) -> &'static str {
+        "User service"
+    }
+
+    fn serves(&self) -> &'static str {
+        "example.UserService, catena.user.v1.Users, health, reflection, /readyz, /metrics"
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        SETTINGS.to_vec()
+    }
+
+    fn defaults(&self) -> &'static [(&'static str, &'static str)] {
+        &[
+            ("listen", "127.0.0.1:50051"),
+            ("layouts", "kratos,grpc-naming,go-zero"),
+        ]
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let settings = &context.settings;
+        let (database, age_min) = (settings.text("database"), settings.number("age-min"));
+        let service = UserService::open_in(context.app(), database, age_min).await;
+        let service = service.map_err(|error| {
+            let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
+            let causes: Vec<String> = causes.map(ToString::to_string).collect();
+            StartError::Setting(format!(
+                "cannot use the database of the user service (--user-database takes sqlite:FILE in a writable directory, store:, or the \
+                 URL of a running database server): {}",
+                causes.join(": ")
+            ))
+        })?;
+        context.app().assign_check("database", NAME);
+        let outbound = Outbound::default();
+        let local = Arc::new(service.local(&outbound));
+        context.provide::<dyn user_service_server::UserService>(Local {
+            service: local.clone(),
+            outbound: outbound.clone(),
+        });
+        context.provide::<dyn Users>(Local {
+            service: local,
+            outbound,
+        });
+        let definition = service
+            .definition()
+            .limits(limits(settings))
+            .connection_limits(ConnectionLimits::GRPC);
+        context.after_shutdown(service.close());
+        let served = context.serve_with_documents(
+            definition,
+            |_| Ok(()),
+            |running, documents| running.set_limits(limits(&documents.settings)),
+        );
+        served.await
+    }
+
+    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
+        let file = settings.text("database").strip_prefix("sqlite:")?;
+        let file = file.trim_start_matches("//").split('?').next()?;
+        (file != ":memory:").then(|| Path::new(file).parent().unwrap_or(Path::new("")).to_owned())
+    }
+
+    fn port_flag(&self) -> Option<PortFlag> {
+        Some(PortFlag {
+            name: "grpc-port",
+            default: 50051,
+        })
+    }
+
+    /// All instances run on one machine, so they share one file.
+    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
+        let file = dir.join("users.db");
+        vec![("database", format!("sqlite:{}", file.display()))]
+    }
+
+    fn examples(&self, examples: &mut Examples) {
+        let Examples {
+            gateway,
+            curl,
+            token,
+            address,
+            ..
+        } = &*examples;
+        let json = "-H 'content-type: application/json'";
+        let alice = r#"{"name":"Alice","email":"alice@example.com","age":30}"#;
+        let commands = [
+            format!("{curl} -X POST {gateway}/users{token} {json} -d '{alice}'"),
+            format!("{curl} {gateway}/users/1{token}"),
+            format!(
+                r#"grpcurl -plaintext{token} -d '{{"user_id":"1"}}' {address} example.UserService/GetUser"#
+            ),
+        ];
+        examples.commands.extend(commands);
+    }
+}
+
+/// Over HTTP, the service only serves its probes and metrics, so bodies have the default limits.
+fn limits(settings: &ModuleSettings) -> Limits {
+    Limits {
+        body: BodyLimits::default(),
+        route: Some(settings.duration("call-timeout")),
+    }
+}
