@@ -9,7 +9,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The most bytes of a response. The metrics of a member have about 200 KiB.
+/// The most bytes of a response. It leaves room for all metrics of a member.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The response to a health check.
