@@ -269,15 +269,15 @@ async fn registrations_of_both_are_discovered(interop: &InteropFixture) -> Resul
 /// `catena run` registers its service for the other libraries without further settings. The service
 /// is always named `user`, so instances of other cases may be registered too.
 async fn other_libraries_discover_services_of_the_binary(interop: &InteropFixture) -> Result<()> {
-    let dir = tempfile::tempdir()?;
     let store = &interop.fixture.endpoint;
     let binary = Tool::new(Target::Catena.program()?).spawn(&[
         "run",
         "user",
         "--user-listen=127.0.0.1:0",
         "--user-ttl=2s",
+        // The cases share the store, which accepts only one database for all instances of a service.
+        "--user-database=store:",
         &format!("--endpoints={store}"),
-        &format!("--user-database=sqlite:{}", dir.path().join("db").display()),
     ])?;
     let table = binary.wait_for_output("user ").await?;
     let address = table.lines().find_map(|line| {
