@@ -12,18 +12,19 @@ use catena_middleware::{
 };
 use catena_registry::{
     ServiceName,
-    channel::{CallOptions, CallTimeout, HttpClient},
+    channel::{Call, CallOptions, CallTimeout, HttpClient, retry_after},
 };
 use http::{Method, Request, Response, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use tonic::{Status, body::Body};
+use tonic::body::Body;
 
 use crate::{
-    grpc_client::channel_error,
-    upstream::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender, Upstream, retry_after},
+    ResponseDeadline,
+    grpc_client::send_once,
+    upstream::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender, Upstream},
 };
 
 /// The longest response that is read.
@@ -131,19 +132,30 @@ impl ServiceClient {
     ///
     /// The time limit is the remaining time of the request that is being handled, if it has a
     /// deadline. If the extensions of the request contain [`CallOptions`], these select the
-    /// instance. A [`ResponseDeadline`](crate::ResponseDeadline) there limits the time until the
+    /// instance. A [`ResponseDeadline`] there limits the time until the
     /// response begins.
     pub async fn forward(
         &self,
         mut request: Request<axum::body::Body>,
     ) -> Result<Response<axum::body::Body>> {
-        let limit = match Deadline::current() {
+        let deadline = request.extensions_mut().remove();
+        self.forward_until(request, deadline).await
+    }
+
+    /// Like [`forward`](Self::forward), but without the cost of an extension for the deadline.
+    #[doc(hidden)]
+    pub async fn forward_until(
+        &self,
+        mut request: Request<axum::body::Body>,
+        deadline: Option<ResponseDeadline>,
+    ) -> Result<Response<axum::body::Body>> {
+        let mut options: CallOptions = request.extensions_mut().remove().unwrap_or_default();
+        options.limit = match Deadline::current() {
             Some(_) => CallTimeout::Within(outbound_timeout(Duration::MAX)?),
             None => CallTimeout::Never,
         };
-        let options: &mut CallOptions = request.extensions_mut().get_or_insert_default();
-        options.limit = limit;
-        let response = self.http.send(request.map(Body::new)).await?;
+        let request = request.map(Body::new);
+        let response = self.http.send_with(request, options, deadline).await?;
         Ok(response.map(axum::body::Body::new))
     }
 
@@ -198,10 +210,12 @@ impl ServiceClient {
 impl RequestSender for HttpClient {
     const PROTOCOL: Protocol = Protocol::Http;
 
-    async fn send_once(&self, request: Request<Body>) -> Result<Response<Body>> {
-        let response = self.send(request).await;
-        let response = response.map_err(|error| channel_error(&error).with_source(error))?;
-        Ok(response.map(|body| Body::new(body.map_err(Status::from))))
+    fn begin(&self, request: Request<Body>, options: CallOptions) -> Call {
+        self.client().begin(request, options)
+    }
+
+    fn send_once(&self, call: &Call) -> impl Future<Output = Result<Response<Body>>> + Send {
+        send_once(self.client(), call)
     }
 }
 

@@ -6,10 +6,11 @@ use catena_middleware::{
     error::{Error, Reason, reasons},
     protocol::Protocol,
 };
-use catena_registry::channel::{self, CallOptions, CallTimeout, Channel};
+use catena_registry::channel::{self, Call, CallOptions, CallTimeout, Channel};
 use http::{Request, Response, header};
+use http_body_util::BodyExt;
 use tonic::{Status, body::Body};
-use tower::{Service, ServiceExt};
+use tower::ServiceExt;
 
 use crate::upstream::{RequestSender, Upstream};
 
@@ -62,44 +63,41 @@ fn remove_added_authorization(mut request: Request<Body>) -> Request<Body> {
 impl RequestSender for Channel {
     const PROTOCOL: Protocol = Protocol::Grpc;
 
-    async fn send_once(&self, request: Request<Body>) -> Result<Response<Body>> {
-        let response = self.clone().call(without_default_timeout(request));
-        response.await.map_err(call_error)
-    }
-}
-
-/// `Outbound` sets a timeout header for each call that has a time limit. For a call without this
-/// header, the default limit of the channel must not apply either.
-fn without_default_timeout(mut request: Request<Body>) -> Request<Body> {
-    if !request.headers().contains_key(GRPC_TIMEOUT) {
-        let options = request.extensions_mut();
-        let options: &mut CallOptions = options.get_or_insert_default();
-        if let CallTimeout::Default = options.limit {
+    fn begin(&self, request: Request<Body>, mut options: CallOptions) -> Call {
+        // `Outbound` sets a timeout header for each call that has a time limit. For a call without
+        // this header, the default limit of the channel must not apply either.
+        if options.limit == CallTimeout::Default && !request.headers().contains_key(GRPC_TIMEOUT) {
             options.limit = CallTimeout::Never;
         }
+        self.client().begin(request, options)
     }
-    request
-}
 
-/// Converts the error of a call for the client. The instance and its address are only logged.
-fn call_error(status: Status) -> Error {
-    match channel::Error::of(&status) {
-        Some(error) => channel_error(error).with_source(status),
-        None => Error::from(status),
+    fn send_once(&self, call: &Call) -> impl Future<Output = Result<Response<Body>>> + Send {
+        send_once(self.client(), call)
     }
 }
 
-/// The error for a call that got no response.
-pub(crate) fn channel_error(error: &channel::Error) -> Error {
-    let reason = match error {
-        channel::Error::NoInstance { service, .. } => return no_instance(service),
+/// Sends the request of a call to one instance.
+pub(crate) async fn send_once(client: &channel::Client, call: &Call) -> Result<Response<Body>> {
+    let response = client.attempt(call).await;
+    Ok(response
+        .map_err(call_error)?
+        .map(|body| Body::new(body.map_err(Status::from))))
+}
+
+/// The error for a call that got no response. The instance and its address are only logged.
+fn call_error(error: channel::Error) -> Error {
+    let reason = match &error {
+        channel::Error::NoInstance { service, .. } => {
+            return no_instance(service).with_source(error);
+        }
         channel::Error::Deadline => &reasons::DEADLINE_EXCEEDED,
         error if error.is_invalid_response() => &reasons::BAD_UPSTREAM_RESPONSE,
         channel::Error::Unreachable { .. }
         | channel::Error::Refused { .. }
         | channel::Error::Lost { .. } => &reasons::UPSTREAM_UNAVAILABLE,
     };
-    Error::of(reason)
+    Error::of(reason).with_source(error)
 }
 
 fn no_instance(service: &str) -> Error {
@@ -136,14 +134,12 @@ mod tests {
             (channel::Error::Deadline, &reasons::DEADLINE_EXCEEDED),
         ] {
             let text = error.to_string();
-            let error = call_error(error.into());
+            let error = call_error(error);
             assert!(error.is(reason), "{error:?}");
             assert!(error.causes().unwrap().contains(&text), "{error:?}");
             assert!(!error.message().contains("user-1"));
             let names_service = error.message().contains("user");
             assert_eq!(names_service, error.is(&NO_INSTANCE), "{error:?}");
         }
-        let service_error = call_error(Error::new(404, "USER_NOT_FOUND", "no").into());
-        assert_eq!(service_error.reason(), "USER_NOT_FOUND");
     }
 }

@@ -24,7 +24,10 @@ impl ConcurrencyLimit {
     pub(super) async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
         match self.0.try_acquire() {
             Ok(permit) => Some(permit),
-            Err(_busy) => timeout(WAIT_MAX, self.0.acquire()).await.ok()?.ok(),
+            Err(_busy) => Box::pin(timeout(WAIT_MAX, self.0.acquire()))
+                .await
+                .ok()?
+                .ok(),
         }
     }
 }

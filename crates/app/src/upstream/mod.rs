@@ -19,9 +19,11 @@
 //! - The **circuit breaker** comes before the **concurrency limit**, so that refused calls do not
 //!   count towards the limit. A call that the limit refuses is not a failure of the service, so the
 //!   breaker ignores it.
-//! - The **channel** is last: it balances each request, and ejects single instances. It also
-//!   repeats requests that were certainly not processed (see [`catena_registry::channel`]). So the
-//!   other steps only get failures that the channel cannot avoid by using another instance.
+//! - The **channel** is last: it picks an instance for each request, and ejects single instances.
+//!
+//! The loop that repeats requests, and the buffer of their bodies, are those of
+//! [`catena_registry::channel`]. A request that an instance has certainly not processed goes to another
+//! instance at once. That is no retry for the settings and the budget, and no failure for the breaker.
 //!
 //! For example, `GET /orders/7` is sent to an instance that answers with status 503. The retry goes
 //! to another instance after up to 25 ms, and gets status 503 too. In the meantime, more than half
@@ -55,7 +57,7 @@ mod upstream;
 mod upstreams;
 
 pub use call::{BREAKER_OPEN, ResponseDeadline};
-pub(crate) use call::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender, retry_after};
+pub(crate) use call::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender};
 pub(crate) use documents::{Documents, TABLE};
 pub use settings::UpstreamSettings;
 pub(crate) use upstream::Upstream;

@@ -58,29 +58,26 @@ impl Upstream {
         ProtectedClient::new(self.clone(), sender)
     }
 
-    /// Waits until the settings have been read, so that the first calls of a process follow them too.
-    pub(super) async fn wait_for_settings(&self) {
+    /// Completes when the settings have been read, so that the first calls of a process follow them
+    /// too. `None` if they have been read.
+    pub(super) fn settings_loaded(&self) -> Option<impl Future<Output = ()> + use<>> {
         let is_open = |loading: &&watch::Receiver<()>| loading.has_changed().is_ok();
-        let loading = self.0.load().loading.as_ref().filter(is_open).cloned();
-        if let Some(mut loading) = loading {
+        let mut loading = self.0.load().loading.as_ref().filter(is_open).cloned()?;
+        Some(async move {
             let _closed = loading.changed().await;
-        }
+        })
     }
 
-    /// Adds the hash and the split of the settings to a request, unless the request has its own hash,
-    /// or selects instances itself.
-    pub(super) fn add_balancing<B>(&self, request: &mut Request<B>) {
+    /// Adds the hash and the split of the settings to a call, unless the call has its own hash, or
+    /// selects instances itself.
+    pub(super) fn add_balancing<B>(&self, request: &mut Request<B>, options: &mut CallOptions) {
         let settings = &self.0.load().settings;
-        if let Some(hash) = settings.hash_key().and_then(|key| key.hash(request)) {
-            let options: &mut CallOptions = request.extensions_mut().get_or_insert_default();
-            options.hash.get_or_insert(hash);
-        }
-        if let Some(split) = settings.split() {
+        options.hash = options.hash.or_else(|| settings.hash_key()?.hash(request));
+        if let Some(split) = settings.split()
+            && options.selector.is_empty()
+        {
             let extensions = request.extensions_mut();
-            let options = extensions.get::<CallOptions>();
-            if options.is_none_or(|options| options.selector.is_empty()) {
-                extensions.get_or_insert_with::<Split, _>(|| split.clone());
-            }
+            extensions.get_or_insert_with::<Split, _>(|| split.clone());
         }
     }
 

@@ -92,6 +92,12 @@ impl Error {
         matches!(self, Self::Lost { reason, .. } if reason.starts_with(INVALID_RESPONSE))
     }
 
+    /// Whether the connection broke before the response began.
+    #[doc(hidden)]
+    pub fn is_broken_connection(&self) -> bool {
+        matches!(self, Self::Lost { .. }) && !self.is_invalid_response()
+    }
+
     /// The error behind a status that the channel made. `None` if the service sent the status.
     pub fn of(status: &Status) -> Option<&Self> {
         let mut source = StdError::source(status);

@@ -2,34 +2,19 @@
 
 use std::{
     any::Any,
-    collections::HashSet,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
 };
 
 use futures_util::{Stream, future::BoxFuture};
 use http::{Request, Response};
 use http_body_util::BodyExt;
-use tokio::{sync::watch, task::JoinSet};
+use tokio::sync::watch;
 use tonic::{Status, body::Body};
 use tower::Service;
 
-use super::{
-    ChannelOptions, Preferences, ResponseBody, Totals, call,
-    shared_balancer::{self, SharedBalancer},
-    timeout::Protocol,
-    transport::Http2Pool,
-};
-use crate::{
-    Change, ClientSlot, Discovery, Result, Scheme, ServiceName,
-    balance::InstanceView,
-    health::{self, GrpcProbe},
-};
-
-/// The shortest interval between searches for idle connections. The usual interval is a quarter of
-/// the idle timeout.
-const SWEEP_MIN: Duration = Duration::from_millis(100);
+use super::{ChannelOptions, Client, Preferences, Totals, timeout::Protocol};
+use crate::{Change, ClientSlot, Discovery, Result, ServiceName, balance::InstanceView};
 
 /// A gRPC channel to a service, for example `UserServiceClient::new(channel)`. Clones are cheap and
 /// share connections and state.
@@ -38,18 +23,8 @@ const SWEEP_MIN: Duration = Duration::from_millis(100);
 /// [`Error::of`](super::Error::of) tells errors of the channel from those that the service sent.
 #[derive(Clone, Debug)]
 pub struct Channel {
-    shared: Arc<Shared>,
+    client: Arc<Client>,
     extension: Option<Arc<dyn Any + Send + Sync>>,
-}
-
-#[derive(Debug)]
-struct Shared {
-    balancer: Arc<SharedBalancer>,
-    connections: Arc<Http2Pool>,
-    options: ChannelOptions,
-    /// The tasks that follow discovery and run health checks. They end with the last clone of the
-    /// channel; running calls continue.
-    _tasks: JoinSet<()>,
 }
 
 impl Channel {
@@ -73,36 +48,17 @@ impl Channel {
         slot: Option<ClientSlot>,
         options: ChannelOptions,
     ) -> Self {
-        let schemes = options.schemes(Scheme::Grpc);
-        let balancer = SharedBalancer::new(service, schemes, options.balance.clone());
-        let balancer = Arc::new(balancer);
-        let connections = Arc::new(Http2Pool::new(options.connect_timeout, options.tls.clone()));
-        let mut tasks = JoinSet::new();
-        let (idle, swept) = (options.idle, Arc::clone(&connections));
-        let every = (idle / 4).max(SWEEP_MIN);
-        tasks.spawn(shared_balancer::follow_service(
-            Arc::clone(&balancer),
-            changes,
-            slot,
-            every,
-            move |views| {
-                let listed: HashSet<_> = views.iter().map(|view| view.key).collect();
-                swept.retain(idle, |key| listed.contains(&key));
-            },
-        ));
-        if let Some(health) = options.health.clone() {
-            let probe = GrpcProbe::new(Arc::clone(&connections), &health);
-            tasks.spawn(health::run(Arc::clone(&balancer), probe, health));
-        }
+        let client = Client::new(Protocol::Grpc, service, changes, slot, options);
         Self {
-            shared: Arc::new(Shared {
-                balancer,
-                connections,
-                options,
-                _tasks: tasks,
-            }),
+            client: Arc::new(client),
             extension: None,
         }
+    }
+
+    /// For callers with their own rules for retries.
+    #[doc(hidden)]
+    pub fn client(&self) -> &Client {
+        &self.client
     }
 
     /// Attaches a value for layers around the channel. They get it with
@@ -120,30 +76,30 @@ impl Channel {
 
     /// The name of the service.
     pub fn service(&self) -> &ServiceName {
-        self.shared.balancer.service()
+        self.client.balancer.service()
     }
 
     /// Balances calls as the latest value of `preferences` says. This also applies to clones.
     #[must_use]
     pub fn with_preferences(self, preferences: watch::Receiver<Preferences>) -> Self {
-        self.shared.balancer.follow_preferences(preferences);
+        self.client.balancer.follow_preferences(preferences);
         self
     }
 
     /// The instances and their state.
     pub fn instances(&self) -> Vec<InstanceView> {
-        self.shared.balancer.instances()
+        self.client.balancer.instances()
     }
 
     /// The channel's counters.
     pub fn totals(&self) -> Totals {
-        self.shared.balancer.totals()
+        self.client.balancer.totals()
     }
 
     /// The number of open connections.
     #[cfg(test)]
     pub(super) fn connections(&self) -> usize {
-        self.shared.connections.len()
+        self.client.pool.len()
     }
 }
 
@@ -157,17 +113,9 @@ impl Service<Request<Body>> for Channel {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let shared = Arc::clone(&self.shared);
+        let client = Arc::clone(&self.client);
         Box::pin(async move {
-            let Shared {
-                balancer,
-                connections,
-                options,
-                ..
-            } = &*shared;
-            let response =
-                call::call(balancer, &**connections, Protocol::Grpc, request, options).await?;
-            let response = ResponseBody::from_response(response, Protocol::Grpc);
+            let response = client.send(request).await?;
             Ok(response.map(|body| Body::new(body.map_err(Status::from))))
         })
     }

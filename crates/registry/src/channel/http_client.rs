@@ -1,41 +1,20 @@
 //! [`HttpClient`]: calls a service over HTTP/1.1.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::Stream;
 use http::{Request, Response};
-use http_body_util::BodyExt;
 use hyper::body::Body;
-use tokio::{sync::watch, task::JoinSet};
+use tokio::sync::watch;
 
-use super::{
-    ChannelOptions, Error, Http1Pool, Preferences, ResponseBody, Totals, call,
-    shared_balancer::{self, SharedBalancer},
-    timeout::Protocol,
-};
-use crate::{
-    Change, ClientSlot, Discovery, Result, Scheme, ServiceName,
-    balance::InstanceView,
-    health::{self, HttpProbe},
-};
-
-/// How often [`follow_service`](shared_balancer::follow_service) calls its `sweep`, which does
-/// nothing here: the connection pool removes idle connections by itself.
-const SWEEP: Duration = Duration::from_secs(3600);
+use super::{ChannelOptions, Client, Error, Preferences, ResponseBody, Totals, timeout::Protocol};
+use crate::{Change, ClientSlot, Discovery, Result, ServiceName, balance::InstanceView};
 
 /// A client of a service over HTTP. Clones are cheap and share connections and state.
 #[derive(Clone, Debug)]
 pub struct HttpClient {
-    shared: Arc<Shared>,
-}
-
-#[derive(Debug)]
-struct Shared {
-    balancer: Arc<SharedBalancer>,
-    connections: Http1Pool,
-    options: ChannelOptions,
-    _tasks: JoinSet<()>,
+    client: Arc<Client>,
 }
 
 impl HttpClient {
@@ -59,63 +38,42 @@ impl HttpClient {
         slot: Option<ClientSlot>,
         options: ChannelOptions,
     ) -> Self {
-        let schemes = options.schemes(Scheme::Http);
-        let balancer = SharedBalancer::new(service, schemes, options.balance.clone());
-        let balancer = Arc::new(balancer);
-        let connections = Http1Pool::new(&options);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(shared_balancer::follow_service(
-            Arc::clone(&balancer),
-            changes,
-            slot,
-            SWEEP,
-            |_views| {},
-        ));
-        if let Some(health) = options.health.clone() {
-            let probe = HttpProbe::new(connections.clone(), &health);
-            tasks.spawn(health::run(Arc::clone(&balancer), probe, health));
-        }
+        let client = Client::new(Protocol::Http, service, changes, slot, options);
         Self {
-            shared: Arc::new(Shared {
-                balancer,
-                connections,
-                options,
-                _tasks: tasks,
-            }),
+            client: Arc::new(client),
         }
     }
 
-    /// Makes a call. Only the path and the query of the request's URI are used.
+    /// For callers with their own rules for retries.
+    #[doc(hidden)]
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Makes a call. Only the path and the query of the request's URI are used. `Host` is the
+    /// address of the instance, unless the request has this header.
     pub async fn send<B>(&self, request: Request<B>) -> Result<Response<ResponseBody>, Error>
     where
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let request = request.map(|body| body.map_err(Into::into).boxed_unsync());
-        let Shared {
-            balancer,
-            connections,
-            options,
-            ..
-        } = &*self.shared;
-        let response = call::call(balancer, connections, Protocol::Http, request, options).await?;
-        Ok(ResponseBody::from_response(response, Protocol::Http))
+        self.client.send(request.map(tonic::body::Body::new)).await
     }
 
     /// Balances calls as the latest value of `preferences` says. This also applies to clones.
     #[must_use]
     pub fn with_preferences(self, preferences: watch::Receiver<Preferences>) -> Self {
-        self.shared.balancer.follow_preferences(preferences);
+        self.client.balancer.follow_preferences(preferences);
         self
     }
 
     /// The instances and their state.
     pub fn instances(&self) -> Vec<InstanceView> {
-        self.shared.balancer.instances()
+        self.client.balancer.instances()
     }
 
     /// The client's counters.
     pub fn totals(&self) -> Totals {
-        self.shared.balancer.totals()
+        self.client.balancer.totals()
     }
 }

@@ -20,10 +20,15 @@
 //!
 //! Any other failure may have had an effect, and the caller decides what to do
 //! ([`Error::is_unknown_outcome`]). HTTP/1.1 cannot report that a request was not processed, so
-//! there GET, HEAD and OPTIONS are also retried when the connection breaks, as they have no effect.
+//! there GET, HEAD and OPTIONS, which have no effect, are also retried twice if the connection breaks.
 //! A caller that repeats a call itself can let it go to another instance ([`UsedInstances`]).
+//! `catena-app` replaces the rule for these failures with its own, in the same loop (`retry.rs`).
 //!
 //! # Connections
+//!
+//! Each tokio runtime has its own connections. A connection to a host name gets new calls for 30
+//! seconds, and the next connection resolves the name again. An HTTP/1.1 connection is not used again
+//! after the time that the server has announced in `Keep-Alive`.
 //!
 //! Each instance has one HTTP/2 connection. It is opened by the first call. It is closed after 5
 //! minutes without a call, or if the instance's machine acknowledges nothing for 30 seconds. Another
@@ -49,6 +54,7 @@
 //! instance. A call that exceeds its deadline or is dropped resets its stream.
 
 mod call;
+mod client;
 mod error;
 mod grpc;
 mod http_client;
@@ -56,6 +62,7 @@ mod metrics;
 mod preferences;
 mod replay_body;
 mod response_body;
+mod retry;
 mod shared_balancer;
 #[cfg(test)]
 mod tests;
@@ -79,10 +86,13 @@ pub use shared_balancer::Totals;
 pub use timeout::CallTimeout;
 pub use transport::{Identity, Roots, TlsOptions};
 pub use used_instances::UsedInstances;
-pub(crate) use {
-    shared_balancer::SharedBalancer,
-    transport::{Http1Pool, Http2Pool},
+#[doc(hidden)]
+pub use {
+    call::Call,
+    client::Client,
+    retry::{Attempts, retry, retry_after},
 };
+pub(crate) use {shared_balancer::SharedBalancer, transport::Pool};
 
 use crate::{Scheme, balance, balance::Selector, health};
 

@@ -6,12 +6,13 @@
 //! and fails, attempt 2 reads `a` and `b` from the buffer and `c` from the body.
 //!
 //! The connection of a failed attempt may continue to read for a moment. It gets an error
-//! ([`ReplayError::Superseded`]), so it takes no data away from the next attempt.
+//! ([`ReplayError::Superseded`]), so it takes no data away from the next attempt. Once the whole body
+//! is in the buffer, several attempts can read it at the same time.
 
 use std::{
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker, ready},
 };
 
 use bytes::Bytes;
@@ -21,6 +22,8 @@ use parking_lot::Mutex;
 
 /// The most bytes that are buffered. A body of which more was read cannot be sent again.
 const BUFFERED_BYTES_MAX: usize = 64 << 10;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The original body, and what has been read of it.
 struct ReplayBuffer<B> {
@@ -33,6 +36,10 @@ struct ReplayBuffer<B> {
     /// The buffer was discarded: more than [`BUFFERED_BYTES_MAX`] was read, or the response has
     /// started.
     is_discarded: bool,
+    /// The original body has failed.
+    has_failed: bool,
+    /// A frame that was read in advance but not buffered. The first attempt gets it after the buffer.
+    unbuffered: Option<Result<Bytes, BoxError>>,
     /// The number of the current attempt. Only that attempt may read.
     attempt: u32,
     /// The response has started, so there will be no further attempt.
@@ -56,10 +63,10 @@ pub(super) struct AttemptBody<B> {
 
 /// Why the body of an attempt fails.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReplayError<E> {
+pub(super) enum ReplayError {
     /// The original body failed.
     #[error("{0}")]
-    Body(E),
+    Body(BoxError),
     #[error("superseded by a retry")]
     Superseded,
 }
@@ -74,6 +81,8 @@ impl<B> ReplayableBody<B> {
             trailers: None,
             ended: false,
             is_discarded: false,
+            has_failed: false,
+            unbuffered: None,
             attempt: 0,
             is_last_attempt: false,
         };
@@ -82,11 +91,24 @@ impl<B> ReplayableBody<B> {
         }
     }
 
+    pub(super) fn can_replay(&self) -> bool {
+        self.buffer.lock().can_replay()
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.buffer.lock().has_failed
+    }
+
+    /// Whether the whole body is in the buffer.
+    pub(super) fn is_complete(&self) -> bool {
+        self.buffer.lock().is_complete()
+    }
+
     /// The body for the next attempt. The previous attempt can no longer read. `None` if the buffer
-    /// was discarded.
+    /// was discarded, or the original body has failed.
     pub(super) fn attempt(&self) -> Option<AttemptBody<B>> {
         let mut buffer = self.buffer.lock();
-        if buffer.is_discarded {
+        if !buffer.can_replay() {
             return None;
         }
         buffer.attempt += 1;
@@ -111,6 +133,31 @@ where
     }
 }
 
+impl ReplayableBody<tonic::body::Body> {
+    /// Before the first attempt: reads what has arrived. Returns the whole body, unless it is
+    /// incomplete, is too long or has trailers.
+    pub(super) fn read_available(&self) -> Option<Bytes> {
+        let buffer = &mut *self.buffer.lock();
+        // No task is woken by further data, but the first attempt polls the body again.
+        let cx = &mut Context::from_waker(Waker::noop());
+        while !buffer.ended && buffer.unbuffered.is_none() {
+            match buffer.poll_original(cx) {
+                Poll::Pending => return None,
+                Poll::Ready(None) => {}
+                Poll::Ready(Some(Err(error))) => buffer.unbuffered = Some(Err(error)),
+                Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
+                    Ok(bytes) if buffer.bytes + bytes.len() > BUFFERED_BYTES_MAX => {
+                        buffer.unbuffered = Some(Ok(bytes));
+                    }
+                    Ok(bytes) => buffer.buffer_data(bytes),
+                    Err(_trailers) => {}
+                },
+            }
+        }
+        (buffer.is_complete() && buffer.trailers.is_none()).then(|| buffer.frames.concat().into())
+    }
+}
+
 impl<B> std::fmt::Debug for ReplayableBody<B> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ReplayableBody").finish_non_exhaustive()
@@ -123,24 +170,50 @@ impl<B> Drop for ReplayableBody<B> {
     }
 }
 
-impl<B: Body<Data = Bytes> + Unpin> ReplayBuffer<B> {
-    fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let frame = match Pin::new(&mut self.body).poll_frame(cx) {
-            Poll::Pending => return Poll::Pending,
-            Poll::Ready(None) => {
-                self.ended = true;
-                return Poll::Ready(None);
-            }
-            Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
-            Poll::Ready(Some(Ok(frame))) => frame,
+impl<B> ReplayBuffer<B> {
+    fn can_replay(&self) -> bool {
+        !self.is_discarded && !self.has_failed
+    }
+
+    fn is_complete(&self) -> bool {
+        self.ended && self.unbuffered.is_none() && self.can_replay()
+    }
+}
+
+impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> ReplayBuffer<B> {
+    /// The next frame that is not in the buffer. It is added to the buffer.
+    fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let frame = match self.unbuffered.take() {
+            Some(frame) => Some(frame.map(Frame::data)),
+            None => ready!(self.poll_original(cx)),
         };
-        if let Some(bytes) = frame.data_ref() {
-            self.buffer_data(bytes.clone());
-        } else if let Some(trailers) = frame.trailers_ref() {
-            self.trailers = Some(trailers.clone());
-            self.ended = true;
+        match &frame {
+            Some(Ok(frame)) => {
+                if let Some(bytes) = frame.data_ref() {
+                    self.buffer_data(bytes.clone());
+                }
+            }
+            Some(Err(_)) => self.has_failed = true,
+            None => {}
         }
-        Poll::Ready(Some(Ok(frame)))
+        Poll::Ready(frame)
+    }
+
+    /// Polls the original body, and records its end.
+    fn poll_original(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        self.ended = match &frame {
+            Some(Ok(frame)) => {
+                self.trailers = frame.trailers_ref().cloned();
+                frame.is_trailers() || self.body.is_end_stream()
+            }
+            Some(Err(_)) => false,
+            None => true,
+        };
+        Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))
     }
 
     fn buffer_data(&mut self, bytes: Bytes) {
@@ -156,10 +229,10 @@ impl<B: Body<Data = Bytes> + Unpin> ReplayBuffer<B> {
 
 impl<B> Body for AttemptBody<B>
 where
-    B: Body<Data = Bytes> + Unpin,
+    B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin,
 {
     type Data = Bytes;
-    type Error = ReplayError<B::Error>;
+    type Error = ReplayError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
@@ -167,7 +240,7 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = self.get_mut();
         let mut buffer = this.buffer.lock();
-        if buffer.attempt != this.attempt {
+        if buffer.attempt != this.attempt && !buffer.is_complete() {
             return Poll::Ready(Some(Err(ReplayError::Superseded)));
         }
         // Once the buffer was discarded, this is the last attempt.
@@ -175,7 +248,7 @@ where
             this.next += 1;
             return Poll::Ready(Some(Ok(Frame::data(bytes.clone()))));
         }
-        if buffer.ended {
+        if buffer.ended && buffer.unbuffered.is_none() {
             let trailers = buffer.trailers.clone().filter(|_| !this.done);
             this.done = true;
             return Poll::Ready(trailers.map(|trailers| Ok(Frame::trailers(trailers))));
@@ -188,7 +261,7 @@ where
 
     fn is_end_stream(&self) -> bool {
         let buffer = self.buffer.lock();
-        if self.next < buffer.frames.len() {
+        if self.next < buffer.frames.len() || buffer.unbuffered.is_some() {
             return false;
         }
         if buffer.ended {
@@ -200,6 +273,7 @@ where
     fn size_hint(&self) -> SizeHint {
         let buffer = self.buffer.lock();
         let unread = buffer.frames.iter().skip(self.next);
+        let unread = unread.chain(buffer.unbuffered.iter().flatten());
         let unread: usize = unread.map(Bytes::len).sum();
         let mut hint = buffer.body.size_hint();
         if unread > 0 {
@@ -212,6 +286,40 @@ where
             hint.set_lower(hint.lower().saturating_add(unread));
         }
         hint
+    }
+}
+
+/// The body of a request to an instance. An empty body needs no buffer.
+pub(super) struct RequestBody(pub(super) Option<AttemptBody<tonic::body::Body>>);
+
+impl RequestBody {
+    /// A body for a request that is sent only once, outside of a call.
+    pub(super) fn single_use(body: tonic::body::Body) -> Self {
+        Self(ReplayableBody::new(body).attempt())
+    }
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = ReplayError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, ReplayError>>> {
+        match &mut self.get_mut().0 {
+            Some(body) => Pin::new(body).poll_frame(cx),
+            None => Poll::Ready(None),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.as_ref().is_none_or(Body::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let body = self.0.as_ref();
+        body.map_or(SizeHint::with_exact(0), Body::size_hint)
     }
 }
 
@@ -290,6 +398,28 @@ mod tests {
         second.frame().await.unwrap().unwrap();
         assert!(second.buffer.lock().frames.is_empty());
         assert_eq!(second.collect().await.unwrap().to_bytes(), "c");
+    }
+
+    #[tokio::test]
+    async fn complete_body_can_be_read_by_two_attempts_at_once() {
+        let original = tonic::body::Body::new(body(vec![data(b"a"), data(b"b")]));
+        let source = ReplayableBody::new(original);
+        assert_eq!(source.read_available().unwrap(), "ab");
+        for attempt in [source.attempt().unwrap(), source.attempt().unwrap()] {
+            assert_eq!(attempt.collect().await.unwrap().to_bytes(), "ab");
+        }
+    }
+
+    #[tokio::test]
+    async fn reading_in_advance_loses_nothing_of_a_long_body() {
+        let big = Bytes::from(vec![b'x'; BUFFERED_BYTES_MAX]);
+        let frames = vec![data(b"a"), Ok(Frame::data(big)), data(b"b")];
+        let source = ReplayableBody::new(tonic::body::Body::new(body(frames)));
+        assert!(source.read_available().is_none());
+        let content = source.attempt().unwrap().collect().await.unwrap();
+        let content = content.to_bytes();
+        assert_eq!(content.len(), BUFFERED_BYTES_MAX + 2);
+        assert!(content.starts_with(b"ax") && content.ends_with(b"xb"));
     }
 
     #[tokio::test]

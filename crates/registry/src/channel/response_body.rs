@@ -7,16 +7,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, StatusCode, header};
+use http::{HeaderMap, HeaderName, StatusCode};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{
-    Error,
-    call::{self, StartedResponse},
+    Error, retry_after,
     shared_balancer::{CallGuard, PickedInstance},
     timeout::Protocol,
-    transport::{StreamGuard, error_chain},
+    transport::{ConnectionGuard, FailureKind, ResponseHead, error_chain},
 };
 use crate::balance::{Class, Outcome};
 
@@ -37,7 +36,7 @@ pub struct ResponseBody {
 #[derive(Debug)]
 struct Call {
     guard: CallGuard,
-    _stream: Option<StreamGuard>,
+    _connection: ConnectionGuard,
     picked: PickedInstance,
     protocol: Protocol,
     /// The outcome according to the response head. `None` if the trailers will contain it.
@@ -47,21 +46,20 @@ struct Call {
 
 impl ResponseBody {
     /// Continues a call whose response has started.
-    pub(super) fn from_response(
-        response: StartedResponse,
-        protocol: Protocol,
-    ) -> http::Response<Self> {
-        let StartedResponse {
+    pub(super) fn start(
+        ResponseHead {
             response,
-            picked,
-            guard,
-            stream,
-            deadline,
-        } = response;
+            connection,
+        }: ResponseHead,
+        picked: PickedInstance,
+        guard: CallGuard,
+        protocol: Protocol,
+        deadline: Option<Instant>,
+    ) -> http::Response<Self> {
         let (parts, inner) = response.into_parts();
         let call = Call {
             guard,
-            _stream: stream,
+            _connection: connection,
             picked,
             protocol,
             head: head_outcome(protocol, parts.status, &parts.headers),
@@ -112,7 +110,7 @@ impl ResponseBody {
         match self.call.take() {
             Some(call) => {
                 call.guard.done(Outcome::from(Class::Failure));
-                call::lost(&call.picked, reason)
+                call.picked.error(FailureKind::Lost, reason)
             }
             None => Error::Lost {
                 instance: String::new(),
@@ -192,7 +190,7 @@ fn head_outcome(protocol: Protocol, status: StatusCode, headers: &HeaderMap) -> 
         Protocol::Grpc if status == StatusCode::OK => trailers_outcome(protocol, headers),
         Protocol::Grpc | Protocol::Http => Some(Outcome {
             class: Class::of_http(status.as_u16()),
-            retry_after: header_number(headers, &header::RETRY_AFTER).map(Duration::from_secs),
+            retry_after: retry_after(headers),
         }),
     }
 }
@@ -251,6 +249,9 @@ mod tests {
         // A date, which the header may also contain, is ignored.
         let dated = headers(&[("retry-after", "Wed, 21 Oct 2015 07:28:00 GMT")]);
         let outcome = head_outcome(Protocol::Http, StatusCode::OK, &dated).unwrap();
-        assert_eq!((outcome.class, outcome.retry_after), (Class::Success, None));
+        assert_eq!(
+            (outcome.class, outcome.retry_after),
+            (Class::Success, Some(Duration::ZERO))
+        );
     }
 }

@@ -13,10 +13,7 @@ use std::{
 use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
 use rand::{SeedableRng, rngs::SmallRng};
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout_at},
-};
+use tokio::{sync::watch, time::Instant};
 use tracing::{debug, warn};
 
 use super::{Error, Preferences, preferences::FollowedPreferences};
@@ -53,7 +50,6 @@ pub(crate) struct SharedBalancer {
     state: Mutex<State>,
     /// The balancer's times are relative to this moment.
     origin: Instant,
-    /// Whether discovery has read the store. Every change of the instances notifies the receivers.
     synced: watch::Sender<bool>,
     calls: AtomicU64,
     repeats: AtomicU64,
@@ -98,30 +94,13 @@ impl SharedBalancer {
         state.preferences = Some(FollowedPreferences::new(preferences, &mut state.balancer));
     }
 
-    /// Picks an instance from one of the selections. If discovery has no result yet, waits for an instance until
-    /// `discovery_deadline`.
-    pub(super) async fn pick(
-        self: &Arc<Self>,
-        selections: &[&Selection],
-        context: &Context<'_>,
-        discovery_deadline: Instant,
-    ) -> Result<(PickedInstance, CallGuard), NoInstance> {
-        let mut changes = self.synced.subscribe();
-        loop {
-            let is_synced = *changes.borrow_and_update();
-            match self.pick_now(selections, context) {
-                Err(_none) if !is_synced && context.tried.is_empty() => {
-                    let waited = timeout_at(discovery_deadline, changes.changed()).await;
-                    if !matches!(waited, Ok(Ok(()))) {
-                        return self.pick_now(selections, context);
-                    }
-                }
-                picked => return picked,
-            }
-        }
+    /// Whether discovery has read the store. Every change of the instances notifies the receiver.
+    pub(super) fn synced(&self) -> watch::Receiver<bool> {
+        self.synced.subscribe()
     }
 
-    fn pick_now(
+    /// Picks an instance from one of the selections.
+    pub(super) fn pick(
         self: &Arc<Self>,
         selections: &[&Selection],
         context: &Context<'_>,
@@ -419,7 +398,7 @@ mod tests {
             checks.load(Ordering::Relaxed) - before
         };
         let (_picked, call) = balancer
-            .pick_now(&[&Selection::default()], &Context::default())
+            .pick(&[&Selection::default()], &Context::default())
             .unwrap();
         assert!(checks_in_an_hour().await > 600);
         drop(call);

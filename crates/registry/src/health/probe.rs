@@ -12,7 +12,7 @@ use super::{Check, Options};
 use crate::{
     Endpoint,
     balance::{Class, InstanceKey},
-    channel::{Http1Pool, Http2Pool},
+    channel::Pool,
 };
 
 /// The default path for HTTP. It reports liveness.
@@ -55,15 +55,15 @@ pub(crate) trait Probe: Send + Sync {
     ) -> impl Future<Output = Result<(), String>> + Send;
 }
 
-/// Checks over the HTTP/2 connection that calls use.
+/// Checks with gRPC's health service.
 #[derive(Debug)]
 pub(crate) struct GrpcProbe {
-    pool: Arc<Http2Pool>,
+    pool: Arc<Pool>,
     check: Check,
 }
 
 impl GrpcProbe {
-    pub(crate) fn new(pool: Arc<Http2Pool>, options: &Options) -> Self {
+    pub(crate) fn new(pool: Arc<Pool>, options: &Options) -> Self {
         let check = options.check.clone();
         Self { pool, check }
     }
@@ -75,20 +75,14 @@ impl GrpcProbe {
         service: &str,
     ) -> Result<(), String> {
         let body = Body::new(Full::new(encode_request(service)));
-        let scheme = endpoint.scheme.as_http();
-        let uri = format!("{scheme}://{}{GRPC_PATH}", endpoint.address());
-        let request = http::Request::post(uri)
+        let request = http::Request::post(GRPC_PATH)
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             // Calls without a timeout may open further connections.
             .header("grpc-timeout", "10S")
             .body(body)
             .map_err(|error| error.to_string())?;
-        let (head, body) = self
-            .pool
-            .send_once(key, endpoint, request)
-            .await?
-            .into_parts();
+        let (head, body) = self.pool.probe(key, endpoint, request).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| error.to_string())?;
         let trailers = body.trailers().unwrap_or(&head.headers);
@@ -115,30 +109,34 @@ impl Probe for GrpcProbe {
 /// Checks with a GET request.
 #[derive(Debug)]
 pub(crate) struct HttpProbe {
-    pool: Http1Pool,
+    pool: Arc<Pool>,
     check: Check,
 }
 
 impl HttpProbe {
-    pub(crate) fn new(pool: Http1Pool, options: &Options) -> Self {
+    pub(crate) fn new(pool: Arc<Pool>, options: &Options) -> Self {
         let check = options.check.clone();
         Self { pool, check }
     }
 }
 
 impl Probe for HttpProbe {
-    async fn probe(&self, _key: InstanceKey, endpoint: &Endpoint) -> Result<(), String> {
+    async fn probe(&self, key: InstanceKey, endpoint: &Endpoint) -> Result<(), String> {
         let path = match &self.check {
             Check::Ask(path) => path.as_deref().unwrap_or(HTTP_PATH),
             Check::Connect => return accepts_connection(endpoint).await,
         };
-        let status = self.pool.get(endpoint, path).await?;
+        let get = async |path: &str| {
+            let request = http::Request::get(path).body(Body::empty());
+            let request = request.map_err(|error| error.to_string())?;
+            let response = self.pool.probe(key, endpoint, request).await?;
+            Ok::<_, String>(response.status().as_u16())
+        };
+        let status = get(path).await?;
         if let Class::Failure | Class::Unreachable = Class::of_http(status) {
             return Err(format!("GET {path} returned {status}"));
         }
-        if self.check == Check::Ask(None)
-            && self.pool.get(endpoint, READINESS_PATH).await == Ok(503)
-        {
+        if self.check == Check::Ask(None) && get(READINESS_PATH).await == Ok(503) {
             return Err(format!("GET {READINESS_PATH} returned 503"));
         }
         Ok(())

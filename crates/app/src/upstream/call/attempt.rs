@@ -3,10 +3,13 @@
 use std::{mem, pin::pin, sync::Arc, time::Duration};
 
 use catena_middleware::{Deadline, Error, Reason, Result, protocol::Protocol, reasons};
-use http::{Request, Response};
+use http::Response;
 use tonic::body::Body;
 
-use super::{Call, Outcome, RequestSender, ResponseDeadline, observed_body::ObservedBody};
+use super::{
+    Outcome, ProtectedCall, RequestSender, ResponseDeadline, observed_body::ObservedBody,
+    outcome::channel_error,
+};
 use crate::upstream::{method::MethodState, metrics::Refusal, state::BreakerPermit};
 
 /// The circuit breaker refuses calls, because too many have failed.
@@ -24,10 +27,9 @@ const COUNTED_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 /// `Retry-After` for a call that the concurrency limit refuses.
 const OVERLOAD_RETRY_AFTER: Duration = Duration::from_secs(1);
 
-impl<S: RequestSender> Call<'_, S> {
-    pub(super) async fn attempt(&self, request: Request<Body>) -> Result<Response<Body>> {
-        let response_deadline = request.extensions().get::<ResponseDeadline>().copied();
-        let attempt = Attempt::start(&self.method, response_deadline)?;
+impl<S: RequestSender> ProtectedCall<'_, S> {
+    pub(super) async fn send_once(&self, retries: u32) -> Result<Response<Body>> {
+        let attempt = Attempt::start(self.method, self.response_deadline)?;
         let service = &self.method.service;
         let Some(permit) = service.limit.acquire().await else {
             attempt.end(Outcome::Unknown);
@@ -40,12 +42,16 @@ impl<S: RequestSender> Call<'_, S> {
             let error = Error::of(&reasons::OVERLOADED).with_source(cause);
             return Err(error.with_retry_after(OVERLOAD_RETRY_AFTER));
         };
-        let response = pin!(self.sender.send_once(request));
-        let result = match response_deadline {
+        let response = pin!(self.sender.send_once(&self.call));
+        let result = match self.response_deadline {
             Some(deadline) => match deadline.enforce(response).await {
                 Ok(result) => result,
                 Err(timeout) => {
-                    attempt.end(Outcome::Timeout);
+                    // If the body is streamed from the client, a slow upload may be the cause.
+                    attempt.end(match self.is_idempotent() && self.call.is_buffered() {
+                        true => Outcome::Timeout,
+                        false => Outcome::Unknown,
+                    });
                     return Err(timeout);
                 }
             },
@@ -56,9 +62,21 @@ impl<S: RequestSender> Call<'_, S> {
         match result {
             Ok(response) => Ok(attempt.observe(S::PROTOCOL, response)),
             Err(error) => {
-                attempt.end(Outcome::of_error(&error));
+                attempt.end(self.outcome_of_error(&error, retries));
                 Err(error)
             }
+        }
+    }
+
+    /// The failure of one instance shows nothing about the method, if another instance will be tried.
+    fn outcome_of_error(&self, error: &Error, retries: u32) -> Outcome {
+        let can_retry = self.has_retry_left(retries) && self.call.can_repeat();
+        let is_repeated = channel_error(error).is_some_and(|error| {
+            self.call.skips(error) || (can_retry && error.is_broken_connection())
+        });
+        match is_repeated || self.call.has_body_failed() {
+            true => Outcome::Unknown,
+            false => Outcome::of_error(error),
         }
     }
 }

@@ -3,24 +3,25 @@
 use std::task::{Context, Poll};
 
 use catena_middleware::{Error, RequestContext, Result, context::STALE, protocol::Protocol};
+use catena_registry::channel::{Call, CallOptions};
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use tonic::body::Body;
 use tower::Service;
 
-use super::Call;
-use crate::upstream::Upstream;
+use super::{ProtectedCall, ResponseDeadline, idempotency::idempotency_level};
+use crate::upstream::{Upstream, settings::IdempotencyLevel};
 
 /// Sends requests to the instances of a service.
 pub(crate) trait RequestSender: Clone + Send + Sync + 'static {
     /// The protocol of the requests.
     const PROTOCOL: Protocol;
 
-    /// Sends a request, and waits for the head of the response.
-    fn send_once(
-        &self,
-        request: Request<Body>,
-    ) -> impl Future<Output = Result<Response<Body>>> + Send;
+    /// Begins a call, without sending anything.
+    fn begin(&self, request: Request<Body>, options: CallOptions) -> Call;
+
+    /// Sends the request to one instance, and waits for the head of the response.
+    fn send_once(&self, call: &Call) -> impl Future<Output = Result<Response<Body>>> + Send;
 }
 
 /// A client of a service whose calls are protected. Clones share connections and state.
@@ -35,16 +36,44 @@ impl<S: RequestSender> ProtectedClient<S> {
         Self { upstream, sender }
     }
 
-    /// Makes a call.
+    /// Makes a call, with the options in the extensions of the request.
     pub(crate) async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>> {
-        self.upstream.wait_for_settings().await;
-        self.upstream.add_balancing(&mut request);
+        let extensions = request.extensions_mut();
+        let (options, deadline) = (extensions.remove().unwrap_or_default(), extensions.remove());
+        self.send_with(request, options, deadline).await
+    }
+
+    /// Makes a call.
+    pub(crate) async fn send_with(
+        &self,
+        mut request: Request<Body>,
+        mut options: CallOptions,
+        response_deadline: Option<ResponseDeadline>,
+    ) -> Result<Response<Body>> {
+        if let Some(loaded) = self.upstream.settings_loaded() {
+            // Boxed, like other rare steps, so that the futures of all other calls stay small.
+            Box::pin(loaded).await;
+        }
+        self.upstream.add_balancing(&mut request, &mut options);
         let method = self.upstream.method(match S::PROTOCOL {
             Protocol::Grpc => request.uri().path().trim_start_matches('/'),
             Protocol::Http => request.method().as_str(),
         });
-        let sender = &self.sender;
-        let response = Call { method, sender }.run(request).await?;
+        let level = idempotency_level(S::PROTOCOL, &request, method.settings.idempotency);
+        let mut call = ProtectedCall {
+            method: &method,
+            sender: &self.sender,
+            call: self.sender.begin(request, options),
+            level,
+            response_deadline,
+        };
+        let response = match &method.cache {
+            // After a failed write, a cached response would report a success.
+            Some(cache) if level == IdempotencyLevel::ReadOnly => {
+                Box::pin(call.with_fallback(cache)).await?
+            }
+            Some(_) | None => call.with_retries().await?,
+        };
         if response.headers().contains_key(STALE)
             && let Some(context) = RequestContext::current()
         {

@@ -12,24 +12,25 @@ use http::{HeaderValue, Response, StatusCode, header::CACHE_CONTROL};
 use tonic::body::Body;
 
 use super::{
-    Call, RepeatableRequest, RequestSender,
+    ProtectedCall, RequestSender,
     outcome::{grpc_code, is_not_failure},
     recorded_body::{RecordedBody, Recording},
 };
 use crate::upstream::response_cache::{RequestKey, ResponseCache};
 
-impl<S: RequestSender> Call<'_, S> {
+impl<S: RequestSender> ProtectedCall<'_, S> {
     pub(super) async fn with_fallback(
-        &self,
-        request: &RepeatableRequest,
+        &mut self,
         cache: &Arc<ResponseCache>,
     ) -> Result<Response<Body>> {
-        let key = request.key();
+        let Some(body) = self.call.read_body() else {
+            return self.with_retries().await;
+        };
+        let key = RequestKey::new(self.call.head(), &body);
         let last = cache.get(&key, self.method.service.clock.now());
-        let call = self.with_retries(request);
         let result = match &last {
-            Some(_) => before_deadline(call).await,
-            None => call.await,
+            Some(_) => self.before_deadline().await,
+            None => self.with_retries().await,
         };
         let failure = match result {
             Ok(response) if is_not_failure(S::PROTOCOL, &response) => {
@@ -44,6 +45,16 @@ impl<S: RequestSender> Call<'_, S> {
             }
             None => failure,
         }
+    }
+
+    /// Runs the call with an earlier deadline, which leaves time to return a cached response.
+    async fn before_deadline(&mut self) -> Result<Response<Body>> {
+        let limit = outbound_timeout(Duration::MAX)?;
+        let Some(deadline) = Deadline::after(Instant::now(), limit) else {
+            return self.with_retries().await;
+        };
+        self.call.limit_to(deadline.instant().into());
+        deadline.enforce(self.with_retries()).await.flatten()
     }
 
     /// Copies a good response into the cache while the caller reads it.
@@ -67,15 +78,6 @@ impl<S: RequestSender> Call<'_, S> {
         let clock = self.method.service.clock;
         let recording = Recording::new(S::PROTOCOL, &head, key, cache.clone(), clock);
         Response::from_parts(head, Body::new(RecordedBody::new(body, recording)))
-    }
-}
-
-/// Runs a call with an earlier deadline, which leaves time to return a cached response.
-async fn before_deadline<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
-    let limit = outbound_timeout(Duration::MAX)?;
-    match Deadline::after(Instant::now(), limit) {
-        Some(deadline) => deadline.enforce(call).await.flatten(),
-        None => call.await,
     }
 }
 

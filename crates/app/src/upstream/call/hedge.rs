@@ -12,22 +12,19 @@ use tokio::time::sleep;
 use tonic::{Code, body::Body};
 
 use super::{
-    Call, RepeatableRequest, RequestSender,
+    ProtectedCall, RequestSender,
     outcome::{grpc_code, is_not_failure},
 };
-use crate::upstream::metrics::Refusal;
+use crate::upstream::{metrics::Refusal, settings::IdempotencyLevel};
 
-impl<S: RequestSender> Call<'_, S> {
-    /// Sends the request, and hedges it if the settings allow that.
-    pub(super) async fn with_hedge(&self, request: &RepeatableRequest) -> Result<Response<Body>> {
-        if !self.method.settings.is_hedged {
-            return self.attempt(request.to_request()).await;
-        }
+impl<S: RequestSender> ProtectedCall<'_, S> {
+    /// Sends the request, and hedges it if it takes longer than 95 % of the calls.
+    pub(super) async fn with_hedge(&self, retries: u32) -> Result<Response<Body>> {
         let started = Instant::now();
         let latencies = &self.method.latencies;
         let result = match latencies.percentile_95() {
-            Some(delay) => self.hedge_after(delay, request).await,
-            None => self.attempt(request.to_request()).await,
+            Some(delay) => self.hedge_after(delay, retries).await,
+            None => self.send_once(retries).await,
         };
         if !has_failed::<S>(&result) {
             // If the hedge was faster, the latency of the first request is unknown. The elapsed
@@ -43,31 +40,30 @@ impl<S: RequestSender> Call<'_, S> {
     /// If one copy of a write gets a 4xx response, the other copy is awaited, because it may have caused
     /// that response. For example, a service refuses an idempotency key with 409 while the key is in
     /// use, and the later of two `DELETE` requests gets 404.
-    async fn hedge_after(
-        &self,
-        delay: Duration,
-        request: &RepeatableRequest,
-    ) -> Result<Response<Body>> {
+    async fn hedge_after(&self, delay: Duration, retries: u32) -> Result<Response<Body>> {
         let service = &self.method.service;
         let counters = &self.method.counters;
         service.hedge_budget.count_call(service.clock.now());
-        let first = pin!(self.attempt(request.to_request()));
+        let first = pin!(self.send_once(retries));
         let timer = pin!(sleep(delay));
         let first = match select(first, timer).await {
             Either::Left((result, _timer)) => return result,
             Either::Right(((), first)) => first,
         };
+        if !self.call.is_buffered() {
+            return first.await;
+        }
         if !service.hedge_budget.spend(service.clock.now()) {
             counters.count_refusal(Refusal::HedgeBudget);
             return first.await;
         }
         counters.count_hedge();
-        let second = pin!(self.attempt(request.to_request()));
+        let second = pin!(self.send_once(retries));
         let (earlier, other) = select(first, second).await.factor_first();
         if has_failed::<S>(&earlier) {
             return other.await;
         }
-        if request.is_read_only() || is_successful(&earlier) {
+        if self.level == IdempotencyLevel::ReadOnly || is_successful(&earlier) {
             return earlier;
         }
         let later = other.await;

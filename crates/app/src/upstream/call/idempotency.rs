@@ -17,8 +17,8 @@ pub(super) fn idempotency_level<B>(
 ) -> IdempotencyLevel {
     let promised = match (protocol, request.method()) {
         (Protocol::Http, &Method::GET) => IdempotencyLevel::ReadOnly,
-        // HEAD changes nothing either, but caching its empty response for the fallback is useless.
-        (Protocol::Http, &Method::HEAD | &Method::PUT | &Method::DELETE) => {
+        // HEAD and OPTIONS change nothing either, but their empty responses are useless as a fallback.
+        (Protocol::Http, &Method::HEAD | &Method::OPTIONS | &Method::PUT | &Method::DELETE) => {
             IdempotencyLevel::Idempotent
         }
         _ if request.headers().contains_key(IDEMPOTENCY_KEY) => IdempotencyLevel::Idempotent,

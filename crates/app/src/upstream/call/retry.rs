@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use catena_middleware::{Deadline, Error, Result, protocol::Protocol};
-use catena_registry::channel;
-use http::{HeaderMap, HeaderName, Method, Response, StatusCode, header::RETRY_AFTER};
-use tokio::time::sleep;
+use catena_registry::channel::{self, Attempts, retry, retry_after};
+use http::{HeaderMap, HeaderName, Response, StatusCode};
 use tonic::{Code, Status, body::Body};
 
 use super::{
-    Call, RepeatableRequest, RequestSender, ResponseDeadline,
+    ProtectedCall, RequestSender, ResponseDeadline,
     outcome::{channel_error, grpc_code},
 };
-use crate::upstream::{metrics::Refusal, state::backoff};
+use crate::upstream::metrics::Refusal;
 
 /// The longest wait before a retry of a call without a deadline.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -20,43 +19,49 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 /// How long a gRPC server asks clients to wait, in milliseconds.
 const GRPC_PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
 
-impl<S: RequestSender> Call<'_, S> {
+impl<S: RequestSender> ProtectedCall<'_, S> {
     /// Sends the request, and repeats it while it fails in a way that may be temporary.
-    pub(super) async fn with_retries(&self, request: &RepeatableRequest) -> Result<Response<Body>> {
-        let service = &self.method.service;
-        service.retry_budget.count_call(service.clock.now());
-        let mut retries = 0;
-        loop {
-            let result = self.with_hedge(request).await;
-            let Some(wait) = self.retry_wait(request, &result, retries) else {
-                return result;
-            };
-            drop(result);
-            sleep(wait).await;
-            self.method.counters.count_retry();
-            retries += 1;
+    pub(super) fn with_retries(&self) -> impl Future<Output = Result<Response<Body>>> + Send {
+        if self.is_idempotent() {
+            let service = &self.method.service;
+            service.retry_budget.count_call(service.clock.now());
+        }
+        retry(&self.call, self)
+    }
+
+    /// Whether the settings allow another retry after this many.
+    pub(super) fn has_retry_left(&self, retries: u32) -> bool {
+        self.is_idempotent() && retries < self.method.settings.retries
+    }
+}
+
+impl<S: RequestSender> Attempts for ProtectedCall<'_, S> {
+    type Output = Result<Response<Body>>;
+
+    async fn attempt(&self, retries: u32) -> Self::Output {
+        match self.method.settings.is_hedged && self.is_idempotent() {
+            true => Box::pin(self.with_hedge(retries)).await,
+            false => self.send_once(retries).await,
         }
     }
 
-    /// How long to wait before the next retry. `None` if there is none.
-    fn retry_wait(
-        &self,
-        request: &RepeatableRequest,
-        result: &Result<Response<Body>>,
-        retries: u32,
-    ) -> Option<Duration> {
-        let method = request.method();
-        if retries == self.method.settings.retries || !is_temporary(S::PROTOCOL, method, result) {
-            return None;
-        }
+    fn channel_error(result: &Self::Output) -> Option<&channel::Error> {
+        channel_error(result.as_ref().err()?)
+    }
+
+    fn is_retryable(&self, result: &Self::Output, retries: u32) -> bool {
+        self.has_retry_left(retries) && is_temporary(S::PROTOCOL, result)
+    }
+
+    fn wait(&self, result: &Self::Output, backoff: Duration) -> Option<Duration> {
         let requested = match result {
             Ok(response) => requested_wait(response.headers())?,
             Err(_) => Duration::ZERO,
         };
-        let wait = requested.max(backoff(retries, rand::random()));
+        let wait = requested.max(backoff);
         let time_left = Deadline::current().map_or(WAIT_MAX, Deadline::remaining);
         let is_too_late = |deadline: ResponseDeadline| wait >= deadline.remaining();
-        if wait >= time_left || request.response_deadline().is_some_and(is_too_late) {
+        if wait >= time_left || self.response_deadline.is_some_and(is_too_late) {
             return None;
         }
         let service = &self.method.service;
@@ -65,27 +70,20 @@ impl<S: RequestSender> Call<'_, S> {
             counters.count_refusal(Refusal::RetryBudget);
             return None;
         }
+        self.method.counters.count_retry();
         Some(wait)
     }
 }
 
 /// Whether the same request may succeed if it is repeated.
-fn is_temporary(protocol: Protocol, method: &Method, result: &Result<Response<Body>>) -> bool {
+fn is_temporary(protocol: Protocol, result: &Result<Response<Body>>) -> bool {
     match result {
         Ok(response) if protocol == Protocol::Grpc && response.status() == StatusCode::OK => {
             grpc_code(response.headers()) == Some(Code::Unavailable)
         }
-        Ok(response) => matches!(response.status().as_u16(), 502..=504),
-        // The channel has already repeated requests that were certainly not processed, and HTTP
-        // requests that change nothing.
-        Err(error) => {
-            let is_repeated = protocol == Protocol::Http
-                && matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
-            let is_lost = channel_error(error).is_some_and(|error| {
-                matches!(error, channel::Error::Lost { .. }) && !error.is_invalid_response()
-            });
-            is_lost && !is_repeated
-        }
+        // Not 504: the service has already used up its time, and would do so again.
+        Ok(response) => matches!(response.status().as_u16(), 502 | 503),
+        Err(error) => channel_error(error).is_some_and(channel::Error::is_broken_connection),
     }
 }
 
@@ -103,12 +101,6 @@ fn requested_wait(headers: &HeaderMap) -> Option<Duration> {
     let status = Status::from_header_map(headers);
     let requested = status.and_then(|status| Error::from(status).retry_after());
     Some(requested.unwrap_or_default())
-}
-
-/// The time in the header `Retry-After`. A date, which the header may also contain, is ignored.
-pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let seconds = number(headers, &RETRY_AFTER)?;
-    Some(Duration::from_secs(seconds.into()))
 }
 
 fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u32> {

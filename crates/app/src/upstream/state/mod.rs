@@ -4,7 +4,6 @@
 //! since any fixed moment, and random numbers from 0 to 1. They are shared by all calls to a method
 //! or a service, so they count with atomics and take no lock while calls succeed.
 
-mod backoff;
 mod breaker;
 mod budget;
 mod clock;
@@ -13,7 +12,6 @@ mod rolling_counts;
 #[cfg(test)]
 mod tests;
 
-pub(super) use backoff::backoff;
 pub(super) use breaker::{Breaker, BreakerPermit, BreakerState};
 pub(super) use budget::Budget;
 pub(super) use clock::Clock;

@@ -329,10 +329,3 @@ fn percentile_is_that_of_the_last_calls() {
         }
     });
 }
-
-#[test]
-fn wait_before_a_retry_doubles_up_to_a_limit() {
-    let longest = [0, 1, 2, 4, 5, 40].map(|retry| backoff(retry, 1.0).as_millis());
-    assert_eq!(longest, [25, 50, 100, 400, 500, 500]);
-    assert_eq!(backoff(3, 0.0), Duration::ZERO);
-}

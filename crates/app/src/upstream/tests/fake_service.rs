@@ -11,7 +11,10 @@ use std::{
 
 use bytes::Bytes;
 use catena_middleware::{Error, Result, protocol::Protocol, reasons};
-use catena_registry::{ServiceName, channel};
+use catena_registry::{
+    ServiceName,
+    channel::{self, Call, CallOptions},
+};
 use futures_util::stream;
 use http::{HeaderMap, Request, Response};
 use http_body::Frame;
@@ -80,8 +83,11 @@ impl<const GRPC: bool> RequestSender for FakeService<GRPC> {
         false => Protocol::Http,
     };
 
-    async fn send_once(&self, request: Request<Body>) -> Result<Response<Body>> {
-        request.into_body().collect().await.unwrap();
+    fn begin(&self, request: Request<Body>, options: CallOptions) -> Call {
+        Call::new(request, options, None)
+    }
+
+    async fn send_once(&self, _call: &Call) -> Result<Response<Body>> {
         let number = self.requests.fetch_add(1, SeqCst);
         match (self.answer)(number) {
             Answer::Content(text) => Ok(content(text, GRPC)),

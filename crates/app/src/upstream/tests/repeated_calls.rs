@@ -36,9 +36,9 @@ async fn requests<const GRPC: bool>(
 async fn only_idempotent_http_calls_are_repeated() {
     let key = [("idempotency-key", "7")];
     for (method, headers, after_503, after_loss) in [
-        // The channel has already repeated lost requests that change nothing.
-        ("GET", &[][..], 2, 1),
-        ("HEAD", &[], 2, 1),
+        ("GET", &[][..], 2, 2),
+        ("HEAD", &[], 2, 2),
+        ("OPTIONS", &[], 2, 2),
         ("PUT", &[], 2, 2),
         ("DELETE", &[], 2, 2),
         ("POST", &[], 1, 1),
@@ -51,6 +51,32 @@ async fn only_idempotent_http_calls_are_repeated() {
         assert_eq!(found, after_loss, "{method}");
         let found = requests::<false>(|| Answer::Http(500, ("x", "")), method, "/", headers);
         assert_eq!(found.await, 1, "{method}");
+        let found = requests::<false>(|| Answer::Http(504, ("x", "")), method, "/", headers);
+        assert_eq!(found.await, 1, "{method}");
+    }
+}
+
+#[tokio::test]
+async fn lost_request_is_sent_as_often_as_the_settings_say() {
+    for retries in [0, 2] {
+        let service = HttpService::new(|_| Answer::Lost);
+        let client = service.client(json!({ "retries": retries }));
+        client.send(request("GET", "/", &[])).await.unwrap_err();
+        assert_eq!(service.requests(), retries + 1);
+    }
+}
+
+#[tokio::test]
+async fn lost_requests_that_succeed_at_another_instance_do_not_open_the_breaker() {
+    const IN_FLIGHT: usize = 10;
+    let service = HttpService::new(|number| match number {
+        ..IN_FLIGHT => Answer::Lost,
+        _ => Answer::Content("fine"),
+    });
+    let client = service.client(json!({"breaker": "classic"}));
+    let calls = (0..IN_FLIGHT).map(|_| client.send(request("GET", "/", &[])));
+    for response in join_all(calls).await {
+        assert_eq!(response.unwrap().status(), 200);
     }
 }
 

@@ -6,5 +6,6 @@ mod connections;
 mod faulty_server;
 mod fixtures;
 mod grpc_server;
+mod http1;
 mod http_server;
 mod tls;

@@ -1,212 +1,249 @@
-//! HTTP/1.1 connections, pooled by hyper: as many for each instance as there are concurrent calls.
+//! HTTP/1.1 connections: as many for each instance as there are concurrent calls.
+//!
+//! The pool of hyper-util is not used, because it cannot end a connection at the time that the server
+//! has announced, and because it shares connections between threads.
 
-use std::{
-    error::Error as _,
-    sync::Arc,
-    task::{self, Poll},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use http::{Request, Uri};
-use http_body_util::{BodyExt, combinators::UnsyncBoxBody};
-use hyper_util::{
-    client::legacy::{self, Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioIo, TokioTimer},
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header};
+use hyper::{body::Body, client::conn::http1};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio::{
+    task::AbortHandle,
+    time::{Instant, timeout},
 };
-use tokio::time::timeout;
-use tower::Service;
 
 use super::{
-    http2_pool::error_chain,
-    stream::Stream,
-    tls::{HTTP1, TlsClient, TlsError},
+    connector::{Connector, retirement},
+    pool::{ConnectionGuard, FailureKind, PoolKey, ResponseHead, SendFailure, error_chain},
+    stream::ReadAfterReset,
+    tls::HTTP1,
 };
 use crate::{
-    Endpoint, Result,
+    Endpoint,
     balance::InstanceKey,
-    channel::{
-        ChannelOptions,
-        call::{self, FailureKind, ResponseHead, SendFailure, Transport},
-        replay_body::{AttemptBody, ReplayError},
-    },
+    channel::{ChannelOptions, replay_body::RequestBody},
 };
 
-/// The most idle connections that are kept for each instance.
-const IDLE_CONNECTIONS_MAX: usize = 32;
+/// The most idle connections of a runtime to one instance. With fewer than there are concurrent
+/// calls, connections would be opened and closed all the time.
+const IDLE_CONNECTIONS_MAX: usize = 256;
 
-/// A request body of any type.
-pub(in crate::channel) type RequestBody = UnsyncBoxBody<Bytes, BodyError>;
+/// A connection is given up this long before the server closes it, so that no request meets the close.
+const KEEP_ALIVE_MARGIN: Duration = Duration::from_secs(1);
 
-/// The error of a request body.
-type BodyError = Box<dyn std::error::Error + Send + Sync>;
+const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+
+/// The idle connections. The last one of a list was used last, and is used next, so that surplus
+/// connections expire.
+type IdleConnections = Mutex<HashMap<PoolKey, Vec<Connection>>>;
 
 /// The pool.
-#[derive(Clone, Debug)]
-pub(crate) struct Http1Pool {
-    client: Client<Connector, AttemptBody<RequestBody>>,
+#[derive(Debug)]
+pub(super) struct Http1Pool {
+    connector: Connector,
+    idle_limit: Duration,
+    idle: Arc<IdleConnections>,
 }
 
-/// Opens connections, with TLS if the scheme requires it.
-#[derive(Clone, Debug)]
-struct Connector {
-    http: HttpConnector,
-    tls: Option<Arc<TlsClient>>,
-    limit: Duration,
+#[derive(Debug)]
+struct Connection {
+    sender: http1::SendRequest<RequestBody>,
+    /// The `Host` of requests that have none.
+    host: HeaderValue,
+    task: AbortHandle,
+    /// From when on it gets no requests, however busy it is.
+    retirement: Option<Instant>,
+    /// From when on it gets no requests, unless it is used before.
+    expiry: Option<Instant>,
 }
 
-impl Connector {
-    fn new(options: &ChannelOptions) -> Self {
-        let mut http = HttpConnector::new();
-        http.set_connect_timeout(Some(options.connect_timeout));
-        http.set_nodelay(true);
-        http.enforce_http(false);
-        let tls = options.tls.clone();
-        Self {
-            http,
-            tls: tls.map(|options| Arc::new(TlsClient::new(options, HTTP1))),
-            limit: options.connect_timeout,
-        }
-    }
-
-    async fn connect(mut self, uri: Uri) -> Result<TokioIo<Stream>, ConnectError> {
-        let host = uri.host().unwrap_or_default().to_owned();
-        let tls = match uri.scheme_str() {
-            Some("https") => Some(self.tls.ok_or(TlsError::Off)?),
-            _ => None,
-        };
-        let stream = self.http.call(uri).await?.into_inner();
-        Ok(TokioIo::new(match tls {
-            None => Stream::Plain(stream),
-            Some(tls) => Stream::Tls(Box::new(tls.connect(&host, stream).await?)),
-        }))
-    }
+/// A connection that is in use. It returns to the pool when this is dropped.
+#[derive(Debug)]
+pub(in crate::channel) struct Lease {
+    idle: Arc<IdleConnections>,
+    key: PoolKey,
+    connection: Option<Connection>,
+    /// Whether the server has refused a request with a body, which it may never read.
+    is_upload_refused: bool,
 }
 
-type ConnectError = Box<dyn std::error::Error + Send + Sync>;
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<Stream>;
-    type Error = ConnectError;
-    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
-
-    fn poll_ready(&mut self, cx: &mut task::Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.http.poll_ready(cx).map_err(Into::into)
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let connector = self.clone();
-        let limit = self.limit;
-        Box::pin(async move {
-            let connected = timeout(limit, connector.connect(uri)).await;
-            connected.unwrap_or_else(|_elapsed| Err(format!("no response within {limit:?}").into()))
-        })
+impl Connection {
+    fn is_usable(&self, now: Instant) -> bool {
+        let mut ends = self.retirement.into_iter().chain(self.expiry);
+        ends.all(|end| now < end) && !self.sender.is_closed()
     }
 }
 
 impl Http1Pool {
-    pub(in crate::channel) fn new(options: &ChannelOptions) -> Self {
-        let client = Client::builder(TokioExecutor::new())
-            .timer(TokioTimer::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(options.idle)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(Connector::new(options));
-        Self { client }
+    pub(super) fn new(options: &ChannelOptions) -> Self {
+        Self {
+            connector: Connector::new(options, HTTP1),
+            idle_limit: options.idle,
+            idle: Arc::default(),
+        }
     }
 
-    /// Sends a GET request to an instance and returns the status code.
-    pub(crate) async fn get(&self, endpoint: &Endpoint, path: &str) -> Result<u16, String> {
-        let scheme = endpoint.scheme.as_http();
-        let uri = format!("{scheme}://{}{path}", endpoint.address());
-        let body: RequestBody = http_body_util::Empty::new()
-            .map_err(|never| match never {})
-            .boxed_unsync();
-        let body = call::single_use_body(body);
-        let request = Request::get(uri)
-            .body(body)
-            .map_err(|error| error.to_string())?;
-        let response = self.client.request(request).await;
-        let response = response.map_err(|error| error_chain(&error))?;
-        Ok(response.status().as_u16())
-    }
-}
-
-impl Transport for Http1Pool {
-    type Body = RequestBody;
-
-    async fn send(
+    pub(super) async fn send(
         &self,
-        _key: InstanceKey,
-        _endpoint: &Endpoint,
-        request: Request<AttemptBody<RequestBody>>,
+        key: PoolKey,
+        endpoint: &Endpoint,
+        mut request: Request<RequestBody>,
     ) -> Result<ResponseHead, SendFailure> {
-        let sent = self.client.request(request).await;
-        let response = sent.map_err(|error| SendFailure {
-            kind: failure_kind(&error),
-            reason: error_chain(&error),
+        let now = Instant::now();
+        let mut connection = match self.take_idle(key, now) {
+            Some(connection) => connection,
+            // Boxed, so that the futures of all other calls stay small.
+            None => Box::pin(self.connect(endpoint)).await?,
+        };
+        if request.uri().authority().is_some() {
+            let target = request.uri().path_and_query().cloned();
+            *request.uri_mut() = target.map(Uri::from).unwrap_or_default();
+        }
+        let host = request.headers_mut().entry(header::HOST);
+        host.or_insert_with(|| connection.host.clone());
+        let has_body = !request.body().is_end_stream();
+        let sent = connection.sender.try_send_request(request).await;
+        let response = sent.map_err(|mut error| {
+            let is_unsent = error.take_message().is_some();
+            send_failure(&error.into_error(), is_unsent)
         })?;
-        let stream = None;
-        Ok(ResponseHead { response, stream })
+        connection.expiry = match keep_alive(response.headers()) {
+            Some(announced) => Instant::now().checked_add(announced.min(self.idle_limit)),
+            None => now.checked_add(self.idle_limit),
+        };
+        let lease = Lease {
+            idle: self.idle.clone(),
+            key,
+            connection: Some(connection),
+            is_upload_refused: has_body && response.status().as_u16() >= 400,
+        };
+        Ok(ResponseHead {
+            response,
+            connection: ConnectionGuard::Http1(lease),
+        })
+    }
+
+    fn take_idle(&self, key: PoolKey, now: Instant) -> Option<Connection> {
+        let mut idle = self.idle.lock();
+        let connections = idle.get_mut(&key)?;
+        for index in (0..connections.len()).rev() {
+            if !connections[index].is_usable(now) {
+                connections.remove(index);
+            // Otherwise, it is still finishing its last request.
+            } else if connections[index].sender.is_ready() {
+                return Some(connections.remove(index));
+            }
+        }
+        None
+    }
+
+    async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, SendFailure> {
+        let connecting = async {
+            let host = host_header(endpoint)?;
+            let stream = ReadAfterReset(self.connector.connect(endpoint).await?);
+            let handshake = http1::handshake(TokioIo::new(stream)).await;
+            let (sender, connection) = handshake.map_err(|error| error_chain(&error))?;
+            Ok(Connection {
+                sender,
+                host,
+                // The task ends when the sender is gone and the response has ended. Errors are
+                // reported to the request.
+                task: tokio::spawn(connection.with_upgrades()).abort_handle(),
+                retirement: retirement(endpoint),
+                expiry: None,
+            })
+        };
+        let limit = self.connector.limit;
+        let connected = timeout(limit, connecting).await;
+        let connected = connected.unwrap_or_else(|_| Err(format!("no response within {limit:?}")));
+        connected.map_err(|reason| SendFailure {
+            kind: FailureKind::Unreachable,
+            reason,
+        })
+    }
+
+    pub(super) fn retain(&self, is_listed: &dyn Fn(InstanceKey) -> bool) {
+        let now = Instant::now();
+        self.idle.lock().retain(|key, connections| {
+            connections.retain(|connection| connection.is_usable(now));
+            is_listed(key.instance) && !connections.is_empty()
+        });
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.idle.lock().values().map(Vec::len).sum()
     }
 }
 
-fn failure_kind(error: &legacy::Error) -> FailureKind {
-    let cause = error.source();
-    match cause.and_then(|cause| cause.downcast_ref::<hyper::Error>()) {
-        _ if error.is_connect() => FailureKind::Unreachable,
-        Some(cause) if cause.is_parse() => FailureKind::InvalidResponse,
-        Some(cause) if is_body_error(cause) => FailureKind::BodyFailed,
-        Some(cause) if was_unsent(error, cause) => FailureKind::Refused,
-        Some(_) | None => FailureKind::Lost,
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let Some(connection) = self.connection.take() else {
+            return;
+        };
+        if self.is_upload_refused && !connection.sender.is_ready() {
+            connection.task.abort();
+        } else if !connection.sender.is_closed() {
+            let mut idle = self.idle.lock();
+            let connections = idle.entry(self.key).or_default();
+            if connections.len() == IDLE_CONNECTIONS_MAX {
+                connections.remove(0);
+            }
+            connections.push(connection);
+        }
     }
 }
 
-/// Whether a new connection was closed before the request was written. Requests that were not
-/// written to a reused connection are repeated by hyper itself.
-fn was_unsent(error: &legacy::Error, cause: &hyper::Error) -> bool {
-    // Without information about a connection, the request was not assigned to one.
-    cause.is_canceled() || error.connect_info().is_none()
+fn send_failure(error: &hyper::Error, is_unsent: bool) -> SendFailure {
+    let kind = if error.is_parse() {
+        FailureKind::InvalidResponse
+    } else if is_unsent {
+        FailureKind::Refused
+    } else {
+        FailureKind::Lost
+    };
+    let reason = error_chain(error);
+    SendFailure { kind, reason }
 }
 
-/// Whether the request's own body has failed.
-fn is_body_error(error: &hyper::Error) -> bool {
-    let cause = error.source();
-    let cause = cause.and_then(|cause| cause.downcast_ref::<ReplayError<BodyError>>());
-    matches!(cause, Some(ReplayError::Body(_)))
+/// The address, without the default port of the scheme.
+fn host_header(endpoint: &Endpoint) -> Result<HeaderValue, String> {
+    let default_port = match endpoint.scheme.is_secure() {
+        true => ":443",
+        false => ":80",
+    };
+    let address = endpoint.address();
+    let host = address.strip_suffix(default_port).unwrap_or(&address);
+    HeaderValue::from_str(host).map_err(|error| error_chain(&error))
+}
+
+/// How long the connection may be idle, if the server has sent `Keep-Alive: timeout=SECONDS`.
+fn keep_alive(headers: &HeaderMap) -> Option<Duration> {
+    let parameters = headers.get(KEEP_ALIVE)?.to_str().ok()?.split(',');
+    let mut parameters = parameters.filter_map(|parameter| parameter.split_once('='));
+    let (_, seconds) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
+    let announced = Duration::from_secs(seconds.trim().trim_matches('"').parse().ok()?);
+    Some(announced - KEEP_ALIVE_MARGIN.min(announced / 2))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io;
-
-    use futures_util::FutureExt;
-    use http_body_util::Full;
-    use tokio::net::{TcpListener, TcpStream};
-    use tower::service_fn;
-
     use super::*;
 
-    #[tokio::test]
-    async fn request_that_was_not_written_to_a_new_connection_is_refused() {
-        // Returns a connection that the server has already closed.
-        let connector = service_fn(|_uri: Uri| {
-            async {
-                let listener = TcpListener::bind("127.0.0.1:0").await?;
-                let stream = TcpStream::connect(listener.local_addr()?).await?;
-                drop(listener.accept().await?);
-                stream.readable().await?;
-                Ok::<_, io::Error>(TokioIo::new(Stream::Plain(stream)))
-            }
-            .boxed()
-        });
-        let client = Client::builder(TokioExecutor::new()).build(connector);
-        let body: RequestBody = Full::new(Bytes::from_static(b"order"))
-            .map_err(|never| match never {})
-            .boxed_unsync();
-        let request = Request::post("http://a.test/").body(call::single_use_body(body));
-        let error = client.request(request.unwrap()).await.unwrap_err();
-        assert_eq!(failure_kind(&error), FailureKind::Refused, "{error:?}");
+    #[test]
+    fn connection_is_given_up_before_the_announced_time() {
+        for (value, millis) in [
+            ("timeout=5, max=100", Some(4000)),
+            ("max=100, Timeout = \"2\"", Some(1000)),
+            ("timeout=1", Some(500)),
+            ("timeout=0", Some(0)),
+            ("timeout=-1", None),
+            ("max=100", None),
+        ] {
+            let headers = HeaderMap::from_iter([(KEEP_ALIVE, value.parse().unwrap())]);
+            assert_eq!(keep_alive(&headers), millis.map(Duration::from_millis));
+        }
     }
 }

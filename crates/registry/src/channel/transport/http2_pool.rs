@@ -14,7 +14,11 @@ use futures_util::{
     FutureExt,
     future::{BoxFuture, Shared},
 };
-use hyper::{body::Incoming, client::conn::http2};
+use http::{
+    Request, Uri, header,
+    uri::{self, Authority, PathAndQuery},
+};
+use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
@@ -22,22 +26,18 @@ use tokio::{
     net::TcpStream,
     time::{Instant, timeout},
 };
-use tonic::body::Body;
 use tracing::debug;
 
 use super::{
+    connector::{Connector, retirement},
     first_frame::{FirstFrame, FirstFrameReader},
-    stream::Stream,
-    tls::{HTTP2, TlsClient, TlsError, TlsOptions},
+    pool::{ConnectionGuard, FailureKind, PoolKey, ResponseHead, SendFailure, error_chain},
+    tls::HTTP2,
 };
 use crate::{
     Endpoint,
     balance::InstanceKey,
-    channel::{
-        call::{self, FailureKind, ResponseHead, SendFailure, Transport},
-        replay_body::AttemptBody,
-        timeout::GRPC_TIMEOUT,
-    },
+    channel::{ChannelOptions, replay_body::RequestBody, timeout::GRPC_TIMEOUT},
 };
 
 /// The kernel probes a connection after this time without traffic, and then at the same interval.
@@ -80,7 +80,7 @@ const BUSY_PERCENT: u64 = 80;
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 
 /// Sends requests on a connection.
-type Sender = http2::SendRequest<AttemptBody<Body>>;
+type Sender = http2::SendRequest<RequestBody>;
 
 /// A connection being opened, shared by the calls that wait for it.
 type Connecting = Shared<BoxFuture<'static, Result<OpenConnection, ConnectError>>>;
@@ -89,13 +89,15 @@ type Connecting = Shared<BoxFuture<'static, Result<OpenConnection, ConnectError>
 #[derive(Clone, Debug)]
 struct OpenConnection {
     sender: Sender,
+    /// The authority of requests without `Host`.
+    authority: Authority,
     /// The instance's limit of concurrent streams on this connection.
     streams_max: u32,
 }
 
 /// Why a connection could not be opened.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(in crate::channel) enum ConnectError {
+enum ConnectError {
     #[error("{0}")]
     Refused(String),
     #[error("no response within {0:?}")]
@@ -104,10 +106,9 @@ pub(in crate::channel) enum ConnectError {
 
 /// The connections of a channel.
 #[derive(Debug)]
-pub(crate) struct Http2Pool {
-    connect_timeout: Duration,
-    tls: Option<Arc<TlsClient>>,
-    instances: Mutex<HashMap<InstanceKey, InstanceConnections>>,
+pub(super) struct Http2Pool {
+    connector: Connector,
+    instances: Mutex<HashMap<PoolKey, InstanceConnections>>,
 }
 
 /// The connections to one instance.
@@ -125,6 +126,8 @@ struct PooledConnection {
     connecting: Connecting,
     streams: Arc<AtomicU32>,
     used_at: Instant,
+    /// From when on it gets no new calls.
+    retirement: Option<Instant>,
 }
 
 /// Counts an open stream of a connection until it is dropped.
@@ -151,19 +154,21 @@ enum Load {
 }
 
 impl PooledConnection {
-    fn new(connecting: Connecting) -> Self {
+    fn new(connecting: Connecting, endpoint: &Endpoint) -> Self {
         Self {
             connecting,
             streams: Arc::default(),
             used_at: Instant::now(),
+            retirement: retirement(endpoint),
         }
     }
 
-    /// Whether the connection has ended or could not be opened.
+    /// Whether the connection has ended, is retired or could not be opened.
     fn is_closed(&self) -> bool {
+        let is_retired = || self.retirement.is_some_and(|end| end <= Instant::now());
         match self.connecting.peek() {
             None => false,
-            Some(Ok(open)) => open.sender.is_closed(),
+            Some(Ok(open)) => open.sender.is_closed() || is_retired(),
             Some(Err(_)) => true,
         }
     }
@@ -232,35 +237,26 @@ fn is_recent(since: Option<Instant>) -> bool {
 }
 
 impl Http2Pool {
-    /// If `tls` is `None`, endpoints that require TLS are not connected to.
-    pub(in crate::channel) fn new(connect_timeout: Duration, tls: Option<TlsOptions>) -> Self {
+    pub(super) fn new(options: &ChannelOptions) -> Self {
         Self {
-            connect_timeout,
-            tls: tls.map(|options| Arc::new(TlsClient::new(options, HTTP2))),
+            connector: Connector::new(options, HTTP2),
             instances: Mutex::default(),
         }
     }
 
-    /// Removes idle connections, and those of instances that are no longer listed. Running calls
-    /// continue, and their connections close afterwards.
-    pub(in crate::channel) fn retain(
-        &self,
-        idle: Duration,
-        is_listed: impl Fn(InstanceKey) -> bool,
-    ) {
+    pub(super) fn retain(&self, idle: Duration, is_listed: &dyn Fn(InstanceKey) -> bool) {
         let mut instances = self.instances.lock();
         instances.retain(|key, instance| {
             instance
                 .connections
                 .retain(|connection| connection.is_in_use() || connection.used_at.elapsed() < idle);
-            is_listed(*key)
+            is_listed(key.instance)
                 && (!instance.connections.is_empty() || is_recent(instance.unresponsive_since))
         });
     }
 
-    /// The number of connections.
     #[cfg(test)]
-    pub(in crate::channel) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         let instances = self.instances.lock();
         instances
             .values()
@@ -268,31 +264,17 @@ impl Http2Pool {
             .sum()
     }
 
-    /// Sends a health check over the same connection that calls use.
-    pub(crate) async fn send_once(
-        &self,
-        key: InstanceKey,
-        endpoint: &Endpoint,
-        request: http::Request<Body>,
-    ) -> Result<http::Response<Incoming>, String> {
-        let sent = self
-            .send(key, endpoint, request.map(call::single_use_body))
-            .await;
-        let sent = sent.map_err(|failure| failure.reason)?;
-        Ok(sent.response)
-    }
-
     /// Returns an existing connection to the instance, or opens one.
     async fn sender(
         &self,
-        key: InstanceKey,
+        key: PoolKey,
         endpoint: &Endpoint,
         connections_max: usize,
-    ) -> Result<(Sender, StreamGuard), ConnectError> {
+    ) -> Result<(OpenConnection, StreamGuard), ConnectError> {
         loop {
             let (connecting, stream) = self.pick_connection(key, endpoint, connections_max)?;
             match connecting.await {
-                Ok(open) => return Ok((open.sender, stream)),
+                Ok(open) => return Ok((open, stream)),
                 Err(error) if self.record_failure(key, &error) => return Err(error),
                 // Another connection is open. Use that one.
                 Err(_refused) => {}
@@ -302,7 +284,7 @@ impl Http2Pool {
 
     fn pick_connection(
         &self,
-        key: InstanceKey,
+        key: PoolKey,
         endpoint: &Endpoint,
         connections_max: usize,
     ) -> Result<(Connecting, StreamGuard), ConnectError> {
@@ -311,16 +293,16 @@ impl Http2Pool {
         instance.remove_closed();
         if instance.connections.is_empty() {
             if is_recent(instance.unresponsive_since) {
-                return Err(ConnectError::Timeout(self.connect_timeout));
+                return Err(ConnectError::Timeout(self.connector.limit));
             }
             instance.unresponsive_since = None;
             instance
                 .connections
-                .push(PooledConnection::new(self.connect(endpoint)));
+                .push(PooledConnection::new(self.connect(endpoint), endpoint));
         } else if instance.wants_another(connections_max) {
             instance
                 .connections
-                .push(PooledConnection::new(self.connect(endpoint)));
+                .push(PooledConnection::new(self.connect(endpoint), endpoint));
         }
         let connection = instance
             .choose()
@@ -330,7 +312,7 @@ impl Http2Pool {
 
     /// Records that a connection could not be opened. Returns whether the instance has no other
     /// connection.
-    fn record_failure(&self, key: InstanceKey, error: &ConnectError) -> bool {
+    fn record_failure(&self, key: PoolKey, error: &ConnectError) -> bool {
         let mut instances = self.instances.lock();
         let Some(instance) = instances.get_mut(&key) else {
             return true;
@@ -353,70 +335,63 @@ impl Http2Pool {
     /// cancelled. Nothing would then poll the connection until the next call, which would get a
     /// timeout although the instance responds.
     fn connect(&self, endpoint: &Endpoint) -> Connecting {
-        let tls = match endpoint.scheme.is_secure() {
-            false => Ok(None),
-            true => self.tls.clone().map(Some).ok_or(TlsError::Off),
-        };
-        let (endpoint, limit) = (endpoint.clone(), self.connect_timeout);
-        let connecting = connect(endpoint, tls, limit).boxed().shared();
+        let connecting = connect(self.connector.clone(), endpoint.clone());
+        let connecting = connecting.boxed().shared();
         tokio::spawn(connecting.clone());
         connecting
     }
-}
 
-impl Transport for Http2Pool {
-    type Body = Body;
-
-    async fn send(
+    pub(super) async fn send(
         &self,
-        key: InstanceKey,
+        key: PoolKey,
         endpoint: &Endpoint,
-        request: http::Request<AttemptBody<Body>>,
+        mut request: Request<RequestBody>,
     ) -> Result<ResponseHead, SendFailure> {
         let connections_max = match request.headers().contains_key(GRPC_TIMEOUT) {
             true => CONNECTIONS_MAX,
             false => STREAM_CONNECTIONS_MAX,
         };
         let connected = self.sender(key, endpoint, connections_max).await;
-        let (mut sender, stream) = connected.map_err(|error| SendFailure {
+        let (mut open, stream) = connected.map_err(|error| SendFailure {
             kind: FailureKind::Unreachable,
             reason: error.to_string(),
         })?;
-        let sent = sender.try_send_request(request).await;
+        set_origin(&mut request, endpoint, open.authority);
+        let sent = open.sender.try_send_request(request).await;
         let response = sent.map_err(|mut error| {
             let unsent = error.take_message().is_some();
             let error = error.into_error();
-            let kind = if unsent || is_unprocessed(&error) {
-                FailureKind::Refused
-            } else if is_own_reset(&error) {
-                FailureKind::BodyFailed
-            } else {
-                FailureKind::Lost
+            let kind = match unsent || is_unprocessed(&error) {
+                true => FailureKind::Refused,
+                false => FailureKind::Lost,
             };
             let reason = error_chain(&error);
             SendFailure { kind, reason }
         })?;
-        let stream = Some(stream);
-        Ok(ResponseHead { response, stream })
+        Ok(ResponseHead {
+            response,
+            connection: ConnectionGuard::Http2(stream),
+        })
     }
 }
 
-/// An error's message with those of its sources, which hyper's own messages leave out.
-pub(in crate::channel) fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
+/// Sets the scheme and the authority of a request. Its `Host` takes precedence over `authority`.
+fn set_origin(request: &mut Request<RequestBody>, endpoint: &Endpoint, authority: Authority) {
+    let host = request.headers_mut().remove(header::HOST);
+    let host = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let mut parts = std::mem::take(request.uri_mut()).into_parts();
+    parts.scheme = Some(match endpoint.scheme.is_secure() {
+        true => uri::Scheme::HTTPS,
+        false => uri::Scheme::HTTP,
+    });
+    parts.authority = Some(host.unwrap_or(authority));
+    let path = &mut parts.path_and_query;
+    path.get_or_insert(PathAndQuery::from_static("/"));
+    *request.uri_mut() = Uri::from_parts(parts).expect("the URI has all three parts");
 }
 
 /// The HTTP/2 error among the sources of an error.
-pub(in crate::channel) fn h2_error<'a>(
-    error: &'a (dyn std::error::Error + 'static),
-) -> Option<&'a h2::Error> {
+fn h2_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a h2::Error> {
     let mut source = Some(error);
     while let Some(cause) = source {
         if let Some(error) = cause.downcast_ref() {
@@ -439,14 +414,7 @@ fn is_unprocessed(error: &hyper::Error) -> bool {
     error.is_remote() && (error.is_go_away() || refused)
 }
 
-/// Whether the stream was reset on this side. hyper does that if the request's own body has failed.
-fn is_own_reset(error: &hyper::Error) -> bool {
-    h2_error(error)
-        .is_some_and(|error| error.is_reset() && !error.is_remote() && !error.is_library())
-}
-
 fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE);
     socket.set_tcp_keepalive(&keepalive.with_interval(TCP_KEEPALIVE))?;
@@ -457,24 +425,13 @@ fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
 
 /// Opens a connection and waits for the instance's first frame. The TCP handshake alone proves
 /// nothing: the kernel completes it even if the process never accepts the connection.
-async fn connect(
-    endpoint: Endpoint,
-    tls: Result<Option<Arc<TlsClient>>, TlsError>,
-    limit: Duration,
-) -> Result<OpenConnection, ConnectError> {
+async fn connect(connector: Connector, endpoint: Endpoint) -> Result<OpenConnection, ConnectError> {
+    let limit = connector.limit;
     let connected = timeout(limit, async {
-        let tls = tls.map_err(|error| error_chain(&error))?;
-        let stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port))
-            .await
-            .map_err(|error| error_chain(&error))?;
-        set_socket_options(&stream).map_err(|error| error_chain(&error))?;
-        let stream = match &tls {
-            None => Stream::Plain(stream),
-            Some(tls) => {
-                let stream = tls.connect(&endpoint.host, stream).await;
-                Stream::Tls(Box::new(stream.map_err(|error| error_chain(&error))?))
-            }
-        };
+        let authority = Authority::try_from(endpoint.address());
+        let authority = authority.map_err(|error| error_chain(&error))?;
+        let stream = connector.connect(&endpoint).await?;
+        set_socket_options(stream.socket()).map_err(|error| error_chain(&error))?;
         let (io, first_frame) = FirstFrameReader::new(stream);
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
@@ -512,6 +469,7 @@ async fn connect(
         });
         Ok(OpenConnection {
             sender,
+            authority,
             streams_max,
         })
     });

@@ -6,7 +6,6 @@ use std::{
     task::{Context, Poll},
 };
 
-use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -19,6 +18,15 @@ pub(in crate::channel) enum Stream {
     Plain(TcpStream),
     /// Boxed, because its state takes several hundred bytes.
     Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl Stream {
+    pub(super) fn socket(&self) -> &TcpStream {
+        match self {
+            Self::Plain(stream) => stream,
+            Self::Tls(stream) => stream.get_ref().0,
+        }
+    }
 }
 
 impl AsyncRead for Stream {
@@ -79,8 +87,64 @@ impl AsyncWrite for Stream {
     }
 }
 
-impl Connection for Stream {
-    fn connected(&self) -> Connected {
-        Connected::new()
+/// Lets a client read the response of a server that has closed the connection during an upload, such
+/// as a 413. hyper gives up a connection at the first failed write.
+///
+/// The data of such a write is discarded. The reader gets the response, if there is one, and then the
+/// end of the connection.
+#[derive(Debug)]
+pub(super) struct ReadAfterReset(pub(super) Stream);
+
+/// Replaces the error of a write to a closed connection with `success`.
+fn ignore_reset<T>(
+    written: Poll<io::Result<T>>,
+    success: impl FnOnce() -> T,
+) -> Poll<io::Result<T>> {
+    written.map(|result| {
+        result.or_else(|error| match error.kind() {
+            io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => Ok(success()),
+            _ => Err(error),
+        })
+    })
+}
+
+impl AsyncRead for ReadAfterReset {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for ReadAfterReset {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        ignore_reset(Pin::new(&mut self.0).poll_write(cx, buf), || buf.len())
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ignore_reset(Pin::new(&mut self.0).poll_flush(cx), || ())
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.0).poll_write_vectored(cx, bufs);
+        ignore_reset(written, || bufs.iter().map(|buf| buf.len()).sum())
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.0.is_write_vectored()
     }
 }

@@ -1,0 +1,259 @@
+//! [`Client`]: the part of a [`Channel`](super::Channel) or an [`HttpClient`](super::HttpClient) that
+//! does not depend on the protocol.
+
+use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
+
+use futures_util::Stream;
+use http::{Method, Request, Response};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout_at},
+};
+use tonic::body::Body;
+
+use super::{
+    Attempts, Call, CallOptions, ChannelOptions, Error, ResponseBody,
+    error::INVALID_RESPONSE,
+    retry,
+    shared_balancer::{self, CallGuard, PickedInstance, SharedBalancer},
+    timeout::Protocol,
+    transport::{FailureKind, Pool, SendFailure},
+};
+use crate::{
+    Change, ClientSlot, Scheme, ServiceName,
+    balance::{Class, Outcome},
+    health::{self, GrpcProbe, HttpProbe},
+};
+
+/// The shortest interval between searches for idle connections. The usual interval is a quarter of
+/// the idle timeout.
+const SWEEP_MIN: Duration = Duration::from_millis(100);
+
+/// How often [`Client::send`] repeats an HTTP request that changes nothing, if its connection breaks.
+const RETRIES: u32 = 2;
+
+/// The balancer of a service, and the connections to its instances.
+#[derive(Debug)]
+pub struct Client {
+    protocol: Protocol,
+    pub(super) balancer: Arc<SharedBalancer>,
+    pub(super) pool: Arc<Pool>,
+    options: ChannelOptions,
+    /// The tasks that follow discovery and run health checks. They end with the client; running
+    /// calls continue.
+    _tasks: JoinSet<()>,
+}
+
+impl Client {
+    pub(super) fn new(
+        protocol: Protocol,
+        service: ServiceName,
+        changes: impl Stream<Item = Change> + Send + 'static,
+        slot: Option<ClientSlot>,
+        options: ChannelOptions,
+    ) -> Self {
+        let schemes = options.schemes(match protocol {
+            Protocol::Grpc => Scheme::Grpc,
+            Protocol::Http => Scheme::Http,
+        });
+        let balancer = SharedBalancer::new(service, schemes, options.balance.clone());
+        let balancer = Arc::new(balancer);
+        let pool = Arc::new(Pool::new(protocol, &options));
+        let mut tasks = JoinSet::new();
+        let (idle, swept) = (options.idle, Arc::clone(&pool));
+        tasks.spawn(shared_balancer::follow_service(
+            Arc::clone(&balancer),
+            changes,
+            slot,
+            (idle / 4).max(SWEEP_MIN),
+            move |views| {
+                let listed: HashSet<_> = views.iter().map(|view| view.key).collect();
+                swept.retain(idle, &|key| listed.contains(&key));
+            },
+        ));
+        if let Some(health) = options.health.clone() {
+            let (balancer, pool) = (Arc::clone(&balancer), Arc::clone(&pool));
+            match protocol {
+                Protocol::Grpc => {
+                    tasks.spawn(health::run(balancer, GrpcProbe::new(pool, &health), health))
+                }
+                Protocol::Http => {
+                    tasks.spawn(health::run(balancer, HttpProbe::new(pool, &health), health))
+                }
+            };
+        }
+        Self {
+            protocol,
+            balancer,
+            pool,
+            options,
+            _tasks: tasks,
+        }
+    }
+
+    /// Begins a call, without sending anything.
+    pub fn begin(&self, request: Request<Body>, options: CallOptions) -> Call {
+        self.balancer.count_call();
+        let (limit, default) = (options.limit, self.options.timeout);
+        let deadline = limit.deadline(request.headers(), self.protocol, default);
+        Call::new(request, options, deadline)
+    }
+
+    /// Makes a call, with the options in the extensions of the request.
+    pub(super) async fn send(
+        &self,
+        mut request: Request<Body>,
+    ) -> Result<Response<ResponseBody>, Error> {
+        let options = request.extensions_mut().remove().unwrap_or_default();
+        let (client, call) = (self, &self.begin(request, options));
+        retry(call, &DefaultAttempts { client, call }).await
+    }
+
+    /// Sends the request of a call to one instance, and waits for the head of the response.
+    pub async fn attempt(&self, call: &Call) -> Result<Response<ResponseBody>, Error> {
+        if !call.is_first_attempt() {
+            self.balancer.count_retry();
+        }
+        let (picked, mut guard) = match call.pick(&self.balancer) {
+            Ok(picked) => picked,
+            // Boxed, so that the futures of all other calls stay small.
+            Err(error) => Box::pin(self.pick_after_discovery(call, error)).await?,
+        };
+        let Some(mut request) = call.request() else {
+            let reason = "its request body is too long to be sent again".to_owned();
+            return Err(picked.error(FailureKind::Refused, reason));
+        };
+        if let Some(deadline) = call.deadline {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
+                return Err(Error::Deadline);
+            }
+            self.protocol.set_header(request.headers_mut(), remaining);
+        }
+        let sent = {
+            let sending = pin!(self.pool.send(picked.key, &picked.endpoint, request));
+            match call.deadline {
+                Some(deadline) => timeout_at(deadline, sending).await.or(Err(deadline)),
+                None => Ok(sending.await),
+            }
+        };
+        let error = match sent {
+            Ok(Ok(head)) => {
+                guard.answered();
+                call.record(picked.key, None);
+                let (protocol, deadline) = (self.protocol, call.deadline);
+                return Ok(ResponseBody::start(head, picked, guard, protocol, deadline));
+            }
+            Ok(Err(failure)) => report_failure(call, failure, &picked, guard),
+            Err(deadline) => {
+                guard.timed_out(deadline);
+                Error::Deadline
+            }
+        };
+        call.record(picked.key, Some(&error));
+        Err(error)
+    }
+
+    /// If discovery has no result yet, waits for an instance.
+    async fn pick_after_discovery(
+        &self,
+        call: &Call,
+        error: Error,
+    ) -> Result<(PickedInstance, CallGuard), Error> {
+        if !call.is_first_attempt() {
+            return Err(error);
+        }
+        let limit = Instant::now() + self.options.discovery_wait;
+        let limit = call.deadline.map_or(limit, |deadline| deadline.min(limit));
+        let mut synced = self.balancer.synced();
+        loop {
+            let is_synced = *synced.borrow_and_update();
+            let picked = call.pick(&self.balancer);
+            if picked.is_ok() || is_synced {
+                return picked;
+            }
+            if !matches!(timeout_at(limit, synced.changed()).await, Ok(Ok(()))) {
+                return call.pick(&self.balancer);
+            }
+        }
+    }
+}
+
+/// Reports an attempt without a response to the balancer.
+fn report_failure(
+    call: &Call,
+    SendFailure { mut kind, reason }: SendFailure,
+    picked: &PickedInstance,
+    guard: CallGuard,
+) -> Error {
+    let class = match kind {
+        _ if call.has_body_failed() => {
+            kind = FailureKind::Lost;
+            Class::Canceled
+        }
+        FailureKind::Unreachable => Class::Unreachable,
+        // Not a failure: this is how an instance shuts down gracefully.
+        FailureKind::Refused => Class::Canceled,
+        FailureKind::Lost | FailureKind::InvalidResponse => Class::Failure,
+    };
+    guard.done(Outcome::from(class));
+    picked.error(kind, reason)
+}
+
+impl PickedInstance {
+    /// The error of an attempt at this instance.
+    pub(super) fn error(&self, kind: FailureKind, reason: String) -> Error {
+        let (instance, address) = (self.instance.id.clone(), self.endpoint.address());
+        let reason = match kind {
+            FailureKind::InvalidResponse => format!("{INVALID_RESPONSE}{reason}"),
+            FailureKind::Unreachable | FailureKind::Refused | FailureKind::Lost => reason,
+        };
+        match kind {
+            FailureKind::Unreachable => Error::Unreachable {
+                instance,
+                address,
+                reason,
+            },
+            FailureKind::Refused => Error::Refused {
+                instance,
+                address,
+                reason,
+            },
+            FailureKind::Lost | FailureKind::InvalidResponse => Error::Lost {
+                instance,
+                address,
+                reason,
+            },
+        }
+    }
+}
+
+/// The attempts of callers that have no rules of their own.
+struct DefaultAttempts<'a> {
+    client: &'a Client,
+    call: &'a Call,
+}
+
+impl Attempts for DefaultAttempts<'_> {
+    type Output = Result<Response<ResponseBody>, Error>;
+
+    fn attempt(&self, _retries: u32) -> impl Future<Output = Self::Output> + Send {
+        self.client.attempt(self.call)
+    }
+
+    fn channel_error(output: &Self::Output) -> Option<&Error> {
+        output.as_ref().err()
+    }
+
+    fn is_retryable(&self, output: &Self::Output, retries: u32) -> bool {
+        // For gRPC, only the caller knows whether a method changes anything.
+        let is_safe = self.client.protocol == Protocol::Http
+            && [Method::GET, Method::HEAD, Method::OPTIONS].contains(&self.call.head().method);
+        is_safe && retries < RETRIES && output.as_ref().is_err_and(Error::is_broken_connection)
+    }
+
+    fn wait(&self, _output: &Self::Output, backoff: Duration) -> Option<Duration> {
+        let is_in_time = |deadline| Instant::now() + backoff < deadline;
+        self.call.deadline.is_none_or(is_in_time).then_some(backoff)
+    }
+}

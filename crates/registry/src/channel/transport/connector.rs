@@ -1,0 +1,70 @@
+//! [`Connector`]: opens connections to instances, over TCP or TLS.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
+use tokio::time::Instant;
+use tower::ServiceExt;
+
+use super::{
+    error_chain,
+    stream::Stream,
+    tls::{TlsClient, TlsError},
+};
+use crate::{Endpoint, channel::ChannelOptions};
+
+/// How long a connection to a host name gets new calls. The next connection resolves the name again.
+/// The system's resolver does not report how long an address is valid, but its cache observes that.
+pub(in crate::channel) const NAME_VALIDITY: Duration = Duration::from_secs(30);
+
+/// Opens connections.
+#[derive(Clone, Debug)]
+pub(super) struct Connector {
+    /// Tries all addresses of a name.
+    tcp: HttpConnector,
+    /// `None` if endpoints that require TLS are not connected to.
+    tls: Option<Arc<TlsClient>>,
+    /// The time limit for opening a connection, which the caller enforces.
+    pub(super) limit: Duration,
+}
+
+impl Connector {
+    /// `protocol` is negotiated with ALPN.
+    pub(super) fn new(options: &ChannelOptions, protocol: &'static str) -> Self {
+        let limit = options.connect_timeout;
+        let mut tcp = HttpConnector::new();
+        tcp.set_nodelay(true);
+        // This time is divided among the addresses of a name. The caller's limit expires first.
+        tcp.set_connect_timeout(Some(limit.saturating_add(limit / 10)));
+        let tls = options.tls.clone();
+        Self {
+            tcp,
+            tls: tls.map(|options| Arc::new(TlsClient::new(options, protocol))),
+            limit,
+        }
+    }
+
+    pub(super) async fn connect(&self, endpoint: &Endpoint) -> Result<Stream, String> {
+        let tls = match endpoint.scheme.is_secure() {
+            true => Some(self.tls.as_ref().ok_or(TlsError::Off.to_string())?),
+            false => None,
+        };
+        let uri = Uri::try_from(format!("http://{}", endpoint.address()));
+        let uri = uri.map_err(|error| error_chain(&error))?;
+        let stream = self.tcp.clone().oneshot(uri).await;
+        let stream = stream.map_err(|error| error_chain(&error))?.into_inner();
+        let Some(tls) = tls else {
+            return Ok(Stream::Plain(stream));
+        };
+        let stream = tls.connect(&endpoint.host, stream).await;
+        let stream = stream.map_err(|error| error_chain(&error))?;
+        Ok(Stream::Tls(Box::new(stream)))
+    }
+}
+
+/// From when on a connection that is opened now gets no new calls. `None` for an IP address.
+pub(super) fn retirement(endpoint: &Endpoint) -> Option<Instant> {
+    let is_name = endpoint.host.parse::<IpAddr>().is_err();
+    is_name.then(|| Instant::now() + NAME_VALIDITY)
+}
