@@ -11,7 +11,7 @@
 //!              version
 //! ```
 
-use std::fmt::{self, Write};
+use std::fmt;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use rand::Rng;
@@ -49,14 +49,10 @@ pub struct Trace {
 pub struct TraceId(u128);
 
 impl TraceId {
-    /// The value of [`TRACE_ID`]. It is needed for each response, so it does not use the formatting
-    /// of the standard library, which is slower.
+    /// The value of [`TRACE_ID`].
     pub(crate) fn header_value(self) -> HeaderValue {
         let mut digits = [0; 32];
-        for (pair, byte) in digits.chunks_exact_mut(2).zip(self.0.to_be_bytes()) {
-            pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
-            pair[1] = HEX_DIGITS[usize::from(byte & 15)];
-        }
+        write_hex(&self.0.to_be_bytes(), &mut digits);
         HeaderValue::from_bytes(&digits).expect("digits are valid in a header")
     }
 }
@@ -127,21 +123,26 @@ impl Trace {
     /// Adds this span to the headers of an outgoing call, as the parent of the call's span. Replaces the
     /// trace headers that a forwarded request has already.
     pub fn inject(&self, headers: &mut HeaderMap) {
-        let mut text = String::with_capacity(55);
-        write!(
-            text,
-            "00-{}-{}-{:02x}",
-            self.id(),
-            self.span_id(),
-            self.flags
-        )
-        .expect("writing to a String cannot fail");
-        let value = HeaderValue::try_from(text).expect("digits and dashes are valid in a header");
+        let mut text = *b"00-00000000000000000000000000000000-0000000000000000-00";
+        write_hex(&self.trace.to_be_bytes(), &mut text[3..35]);
+        write_hex(&self.span.to_be_bytes(), &mut text[36..52]);
+        write_hex(&[self.flags], &mut text[53..]);
+        let value =
+            HeaderValue::from_bytes(&text).expect("digits and dashes are valid in a header");
         headers.insert(TRACEPARENT, value);
         match &self.state {
             Some(state) => headers.insert(TRACESTATE, state.clone()),
             None => headers.remove(TRACESTATE),
         };
+    }
+}
+
+/// Writes two digits for each byte. Every request needs this, and the formatting of the standard
+/// library is slower.
+fn write_hex(bytes: &[u8], digits: &mut [u8]) {
+    for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
+        pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
+        pair[1] = HEX_DIGITS[usize::from(byte & 15)];
     }
 }
 
