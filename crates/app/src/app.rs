@@ -10,7 +10,7 @@ use catena_middleware::{
     admit::host::Hosts,
     chain::ChainService,
     observe::RequestMetrics,
-    serve::{ServerHandle, ServerTls, serve_with_tls},
+    serve::{ConnectionLimits, ServerHandle, ServerTls, Threads, serve_on},
 };
 use catena_registry::{
     Endpoint, Instance, RegisterOptions, Registry, RegistryOptions, Scheme, ServiceName,
@@ -205,7 +205,7 @@ impl App {
         };
         // The id contains the port, so it is not known earlier. New connections wait meanwhile.
         self.start_authentication(&id).await?;
-        let connection_limits = service.connection_limits;
+        let (limits, threads) = (service.connection_limits, service.threads);
         let before_serving = service.before_serving.take();
         service.gate.get_or_insert_with(|| self.inner.gate.clone());
         let started = RunningService {
@@ -217,7 +217,7 @@ impl App {
         if let Some(prepare) = before_serving {
             prepare(started.clone()).await;
         }
-        let handle = serve_routes(listener, started.routes.clone(), connection_limits, tls)?;
+        let handle = serve_routes(threads, listener, started.routes.clone(), limits, tls)?;
         let mut running = self.inner.running.lock();
         running.listeners.push(handle);
         running
@@ -471,12 +471,13 @@ impl std::fmt::Debug for App {
 /// Serves routes. This function is not generic, so the server is compiled once, in this crate, and
 /// not in every program.
 fn serve_routes(
+    threads: Threads,
     listener: TcpListener,
     routes: ChainService<axum::Router>,
-    limits: catena_middleware::serve::ConnectionLimits,
+    limits: ConnectionLimits,
     tls: Option<ServerTls>,
 ) -> std::io::Result<ServerHandle> {
-    serve_with_tls(listener, routes, limits, tls)
+    serve_on(threads, listener, routes, limits, tls)
 }
 
 /// The error for an address that other machines can reach without authentication.

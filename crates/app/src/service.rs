@@ -10,7 +10,7 @@ use catena_middleware::{
     chain::{ChainService, FindRules, RequestHandler},
     compression::Compression,
     cors::Cors,
-    serve::{ConnectionLimits, ServerTlsFiles},
+    serve::{ConnectionLimits, ServerTlsFiles, Threads},
 };
 use catena_registry::{Layout, Scheme};
 use futures_util::future::BoxFuture;
@@ -41,6 +41,7 @@ pub struct Service {
     compression: Option<Compression>,
     find_rules: Option<FindRules>,
     pub(crate) connection_limits: ConnectionLimits,
+    pub(crate) threads: Threads,
     pub(crate) tls: Option<ServerTlsFiles>,
     pub(crate) listen: Option<String>,
     /// The flag that sets the address, for error messages.
@@ -81,6 +82,7 @@ impl Service {
             compression: None,
             find_rules: None,
             connection_limits: ConnectionLimits::HTTP,
+            threads: Threads::Shared,
             tls: None,
             listen: None,
             listen_flag: "--listen",
@@ -216,6 +218,14 @@ impl Service {
     #[must_use]
     pub fn connection_limits(mut self, limits: ConnectionLimits) -> Self {
         self.connection_limits = limits;
+        self
+    }
+
+    /// Sets where the connections run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn threads(mut self, threads: Threads) -> Self {
+        self.threads = threads;
         self
     }
 

@@ -105,6 +105,7 @@ impl Module for GatewayModule {
         }
         let routes = own_routes(context, &features)?;
         let definition = crate::definition(users, routes, Some(features.clone()))
+            .threads(catena_middleware::serve::Threads::PerCore)
             .limits(limits(settings))
             .without_time_limit(chat::PATH)
             .without_time_limit(config_api::PREFIX)

@@ -151,6 +151,7 @@ pub async fn shut_down(
     listeners: Vec<ServerHandle>,
 ) {
     health.set(DRAINING, Err("the process is stopping".to_owned()));
+    listeners.iter().for_each(ServerHandle::start_draining);
     announce.await;
     tokio::time::sleep(drain_delay).await;
     revoke.await;

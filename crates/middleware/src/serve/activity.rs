@@ -7,15 +7,16 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
-use http::{Response, StatusCode};
+use http::{Request, Response, StatusCode, Version};
 use http_body::{Body as _, Frame, SizeHint};
+use hyper::body::Incoming;
 use tokio::time::{Instant, sleep};
 
 use super::CloseSignal;
@@ -29,6 +30,10 @@ pub(super) struct Activity {
     /// Whether the client is sending the headers of a request. On HTTP/2, this is only true until
     /// the preface has arrived.
     is_reading_head: AtomicBool,
+    /// Whether the body of the last request was not read to its end.
+    is_reading_body: AtomicBool,
+    /// Whether the last request has used HTTP/1.0.
+    is_http10: AtomicBool,
     opened: Instant,
     /// When the last response ended, in microseconds after `opened`.
     last_response_micros: AtomicU64,
@@ -45,6 +50,8 @@ impl Activity {
         Self {
             active: AtomicUsize::new(0),
             is_reading_head: AtomicBool::new(true),
+            is_reading_body: AtomicBool::new(false),
+            is_http10: AtomicBool::new(false),
             opened: Instant::now(),
             last_response_micros: AtomicU64::new(0),
             reader: AtomicWaker::new(),
@@ -63,6 +70,30 @@ impl Activity {
 
     pub(super) fn set_reading_head(&self, is_reading: bool) {
         self.is_reading_head.store(is_reading, Ordering::Relaxed);
+    }
+
+    /// Whether an HTTP/1 client may still be sending its last request.
+    pub(super) fn is_request_incomplete(&self) -> bool {
+        self.is_reading_head() || self.is_reading_body.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_http10(&self) -> bool {
+        self.is_http10.load(Ordering::Relaxed)
+    }
+
+    /// Notes the version of a request, and whether its body is read to the end.
+    pub(super) fn track_request(self: &Arc<Self>, request: Request<Incoming>) -> Request<Body> {
+        let (version, has_body) = (request.version(), !request.body().is_end_stream());
+        let is_http10 = version == Version::HTTP_10;
+        self.is_http10.store(is_http10, Ordering::Relaxed);
+        self.is_reading_body.store(has_body, Ordering::Relaxed);
+        request.map(|body| match has_body {
+            true => Body::new(RequestBody {
+                body,
+                activity: self.clone(),
+            }),
+            false => Body::empty(),
+        })
     }
 
     /// Sets the task that is woken when the connection must be closed.
@@ -157,6 +188,36 @@ impl Drop for ActiveRequest {
             .last_response_micros
             .fetch_max(now, Ordering::Relaxed);
         activity.active.fetch_sub(1, Ordering::Release);
+    }
+}
+
+struct RequestBody {
+    body: Incoming,
+    activity: Arc<Activity>,
+}
+
+impl http_body::Body for RequestBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if frame.is_none() || self.body.is_end_stream() {
+            let is_reading = &self.activity.is_reading_body;
+            is_reading.store(false, Ordering::Relaxed);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 

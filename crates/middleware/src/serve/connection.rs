@@ -1,10 +1,19 @@
 //! Serving one connection with hyper.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use axum::body::Body;
-use http::{Request, Response};
-use http_body::Body as _;
+use futures_util::TryFutureExt;
+use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
@@ -43,12 +52,19 @@ const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// The time limit for the reply to a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// What the connections of a server share.
+pub(super) struct Server {
+    pub(super) limits: ConnectionLimits,
+    pub(super) tls: Option<ServerTls>,
+    /// Whether the server will be stopped soon.
+    pub(super) is_draining: Arc<AtomicBool>,
+}
+
 pub(super) async fn serve_connection<S>(
     stream: TcpStream,
     peer: SocketAddr,
     service: S,
-    limits: ConnectionLimits,
-    tls: Option<ServerTls>,
+    server: Arc<Server>,
     stopping: CancellationToken,
 ) where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
@@ -61,24 +77,23 @@ pub(super) async fn serve_connection<S>(
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
+    let (limits, tls) = (server.limits, &server.tls);
     let head_deadline = Instant::now() + limits.head;
     let over_tls = tls.is_some().then_some(OverTls);
     let stream = match tls {
         None => Either::Left(WriteTimeout::new(stream, limits.write_idle)),
         Some(tls) => {
-            let handshake = timeout_at(head_deadline, tls.accept(stream, limits.write_idle));
+            // Boxed, so that connections without TLS need no memory for its state.
+            let handshake = Box::pin(tls.accept(stream, limits.write_idle));
+            let handshake = timeout_at(head_deadline, handshake);
             let result = tokio::select! {
                 result = handshake => result,
                 // There is no request that could be answered.
                 () = stopping.cancelled() => return,
             };
             match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                // Boxed, so that connections without TLS need no memory for its state.
                 Ok(stream) => Either::Right(Box::new(stream)),
-                Err(error) => {
-                    tracing::debug!(%error, %peer, "TLS handshake failed");
-                    return;
-                }
+                Err(error) => return log_failed_handshake(&error, peer),
             }
         }
     };
@@ -93,16 +108,22 @@ pub(super) async fn serve_connection<S>(
     );
     let handler = service_fn(|request: Request<Incoming>| {
         let active = activity.start_request();
-        let mut request = request.map(|body| match body.is_end_stream() {
-            true => Body::empty(),
-            false => Body::new(body),
-        });
+        let mut request = activity.track_request(request);
         request.extensions_mut().insert(Peer(peer));
         if let Some(over_tls) = over_tls {
             request.extensions_mut().insert(over_tls);
         }
-        let response = service.clone().oneshot(request);
-        async move { response.await.map(|response| active.track(response)) }
+        let is_last = request.version() < Version::HTTP_2 && server.is_draining.load(Relaxed);
+        service
+            .clone()
+            .oneshot(request)
+            .map_ok(move |mut response| {
+                if is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+                    let close = HeaderValue::from_static("close");
+                    response.headers_mut().insert(header::CONNECTION, close);
+                }
+                active.track(response)
+            })
     });
     let builder = builder(limits);
     let result = {
@@ -123,6 +144,16 @@ pub(super) async fn serve_connection<S>(
     }
     if let Err(error) = result {
         tracing::debug!(error, %peer, "connection ended");
+    }
+}
+
+fn log_failed_handshake(error: &io::Error, peer: SocketAddr) {
+    match error.kind() {
+        // Load balancers check a port by connecting to it, and browsers open spare connections.
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::TimedOut => {
+            tracing::debug!(%error, %peer, "TLS handshake failed");
+        }
+        _ => tracing::warn!(%error, %peer, "TLS handshake failed"),
     }
 }
 

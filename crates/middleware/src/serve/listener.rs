@@ -1,20 +1,34 @@
 //! Accepting connections, and stopping.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use axum::body::Body;
 use catena_telemetry::metrics::open_files_max;
 use http::{Request, Response};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
+    runtime::Handle,
     sync::Semaphore,
     task::{JoinHandle, JoinSet},
 };
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
-use super::{ConnectionLimits, ServerTls, connection::serve_connection};
+use super::{
+    ConnectionLimits, ServerTls,
+    connection::{Server, serve_connection},
+    threads::Thread,
+};
 
 /// The most open connections. Each needs a task and some buffers.
 const CONNECTIONS_MAX: usize = 16 << 10;
@@ -40,10 +54,21 @@ pub fn connections_max() -> usize {
     left.clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
 }
 
+/// Where the connections of a server run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Threads {
+    /// In the current runtime, where a handler that blocks does not delay the others.
+    #[default]
+    Shared,
+    /// On one thread per core. This is faster, but handlers must not block.
+    PerCore,
+}
+
 /// A running server.
 #[derive(Debug)]
 pub struct ServerHandle {
     address: SocketAddr,
+    is_draining: Arc<AtomicBool>,
     stopping: CancellationToken,
     task: JoinHandle<()>,
 }
@@ -52,6 +77,11 @@ impl ServerHandle {
     /// The address that the server listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Lets HTTP/1 clients open a new connection for each request, because the server will stop soon.
+    pub(crate) fn start_draining(&self) {
+        self.is_draining.store(true, Relaxed);
     }
 
     /// Stops accepting connections, and asks the clients of open ones to finish.
@@ -72,7 +102,7 @@ pub fn serve<S>(
     listener: TcpListener,
     service: S,
     limits: ConnectionLimits,
-) -> std::io::Result<ServerHandle>
+) -> io::Result<ServerHandle>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
         + Clone
@@ -90,7 +120,26 @@ pub fn serve_with_tls<S>(
     service: S,
     limits: ConnectionLimits,
     tls: Option<ServerTls>,
-) -> std::io::Result<ServerHandle>
+) -> io::Result<ServerHandle>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
+        + Clone
+        + Send
+        + Sync
+        + 'static,
+    S::Future: Send,
+{
+    serve_on(Threads::Shared, listener, service, limits, tls)
+}
+
+/// Like [`serve_with_tls`], on the given threads.
+pub fn serve_on<S>(
+    threads: Threads,
+    listener: TcpListener,
+    service: S,
+    limits: ConnectionLimits,
+    tls: Option<ServerTls>,
+) -> io::Result<ServerHandle>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
         + Clone
@@ -100,13 +149,22 @@ where
     S::Future: Send,
 {
     let address = listener.local_addr()?;
+    // The kernel reduces this backlog to its maximum.
+    SockRef::from(&listener).listen(i32::MAX)?;
     // Connections inherit this from the listener.
     let keep_alive = TcpKeepalive::new().with_time(TCP_KEEPALIVE);
     SockRef::from(&listener).set_tcp_keepalive(&keep_alive.with_interval(TCP_KEEPALIVE))?;
     let stopping = CancellationToken::new();
-    let task = tokio::spawn(run(listener, service, limits, tls, stopping.clone()));
+    let is_draining = Arc::new(AtomicBool::new(false));
+    let server = Arc::new(Server {
+        limits,
+        tls,
+        is_draining: is_draining.clone(),
+    });
+    let task = tokio::spawn(run(listener, service, server, threads, stopping.clone()));
     Ok(ServerHandle {
         address,
+        is_draining,
         stopping,
         task,
     })
@@ -115,8 +173,8 @@ where
 async fn run<S>(
     listener: TcpListener,
     service: S,
-    limits: ConnectionLimits,
-    tls: Option<ServerTls>,
+    server: Arc<Server>,
+    threads: Threads,
     stopping: CancellationToken,
 ) where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
@@ -131,7 +189,10 @@ async fn run<S>(
     loop {
         let accepted = async {
             let permit = slots.clone().acquire_owned().await;
-            (listener.accept().await, permit)
+            let accepted = listener.accept().await;
+            // The runtime that serves the connection registers its socket again.
+            let accepted = accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer)));
+            (accepted, permit)
         };
         let (accepted, permit) = tokio::select! {
             biased;
@@ -141,15 +202,23 @@ async fn run<S>(
         };
         match accepted {
             Ok((stream, peer)) => {
-                let (service, tls) = (service.clone(), tls.clone());
+                let (service, server) = (service.clone(), server.clone());
                 // Polling `cancelled()` locks the mutex of the token. With a child token, connections do
                 // not compete for one mutex.
                 let stopping = stopping.child_token();
-                let connection = serve_connection(stream, peer, service, limits, tls, stopping);
-                connections.spawn(async move {
-                    let _permit = permit;
-                    connection.await;
-                });
+                let thread = (threads == Threads::PerCore).then(Thread::least_loaded);
+                let thread = thread.flatten();
+                let runtime = thread.as_ref().map(|thread| thread.runtime.clone());
+                let connection = async move {
+                    let _held = (permit, thread);
+                    match TcpStream::from_std(stream) {
+                        Ok(stream) => {
+                            serve_connection(stream, peer, service, server, stopping).await
+                        }
+                        Err(error) => tracing::warn!(%error, "failed to accept a connection"),
+                    }
+                };
+                connections.spawn_on(connection, &runtime.unwrap_or_else(Handle::current));
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
@@ -158,7 +227,7 @@ async fn run<S>(
         }
     }
     drop(listener);
-    let drained = tokio::time::timeout(limits.drain, async {
+    let drained = tokio::time::timeout(server.limits.drain, async {
         while connections.join_next().await.is_some() {}
     });
     if drained.await.is_err() {

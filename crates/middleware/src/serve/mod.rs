@@ -7,7 +7,8 @@
 //!
 //! With [`ServerTls`], a server accepts only TLS. Renewed certificates need no restart.
 //!
-//! A server that is stopped accepts no more connections, asks its clients to finish
+//! While a process is draining, its HTTP/1 responses say `connection: close`, so that a proxy does not
+//! reuse a connection that is about to be closed. A server that is stopped accepts no more connections, asks its clients to finish
 //! (`connection: close`, GOAWAY), and waits for them for a limited time.
 
 mod activity;
@@ -15,7 +16,11 @@ mod close_signal;
 mod connection;
 mod early_response;
 mod limits;
+mod linger;
 mod listener;
+#[cfg(test)]
+mod tests;
+mod threads;
 mod timed_stream;
 mod tls;
 mod write_timeout;
@@ -26,4 +31,6 @@ pub use crate::deprecated::Serving;
 pub use close_signal::CloseSignal;
 pub use limits::ConnectionLimits;
 pub use listener::{ServerHandle, connections_max, serve, serve_with_tls};
+#[doc(hidden)]
+pub use listener::{Threads, serve_on};
 pub use tls::{OverTls, ServerTls, ServerTlsFiles};

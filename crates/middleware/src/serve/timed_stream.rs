@@ -14,6 +14,9 @@
 //!
 //! HTTP/2 clients also send control frames between requests, so on HTTP/2 only the idle limit
 //! applies.
+//!
+//! The stream also decides how the connection ends: slowly if the client is still sending
+//! ([`Linger`]), and with a reset if the response to an HTTP/1.0 client is cut off.
 
 use std::{
     future::Future,
@@ -21,39 +24,73 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
+use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
     time::{Instant, Sleep, sleep, sleep_until},
 };
-use tokio_util::sync::DropGuard;
+use tokio_rustls::server::TlsStream;
+use tokio_util::{either::Either, sync::DropGuard};
 
-use super::{ConnectionLimits, activity::Activity, early_response::early_response};
+use super::{
+    ConnectionLimits, activity::Activity, early_response::early_response, linger::Linger,
+    write_timeout::WriteTimeout,
+};
 use crate::error::reasons;
 
 /// The start of an HTTP/2 connection.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0";
 
-pub(super) struct TimedStream<S> {
-    stream: S,
+/// A connection without or with TLS. The state of TLS is boxed, so that other connections need no
+/// memory for it.
+pub(super) type Stream = Either<WriteTimeout<TcpStream>, Box<TlsStream<WriteTimeout<TcpStream>>>>;
+
+pub(super) struct TimedStream {
+    stream: Stream,
     activity: Arc<Activity>,
     limits: ConnectionLimits,
-    /// The part of [`HTTP2_PREFACE`] that the client has not sent yet. `None` if the connection does not
-    /// begin with the preface, so it is HTTP/1.1.
-    missing_preface: Option<&'static [u8]>,
+    preface: Preface,
     /// The time limit for the headers of the latest request. After the first request, the timer is
     /// created only if the headers do not arrive at once.
     head_timer: Option<Pin<Box<Sleep>>>,
+    /// Whether this side has ended the connection in order.
+    is_shut_down: bool,
+    linger: Option<Linger>,
     /// Reports the end of the connection when the stream is dropped. After an upgrade, that happens
     /// later than the end of hyper's connection.
     _closed: DropGuard,
 }
 
-impl<S> TimedStream<S> {
+/// The part of [`HTTP2_PREFACE`] that the client has not sent yet. `None` if the connection does not
+/// begin with the preface, so it is HTTP/1.
+struct Preface(Option<&'static [u8]>);
+
+impl Preface {
+    fn received(&mut self, bytes: &[u8]) {
+        if let Some(missing) = self.0 {
+            let length = missing.len().min(bytes.len());
+            let matches = bytes[..length] == missing[..length];
+            self.0 = matches.then_some(&missing[length..]);
+        }
+    }
+
+    fn is_http1(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn is_http2(&self) -> bool {
+        self.0.is_some_and(<[u8]>::is_empty)
+    }
+}
+
+impl TimedStream {
     /// `head_deadline` is the time limit for the first request's headers.
     pub(super) fn new(
-        stream: S,
+        stream: Stream,
         activity: Arc<Activity>,
         limits: ConnectionLimits,
         head_deadline: Instant,
@@ -63,30 +100,24 @@ impl<S> TimedStream<S> {
             stream,
             activity,
             limits,
-            missing_preface: Some(HTTP2_PREFACE),
+            preface: Preface(Some(HTTP2_PREFACE)),
             head_timer: Some(Box::pin(sleep_until(head_deadline))),
+            is_shut_down: false,
+            linger: None,
             _closed: closed,
         }
     }
 
     /// Processes received bytes.
     fn received(&mut self, bytes: &[u8]) {
-        if let Some(missing) = self.missing_preface {
-            let length = missing.len().min(bytes.len());
-            let matches = bytes[..length] == missing[..length];
-            self.missing_preface = matches.then_some(&missing[length..]);
-        }
-        if self.is_http2() {
+        self.preface.received(bytes);
+        if self.preface.is_http2() {
             self.activity.set_reading_head(false);
         } else if !self.activity.is_responding() && !self.activity.is_reading_head() {
             // These are the first bytes of the next request.
             self.activity.set_reading_head(true);
             self.head_timer = None;
         }
-    }
-
-    fn is_http2(&self) -> bool {
-        self.missing_preface.is_some_and(<[u8]>::is_empty)
     }
 
     /// Fails if the upgraded connection must be closed.
@@ -98,7 +129,21 @@ impl<S> TimedStream<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TimedStream<S> {
+impl Drop for TimedStream {
+    fn drop(&mut self) {
+        // In HTTP/1.0, the end of the connection is the end of the body. Only a reset tells the client
+        // that the body is incomplete.
+        if self.activity.is_http10() && !self.is_shut_down {
+            let socket = match &self.stream {
+                Either::Left(plain) => plain.get_ref(),
+                Either::Right(tls) => tls.get_ref().0.get_ref(),
+            };
+            let _closed_anyway = SockRef::from(socket).set_linger(Some(Duration::ZERO));
+        }
+    }
+}
+
+impl AsyncRead for TimedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -125,11 +170,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TimedStream<S> {
         // The connection is closed in any case, even if this write fails.
         let response = early_response(&reasons::REQUEST_TIMEOUT);
         let _written = Pin::new(&mut this.stream).poll_write(cx, response.as_bytes());
+        this.is_shut_down = true;
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
+impl AsyncWrite for TimedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -144,7 +190,17 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        let this = &mut *self;
+        if !this.is_shut_down {
+            ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
+            this.is_shut_down = true;
+            let is_sending = this.preface.is_http1() && this.activity.is_request_incomplete();
+            this.linger = is_sending.then(Linger::start);
+        }
+        if let Some(linger) = &mut this.linger {
+            ready!(linger.poll(&mut this.stream, cx));
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_write_vectored(
@@ -163,12 +219,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
 
 #[cfg(test)]
 mod tests {
-    use tokio_util::sync::CancellationToken;
-
     use super::*;
 
-    #[tokio::test]
-    async fn http2_is_detected_by_its_preface_even_if_it_arrives_in_pieces() {
+    #[test]
+    fn http2_is_detected_by_its_preface_even_if_it_arrives_in_pieces() {
         for (pieces, expected) in [
             (&["PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"][..], true),
             (&["P", "RI * HTTP", "/2.0\r\n", "\r\nSM"], true),
@@ -176,17 +230,11 @@ mod tests {
             (&["GET / HTTP/1.1\r\n", "PRI * HTTP/2.0\r\n"], false),
             (&["PRI"], false),
         ] {
-            let mut stream = TimedStream::new(
-                (),
-                Arc::new(Activity::new()),
-                ConnectionLimits::HTTP,
-                Instant::now(),
-                CancellationToken::new().drop_guard(),
-            );
+            let mut preface = Preface(Some(HTTP2_PREFACE));
             for piece in pieces {
-                stream.received(piece.as_bytes());
+                preface.received(piece.as_bytes());
             }
-            assert_eq!(stream.is_http2(), expected, "{pieces:?}");
+            assert_eq!(preface.is_http2(), expected, "{pieces:?}");
         }
     }
 }

@@ -35,6 +35,10 @@ impl<S> WriteTimeout<S> {
         }
     }
 
+    pub(super) fn get_ref(&self) -> &S {
+        &self.stream
+    }
+
     fn limit_write<T>(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,0 +1,78 @@
+//! How connections end.
+
+use std::{convert::Infallible, io, time::Duration};
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http::{Request, Response};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
+use tower::service_fn;
+
+use super::{ConnectionLimits, ServerHandle, Threads, serve_on};
+
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// More than the buffers of two sockets hold.
+const UPLOAD_BYTES: usize = 64 << 20;
+
+fn respond(request: &Request<Body>) -> Response<Body> {
+    let part = stream::iter([Ok(Bytes::from_static(b"part"))]);
+    let failure = stream::iter([Err(io::Error::other("the service has ended"))]);
+    let (status, body) = match request.uri().path() {
+        "/stream" => (200, Body::from_stream(part)),
+        "/broken" => (200, Body::from_stream(part.chain(failure))),
+        "/refuse" => (413, Body::empty()),
+        _ => (200, Body::empty()),
+    };
+    Response::builder().status(status).body(body).unwrap()
+}
+
+async fn start() -> (ServerHandle, TcpStream) {
+    let service = service_fn(async |request| Ok::<_, Infallible>(respond(&request)));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let limits = ConnectionLimits::HTTP;
+    let server = serve_on(Threads::PerCore, listener, service, limits, None).unwrap();
+    let client = TcpStream::connect(server.address()).await.unwrap();
+    (server, client)
+}
+
+/// Sends a request, and reads until the connection ends.
+async fn exchange(client: &mut TcpStream, request: &[u8]) -> io::Result<String> {
+    client.write_all(request).await?;
+    let mut response = String::new();
+    let reading = timeout(STEP_TIMEOUT, client.read_to_string(&mut response));
+    reading.await.expect("the connection is still open")?;
+    Ok(response)
+}
+
+#[tokio::test]
+async fn early_response_reaches_a_client_that_sends_everything_first() {
+    let (_server, mut client) = start().await;
+    let head = format!("POST /refuse HTTP/1.1\r\ncontent-length: {UPLOAD_BYTES}\r\n\r\n");
+    let request = [head.into_bytes(), vec![0; UPLOAD_BYTES]].concat();
+    let response = exchange(&mut client, &request).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 413"), "{response}");
+}
+
+#[tokio::test]
+async fn only_a_body_that_is_cut_off_resets_an_http10_connection() {
+    let (server, mut client) = start().await;
+    let response = exchange(&mut client, b"GET /stream HTTP/1.0\r\n\r\n").await;
+    assert!(response.unwrap().ends_with("\r\n\r\npart"));
+    let mut client = TcpStream::connect(server.address()).await.unwrap();
+    let response = exchange(&mut client, b"GET /broken HTTP/1.0\r\n\r\n").await;
+    assert_eq!(response.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+}
+
+#[tokio::test]
+async fn responses_of_a_draining_server_end_their_connection() {
+    let (server, mut client) = start().await;
+    server.start_draining();
+    let response = exchange(&mut client, b"GET / HTTP/1.1\r\n\r\n").await;
+    assert!(response.unwrap().contains("connection: close\r\n"));
+}

@@ -1,0 +1,56 @@
+//! The threads that serve the connections of a gateway: one single-threaded tokio runtime per core.
+//!
+//! A connection stays on one thread, and so do the connections that its requests open to services. So
+//! passing a request on wakes no other thread.
+//!
+//! The threads run until the process ends, because a request can start tasks that outlive its server,
+//! such as a client that follows the registry.
+
+use std::{
+    future::pending,
+    io,
+    sync::{Arc, LazyLock},
+    thread,
+};
+
+use tokio::runtime::{self, Handle};
+
+static THREADS: LazyLock<Vec<Thread>> = LazyLock::new(|| {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let started = (0..cores).map_while(|_| {
+        let log = |error: &io::Error| tracing::warn!(%error, "cannot start a thread for requests");
+        Thread::start().inspect_err(log).ok()
+    });
+    started.collect()
+});
+
+/// A handle to one thread.
+#[derive(Clone)]
+pub(super) struct Thread {
+    pub(super) runtime: Handle,
+    /// The number of clones is the number of connections on the thread, plus one.
+    load: Arc<()>,
+}
+
+impl Thread {
+    /// The thread with the fewest connections. Keep it as long as the connection. `None` if no thread
+    /// could be started.
+    pub(super) fn least_loaded() -> Option<Self> {
+        let load = |thread: &&Self| Arc::strong_count(&thread.load);
+        THREADS.iter().min_by_key(load).cloned()
+    }
+
+    fn start() -> io::Result<Self> {
+        let runtime = runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let handle = runtime.handle().clone();
+        thread::Builder::new()
+            .name("requests".to_owned())
+            .spawn(move || runtime.block_on(pending::<()>()))?;
+        Ok(Self {
+            runtime: handle,
+            load: Arc::default(),
+        })
+    }
+}
