@@ -1,11 +1,25 @@
-//! Reads certificates and private keys in PEM format, for TLS clients and servers.
+//! Certificates and private keys for TLS clients and servers.
 //!
-//! Certificates expire after weeks or months, and a process usually runs longer than that.
-//! [`Reloader`] keeps a TLS configuration up to date with its files, so that renewing a certificate
-//! needs no restart.
+//! | you want to | use |
+//! |---|---|
+//! | present a certificate | [`read_identity`] |
+//! | verify the certificate of a server or a client | [`Trust`] |
+//! | say why a handshake failed | [`handshake_failure`] |
+//! | use renewed certificates without a restart | [`Reloader`] |
+//!
+//! Files are in PEM format. A file is read whole or refused, and no error contains any of its text.
 
+mod error;
+mod handshake;
+mod identity;
 mod pem;
 mod reloader;
+mod trust;
+mod x509;
 
-pub use pem::{FileError, read_certificates, read_key, read_roots};
+pub use error::{FileError, Unusable};
+pub use handshake::handshake_failure;
+pub use identity::{parse_identity, read_identity};
+pub use pem::{read_certificates, read_key};
 pub use reloader::Reloader;
+pub use trust::{Trust, read_roots};

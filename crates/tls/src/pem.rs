@@ -1,121 +1,175 @@
-//! Reads PEM files.
+//! Reads PEM files (RFC 7468).
+//!
+//! Sections are found by their markers, not by lines. So a file can have byte-order marks, lack
+//! line breaks, or have `\n` in their place, as text that was copied from JSON does.
 
-use std::{
-    fmt,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::Path};
 
-use tokio_rustls::rustls::{
-    RootCertStore,
-    pki_types::{
-        CertificateDer, PrivateKeyDer,
-        pem::{self, PemObject},
-    },
-};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
-/// Why a file cannot be used.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot use {}: {reason}", .path.display())]
-pub struct FileError {
-    path: PathBuf,
-    reason: String,
-}
+use crate::{FileError, Unusable, x509::Fields};
 
-impl FileError {
-    /// The error for a file, with its reason.
-    pub fn new(path: &Path, reason: impl fmt::Display) -> Self {
-        Self {
-            path: path.to_owned(),
-            reason: reason.to_string(),
-        }
-    }
-}
+const BEGIN: &str = "-----BEGIN ";
+const END: &str = "-----END ";
+const DASHES: &str = "-----";
 
 /// Reads all certificates in a file, at least one.
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
-    let unusable = |error: pem::Error| FileError::new(path, reason(&error));
-    let certificates = CertificateDer::pem_file_iter(path).map_err(unusable)?;
-    let certificates: Result<Vec<_>, _> = certificates.collect();
-    let certificates = certificates.map_err(unusable)?;
-    match certificates.is_empty() {
-        true => Err(FileError::new(path, "it has no certificate in PEM format")),
-        false => Ok(certificates),
-    }
+    parse_certificates(&read(path)?).map_err(|error| FileError::new(path, error))
 }
 
 /// Reads the first private key in a file.
 pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| match error {
-        pem::Error::NoItemsFound => FileError::new(path, "it has no private key in PEM format"),
-        error => FileError::new(path, reason(&error)),
-    })
+    parse_key(&read(path)?).map_err(|error| FileError::new(path, error))
 }
 
-/// Reads the certificates of trusted authorities, at least one.
-pub fn read_roots(path: &Path) -> Result<RootCertStore, FileError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in read_certificates(path)? {
-        let added = roots.add(certificate);
-        added.map_err(|error| FileError::new(path, error))?;
-    }
-    Ok(roots)
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+    fs::read(path).map_err(|error| FileError::new(path, error))
 }
 
-/// The text of an error, without the prefix "I/O error".
-fn reason(error: &pem::Error) -> String {
-    match error {
-        pem::Error::Io(error) => error.to_string(),
-        error => error.to_string(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    #[test]
-    fn errors_name_the_file_and_the_reason() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("file.pem");
-        let errors = || {
-            [
-                read_certificates(&path).unwrap_err().to_string(),
-                read_roots(&path).unwrap_err().to_string(),
-                read_key(&path).unwrap_err().to_string(),
-            ]
-        };
-        let shown = format!("cannot use {}: ", path.display());
-        for error in errors() {
-            assert!(
-                error.starts_with(&format!("{shown}No such file")),
-                "{error}"
-            );
+/// All certificates in the content of a file, at least one.
+pub(crate) fn parse_certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+    let mut certificates = Vec::new();
+    for section in sections(file)? {
+        match section.label.as_str() {
+            "CERTIFICATE" | "X509 CERTIFICATE" => {
+                let certificate = section.decode::<CertificateDer<'static>>("CERTIFICATE");
+                let certificate = certificate.filter(|der| Fields::parse(der).is_some());
+                certificates.push(certificate.ok_or_else(|| section.damaged("certificate"))?);
+            }
+            "TRUSTED CERTIFICATE" => return Err(other_format("OpenSSL's trust format", "x509")),
+            "PKCS7" => return Err(other_format("PKCS#7 format", "pkcs7 -print_certs")),
+            _ => {}
         }
-        fs::write(&path, "port = 1\n").unwrap();
-        let [certificates, roots, key] = errors();
-        let expected = format!("{shown}it has no certificate in PEM format");
-        assert_eq!([certificates, roots], [expected.clone(), expected]);
-        assert_eq!(key, format!("{shown}it has no private key in PEM format"));
+    }
+    match certificates.is_empty() {
+        true => Err(missing("certificate", file)),
+        false => Ok(certificates),
+    }
+}
+
+/// The first private key in the content of a file.
+pub(crate) fn parse_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable> {
+    let mut sections = sections(file)?.into_iter();
+    let section = sections.find(|section| section.label.ends_with("PRIVATE KEY"));
+    let section = section.ok_or_else(|| missing("private key", file))?;
+    if section.label == "ENCRYPTED PRIVATE KEY" || section.body.contains("Proc-Type:") {
+        return Err(Unusable::new(
+            "the key is encrypted: remove the passphrase with `openssl pkey -in FILE -out NEW`",
+        ));
+    }
+    match section.label.as_str() {
+        label @ ("PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY") => {
+            section.decode(label).ok_or_else(|| section.damaged("key"))
+        }
+        "OPENSSH PRIVATE KEY" => Err(Unusable::new(
+            "the key is in OpenSSH's format: convert it with `ssh-keygen -p -m pkcs8 -f FILE`",
+        )),
+        _ => Err(Unusable::new("the key is not for RSA, ECDSA or Ed25519")),
+    }
+}
+
+fn missing(what: &str, file: &[u8]) -> Unusable {
+    let hint = match file {
+        [0x30, 0x77 | 0x80..=0x83, ..] => ": it is binary, such as DER or PKCS#12",
+        _ => "",
+    };
+    Unusable::new(format!("it has no {what} in PEM format{hint}"))
+}
+
+fn other_format(format: &str, command: &str) -> Unusable {
+    Unusable::new(format!(
+        "it has a certificate in {format}: convert it with `openssl {command} -in FILE`"
+    ))
+}
+
+/// The text between a BEGIN marker and its END marker.
+struct Section {
+    /// In upper case. In a damaged file it can be a part of a key, so errors do not contain it.
+    label: String,
+    body: String,
+    /// The line of the BEGIN marker, from 1.
+    line: usize,
+}
+
+impl Section {
+    fn decode<T: PemObject>(&self, label: &str) -> Option<T> {
+        let body: String = self.body.split_whitespace().collect();
+        let pem = format!("{BEGIN}{label}{DASHES}\n{body}\n{END}{label}{DASHES}\n");
+        // The errors of this parser quote their input.
+        T::from_pem_slice(pem.as_bytes()).ok()
     }
 
-    #[test]
-    fn certificates_and_keys_are_read() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("both.pem");
-        let own = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
-        let text = own.cert.pem() + &own.signing_key.serialize_pem() + &own.cert.pem();
-        fs::write(&path, text).unwrap();
-        let certificate = own.cert.der().clone();
-        assert_eq!(
-            read_certificates(&path).unwrap(),
-            [certificate.clone(), certificate]
-        );
-        assert_eq!(
-            read_key(&path).unwrap().secret_der(),
-            own.signing_key.serialize_der()
-        );
-        assert!(!read_roots(&path).unwrap().is_empty());
+    fn damaged(&self, what: &str) -> Unusable {
+        let line = self.line;
+        Unusable::new(format!("the {what} that begins in line {line} is damaged"))
     }
+}
+
+/// All sections of a file. Text between them is skipped, unless it has a marker.
+fn sections(file: &[u8]) -> Result<Vec<Section>, Unusable> {
+    let text = text(file);
+    let upper = text.to_ascii_uppercase();
+    let mut parts = upper.split(BEGIN);
+    let before = parts.next().unwrap_or_default();
+    check_no_end(before, 1)?;
+    let (mut offset, mut line) = (before.len(), 1 + line_breaks(before));
+    let mut sections = Vec::new();
+    for part in parts {
+        offset += BEGIN.len();
+        let label = part.split_once(DASHES).map_or(part, |(label, _)| label);
+        let end = format!("{END}{label}{DASHES}");
+        let start = label.len() + DASHES.len();
+        let Some((body, after)) = part.get(start..).and_then(|rest| rest.split_once(&end)) else {
+            return Err(Unusable::new(format!(
+                "the BEGIN marker in line {line} has no matching END marker: the file is incomplete"
+            )));
+        };
+        check_no_end(after, line + line_breaks(body))?;
+        sections.push(Section {
+            label: label.to_owned(),
+            body: text[offset + start..][..body.len()].to_owned(),
+            line,
+        });
+        offset += part.len();
+        line += line_breaks(part);
+    }
+    Ok(sections)
+}
+
+/// Refuses text between sections that has the end of a section. The text starts in `line`.
+fn check_no_end(text: &str, line: usize) -> Result<(), Unusable> {
+    match text.split_once(END) {
+        None => Ok(()),
+        Some((before, _)) => Err(Unusable::new(format!(
+            "the END marker in line {} has no matching BEGIN marker: the file is incomplete",
+            line + line_breaks(before)
+        ))),
+    }
+}
+
+fn line_breaks(text: &str) -> usize {
+    text.matches('\n').count()
+}
+
+/// The text of a file, without comments and escaped line breaks. Windows PowerShell writes UTF-16.
+fn text(file: &[u8]) -> String {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units)
+    };
+    let text = match file {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        // NUL bytes are the remains of UTF-16 that was appended to the file.
+        _ => String::from_utf8_lossy(file).replace('\0', ""),
+    };
+    let text = text.replace('\u{feff}', "");
+    let lines = text.split_inclusive(['\n', '\r']);
+    let lines = lines.map(|line| match line.trim_start().starts_with('#') {
+        true => &line[line.trim_end().len()..],
+        false => line,
+    });
+    let text: String = lines.collect();
+    text.replace("\\r", " ").replace("\\n", " ")
 }

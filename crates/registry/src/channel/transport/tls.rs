@@ -7,15 +7,12 @@
 
 use std::{fmt, io, path::PathBuf, sync::Arc};
 
-use catena_tls::{FileError, Reloader, read_certificates, read_key, read_roots};
+use catena_tls::{FileError, Reloader, Trust, Unusable, handshake_failure, read_identity};
 use tokio::{net::TcpStream, task::spawn_blocking};
 use tokio_rustls::{
     TlsConnector,
     client::TlsStream,
-    rustls::{
-        self, CertificateError, ClientConfig, InvalidMessage, RootCertStore, crypto::ring,
-        pki_types::ServerName,
-    },
+    rustls::{self, CertificateError, ClientConfig, InvalidMessage, pki_types::ServerName},
 };
 
 /// TLS options of a channel.
@@ -34,8 +31,8 @@ impl TlsOptions {
     /// The files that these options name.
     fn files(&self) -> Vec<PathBuf> {
         let roots = match &self.roots {
-            Roots::System => None,
-            Roots::File(path) => Some(path),
+            Roots::File(path) if self.roots.text().is_none() => Some(path),
+            _ => None,
         };
         let identity = self.identity.iter();
         let identity = identity.flat_map(|identity| [&identity.certificates, &identity.key]);
@@ -43,20 +40,48 @@ impl TlsOptions {
     }
 }
 
-/// The trusted certificate authorities.
+/// The trusted certificates: those of authorities, or the exact certificates of instances, which may
+/// be self-signed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Roots {
     /// Those of the system, or those in the files named by `SSL_CERT_FILE` and `SSL_CERT_DIR`.
     #[default]
     System,
-    /// Only those in this PEM file.
+    /// Only those in this PEM file. The content of the file can stand in place of its path, as
+    /// [`Roots::from_pem`] creates it.
     File(PathBuf),
+}
+
+impl Roots {
+    /// Only the certificates in this PEM text. The error says why the text cannot be used.
+    pub fn from_pem(text: &str) -> Result<Self, String> {
+        Trust::parse(text.as_bytes()).map_err(|error| error.to_string())?;
+        Ok(Self::File(text.into()))
+    }
+
+    /// The PEM text, if it stands in place of a path.
+    fn text(&self) -> Option<&str> {
+        let Self::File(path) = self else {
+            return None;
+        };
+        let is_pem = |text: &&str| text.to_ascii_uppercase().contains("-----BEGIN ");
+        path.to_str().filter(is_pem)
+    }
+
+    fn load(&self) -> Result<Trust, TlsError> {
+        match (self, self.text()) {
+            (_, Some(text)) => Trust::parse(text.as_bytes()).map_err(TlsError::Text),
+            (Self::File(path), None) => Ok(Trust::read(path)?),
+            (Self::System, None) => Trust::system().map_err(TlsError::NoRoots),
+        }
+    }
 }
 
 impl fmt::Display for Roots {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::System => f.write_str("the system's certificate store"),
+            Self::File(_) if self.text().is_some() => f.write_str("the configured certificates"),
             Self::File(path) => path.display().fmt(f),
         }
     }
@@ -80,10 +105,10 @@ pub(in crate::channel) enum TlsError {
     Plain,
     #[error(transparent)]
     File(#[from] FileError),
-    #[error("no trusted root certificates found in the system's certificate store{0}")]
-    NoRoots(String),
-    #[error("cannot use the client certificate: {0}")]
-    Identity(rustls::Error),
+    #[error(transparent)]
+    NoRoots(Unusable),
+    #[error("cannot use the text with the trusted certificates: {0}")]
+    Text(Unusable),
     #[error("{0:?} is not a valid host name for a certificate")]
     Name(String),
     #[error("the certificate is not signed by an authority in {0}")]
@@ -163,7 +188,7 @@ impl TlsClient {
                 name: name.to_owned(),
                 reason: reason.to_string(),
             },
-            _ => TlsError::Handshake(error.to_string()),
+            _ => TlsError::Handshake(handshake_failure(error, "the server")),
         }
     }
 }
@@ -173,35 +198,13 @@ pub(in crate::channel) const HTTP1: &str = "http/1.1";
 pub(in crate::channel) const HTTP2: &str = "h2";
 
 fn build_config(options: &TlsOptions, protocol: &str) -> Result<ClientConfig, TlsError> {
-    let roots = match &options.roots {
-        Roots::System => system_roots()?,
-        Roots::File(path) => read_roots(path)?,
-    };
-    let provider = Arc::new(ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("ring supports both versions of TLS")
-        .with_root_certificates(roots);
+    let config = options.roots.load()?.client_config();
     let mut config = match &options.identity {
         None => config.with_no_client_auth(),
         Some(Identity { certificates, key }) => {
-            let chain = read_certificates(certificates)?;
-            let config = config.with_client_auth_cert(chain, read_key(key)?);
-            config.map_err(TlsError::Identity)?
+            config.with_client_cert_resolver(read_identity(certificates, key)?)
         }
     };
     config.alpn_protocols = vec![protocol.into()];
     Ok(config)
-}
-
-fn system_roots() -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    let found = rustls_native_certs::load_native_certs();
-    // System stores contain some certificates that are malformed.
-    roots.add_parsable_certificates(found.certs);
-    if roots.is_empty() {
-        let reasons = found.errors.iter().map(|error| format!(": {error}"));
-        return Err(TlsError::NoRoots(reasons.collect()));
-    }
-    Ok(roots)
 }
