@@ -3,7 +3,7 @@
 //! Only texts of known length are compressed. Streams such as server-sent events must not be
 //! delayed, and images and archives are already compressed. A response with a strong entity tag is
 //! not compressed either, because the tag identifies its exact bytes, and clients send it back in
-//! `If-Match`.
+//! `If-Match`. The same holds for responses with a checksum, a signature or `no-transform`.
 
 use std::{
     io::{self, Write},
@@ -18,10 +18,13 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use flate2::write::GzEncoder;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use tokio::task::yield_now;
 
-use crate::error::{Error, reasons};
+use crate::{
+    error::{Error, reasons},
+    integrity::{self, KeepEncoding},
+};
 
 /// Smaller responses fit into one packet anyway.
 const BYTES_MIN: usize = 1 << 10;
@@ -54,7 +57,7 @@ impl Compression {
 
     /// Compresses a response if that is useful and the client [accepts gzip](accepts_gzip).
     pub async fn apply(&self, accepts_gzip: bool, mut response: Response) -> Response {
-        if !is_compressible(&response) || !self.is_on.load(Relaxed) {
+        if !self.is_on.load(Relaxed) || !is_compressible(&response) {
             return response;
         }
         // Caches must not give a compressed response to clients that do not accept it.
@@ -108,38 +111,36 @@ fn is_compressible(response: &Response) -> bool {
     if length.is_some_and(|bytes| bytes < BYTES_MIN as u64) {
         return false;
     }
-    let headers = response.headers();
-    let text = |name: HeaderName| {
-        let value = headers.get(name).and_then(|value| value.to_str().ok());
-        value.unwrap_or_default()
-    };
-    let length = length.or_else(|| text(header::CONTENT_LENGTH).parse().ok());
-    let has_strong_tag = text(header::ETAG).starts_with('"');
-    response.status() != StatusCode::NOT_MODIFIED
+    let (mut length, mut has_text) = (length, false);
+    for (name, value) in response.headers() {
+        match *name {
+            header::CONTENT_TYPE => has_text = is_text(value.as_bytes()),
+            header::CONTENT_LENGTH => length = length.or_else(|| value.to_str().ok()?.parse().ok()),
+            header::CONTENT_ENCODING | header::CONTENT_RANGE => return false,
+            header::ETAG if !value.as_bytes().starts_with(b"W/") => return false,
+            _ if integrity::protects_body(name, value) => return false,
+            _ => {}
+        }
+    }
+    has_text
+        && response.status() != StatusCode::NOT_MODIFIED
         && length.is_some_and(|bytes| (BYTES_MIN as u64..=BYTES_MAX as u64).contains(&bytes))
-        && !headers.contains_key(header::CONTENT_ENCODING)
-        && !headers.contains_key(header::CONTENT_RANGE)
-        && !text(header::CACHE_CONTROL).contains("no-transform")
-        && !has_strong_tag
-        && is_text(text(header::CONTENT_TYPE))
+        && response.extensions().get::<KeepEncoding>().is_none()
 }
 
 /// Whether a media type is a text, or WebAssembly, which also becomes much smaller.
-fn is_text(kind: &str) -> bool {
-    let essence = kind.split(';').next().unwrap_or_default().trim();
-    let essence = essence.to_ascii_lowercase();
-    match essence.split_once('/') {
-        Some(("text", "event-stream")) => false,
-        Some(("text", _)) => true,
-        Some((_, name)) => {
-            let format = name.rsplit('+').next().unwrap_or_default();
-            matches!(format, "json" | "xml" | "javascript" | "yaml" | "wasm")
-        }
-        None => false,
+fn is_text(media_type: &[u8]) -> bool {
+    let (kind, format) = integrity::kind_and_format(media_type);
+    let is_format = |name: &str| format.eq_ignore_ascii_case(name.as_bytes());
+    match kind.eq_ignore_ascii_case(b"text") {
+        true => !is_format("event-stream"),
+        false => ["json", "xml", "javascript", "yaml", "wasm"]
+            .into_iter()
+            .any(is_format),
     }
 }
 
-/// Whether `Accept-Encoding` includes gzip.
+/// Whether `Accept-Encoding` includes gzip, and the request does not say `no-transform`.
 pub fn accepts_gzip(headers: &HeaderMap) -> bool {
     let lists = headers.get_all(header::ACCEPT_ENCODING).iter();
     let items = lists.flat_map(|list| list.to_str().unwrap_or_default().split(','));
@@ -157,7 +158,8 @@ pub fn accepts_gzip(headers: &HeaderMap) -> bool {
             _ => {}
         }
     }
-    gzip.or(others).unwrap_or(false)
+    let controls = || headers.get_all(header::CACHE_CONTROL).iter();
+    gzip.or(others).unwrap_or(false) && !controls().any(integrity::has_no_transform)
 }
 
 #[cfg(test)]
@@ -214,7 +216,9 @@ mod tests {
                 &[json, ("cache-control", "private, no-transform")],
                 false,
             ),
+            (5000, &[json, ("content-md5", "x")], false),
             (5000, &[json, ("etag", r#""7""#)], false),
+            (5000, &[json, ("etag", "7")], false),
             (5000, &[json, ("etag", r#"W/"7""#)], true),
         ] {
             let mut response = Response::new(Body::from(vec![b' '; bytes]));

@@ -34,6 +34,8 @@ pub mod envelope;
 pub mod error;
 pub mod grpc_health;
 mod grpc_web;
+#[doc(hidden)]
+pub mod integrity;
 pub mod lifecycle;
 pub mod observe;
 pub mod path;

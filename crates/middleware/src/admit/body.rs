@@ -2,6 +2,7 @@
 
 use std::{
     future::Future,
+    mem,
     pin::Pin,
     task::{Context, Poll, ready},
     time::Duration,
@@ -15,7 +16,10 @@ use http_body_util::BodyExt;
 use tokio::time::{Instant, Sleep};
 
 use super::gzip;
-use crate::error::{Error, Result, reasons};
+use crate::{
+    error::{Error, Result, reasons},
+    integrity::KeepEncoding,
+};
 
 /// Limits of request bodies.
 #[derive(Clone, Copy, Debug)]
@@ -42,21 +46,25 @@ pub fn admit(request: Request<Body>, limits: BodyLimits) -> Result<Request<Body>
     if request.body().is_end_stream() {
         return Ok(request);
     }
-    let length = request.headers().get(header::CONTENT_LENGTH);
-    let length = length.and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+    let length = request.body().size_hint().exact().or_else(|| {
+        let length = request.headers().get(header::CONTENT_LENGTH)?;
+        length.to_str().ok()?.parse().ok()
+    });
     if length.is_some_and(|length| length > limits.bytes_max) {
         return Err(Error::of(&reasons::BODY_TOO_LARGE));
     }
-    let is_gzip = gzip::is_gzip(request.headers());
+    let decompresses =
+        gzip::is_gzip(request.headers()) && request.extensions().get::<KeepEncoding>().is_none();
     let request = request.map(|body| {
         Body::new(LimitedBody {
             body,
             left: limits.bytes_max,
-            limits,
+            idle: limits.idle,
             idle_timer: None,
+            is_waiting: false,
         })
     });
-    match is_gzip {
+    match decompresses {
         true => Ok(gzip::decompress(request, limits.bytes_max)),
         false => Ok(request),
     }
@@ -84,9 +92,12 @@ pub fn body_error(error: axum::Error) -> Error {
 struct LimitedBody {
     body: Body,
     left: u64,
-    limits: BodyLimits,
-    /// Runs while no data arrives.
+    idle: Duration,
+    /// Created when the body first has to wait for data.
     idle_timer: Option<Pin<Box<Sleep>>>,
+    /// Whether `idle_timer` was set for the current wait. The time in which the reader does not ask
+    /// for data is not idle time of the client.
+    is_waiting: bool,
 }
 
 impl http_body::Body for LimitedBody {
@@ -99,17 +110,18 @@ impl http_body::Body for LimitedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let this = &mut *self;
         let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) else {
-            let idle = this.limits.idle;
+            let idle = this.idle;
             let idle_timer = this
                 .idle_timer
                 .get_or_insert_with(|| Box::pin(tokio::time::sleep(idle)));
+            if !mem::replace(&mut this.is_waiting, true) {
+                idle_timer.as_mut().reset(Instant::now() + idle);
+            }
             ready!(idle_timer.as_mut().poll(cx));
             let error = Error::of(&reasons::REQUEST_TIMEOUT);
             return Poll::Ready(Some(Err(axum::Error::new(error))));
         };
-        if let Some(idle_timer) = &mut this.idle_timer {
-            idle_timer.as_mut().reset(Instant::now() + this.limits.idle);
-        }
+        this.is_waiting = false;
         if let Some(Ok(frame)) = &frame {
             let length = frame.data_ref().map_or(0, |data| data.len() as u64);
             let Some(left) = this.left.checked_sub(length) else {
