@@ -6,13 +6,16 @@
 //! [`cors`](crate::cors) lists.
 
 use axum::body::Body;
-use http::{Request, header};
+use http::{HeaderName, Request, header};
 
 use super::{content, host};
 use crate::error::{Error, Result, reasons};
 
 #[doc(hidden)]
 pub use crate::deprecated::admit_programs;
+
+/// The header in which a browser says whether the page has the origin of the request.
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// Refuses an upgrade by a page of another origin (403). Programs do not send the header.
 pub fn admit(request: &Request<Body>) -> Result<()> {
@@ -26,6 +29,9 @@ pub fn admit(request: &Request<Body>) -> Result<()> {
 /// a page of another origin can send without a preflight request (403): upgrades, and writes that
 /// are not JSON.
 pub fn admit_forwarded(request: &Request<Body>) -> Result<()> {
+    if !request.headers().contains_key(header::ORIGIN) {
+        return Ok(());
+    }
     match content::admit(request) {
         Ok(()) => admit(request),
         Err(_other_content) => refuse_other_origins(request),
@@ -42,6 +48,9 @@ fn refuse_other_origins(request: &Request<Body>) -> Result<()> {
     let is_same_origin = origin
         .split_once("://")
         .is_some_and(|(_scheme, host)| host.eq_ignore_ascii_case(authority));
+    // Behind a proxy, `Host` can have the address of this server. Pages cannot set this header.
+    let site = request.headers().get(FETCH_SITE);
+    let is_same_origin = is_same_origin || site.is_some_and(|site| site == "same-origin");
     match is_same_origin && origins.next().is_none() {
         true => Ok(()),
         false => Err(Error::of(&reasons::ORIGIN_NOT_ALLOWED)),
@@ -54,7 +63,7 @@ fn refuse_other_origins(request: &Request<Body>) -> Result<()> {
 /// Browsers send `Origin`, `Referer` or a `Sec-Fetch-*` header with each write of a page. Other
 /// clients send none of them.
 pub fn refuse_browsers(request: &Request<Body>) -> Result<()> {
-    let is_from_browser = |name: &header::HeaderName| {
+    let is_from_browser = |name: &HeaderName| {
         *name == header::ORIGIN
             || *name == header::REFERER
             || name.as_str().starts_with("sec-fetch-")
@@ -136,6 +145,17 @@ mod tests {
             assert_eq!(admitted, is_admitted, "{content_type} {origin}");
         }
         assert!(admit_forwarded(&upgrade(&["http://evil.example"])).is_err());
+    }
+
+    #[test]
+    fn the_browser_can_confirm_the_origin_behind_a_proxy() {
+        for (site, is_admitted) in [("same-origin", true), ("same-site", false)] {
+            let mut request = upgrade(&["https://shop.example.com"]);
+            request
+                .headers_mut()
+                .insert(FETCH_SITE, site.parse().unwrap());
+            assert_eq!(admit(&request).is_ok(), is_admitted, "{site}");
+        }
     }
 
     #[test]
