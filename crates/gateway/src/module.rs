@@ -1,6 +1,6 @@
 //! The gateway as a part of the `catena` program.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 use axum::Router;
 use catena_api::{example::user_service_server::UserService, user::users_server::Users};
@@ -12,7 +12,7 @@ use catena_app::{
 };
 use catena_middleware::{
     Limits,
-    admit::body::BodyLimits,
+    admit::{body::BodyLimits, target::HeadLimits},
     serve::{ServerTls, ServerTlsFiles},
 };
 use catena_redis::{Redis, RedisUrl};
@@ -29,6 +29,15 @@ const NAME: &str = "gateway";
 /// The upper limit of `body-bytes-max`. Each request can use this much memory.
 const BODY_BYTES_MAX: u64 = 64 << 20;
 
+/// The range of `url-bytes-max`. The crate `http` parses no URL of 64 KiB or more.
+const URL_BYTES: RangeInclusive<u64> = 256..=65_000;
+
+/// The range of `header-bytes-max`. Each connection can use twice this much memory.
+const HEADER_BYTES: RangeInclusive<u64> = 1024..=1 << 20;
+
+/// The range of `headers-max`. hyper reserves room for this many headers for each request.
+const HEADERS: RangeInclusive<u64> = 16..=1000;
+
 /// The readiness check that fails until the gateway has something to pass requests on to.
 const DISCOVERY_CHECK: &str = "discovery";
 
@@ -36,13 +45,19 @@ const DISCOVERY_CHECK: &str = "discovery";
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 9] = [
+const SETTINGS: [Key; 12] = [
     Key::new("tls-cert", "FILE", "Certificate, in PEM format; the gateway then serves only HTTPS. A renewed certificate needs no restart"),
     Key::new("tls-key", "FILE", "Key of the certificate in --gateway-tls-cert, in PEM format"),
     Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the authority in this file, in PEM format"),
     Key::new("body-bytes-max", "BYTES", "Maximum size of a request body")
         .default("1048576").parse(|text| parse::number(text, "a number of bytes", 1..=BODY_BYTES_MAX)).live(),
     Key::duration("body-idle", "10s", "Time limit for the next bytes of a request body to arrive").live(),
+    Key::new("url-bytes-max", "BYTES", "Maximum size of the path and query of a request")
+        .default("8192").parse(|text| parse::number(text, "a number of bytes", URL_BYTES)),
+    Key::new("header-bytes-max", "BYTES", "Maximum size of all header names and values of a request together")
+        .default("16384").parse(|text| parse::number(text, "a number of bytes", HEADER_BYTES)),
+    Key::new("headers-max", "NUMBER", "Maximum number of headers of a request")
+        .default("100").parse(|text| parse::number(text, "a number of headers", HEADERS)),
     Key::duration("request-timeout", "3s", "Time limit for a request, except long polling and streams").live(),
     Key::duration("call-timeout", "2s", "Time limit for each call to a service behind the gateway").live(),
     Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients, below /nacos"),
@@ -95,6 +110,7 @@ impl Module for GatewayModule {
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
+        head_limits(settings).set();
         let has_routes = CancellationToken::new();
         let (users, outbound) = user_client(context, has_routes.clone())?;
         let features = LiveFeatures::with_redis(app, connect_redis(context)?);
@@ -268,6 +284,14 @@ fn tls_files(settings: &ModuleSettings) -> Result<Option<ServerTlsFiles>, String
     let [certificate, key, client_ca] =
         ["tls-cert", "tls-key", "tls-client-ca"].map(|name| settings.text(name));
     ServerTlsFiles::from_settings("--gateway-tls", certificate, key, client_ca)
+}
+
+fn head_limits(settings: &ModuleSettings) -> HeadLimits {
+    HeadLimits {
+        target_bytes: settings.number("url-bytes-max"),
+        header_bytes: settings.number("header-bytes-max"),
+        headers: settings.number("headers-max"),
+    }
 }
 
 fn limits(settings: &ModuleSettings) -> Limits {

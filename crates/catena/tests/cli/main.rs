@@ -9,6 +9,7 @@
 mod auth;
 mod completions;
 mod flags;
+mod head_limits;
 mod local;
 mod package;
 mod signals;

@@ -1,27 +1,74 @@
 //! Checks the path and the size of the headers.
 
-use std::borrow::Cow;
+use std::{
+    borrow::Cow,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 use axum::body::Body;
 use http::Request;
 
 use crate::error::{Error, Result, reasons};
 
-/// The longest request target, in bytes.
+/// The default for the longest request target, in bytes.
 pub const TARGET_BYTES_MAX: usize = 8 << 10;
 
-/// The largest total size of all header names and values, in bytes.
+/// The default for the largest total size of all header names and values, in bytes.
 pub const HEADER_BYTES_MAX: usize = 16 << 10;
 
-/// The most headers of a request.
+/// The default for the most headers of a request.
 pub const HEADERS_MAX: usize = 100;
+
+/// The smallest read buffer that hyper accepts.
+const BUFFER_BYTES_MIN: usize = 8 << 10;
+
+static TARGET_BYTES: AtomicUsize = AtomicUsize::new(TARGET_BYTES_MAX);
+static HEADER_BYTES: AtomicUsize = AtomicUsize::new(HEADER_BYTES_MAX);
+static HEADERS: AtomicUsize = AtomicUsize::new(HEADERS_MAX);
+
+/// The limits for the head of a request. They apply to all servers of the process.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct HeadLimits {
+    /// The longest request target, in bytes.
+    pub target_bytes: usize,
+    /// The largest total size of all header names and values, in bytes.
+    pub header_bytes: usize,
+    /// The most headers.
+    pub headers: usize,
+}
+
+impl HeadLimits {
+    /// Sets the limits of the process. Call it before a server starts: the buffers of open
+    /// connections keep their size.
+    pub fn set(self) {
+        TARGET_BYTES.store(self.target_bytes, Relaxed);
+        HEADER_BYTES.store(self.header_bytes, Relaxed);
+        HEADERS.store(self.headers, Relaxed);
+    }
+
+    pub(crate) fn current() -> Self {
+        Self {
+            target_bytes: TARGET_BYTES.load(Relaxed),
+            header_bytes: HEADER_BYTES.load(Relaxed),
+            headers: HEADERS.load(Relaxed),
+        }
+    }
+
+    /// The largest head that a connection reads. It is above the limits, so that [`admit`] can
+    /// refuse a request with an error that names the limit.
+    pub(crate) fn buffer_bytes(self) -> usize {
+        (2 * (self.target_bytes + self.header_bytes)).max(BUFFER_BYTES_MIN)
+    }
+}
 
 /// Refuses targets (414) and headers (431) that are too long, and paths that other software could
 /// interpret as a different path (400): paths with dot segments (plain or encoded), with invalid
 /// escapes, with NUL, or that are not UTF-8. `%2F` is allowed; it is part of its segment.
 pub fn admit(request: &Request<Body>) -> Result<()> {
+    let limits = HeadLimits::current();
     let target = request.uri().path_and_query();
-    if target.is_some_and(|target| target.as_str().len() > TARGET_BYTES_MAX) {
+    if target.is_some_and(|target| target.as_str().len() > limits.target_bytes) {
         return Err(Error::of(&reasons::URI_TOO_LONG));
     }
     let headers = request.headers();
@@ -29,11 +76,12 @@ pub fn admit(request: &Request<Body>) -> Result<()> {
         .iter()
         .map(|(name, value)| name.as_str().len() + value.len())
         .sum();
-    if bytes > HEADER_BYTES_MAX || headers.len() > HEADERS_MAX {
+    if bytes > limits.header_bytes || headers.len() > limits.headers {
         return Err(Error::of(&reasons::HEADERS_TOO_LARGE));
     }
-    let mut segments = request.uri().path().split('/');
-    if segments.all(is_plain) {
+    let path = request.uri().path();
+    let may_be_ambiguous = path.bytes().any(|byte| matches!(byte, b'.' | b'%'));
+    if !may_be_ambiguous || path.split('/').all(is_plain) {
         Ok(())
     } else {
         Err(Error::of(&reasons::INVALID_PATH))

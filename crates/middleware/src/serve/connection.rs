@@ -30,10 +30,7 @@ use super::{
     ConnectionLimits, OverTls, ServerTls, activity::Activity, timed_stream::TimedStream,
     write_timeout::WriteTimeout,
 };
-use crate::{
-    admit::target::{HEADER_BYTES_MAX, HEADERS_MAX, TARGET_BYTES_MAX},
-    observe::Peer,
-};
+use crate::{admit::target::HeadLimits, observe::Peer};
 
 /// Flow control window of a stream: bytes that a client may send before the handler reads them.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -170,6 +167,7 @@ async fn shutdown_requested(
 }
 
 fn builder(limits: ConnectionLimits) -> auto::Builder<TokioExecutor> {
+    let head = HeadLimits::current();
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
@@ -177,10 +175,10 @@ fn builder(limits: ConnectionLimits) -> auto::Builder<TokioExecutor> {
         // `TimedStream` replaces this timeout, since it distinguishes slow headers from idle
         // connections.
         .header_read_timeout(None)
-        .max_headers(HEADERS_MAX)
+        .max_headers(head.headers)
         // `admit::target` enforces the exact limits and sends an error. This limit only bounds the
         // buffer.
-        .max_buf_size(2 * (TARGET_BYTES_MAX + HEADER_BYTES_MAX));
+        .max_buf_size(head.buffer_bytes());
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -188,7 +186,7 @@ fn builder(limits: ConnectionLimits) -> auto::Builder<TokioExecutor> {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(limits.streams_max)
         .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
-        .max_header_list_size(HEADER_BYTES_MAX as u32 * 2)
+        .max_header_list_size(u32::try_from(head.buffer_bytes()).unwrap_or(u32::MAX))
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
     builder
