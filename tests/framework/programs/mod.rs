@@ -19,6 +19,7 @@ mod cargo;
 mod etcd;
 mod go;
 mod install;
+mod nginx;
 mod python;
 mod tool;
 
@@ -27,5 +28,6 @@ pub use etcd::{Programs, Release};
 pub use go::{RegistryLibrary, grpcurl};
 pub use install::{MissingProgram, install_once, peers_dir, run_install_command, target_dir};
 pub(crate) use install::{install_time, installing};
+pub use nginx::Nginx;
 pub use python::python;
 pub use tool::{RunningTool, Tool, ToolOutput};

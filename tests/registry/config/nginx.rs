@@ -1,25 +1,16 @@
 //! Configuration events through nginx.
 
-use std::{
-    env, fs,
-    net::{Ipv4Addr, SocketAddr},
-    path::PathBuf,
-};
+use std::net::SocketAddr;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use axum::body::Body;
 use catena_middleware::serve::{ConnectionLimits, serve};
 use framework::{
-    RunningTool, Tool, free_port,
-    programs::{self, MissingProgram},
-    wait_until,
+    Tool,
+    programs::{self, Nginx},
 };
 use hyper_util::{client::legacy, rt::TokioExecutor};
-use tempfile::TempDir;
-use tokio::{
-    net::{TcpListener, TcpStream},
-    time::timeout,
-};
+use tokio::{net::TcpListener, time::timeout};
 
 use crate::{
     config::{
@@ -41,7 +32,7 @@ const WEBSOCKET_SETTINGS: &str = "
 
 async fn event_streams_and_websockets_pass_through_nginx(fixture: &Fixture) -> Result<()> {
     let websocket_program = programs::python("websocket.py", websocket::PACKAGE)?;
-    let nginx_program = find_nginx()?;
+    let nginx_program = Nginx::find()?;
     // After a compaction, the streams would begin again.
     let _history = HISTORY_LOCK.read().await;
     let api = Api::new(fixture)?;
@@ -49,16 +40,16 @@ async fn event_streams_and_websockets_pass_through_nginx(fixture: &Fixture) -> R
     let serving = serve(listener, api.gateway.clone(), ConnectionLimits::HTTP)?;
     let gateway = serving.address();
 
-    let for_streams = Nginx::start(&nginx_program, gateway, "").await?;
+    let for_streams = proxy(&nginx_program, gateway, "").await?;
     let http = legacy::Client::builder(TokioExecutor::new()).build_http::<Body>();
-    let url = format!("http://{}{}/events", for_streams.address, api.app);
+    let url = format!("http://{}{}/events", for_streams.address(), api.app);
     let response = timeout(STEP_TIMEOUT, http.get(url.parse()?)).await??;
     let mut stream = Body::new(response.into_body());
     let first = events(&mut stream, 1).await?;
     ensure!(first[0].1 == "documents", "{first:?}");
 
-    let for_websockets = Nginx::start(&nginx_program, gateway, WEBSOCKET_SETTINGS).await?;
-    let at = for_websockets.address;
+    let for_websockets = proxy(&nginx_program, gateway, WEBSOCKET_SETTINGS).await?;
+    let at = for_websockets.address();
     let origin = format!("Origin=http://{at}");
     let websocket = Client::start(&websocket_program, &api, at, "", &[&origin])?;
     let first = websocket.messages(1).await?;
@@ -73,71 +64,8 @@ async fn event_streams_and_websockets_pass_through_nginx(fixture: &Fixture) -> R
     Ok(())
 }
 
-fn find_nginx() -> Result<Tool, MissingProgram> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    // On Debian, only root has this directory in its `PATH`.
-    let directories = env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    let program = directories
-        .map(|directory| directory.join("nginx"))
-        .find(|program| program.is_file());
-    program
-        .map(Tool::new)
-        .ok_or_else(|| MissingProgram::new("nginx", "requires apt-get install nginx"))
-}
-
-/// A running nginx that forwards all requests to a gateway.
-struct Nginx {
-    address: SocketAddr,
-    _running: RunningTool,
-    _dir: TempDir,
-}
-
-impl Nginx {
-    /// Starts nginx with `proxy_pass` and further `settings`.
-    async fn start(program: &Tool, gateway: SocketAddr, settings: &str) -> Result<Self> {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
-        let dir = tempfile::tempdir()?;
-        let configuration = configuration(address, gateway, settings);
-        fs::write(dir.path().join("nginx.conf"), configuration)?;
-        let prefix = dir.path().to_str().context("the path is UTF-8")?;
-        let running = program.spawn(&["-e", "stderr", "-p", prefix, "-c", "nginx.conf"])?;
-        wait_until("nginx accepts connections", STEP_TIMEOUT, async || {
-            TcpStream::connect(address).await.ok()
-        })
-        .await
-        .with_context(|| running.output())?;
-        Ok(Self {
-            address,
-            _running: running,
-            _dir: dir,
-        })
-    }
-}
-
-/// The configuration file. nginx runs as a single process, because workers would outlive a master
-/// that is killed, and writes only to its own directory.
-fn configuration(address: SocketAddr, gateway: SocketAddr, settings: &str) -> String {
-    format!(
-        "
-        daemon off;
-        master_process off;
-        pid nginx.pid;
-        events {{}}
-        http {{
-            access_log off;
-            client_body_temp_path temp;
-            proxy_temp_path temp;
-            fastcgi_temp_path temp;
-            uwsgi_temp_path temp;
-            scgi_temp_path temp;
-            server {{
-                listen {address};
-                location / {{
-                    proxy_pass http://{gateway};
-                    {settings}
-                }}
-            }}
-        }}
-        "
-    )
+/// Starts nginx with `proxy_pass` and further `settings`.
+async fn proxy(program: &Tool, gateway: SocketAddr, settings: &str) -> Result<Nginx> {
+    let location = format!("location / {{ proxy_pass http://{gateway}; {settings} }}");
+    Nginx::start(program, &location).await
 }
