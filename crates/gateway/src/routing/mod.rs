@@ -20,7 +20,8 @@
 //!       body-bytes-max: 10485760
 //!
 //!     - path: /old/{*rest}
-//!       url: https://old.example.com
+//!       url: https://old.example.com/v1   # or a list of URLs
+//!       preserve-host: true
 //!
 //!     - path: /users/{id}
 //!       service: user

@@ -127,6 +127,7 @@ impl Routing {
         if let Some(context) = RequestContext::current() {
             context.set_route(route.label());
         }
+        route.keep_encoding_if_needed(request);
         let rules = route.rules();
         request
             .extensions_mut()

@@ -61,7 +61,10 @@ impl RouteSettings {
         };
         let mut targets = match &self.target {
             Target::Services(services) => services.iter().map(describe).collect(),
-            Target::Url(url) => vec![(url.to_string(), "1".to_owned())],
+            Target::Url(servers) => {
+                let row = |url| (format!("{url}{}", self.base_path), "1".to_owned());
+                servers.urls.iter().map(row).collect()
+            }
             Target::Grpc(grpc) => {
                 let target = format!("{} {}", grpc.service, grpc.method);
                 vec![(target, "1".to_owned())]

@@ -126,9 +126,38 @@ fn errors_of_any_deserializer_have_no_values() {
     let error = serde_json::from_value::<RoutingSettings>(routes).unwrap_err();
     let error = error.to_string();
     assert!(
-        error.contains("has no path") && !error.contains("hunter2"),
+        error.contains("has no user") && !error.contains("hunter2"),
         "{error}"
     );
+}
+
+#[test]
+fn a_url_route_can_have_several_servers_and_a_path() {
+    let urls = ["http://10.0.0.7/v1/", "HTTPS://[::1]:8443/v1"];
+    let rows = settings(json!([{"path": "/a", "url": urls}])).rows();
+    let targets: Vec<_> = rows.iter().map(|row| &row.target).collect();
+    assert_eq!(targets, ["http://10.0.0.7:80/v1", "https://[::1]:8443/v1"]);
+}
+
+#[test]
+fn settings_for_forwarding_that_cannot_work_are_refused() {
+    let grpc = json!({"service": "shop", "grpc": "annotated", "preserve-host": true});
+    for (mut route, expected) in [
+        (json!({"url": "localhost:8081"}), "scheme http://"),
+        (json!({"url": "http://a/b?c"}), "no user, query"),
+        (json!({"url": "http://a/{id}"}), "or parameter"),
+        (json!({"url": "http://a/b c"}), "scheme http://"),
+        (json!({"url": 7}), "or a list of URLs"),
+        (json!({"url": []}), "at least one URL"),
+        (json!({"url": ["http://a/1", "http://b/2"]}), "same path"),
+        (json!({"url": ["http://a", "http://a:80/"]}), "only once"),
+        (json!({"url": "https://a", "trust": "a.pem"}), "PEM format"),
+        (grpc, "no `preserve-host` together with `grpc`"),
+    ] {
+        route["path"] = json!("/a");
+        let error = serde_json::from_value::<RoutingSettings>(json!([route])).unwrap_err();
+        assert!(error.to_string().contains(expected), "{route}: {error}");
+    }
 }
 
 #[tokio::test]

@@ -1,44 +1,158 @@
-//! The body of a request that is passed on.
+//! The body of a request that is passed on, and the time limit for the response to it.
+//!
+//! | body | the response must begin within 60 s after | enforced by |
+//! |---|---|---|
+//! | none | the start of the call | the HTTP client, by default |
+//! | has arrived with the head | the start of the call | the HTTP client, by a [`ResponseDeadline`] |
+//! | is still arriving | the last part that the service has taken | [`Upload::watch`] |
+//!
+//! In the last case, a timeout cancels the call. So the circuit breaker does not count a slow upload
+//! as a failure of the service.
 
 use std::{
+    mem,
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use axum::body::Body;
 use bytes::Bytes;
-use catena_middleware::{admit::body::body_error, error::Error};
-use http_body::{Frame, SizeHint};
+use catena_app::ResponseDeadline;
+use catena_middleware::{
+    admit::body::body_error,
+    error::{Error, Result, reasons},
+};
+use futures_util::FutureExt;
+use http::{Request, header};
+use http_body::{Body as _, Frame, SizeHint};
+use http_body_util::BodyExt;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
 
-use super::mirror::BodyCopy;
+use super::{headers, mirror::BodyCopy};
 
-/// The error of reading the client's body, if there was one. It is returned to the client in place
-/// of the error that it causes in the call to the service.
-#[derive(Clone, Default)]
-pub(super) struct BodyFailure(Arc<OnceLock<Error>>);
+/// The time within which a response must begin, if the route has no time limit. As in nginx, this
+/// is long enough for most long polls.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl BodyFailure {
-    /// The error of reading the body, or else `error`.
-    pub(super) fn or(&self, error: Error) -> Error {
-        self.0.get().cloned().unwrap_or(error)
+/// Larger bodies rarely arrive in one part.
+const SINGLE_PART_BYTES_MAX: u64 = 64 << 10;
+
+/// Prepares the body of a request for the service. `copy` gets each part for a mirror. `is_timed` is
+/// whether [`RESPONSE_TIMEOUT`] applies. Returns an [`Upload`] if the body is still arriving.
+pub(super) fn for_service(
+    request: &mut Request<Body>,
+    copy: Option<BodyCopy>,
+    is_timed: bool,
+) -> Result<Option<Arc<Upload>>> {
+    if request.body().is_end_stream() {
+        return Ok(None);
+    }
+    let deadline = is_timed.then(|| Instant::now() + RESPONSE_TIMEOUT);
+    let is_chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
+    let body = request.body_mut();
+    let length = body.size_hint().exact().filter(|_| !is_chunked);
+    let mut first = None;
+    if copy.is_none() && length.is_some_and(|bytes| bytes <= SINGLE_PART_BYTES_MAX) {
+        let arrived = body.frame().now_or_never().flatten();
+        first = arrived.transpose().map_err(body_error)?;
+    }
+    if body.is_end_stream()
+        && let Some(data) = first.as_mut().and_then(Frame::data_mut)
+    {
+        *body = Body::from(mem::take(data));
+        if let Some(deadline) = deadline {
+            request.extensions_mut().insert(ResponseDeadline(deadline));
+        }
+        return Ok(None);
+    }
+    let upload = Arc::new(Upload {
+        failure: OnceLock::new(),
+        deadline: deadline.map(Mutex::new),
+    });
+    *body = Body::new(ForwardedBody {
+        first,
+        // The default is an empty body.
+        rest: mem::take(body),
+        length,
+        upload: upload.clone(),
+        copy,
+    });
+    Ok(Some(upload))
+}
+
+/// The state of a body that is still arriving.
+pub(super) struct Upload {
+    /// The error of reading the client's body, if there was one.
+    failure: OnceLock<Error>,
+    /// When the response must have begun. Each part of the body moves it.
+    deadline: Option<Mutex<Instant>>,
+}
+
+impl Upload {
+    /// Waits for the response of the service. If the client's body has failed, returns that error in
+    /// place of the error that it causes in the call.
+    pub(super) async fn watch<T>(
+        &self,
+        mut response: impl Future<Output = Result<T>> + Unpin,
+    ) -> Result<T> {
+        let result = loop {
+            let Some(deadline) = self.deadline() else {
+                break response.await;
+            };
+            match timeout_at(deadline, &mut response).await {
+                Ok(result) => break result,
+                Err(_late) if self.deadline() > Some(deadline) => {}
+                Err(_late) => break Err(Error::of(&reasons::DEADLINE_EXCEEDED)),
+            }
+        };
+        result.map_err(|error| self.failure.get().cloned().unwrap_or(error))
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline.as_ref().map(|deadline| *deadline.lock())
+    }
+
+    fn record_progress(&self) {
+        if let Some(deadline) = &self.deadline {
+            *deadline.lock() = Instant::now() + RESPONSE_TIMEOUT;
+        }
     }
 }
 
 /// The body of a request to a service. A mirror can get a copy.
-pub(super) struct ForwardedBody {
-    body: Body,
-    failure: BodyFailure,
+struct ForwardedBody {
+    /// A part that was read already.
+    first: Option<Frame<Bytes>>,
+    rest: Body,
+    /// The bytes that are left, unless the body is sent in chunks.
+    length: Option<u64>,
+    upload: Arc<Upload>,
     copy: Option<BodyCopy>,
 }
 
 impl ForwardedBody {
-    pub(super) fn new(body: Body, failure: BodyFailure, copy: Option<BodyCopy>) -> Self {
-        Self {
-            body,
-            failure,
-            copy,
+    fn pass_on(&mut self, mut frame: Frame<Bytes>) -> Frame<Bytes> {
+        self.upload.record_progress();
+        if let Some(trailers) = frame.trailers_mut() {
+            headers::filter_trailers(trailers);
         }
+        if let (Some(left), Some(data)) = (&mut self.length, frame.data_ref()) {
+            *left = left.saturating_sub(data.len() as u64);
+        }
+        if let Some(copy) = &mut self.copy {
+            copy.send(&frame);
+        }
+        frame
+    }
+
+    fn fail(&mut self, error: axum::Error) -> axum::Error {
+        // Without a call of `finish`, the mirror's copy of the body ends with an error.
+        self.copy = None;
+        let error = self.upload.failure.get_or_init(|| body_error(error));
+        axum::Error::new(error.clone())
     }
 }
 
@@ -50,38 +164,86 @@ impl http_body::Body for ForwardedBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let this = &mut *self;
-        let frame = ready!(Pin::new(&mut this.body).poll_frame(cx));
-        let frame = frame.map(|frame| {
-            frame.map_err(|error| {
-                let error = body_error(error);
-                let error = this.failure.0.get_or_init(|| error);
-                axum::Error::new(error.clone())
-            })
-        });
-        match &frame {
-            Some(Ok(frame)) => {
-                if let (Some(copy), Some(data)) = (&mut this.copy, frame.data_ref()) {
-                    copy.send(data.clone());
-                }
-            }
-            // Without a call of `finish`, the mirror's copy of the body ends with an error.
-            Some(Err(_)) => this.copy = None,
-            None => {}
-        }
-        // The HTTP client does not poll a body again once `is_end_stream` returns true.
-        let has_ended = frame.is_none() || this.body.is_end_stream();
-        if has_ended && let Some(copy) = this.copy.take() {
+        let frame = match self.first.take() {
+            Some(first) => Some(Ok(first)),
+            None => ready!(Pin::new(&mut self.rest).poll_frame(cx)),
+        };
+        let frame = match frame {
+            Some(Ok(frame)) => Some(self.pass_on(frame)),
+            Some(Err(error)) => return Poll::Ready(Some(Err(self.fail(error)))),
+            None => None,
+        };
+        // The HTTP client does not poll a body again after its trailers, or once `is_end_stream`
+        // returns true.
+        let has_ended = frame.as_ref().is_none_or(Frame::is_trailers) || self.is_end_stream();
+        if has_ended && let Some(copy) = self.copy.take() {
             copy.finish();
         }
-        Poll::Ready(frame)
+        Poll::Ready(frame.map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.first.is_none() && self.rest.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        self.length.map_or_else(SizeHint::new, SizeHint::with_exact)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{convert::Infallible, future::pending, pin::pin};
+
+    use futures_util::{StreamExt, stream};
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// A request whose body has ten parts, one every 50 seconds.
+    fn slow_upload() -> (Body, Arc<Upload>) {
+        let parts = stream::iter(0..10).then(|_| async {
+            sleep(Duration::from_secs(50)).await;
+            Ok::<_, Infallible>("a")
+        });
+        let mut request = Request::new(Body::from_stream(parts));
+        let upload = for_service(&mut request, None, true).unwrap().unwrap();
+        (request.into_body(), upload)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn upload_that_keeps_sending_has_no_time_limit() {
+        let (body, upload) = slow_upload();
+        let service = pin!(catena_middleware::admit::body::read(body));
+        assert_eq!(upload.watch(service).await.unwrap().len(), 10);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn response_must_begin_a_minute_after_the_last_part_that_the_service_took() {
+        for (parts_taken, seconds) in [(0, 60), (3, 210), (10, 560)] {
+            let (mut body, upload) = slow_upload();
+            let start = Instant::now();
+            let service = pin!(async {
+                for _ in 0..parts_taken {
+                    body.frame().await.unwrap().unwrap();
+                }
+                pending::<Result<()>>().await
+            });
+            let error = upload.watch(service).await.unwrap_err();
+            assert!(error.is(&reasons::DEADLINE_EXCEEDED), "{error}");
+            assert_eq!(start.elapsed().as_secs(), seconds);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_http_client_limits_the_time_of_a_complete_request() {
+        for (text, has_deadline) in [("", false), ("{}", true)] {
+            let mut request = Request::new(Body::from(text));
+            assert!(for_service(&mut request, None, true).unwrap().is_none());
+            let deadline = request.extensions().get::<ResponseDeadline>();
+            assert_eq!(deadline.is_some(), has_deadline);
+            let body = request.into_body().collect().await.unwrap();
+            assert_eq!(body.to_bytes(), text);
+        }
     }
 }

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use catena_app::{BREAKER_OPEN, NO_INSTANCE};
-use catena_middleware::error::{Error, Result};
+use catena_middleware::{
+    error::{Error, Result},
+    protocol::Protocol,
+};
 use catena_registry::{ServiceName, balance::Split, channel::ReplayableBody};
 use http::{Request, Response};
 use rand::{Rng, seq::IndexedRandom};
@@ -12,7 +15,7 @@ use rand::{Rng, seq::IndexedRandom};
 use super::UpstreamClient;
 use crate::routing::settings::{Address, WeightedService};
 
-/// The services that get the requests of a route, or a server outside the registry.
+/// The services that get the requests of a route, or servers outside the registry.
 ///
 /// The entries of `services` with the same name are one destination, whose channel divides the
 /// requests among the groups of instances. If a whole service cannot take a request, the request
@@ -64,11 +67,22 @@ impl Destinations {
     /// Sends a request. Returns the response, and the client of the service that has sent it.
     pub(super) async fn send(
         &self,
-        request: Request<Body>,
+        mut request: Request<Body>,
+        protocol: Protocol,
     ) -> Result<(Response<Body>, &UpstreamClient)> {
-        if let [only] = self.0.as_slice() {
-            return only.send(request).await;
-        }
+        let [only] = self.0.as_slice() else {
+            // Boxed, so that the futures of routes with one service stay small.
+            return Box::pin(self.send_by_weight(request, protocol)).await;
+        };
+        let client = only.prepare(&mut request);
+        Ok((client.send(request, protocol).await?, client))
+    }
+
+    async fn send_by_weight(
+        &self,
+        request: Request<Body>,
+        protocol: Protocol,
+    ) -> Result<(Response<Body>, &UpstreamClient)> {
         let (head, body) = request.into_parts();
         let body = ReplayableBody::new(body);
         let mut untried: Vec<(&Destination, u64)> =
@@ -80,24 +94,26 @@ impl Destinations {
             else {
                 return Err(last_error.unwrap_or_else(|| Error::of(&NO_INSTANCE)));
             };
-            let request = Request::from_parts(head.clone(), Body::new(body));
-            match destination.send(request).await {
+            let mut request = Request::from_parts(head.clone(), Body::new(body));
+            let client = destination.prepare(&mut request);
+            match client.send(request, protocol).await {
                 // No instance has processed the request, or it is one that may be repeated.
                 Err(error) if error.is(&NO_INSTANCE) || error.is(&BREAKER_OPEN) => {
                     last_error = Some(error);
                 }
-                result => return result,
+                result => return Ok((result?, client)),
             }
         }
     }
 }
 
 impl Destination {
-    async fn send(&self, mut request: Request<Body>) -> Result<(Response<Body>, &UpstreamClient)> {
+    /// Adds the selection of instances to a request, and returns the client for it.
+    fn prepare(&self, request: &mut Request<Body>) -> &UpstreamClient {
         if let Some(split) = &self.split {
             request.extensions_mut().insert(split.clone());
         }
-        Ok((self.client.send(request).await?, &self.client))
+        &self.client
     }
 }
 

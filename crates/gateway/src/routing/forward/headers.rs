@@ -2,20 +2,23 @@
 //!
 //! | header of the client | header of the request to the service |
 //! |---|---|
-//! | `connection` and those that it names, `te`, `transfer-encoding`, … | removed: hop-by-hop headers belong to one connection |
+//! | `connection` and those that it names, `transfer-encoding`, … | removed: hop-by-hop headers belong to one connection |
+//! | `te` | `trailers` if the client accepts trailers, and otherwise removed |
 //! | `x-user-…` | removed: services may trust these headers to identify the user |
-//! | `host` | the address or the URL of the service |
+//! | `host` | the address or the URL of the service; unchanged with `preserve-host` |
 //! | `x-forwarded-for`, `-proto`, `-host` | the client's address, scheme and host |
+//! | `x-forwarded-prefix` | the start of the path that the route has removed |
 //! | `forwarded`, `x-real-ip`, other `x-forwarded-…` | removed: clients can send any value |
-//! | `origin` | removed if it is the origin of the gateway |
-//! | `expect` | removed: the gateway has already responded to it |
+//! | `expect` | removed: the gateway responds to it |
 //! | `traceparent`, `tracestate` | the span of the gateway |
 //! | `accept-language` | unchanged; if the client sends none, the language of the gateway's errors |
 //! | all others | unchanged |
 //!
 //! A proxy in front of the gateway, such as nginx, also sends `x-forwarded-…`, `forwarded` or
-//! `x-real-ip`. They are kept if the proxy is on this machine or in a private network, as in Ruby
-//! on Rails.
+//! `x-real-ip`. They are kept if the proxy is trusted.
+//!
+//! This code runs for every request. So one pass over the headers notes which ones are present, and
+//! only these are looked up again.
 
 use std::net::IpAddr;
 
@@ -23,115 +26,245 @@ use axum::body::Body;
 use catena_middleware::{
     context::inject_headers, observe::Peer, protocol::Protocol, serve::OverTls,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Version, header};
 use http_body::Body as _;
 
-/// Hop-by-hop headers, which belong to one connection (RFC 9110, section 7.6.1), including obsolete
-/// ones.
-const HOP_BY_HOP: [&str; 9] = [
-    "connection",
-    "keep-alive",
-    "proxy-authenticate",
-    "proxy-authorization",
-    "proxy-connection",
-    "te",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
-];
+use crate::routing::settings::Forwarding;
 
-/// Further headers in which proxies send the client's address, in addition to `x-forwarded-…`.
-const PROXY_HEADERS: [&str; 2] = ["forwarded", "x-real-ip"];
-
+const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
-const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub(super) const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 
-/// Changes the headers of a request for the service.
-pub(super) fn for_service(request: &mut Request<Body>, is_websocket: bool) {
-    let protocol = Protocol::of(request);
-    let peer = request.extensions().get::<Peer>();
-    let peer = peer.map(|Peer(address)| address.ip().to_canonical());
+/// Changes the headers of a request for the service. `prefix` is the start of the path that the route
+/// has removed.
+pub(super) fn for_service(
+    request: &mut Request<Body>,
+    protocol: Protocol,
+    forwarding: Forwarding,
+    prefix: Option<HeaderValue>,
+) {
+    let found = Found::in_request(request.headers());
+    let is_trusted = found.has_proxy_headers && is_trusted_proxy(request);
+    let is_chunked = protocol == Protocol::Http && needs_chunks(request, found.announces_trailers);
+    let peer = peer_address(request).and_then(address_value);
     let scheme = match request.extensions().get::<OverTls>() {
         Some(OverTls) => "https",
         None => "http",
     };
     // HTTP/2 has the host in the URI.
-    let host = match request.uri().authority() {
-        Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
-        None => request.headers().get(header::HOST).cloned(),
-    };
-    let has_known_length = request.body().size_hint().exact().is_some();
-    let is_get = *request.method() == Method::GET;
+    let authority = request.uri().authority();
+    let authority = authority.and_then(|host| HeaderValue::from_str(host.as_str()).ok());
     let headers = request.headers_mut();
-    remove_hop_by_hop(headers);
-    remove_named(headers, |name| name.starts_with("x-user-"));
-    set_forwarded(headers, peer, scheme, host);
-    // The HTTP client sets `host` itself, and the gateway has already responded to `expect`.
-    headers.remove(header::HOST);
-    headers.remove(header::EXPECT);
-    join_values(headers, &header::COOKIE, b"; ");
-    join_values(headers, &header::ACCEPT_LANGUAGE, b", ");
-    // `inject_headers` replaces the languages of the client with that of the gateway's errors.
-    let languages = headers.get(header::ACCEPT_LANGUAGE).cloned();
-    inject_headers(headers);
-    if let Some(languages) = languages {
-        headers.insert(header::ACCEPT_LANGUAGE, languages);
+    // The HTTP client sets `host` if it is missing.
+    let host = authority.or(headers.remove(header::HOST));
+    found.removed.remove_from(headers);
+    if found.has_proxy_headers && !is_trusted {
+        remove_named(headers, is_proxy_header);
     }
-    if is_websocket {
-        headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
-        headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
+    if forwarding.preserve_host
+        && protocol == Protocol::Http
+        && let Some(host) = &host
+    {
+        headers.insert(header::HOST, host.clone());
     }
-    match protocol {
-        Protocol::Grpc => {
-            headers.insert(header::TE, HeaderValue::from_static("trailers"));
-        }
-        // Without this header, the HTTP client would drop the body.
-        Protocol::Http if is_get && !has_known_length => {
-            headers.insert(
-                header::TRANSFER_ENCODING,
-                HeaderValue::from_static("chunked"),
-            );
-        }
-        Protocol::Http => {}
+    set_forwarded(headers, peer, scheme, host, prefix);
+    if found.cookies > 1 {
+        join_values(headers, &header::COOKIE, b"; ");
+    }
+    inject_context(headers, found.has_language, forwarding.default_language);
+    if found.accepts_trailers || protocol == Protocol::Grpc {
+        headers.insert(header::TE, HeaderValue::from_static("trailers"));
+    }
+    if is_chunked {
+        headers.remove(header::CONTENT_LENGTH);
+        let chunked = HeaderValue::from_static("chunked");
+        headers.insert(header::TRANSFER_ENCODING, chunked);
     }
 }
 
-/// Removes the hop-by-hop headers.
-pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    let named = headers.get_all(header::CONNECTION).iter();
-    let named = named.filter_map(|value| value.to_str().ok());
-    let named = named.flat_map(|value| value.split(','));
-    let named: Vec<String> = named.map(|name| name.trim().to_ascii_lowercase()).collect();
-    for name in named.iter().map(String::as_str).chain(HOP_BY_HOP) {
-        headers.remove(name);
+/// Adds the hop-by-hop headers of a WebSocket handshake.
+pub(super) fn request_websocket(headers: &mut HeaderMap) {
+    headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
+    headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
+}
+
+/// Removes the trailers of a request that only the gateway may set as headers. Some servers add
+/// trailers to the headers.
+pub(super) fn filter_trailers(trailers: &mut HeaderMap) {
+    remove_named(trailers, |name| {
+        is_user_header(name) || is_proxy_header(name)
+    });
+}
+
+/// Removes the hop-by-hop headers of a response. Returns whether it has a `Location`.
+pub(super) fn for_client(headers: &mut HeaderMap) -> bool {
+    let mut removed = Removed::default();
+    let mut has_location = false;
+    for (name, value) in &*headers {
+        has_location |= name == header::LOCATION;
+        removed.add_if_hop_by_hop(name, value);
+    }
+    removed.remove_from(headers);
+    has_location
+}
+
+/// Whether the peer may set `x-forwarded-…`, `forwarded` and `x-real-ip`: it is on this machine or in
+/// a private network, as in Ruby on Rails.
+fn is_trusted_proxy(request: &Request<Body>) -> bool {
+    peer_address(request).is_some_and(|address| match address {
+        IpAddr::V4(address) => address.is_loopback() || address.is_private(),
+        IpAddr::V6(address) => address.is_loopback() || address.is_unique_local(),
+    })
+}
+
+/// The headers of a request that need a change.
+#[derive(Default)]
+struct Found {
+    removed: Removed,
+    has_proxy_headers: bool,
+    has_language: bool,
+    cookies: usize,
+    accepts_trailers: bool,
+    announces_trailers: bool,
+}
+
+impl Found {
+    fn in_request(headers: &HeaderMap) -> Self {
+        let mut found = Self::default();
+        for (name, value) in headers {
+            match name.as_str() {
+                "accept-language" => found.has_language = true,
+                "cookie" => found.cookies += 1,
+                "trailer" => found.announces_trailers = true,
+                "te" => {
+                    let is_trailers = |coding: &[u8]| coding.eq_ignore_ascii_case(b"trailers");
+                    found.accepts_trailers |= tokens(value).any(is_trailers);
+                    found.removed.add_if_hop_by_hop(name, value);
+                }
+                text if text == "expect" || is_user_header(text) => {
+                    found.removed.others.push(name.clone());
+                }
+                text if is_proxy_header(text) => found.has_proxy_headers = true,
+                _ => found.removed.add_if_hop_by_hop(name, value),
+            }
+        }
+        found
     }
 }
 
-/// Removes headers by name. `_` in a name counts as `-`, because some frameworks do not distinguish
+/// The headers to remove from a message. The usual ones are flags, which need no allocation.
+#[derive(Default)]
+struct Removed {
+    connection: bool,
+    keep_alive: bool,
+    te: bool,
+    transfer_encoding: bool,
+    others: Vec<HeaderName>,
+}
+
+impl Removed {
+    /// Hop-by-hop headers belong to one connection (RFC 9110, section 7.6.1). Obsolete ones count too.
+    fn add_if_hop_by_hop(&mut self, name: &HeaderName, value: &HeaderValue) {
+        match name.as_str() {
+            "connection" => {
+                self.connection = true;
+                let named = tokens(value).filter(|name| !name.eq_ignore_ascii_case(b"keep-alive"));
+                let named = named.filter_map(|name| HeaderName::from_bytes(name).ok());
+                self.others.extend(named);
+            }
+            "keep-alive" => self.keep_alive = true,
+            "te" => self.te = true,
+            "transfer-encoding" => self.transfer_encoding = true,
+            "proxy-authenticate" | "proxy-authorization" | "proxy-connection" | "upgrade" => {
+                self.others.push(name.clone());
+            }
+            _ => {}
+        }
+    }
+
+    fn remove_from(&self, headers: &mut HeaderMap) {
+        if self.connection {
+            headers.remove(header::CONNECTION);
+        }
+        if self.keep_alive {
+            headers.remove(KEEP_ALIVE);
+        }
+        if self.te {
+            headers.remove(header::TE);
+        }
+        if self.transfer_encoding {
+            headers.remove(header::TRANSFER_ENCODING);
+        }
+        for name in &self.others {
+            headers.remove(name);
+        }
+    }
+}
+
+/// The items of a list that is separated by commas.
+fn tokens(value: &HeaderValue) -> impl Iterator<Item = &[u8]> {
+    let items = value.as_bytes().split(|byte| *byte == b',');
+    items.map(<[u8]>::trim_ascii)
+}
+
+fn is_user_header(name: &str) -> bool {
+    strip_prefix(name, "x-user-").is_some()
+}
+
+/// Whether proxies send the client's address, scheme or host in a header of this name.
+fn is_proxy_header(name: &str) -> bool {
+    strip_prefix(name, "x-forwarded-").is_some()
+        || strip_prefix(name, "x-real-ip") == Some("")
+        || name == "forwarded"
+}
+
+/// Removes the start of a header's name. `_` counts as `-`, because some frameworks do not distinguish
 /// them.
-fn remove_named(headers: &mut HeaderMap, is_removed: impl Fn(&str) -> bool) {
-    let names = headers.keys();
-    let names = names.filter(|name| is_removed(&name.as_str().replace('_', "-")));
+fn strip_prefix<'a>(name: &'a str, prefix: &str) -> Option<&'a str> {
+    let (start, rest) = name.split_at_checked(prefix.len())?;
+    let is_same = |(found, wanted)| found == wanted || (found, wanted) == (b'_', b'-');
+    start
+        .bytes()
+        .zip(prefix.bytes())
+        .all(is_same)
+        .then_some(rest)
+}
+
+fn remove_named(headers: &mut HeaderMap, is_removed: fn(&str) -> bool) {
+    let names = headers.keys().filter(|name| is_removed(name.as_str()));
     for name in names.cloned().collect::<Vec<_>>() {
         headers.remove(name);
     }
 }
 
-/// Sets the headers with the client's address, scheme and host.
+/// Whether the HTTP client must be told to send the body in chunks.
+fn needs_chunks(request: &Request<Body>, announces_trailers: bool) -> bool {
+    let body = request.body();
+    if body.is_end_stream() {
+        return false;
+    }
+    match body.size_hint().exact() {
+        // HTTP/2 allows trailers after a body of known length, but HTTP/1.1 does not.
+        Some(_) => announces_trailers && request.version() == Version::HTTP_2,
+        // The HTTP client would assume that these requests have no body.
+        None => matches!(*request.method(), Method::GET | Method::HEAD),
+    }
+}
+
+/// Sets the headers with the client's address, scheme, host and prefix. The values of a trusted proxy
+/// come first.
 fn set_forwarded(
     headers: &mut HeaderMap,
-    peer: Option<IpAddr>,
+    peer: Option<HeaderValue>,
     scheme: &'static str,
     host: Option<HeaderValue>,
+    prefix: Option<HeaderValue>,
 ) {
-    if !peer.is_some_and(is_private) {
-        remove_named(headers, |name| {
-            name.starts_with("x-forwarded-") || PROXY_HEADERS.contains(&name)
-        });
-    }
-    if let Some(Ok(address)) = peer.map(|peer| HeaderValue::try_from(peer.to_string())) {
-        headers.append(FORWARDED_FOR, address);
+    if let Some(peer) = peer
+        && headers.append(FORWARDED_FOR, peer)
+    {
         join_values(headers, &FORWARDED_FOR, b", ");
     }
     let proto = headers.entry(FORWARDED_PROTO);
@@ -139,39 +272,65 @@ fn set_forwarded(
     if let Some(host) = host {
         headers.entry(FORWARDED_HOST).or_insert(host);
     }
-    remove_own_origin(headers);
-}
-
-/// Removes the `Origin` header if it is the origin of the gateway. Services compare `Origin` with
-/// `Host`, which the gateway replaces with the address of the service. So they would refuse the
-/// page as one of another site.
-fn remove_own_origin(headers: &mut HeaderMap) {
-    let page = headers.get(header::ORIGIN);
-    let page = page.and_then(|origin| origin.to_str().ok()?.split_once("://"));
-    let host = headers.get(FORWARDED_HOST);
-    let is_own = page
-        .zip(host)
-        .is_some_and(|((_, page), host)| page.as_bytes().eq_ignore_ascii_case(host.as_bytes()));
-    if is_own {
-        headers.remove(header::ORIGIN);
+    if let Some(prefix) = prefix
+        && let Some(outer) = headers.insert(FORWARDED_PREFIX, prefix.clone())
+    {
+        let outer = outer.as_bytes();
+        let both = [outer.strip_suffix(b"/").unwrap_or(outer), prefix.as_bytes()];
+        if let Ok(both) = HeaderValue::from_bytes(&both.concat()) {
+            headers.insert(FORWARDED_PREFIX, both);
+        }
     }
 }
 
-fn is_private(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => address.is_loopback() || address.is_private(),
-        IpAddr::V6(address) => address.is_loopback() || address.is_unique_local(),
+/// Adds the trace and the verified token. `inject_headers` also sets the language of the gateway's
+/// errors, which must not replace the languages of the client.
+fn inject_context(headers: &mut HeaderMap, has_language: bool, adds_language: bool) {
+    let languages = has_language.then(|| {
+        join_values(headers, &header::ACCEPT_LANGUAGE, b", ");
+        headers.get(header::ACCEPT_LANGUAGE).cloned()
+    });
+    inject_headers(headers);
+    if let Some(languages) = languages.flatten() {
+        headers.insert(header::ACCEPT_LANGUAGE, languages);
+    } else if !adds_language {
+        headers.remove(header::ACCEPT_LANGUAGE);
     }
+}
+
+fn peer_address(request: &Request<Body>) -> Option<IpAddr> {
+    let Peer(address) = request.extensions().get()?;
+    Some(address.ip().to_canonical())
+}
+
+/// An address as the value of a header. The formatting of the standard library is slower.
+fn address_value(address: IpAddr) -> Option<HeaderValue> {
+    let IpAddr::V4(address) = address else {
+        return HeaderValue::try_from(address.to_string()).ok();
+    };
+    let mut text = [b'.'; "255.255.255.255.".len()];
+    let mut length = 0;
+    for octet in address.octets() {
+        for unit in [100, 10, 1] {
+            if octet >= unit || unit == 1 {
+                text[length] = b'0' + octet / unit % 10;
+                length += 1;
+            }
+        }
+        // Skips the dot.
+        length += 1;
+    }
+    HeaderValue::from_bytes(&text[..length - 1]).ok()
 }
 
 /// Joins several headers with the same name into one. HTTP/2 clients send several `cookie` headers,
 /// which HTTP/1.1 does not allow.
 fn join_values(headers: &mut HeaderMap, name: &HeaderName, separator: &[u8]) {
-    let values = headers.get_all(name).iter().map(HeaderValue::as_bytes);
-    let values: Vec<_> = values.collect();
-    if values.len() < 2 {
+    let values = headers.get_all(name);
+    if values.iter().nth(1).is_none() {
         return;
     }
+    let values: Vec<_> = values.iter().map(HeaderValue::as_bytes).collect();
     if let Ok(joined) = HeaderValue::from_bytes(&values.join(separator)) {
         headers.insert(name, joined);
     }
@@ -194,8 +353,7 @@ mod tests {
         let mut request = request.body(Body::empty()).unwrap();
         let address: SocketAddr = peer.parse().unwrap();
         request.extensions_mut().insert(Peer(address));
-        let is_websocket = request.headers().contains_key("sec-websocket-key");
-        for_service(&mut request, is_websocket);
+        for_service(&mut request, Protocol::Http, Forwarding::default(), None);
         std::mem::take(request.headers_mut())
     }
 
@@ -208,7 +366,7 @@ mod tests {
                 ("connection", "keep-alive, X-Hop"),
                 ("x-hop", "1"),
                 ("transfer-encoding", "chunked"),
-                ("te", "trailers"),
+                ("te", "gzip"),
                 ("upgrade", "h2c"),
                 ("accept-language", "fr"),
                 ("x-other", "1"),
@@ -241,7 +399,7 @@ mod tests {
         ] {
             let mut request = Request::new(body);
             *request.method_mut() = method;
-            for_service(&mut request, false);
+            for_service(&mut request, Protocol::Http, Forwarding::default(), None);
             let is_set = request.headers().contains_key("transfer-encoding");
             assert_eq!(is_set, is_chunked, "{request:?}");
         }
@@ -271,23 +429,10 @@ mod tests {
     }
 
     #[test]
-    fn origin_of_the_gateway_is_removed() {
-        let handshake = |origin| {
-            let received = [
-                ("host", "localhost:8080"),
-                ("connection", "Upgrade"),
-                ("upgrade", "WebSocket"),
-                ("sec-websocket-key", "x"),
-                ("origin", origin),
-            ];
-            sent("127.0.0.1:1", &received)
-        };
-        let headers = handshake("http://localhost:8080");
-        assert_eq!(headers["connection"], "upgrade");
-        assert_eq!(headers["upgrade"], "websocket");
-        assert!(!headers.contains_key("origin"));
-        let other = "http://evil.example";
-        assert_eq!(handshake(other)["origin"], other);
+    fn addresses_are_formatted_as_by_the_standard_library() {
+        for text in ["0.9.10.99", "100.105.250.255", "2001:db8::7"] {
+            assert_eq!(address_value(text.parse().unwrap()).unwrap(), text);
+        }
     }
 
     #[test]

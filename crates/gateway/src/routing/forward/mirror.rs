@@ -13,6 +13,7 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
+use catena_middleware::protocol::Protocol;
 use http::Request;
 use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
@@ -54,7 +55,7 @@ impl Mirror {
     /// Begins to send a copy of a request. The caller must pass each part of the body to the
     /// returned [`BodyCopy`]. Returns `None` if the request has no body, or if too many copies are
     /// in progress.
-    pub(super) fn copy(&self, request: &Request<Body>) -> Option<BodyCopy> {
+    pub(super) fn copy(&self, request: &Request<Body>, protocol: Protocol) -> Option<BodyCopy> {
         let permit = self.permits.clone().try_acquire_owned().ok()?;
         let (body, copy) = match request.body().is_end_stream() {
             true => (Body::empty(), None),
@@ -72,7 +73,7 @@ impl Mirror {
         tokio::spawn(async move {
             let _permit = permit;
             let exchange = async {
-                let response = upstream.send(copied).await?;
+                let response = upstream.send(copied, protocol).await?;
                 // The connection can only be used again after the whole response was read.
                 let mut body = response.into_body();
                 while let Some(Ok(_unread)) = body.frame().await {}
@@ -95,11 +96,11 @@ impl Mirror {
 /// the mirror gets an error.
 pub(super) struct BodyCopy {
     /// `None` after the mirror was too slow. In the channel, `None` is the end of the body.
-    sender: Option<mpsc::Sender<Option<Bytes>>>,
+    sender: Option<mpsc::Sender<Option<Frame<Bytes>>>>,
 }
 
 impl BodyCopy {
-    fn new(sender: mpsc::Sender<Option<Bytes>>) -> Self {
+    fn new(sender: mpsc::Sender<Option<Frame<Bytes>>>) -> Self {
         Self {
             sender: Some(sender),
         }
@@ -107,8 +108,12 @@ impl BodyCopy {
 
     /// Passes on a part of the body, without waiting. If the channel is full, the mirror gets an
     /// error.
-    pub(super) fn send(&mut self, data: Bytes) {
-        let sent = |sender: &mpsc::Sender<_>| sender.try_send(Some(data)).is_ok();
+    pub(super) fn send(&mut self, frame: &Frame<Bytes>) {
+        let frame = match frame.data_ref() {
+            Some(data) => Frame::data(data.clone()),
+            None => Frame::trailers(frame.trailers_ref().cloned().unwrap_or_default()),
+        };
+        let sent = |sender: &mpsc::Sender<_>| sender.try_send(Some(frame)).is_ok();
         if !self.sender.as_ref().is_some_and(sent) {
             self.sender = None;
         }
@@ -125,7 +130,7 @@ impl BodyCopy {
 
 /// The body that the mirror gets.
 struct CopiedBody {
-    parts: mpsc::Receiver<Option<Bytes>>,
+    parts: mpsc::Receiver<Option<Frame<Bytes>>>,
 }
 
 impl http_body::Body for CopiedBody {
@@ -137,7 +142,7 @@ impl http_body::Body for CopiedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         Poll::Ready(match ready!(self.parts.poll_recv(cx)) {
-            Some(Some(data)) => Some(Ok(Frame::data(data))),
+            Some(Some(frame)) => Some(Ok(frame)),
             Some(None) => None,
             None => Some(Err(axum::Error::new("the copy of the body is incomplete"))),
         })
@@ -156,8 +161,8 @@ mod tests {
     #[tokio::test]
     async fn finished_copy_is_complete() {
         let (mut copy, body) = copied();
-        copy.send(Bytes::from_static(b"a"));
-        copy.send(Bytes::from_static(b"b"));
+        copy.send(&Frame::data(Bytes::from_static(b"a")));
+        copy.send(&Frame::data(Bytes::from_static(b"b")));
         copy.finish();
         assert_eq!(body.collect().await.unwrap().to_bytes(), "ab");
     }
@@ -166,7 +171,7 @@ mod tests {
     async fn copy_ends_with_an_error_if_the_mirror_is_slow_or_the_client_disconnects() {
         let (mut copy, body) = copied();
         for _ in 0..=PARTS_MAX {
-            copy.send(Bytes::from_static(b"a"));
+            copy.send(&Frame::data(Bytes::from_static(b"a")));
         }
         copy.finish();
         assert!(body.collect().await.is_err());

@@ -1,12 +1,12 @@
 //! Passes requests on to services.
 //!
 //! ```text
-//!   client ──► headers ──► body ──► upstream ──► service
-//!                            └────► mirror ────► another service
+//!   client ──► path ──► headers ──► body ──► upstream ──► service
+//!                                     └────► mirror ────► another service
 //! ```
 //!
-//! Bodies are passed on in both directions as they arrive. The service gets the headers of the
-//! client, except hop-by-hop headers and those that only the gateway may set. Further headers
+//! Bodies and trailers are passed on in both directions as they arrive. The service gets the headers
+//! of the client, except hop-by-hop headers and those that only the gateway may set. Further headers
 //! contain the client's address (`headers.rs`). After the handshake of a WebSocket, its bytes are
 //! copied without being interpreted.
 
@@ -14,6 +14,7 @@ mod body;
 mod destinations;
 mod headers;
 mod mirror;
+mod path;
 mod route;
 mod upstream_client;
 mod websocket;

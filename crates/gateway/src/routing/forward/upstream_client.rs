@@ -1,4 +1,4 @@
-//! [`UpstreamClient`]: the client of a service, or of a server outside the registry.
+//! [`UpstreamClient`]: the client of a service, or of servers outside the registry.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -14,13 +14,13 @@ use catena_middleware::{
 };
 use catena_registry::{
     Change, Discovery, Endpoint, Instance, ServiceName, balance,
-    channel::{Channel, ChannelOptions, HttpClient},
+    channel::{Channel, ChannelOptions, HttpClient, TlsOptions},
 };
 use futures_util::stream;
 use http::{Request, Response};
 use tower::ServiceExt;
 
-use crate::routing::settings::{Address, BaseUrl};
+use crate::routing::settings::{Address, BaseUrl, Servers};
 
 /// The service name of all servers outside the registry, in errors.
 const EXTERNAL: &str = "external-server";
@@ -28,7 +28,7 @@ const EXTERNAL: &str = "external-server";
 /// Time limit for a connection to a server outside the registry, which can be far away.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The client of a service, or of a server outside the registry. The first request opens the
+/// The client of a service, or of servers outside the registry. The first request opens the
 /// connections.
 pub(in crate::routing) struct UpstreamClient {
     app: App,
@@ -48,8 +48,12 @@ impl UpstreamClient {
     }
 
     /// Sends a request with the protocol of the client, without an additional time limit.
-    pub(super) async fn send(&self, request: Request<Body>) -> Result<Response<Body>> {
-        match Protocol::of(&request) {
+    pub(super) async fn send(
+        &self,
+        request: Request<Body>,
+        protocol: Protocol,
+    ) -> Result<Response<Body>> {
+        match protocol {
             Protocol::Http => self.http()?.forward(request).await,
             Protocol::Grpc => {
                 let request = request.map(tonic::body::Body::new);
@@ -68,25 +72,29 @@ impl UpstreamClient {
                 let mut instances = found.iter().flat_map(|found| found.instances.iter());
                 instances.any(|instance| instance.endpoints.iter().any(is_same))
             }
-            Address::Url(own) => own.endpoints().iter().any(is_same),
+            Address::Url(servers) => {
+                let mut endpoints = servers.urls.iter().flat_map(BaseUrl::endpoints);
+                endpoints.any(|endpoint| is_same(&endpoint))
+            }
         }
     }
 
-    fn http(&self) -> Result<ServiceClient> {
+    fn http(&self) -> Result<&ServiceClient> {
         if let Some(client) = self.http.get() {
-            return Ok(client.clone());
+            return Ok(client);
         }
         let client = match &self.address {
             Address::Service(name) => self.app.http_client(name.as_str()),
-            Address::Url(url) => {
-                let (service, changes) = external_service(url)?;
+            Address::Url(servers) => {
+                let (service, changes) = external_service(servers)?;
                 let changes = stream::iter([changes]);
-                let client = HttpClient::new(service.clone(), changes, None, external_options());
+                let client =
+                    HttpClient::new(service.clone(), changes, None, external_options(servers));
                 Ok(ServiceClient::new(&service, client))
             }
         };
         let client = client.map_err(Error::internal)?;
-        Ok(self.http.get_or_init(|| client).clone())
+        Ok(self.http.get_or_init(|| client))
     }
 
     fn grpc(&self) -> Result<Transport> {
@@ -95,9 +103,14 @@ impl UpstreamClient {
         }
         let channel = match &self.address {
             Address::Service(name) => self.app.channel(name.as_str()).map_err(Error::internal)?,
-            Address::Url(url) => {
-                let (service, changes) = external_service(url)?;
-                Channel::new(service, stream::iter([changes]), None, external_options())
+            Address::Url(servers) => {
+                let (service, changes) = external_service(servers)?;
+                Channel::new(
+                    service,
+                    stream::iter([changes]),
+                    None,
+                    external_options(servers),
+                )
             }
         };
         let transport = balanced_transport(channel, &Outbound::without_limit());
@@ -105,13 +118,19 @@ impl UpstreamClient {
     }
 }
 
-/// A server outside the registry, as a service with one instance.
-fn external_service(url: &BaseUrl) -> Result<(ServiceName, Change)> {
+/// Servers outside the registry, as the instances of one service.
+fn external_service(servers: &Servers) -> Result<(ServiceName, Change)> {
     let service = ServiceName::new(EXTERNAL).map_err(Error::internal)?;
-    let instance = Instance::new(service.clone(), EXTERNAL, url.endpoints());
+    let instances = servers.urls.iter().enumerate().map(|(index, url)| {
+        let id = match index {
+            0 => EXTERNAL.to_owned(),
+            _ => format!("{EXTERNAL}-{}", index + 1),
+        };
+        Arc::new(Instance::new(service.clone(), &id, url.endpoints()))
+    });
     let change = Change {
         revision: 0,
-        all: Arc::new([Arc::new(instance)]),
+        all: instances.collect(),
         added: Vec::new(),
         updated: Vec::new(),
         removed: Vec::new(),
@@ -122,15 +141,20 @@ fn external_service(url: &BaseUrl) -> Result<(ServiceName, Change)> {
     Ok((service, change))
 }
 
-/// The options for a server outside the registry. It is called even after failures, because there
-/// is no other instance.
-fn external_options() -> ChannelOptions {
+/// The options for servers outside the registry. A single server is called even after failures,
+/// because there is no other instance.
+fn external_options(servers: &Servers) -> ChannelOptions {
+    let balance = balance::Options::default();
     ChannelOptions {
         balance: balance::Options {
-            ejection: None,
-            ..balance::Options::default()
+            ejection: balance.ejection.filter(|_| servers.urls.len() > 1),
+            ..balance
         },
         health: None,
+        tls: Some(TlsOptions {
+            roots: servers.roots.clone(),
+            ..TlsOptions::default()
+        }),
         connect_timeout: CONNECT_TIMEOUT,
         ..ChannelOptions::default()
     }

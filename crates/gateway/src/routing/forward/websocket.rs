@@ -5,12 +5,14 @@ use catena_middleware::{
     error::{Error, Result, reasons},
     protocol::is_websocket,
 };
-use http::{Method, Request, Response, StatusCode, Version};
+use http::{Method, Request, Response, StatusCode, Version, header};
+use http_body::Body as _;
 use hyper::upgrade::{OnUpgrade, on};
 use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
 use tokio_util::sync::CancellationToken;
 
+use super::headers::FORWARDED_HOST;
 use crate::long_requests;
 
 /// The client's part of a handshake, which the service accepts or refuses.
@@ -34,6 +36,28 @@ impl Handshake {
     }
 }
 
+/// A copy of a handshake for a service without its `Origin`, if the page is one of the gateway's own
+/// site.
+///
+/// Many WebSocket servers compare `Origin` with `Host`, which has the address of the service. They
+/// respond with 403 to the page, and accept the copy. Other servers require the header, so the first
+/// handshake has it.
+pub(super) fn without_own_origin(request: &Request<Body>) -> Option<Box<Request<Body>>> {
+    let headers = request.headers();
+    let mut origins = headers.get_all(header::ORIGIN).iter();
+    let (_scheme, page) = origins.next()?.to_str().ok()?.split_once("://")?;
+    let host = headers.get(FORWARDED_HOST)?.as_bytes();
+    let is_own = host.eq_ignore_ascii_case(page.as_bytes()) && origins.next().is_none();
+    (is_own && request.body().is_end_stream()).then(|| {
+        let mut copy = Request::new(Body::empty());
+        *copy.uri_mut() = request.uri().clone();
+        *copy.extensions_mut() = request.extensions().clone();
+        *copy.headers_mut() = headers.clone();
+        copy.headers_mut().remove(header::ORIGIN);
+        Box::new(copy)
+    })
+}
+
 /// If the service has accepted a WebSocket, copies its bytes until one side ends or `closing` is
 /// cancelled. Fails if there are too many WebSockets.
 ///
@@ -42,7 +66,7 @@ impl Handshake {
 pub(super) fn relay(
     handshake: Option<Handshake>,
     response: &mut Response<Body>,
-    closing: CancellationToken,
+    closing: &CancellationToken,
 ) -> Result<()> {
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Ok(());
@@ -52,7 +76,7 @@ pub(super) fn relay(
         return Err(Error::of(&reasons::BAD_UPSTREAM_RESPONSE).with_source(cause));
     };
     let permit = long_requests::acquire_permit()?;
-    let service = on(response);
+    let (service, closing) = (on(response), closing.clone());
     tokio::spawn(async move {
         let _permit = permit;
         let copy = async {

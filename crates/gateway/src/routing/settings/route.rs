@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 use catena_middleware::path::{Methods, PathPattern, RuleCheck};
 use catena_registry::ServiceName;
 use http::HeaderName;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, de::Error};
 
 use super::{
     conditions::{Conditions, Host},
     parsed::{Parsed, invalid},
     rewrite::Rewrite,
-    target::{BaseUrl, GrpcTarget, Target, WeightedService},
+    servers::{Trust, Urls},
+    target::{GrpcTarget, Target, WeightedService},
 };
 use crate::{
     invalid::{method_names, table, value},
@@ -28,9 +29,34 @@ pub struct RouteSettings {
     /// A service that gets a copy of each request.
     pub(in crate::routing) mirror: Option<ServiceName>,
     pub(in crate::routing) rewrite: Option<Rewrite>,
+    /// The path in `url`, without a trailing slash. It is put before the path of each request.
+    pub(in crate::routing) base_path: String,
+    pub(in crate::routing) forwarding: Forwarding,
     pub(in crate::routing) timeout: Option<Duration>,
     pub(in crate::routing) body_bytes_max: Option<u64>,
     pub(super) check: RuleCheck,
+}
+
+/// The optional changes to the requests and responses of a route.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::routing) struct Forwarding {
+    /// Whether the service gets the `Host` of the client, in place of its own address.
+    pub(in crate::routing) preserve_host: bool,
+    pub(in crate::routing) decompress_requests: bool,
+    pub(in crate::routing) compress_responses: bool,
+    /// Whether requests without `Accept-Language` get the language of the gateway.
+    pub(in crate::routing) default_language: bool,
+}
+
+impl Default for Forwarding {
+    fn default() -> Self {
+        Self {
+            preserve_host: false,
+            decompress_requests: true,
+            compress_responses: true,
+            default_language: true,
+        }
+    }
 }
 
 /// The settings as they are written.
@@ -47,13 +73,45 @@ struct Fields {
     cookies: BTreeMap<String, String>,
     service: Option<Parsed<ServiceName>>,
     services: Option<Vec<WeightedService>>,
-    url: Option<Parsed<BaseUrl>>,
+    url: Option<Urls>,
+    trust: Option<Trust>,
     grpc: Option<Parsed<GrpcTarget>>,
     mirror: Option<Parsed<ServiceName>>,
     rewrite: Option<Parsed<Rewrite>>,
     timeout: Option<Parsed<Duration>>,
     #[serde(default, deserialize_with = "byte_count")]
     body_bytes_max: Option<NonZeroU64>,
+    preserve_host: Option<bool>,
+    decompress_requests: Option<bool>,
+    compress_responses: Option<bool>,
+    default_language: Option<bool>,
+}
+
+impl Fields {
+    fn forwarding<E: Error>(&self) -> Result<Forwarding, E> {
+        let switches = [
+            ("preserve-host", self.preserve_host),
+            ("decompress-requests", self.decompress_requests),
+            ("compress-responses", self.compress_responses),
+            ("default-language", self.default_language),
+        ];
+        if self.grpc.is_some()
+            && let Some((name, _)) = switches.iter().find(|(_, value)| value.is_some())
+        {
+            return Err(invalid(&format!("no `{name}` together with `grpc`")));
+        }
+        let default = Forwarding::default();
+        Ok(Forwarding {
+            preserve_host: self.preserve_host.unwrap_or(default.preserve_host),
+            decompress_requests: self
+                .decompress_requests
+                .unwrap_or(default.decompress_requests),
+            compress_responses: self
+                .compress_responses
+                .unwrap_or(default.compress_responses),
+            default_language: self.default_language.unwrap_or(default.default_language),
+        })
+    }
 }
 
 fn byte_count<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU64>, D::Error> {
@@ -76,6 +134,13 @@ fn check(path: &PathPattern, methods: &Methods, rewrite: Option<&Rewrite>) -> Ru
 impl<'de> Deserialize<'de> for RouteSettings {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let fields: Fields = table(from, "a table with a `path` and a `service`")?;
+        let forwarding = fields.forwarding()?;
+        if fields.trust.is_some() && !fields.url.as_ref().is_some_and(Urls::has_https) {
+            return Err(invalid(
+                "`trust` only with a `url` that starts with https://",
+            ));
+        }
+        let base_path = fields.url.as_ref().map(|urls| urls.path.clone());
         let Parsed(path) = fields.path;
         let rewrite = fields
             .rewrite
@@ -99,7 +164,7 @@ impl<'de> Deserialize<'de> for RouteSettings {
                 }
                 Target::Services(services)
             }
-            (None, None, Some(Parsed(url)), None) => Target::Url(url),
+            (None, None, Some(urls), None) => Target::Url(urls.into_servers(fields.trust)),
             (Some(Parsed(service)), None, None, Some(Parsed(grpc))) => {
                 if rewrite.is_some() || mirror.is_some() {
                     return Err(invalid("no `rewrite` and no `mirror` together with `grpc`"));
@@ -140,6 +205,8 @@ impl<'de> Deserialize<'de> for RouteSettings {
             target,
             mirror,
             rewrite,
+            base_path: base_path.unwrap_or_default(),
+            forwarding,
             timeout: fields.timeout.map(|Parsed(timeout)| timeout),
             body_bytes_max: fields.body_bytes_max.map(NonZeroU64::get),
         })

@@ -12,7 +12,10 @@ use serde::{
     },
 };
 
-use super::parsed::{FromText, Parsed};
+use super::{
+    Servers,
+    parsed::{FromText, Parsed},
+};
 use crate::transcode::GrpcMethod;
 
 /// Where the requests of a route go.
@@ -20,8 +23,8 @@ use crate::transcode::GrpcMethod;
 pub(in crate::routing) enum Target {
     /// Services in the registry. At least one has a weight above 0.
     Services(Vec<WeightedService>),
-    /// A server outside the registry.
-    Url(BaseUrl),
+    /// Servers outside the registry.
+    Url(Servers),
     /// A gRPC method, which is called with JSON.
     Grpc(GrpcMethod),
     /// The gRPC methods of a service that have annotations `google.api.http`, called with JSON.
@@ -98,11 +101,11 @@ impl<'de> Visitor<'de> for NameOrTable {
     }
 }
 
-/// A service in the registry, or a server outside of it.
+/// A service in the registry, or servers outside of it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::routing) enum Address {
     Service(ServiceName),
-    Url(BaseUrl),
+    Url(Servers),
 }
 
 /// A URL without a path: `https://shop.example.com`.
@@ -110,9 +113,13 @@ pub(in crate::routing) enum Address {
 pub(in crate::routing) struct BaseUrl(Endpoint);
 
 impl BaseUrl {
+    pub(super) fn is_secure(&self) -> bool {
+        self.0.scheme.is_secure()
+    }
+
     /// The address for HTTP and for gRPC requests.
     pub(in crate::routing) fn endpoints(&self) -> Vec<Endpoint> {
-        let grpc = match self.0.scheme.is_secure() {
+        let grpc = match self.is_secure() {
             true => Scheme::Grpcs,
             false => Scheme::Grpc,
         };
@@ -123,34 +130,7 @@ impl BaseUrl {
         vec![self.0.clone(), grpc]
     }
 
-    /// Splits a URL before its path.
-    pub(in crate::routing) fn split(url: &str) -> Option<(Self, &str)> {
-        let host = url.find("://")? + "://".len();
-        let length = url[host..].find(['/', '?', '#']);
-        let (base, rest) = url.split_at(length.map_or(url.len(), |length| host + length));
-        Some((Self::from_text(base)?, rest))
-    }
-
-    /// Whether an endpoint has the same host and port. The schemes can differ, because services
-    /// learn from `x-forwarded-proto` which one the client uses. So the default ports count as equal.
-    pub(in crate::routing) fn has_address_of(&self, endpoint: &Endpoint) -> bool {
-        let ports = [self.0.port, endpoint.port];
-        let is_same_port =
-            ports[0] == ports[1] || ports.iter().all(|port| [80, 443].contains(port));
-        is_same_port && self.0.host.eq_ignore_ascii_case(&endpoint.host)
-    }
-}
-
-impl fmt::Display for BaseUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
-}
-
-impl FromText for BaseUrl {
-    const EXPECTED: &'static str = "a URL that starts with the scheme http:// or https:// and has no path, such as https://shop.example.com";
-
-    fn from_text(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let url: Uri = text.parse().ok()?;
         let (scheme, default_port) = match url.scheme_str()? {
             "http" => (Scheme::Http, 80),
@@ -167,6 +147,29 @@ impl FromText for BaseUrl {
         };
         let address = format!("{}:{port}", authority.host());
         Endpoint::at(scheme, &address).ok().map(Self)
+    }
+
+    /// Splits a URL before its path.
+    pub(in crate::routing) fn split(url: &str) -> Option<(Self, &str)> {
+        let host = url.find("://")? + "://".len();
+        let length = url[host..].find(['/', '?', '#']);
+        let (base, rest) = url.split_at(length.map_or(url.len(), |length| host + length));
+        Some((Self::parse(base)?, rest))
+    }
+
+    /// Whether an endpoint has the same host and port. The schemes can differ, because services
+    /// learn from `x-forwarded-proto` which one the client uses. So the default ports count as equal.
+    pub(in crate::routing) fn has_address_of(&self, endpoint: &Endpoint) -> bool {
+        let ports = [self.0.port, endpoint.port];
+        let is_same_port =
+            ports[0] == ports[1] || ports.iter().all(|port| [80, 443].contains(port));
+        is_same_port && self.0.host.eq_ignore_ascii_case(&endpoint.host)
+    }
+}
+
+impl fmt::Display for BaseUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
@@ -215,12 +218,6 @@ mod tests {
     }
 
     #[test]
-    fn error_names_the_missing_scheme() {
-        let error = Parsed::<BaseUrl>::deserialize(json!("localhost:8081")).err();
-        assert!(error.unwrap().to_string().contains("scheme http://"));
-    }
-
-    #[test]
     fn urls_have_no_path_no_user_and_a_valid_port() {
         for (text, url) in [
             (
@@ -237,7 +234,7 @@ mod tests {
             ("shop.example.com", None),
             ("ftp://shop.example.com", None),
         ] {
-            let parsed = BaseUrl::from_text(text).map(|url| url.to_string());
+            let parsed = BaseUrl::parse(text).map(|url| url.to_string());
             assert_eq!(parsed.as_deref(), url, "{text}");
         }
     }
