@@ -29,6 +29,8 @@
 //! - [`descriptor_sets`]: REST calls of a gRPC service without reflection;
 //! - [`annotated_routes`]: routes that a built-in service declares in its `.proto` file;
 //! - [`grpc_web`]: gRPC calls of web pages;
+//! - [`forwarding`]: the servers of a `url`, prefixes, trailers and origins;
+//! - [`nginx_comparison`]: generated requests through nginx and through the gateway;
 //! - [`canary`]: canary releases through the services of a route;
 //! - [`live_routes`]: routes that change while the gateway runs.
 
@@ -50,10 +52,12 @@ mod deadlines;
 mod descriptor_sets;
 mod fixture;
 mod forms;
+mod forwarding;
 mod grpc_web;
 mod idempotency;
 mod live_routes;
 mod malformed_http;
+mod nginx_comparison;
 mod overload;
 mod policies;
 mod request_table;

@@ -1,0 +1,175 @@
+//! What routes do beyond [the comparison with nginx](crate::nginx_comparison): the servers of a `url`,
+//! prefixes, trailers and origins.
+
+use std::fs;
+
+use axum::{
+    Router,
+    extract::WebSocketUpgrade,
+    http::{HeaderMap, StatusCode},
+    response::IntoResponse,
+};
+use catena_gateway::LiveFeatureSettings;
+use catena_middleware::serve::{ConnectionLimits, ServerTls, ServerTlsFiles, serve_with_tls};
+use catena_registry::Scheme;
+use framework::{free_port, wait_until};
+use serde_json::json;
+use tokio::net::TcpListener;
+
+use crate::fixture::{
+    deployment::STEP_TIMEOUT,
+    echo_service::{EchoService, Message},
+    http_client::Version,
+    live_gateway::LiveGateway,
+};
+
+async fn get(gateway: &LiveGateway, path: &str, headers: &[(&'static str, &str)]) -> Message {
+    let request = Message::new(&format!("GET {path}"), headers);
+    request.send(Version::Http1, gateway.address()).await
+}
+
+#[tokio::test]
+async fn servers_of_a_url_share_the_requests_and_a_dead_one_is_skipped() {
+    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let servers = [EchoService::start().await, EchoService::start().await];
+    let dead = format!("http://127.0.0.1:{}", free_port());
+    let urls = [dead, servers[0].url(), servers[1].url()].map(|url| format!("{url}/v1"));
+    gateway.set_routes(json!([{"path": "/{*rest}", "url": urls}]));
+    for server in &servers {
+        let request = wait_until("the server gets a request", STEP_TIMEOUT, async || {
+            let request = Message::new("POST /a?b", &[]);
+            let response = request.send(Version::Http1, gateway.address()).await;
+            assert_eq!(response.line, "200");
+            server.take_requests().pop()
+        });
+        let request = request.await.unwrap();
+        assert_eq!(request.line, "POST /v1/a?b");
+        assert_eq!(request.headers["host"], server.address.to_string());
+    }
+}
+
+#[tokio::test]
+async fn a_route_trusts_only_its_own_certificates() {
+    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let create = |()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let [own, other] = [(); 2].map(create);
+    let dir = tempfile::tempdir().unwrap();
+    let files = ServerTlsFiles {
+        certificate: dir.path().join("server.pem"),
+        key: dir.path().join("server.key"),
+        client_ca: None,
+    };
+    fs::write(&files.certificate, own.cert.pem()).unwrap();
+    fs::write(&files.key, own.signing_key.serialize_pem()).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (router, tls) = (
+        Router::new().fallback(async || "fine"),
+        ServerTls::open(files).unwrap(),
+    );
+    let server = serve_with_tls(listener, router, ConnectionLimits::HTTP, Some(tls)).unwrap();
+    let url = format!("https://{}", server.address());
+    gateway.set_routes(json!([
+        {"path": "/own", "url": url, "trust": own.cert.pem()},
+        {"path": "/other", "url": url, "trust": other.cert.pem()},
+        {"path": "/system", "url": url},
+    ]));
+    for (path, status) in [("/own", "200"), ("/other", "503"), ("/system", "503")] {
+        assert_eq!(get(&gateway, path, &[]).await.line, status, "{path}");
+    }
+    let plain = json!({"path": "/", "url": "http://shop", "trust": own.cert.pem()});
+    let error = serde_json::from_value::<LiveFeatureSettings>(json!({"routes": [plain]}));
+    assert!(error.unwrap_err().to_string().contains("https://"));
+}
+
+#[tokio::test]
+async fn redirects_stay_below_the_path_of_the_route() {
+    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let service = EchoService::start().await;
+    let url = format!("{}/v1", service.url());
+    gateway.set_routes(json!([
+        {"path": "/app/{*rest}", "url": service.url(), "rewrite": "/{*rest}"},
+        {"path": "/shop/{*rest}", "url": url, "rewrite": "/{*rest}"},
+    ]));
+    get(&gateway, "/app/home", &[("x-forwarded-prefix", "/outer/")]).await;
+    let request = service.take_requests().remove(0);
+    assert_eq!(request.headers["x-forwarded-prefix"], "/outer/app");
+    for (path, location, expected) in [
+        ("/app/home", "/app/login", "/app/login"),
+        ("/shop/cart", "/v1/login?a", "/shop/login?a"),
+        ("/shop/cart", &format!("{url}?a"), "/shop/?a"),
+        ("/shop/cart", "/v10/login", "/v10/login"),
+        ("/shop/cart", "login", "login"),
+    ] {
+        service.respond_with(Message::new("302", &[("location", location)]));
+        let response = get(&gateway, path, &[]).await;
+        assert_eq!(response.headers["location"], expected, "{location}");
+    }
+}
+
+#[tokio::test]
+async fn trailers_after_a_body_of_known_length_reach_the_service_and_its_mirror() {
+    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let (service, mirror) = (EchoService::start().await, EchoService::start().await);
+    let _registered = gateway
+        .register(Scheme::Http, mirror.address, ("next", ""))
+        .await;
+    gateway.set_routes(json!([
+        {"path": "/files", "url": service.url(), "mirror": "next"},
+        {"path": "/next", "service": "next"},
+    ]));
+    gateway.wait_for("/next").await;
+    mirror.take_requests();
+    let announced = ("trailer", "x-sum, x-user-id, x-real-ip");
+    let mut request = Message::new("PUT /files", &[("content-length", "5"), announced]);
+    request.body = "hello".into();
+    let trailers = [("x-sum", "7"), ("x-user-id", "1"), ("x-real-ip", "::1")];
+    request.trailers = Message::new("", &trailers).headers;
+    let response = request.send(Version::Http2, gateway.address()).await;
+    assert_eq!(response.line, "200");
+    for receiver in [service, mirror] {
+        let take = async || receiver.take_requests().pop();
+        let received = wait_until("the request arrives", STEP_TIMEOUT, take).await;
+        let received = received.unwrap();
+        assert_eq!(received.body, "hello");
+        assert_eq!(received.trailers, Message::new("", &trailers[..1]).headers);
+    }
+}
+
+/// Accepts a WebSocket if its `Origin` passes the check that the header `x-check` names.
+async fn check_origin(headers: HeaderMap, upgrade: WebSocketUpgrade) -> impl IntoResponse {
+    let own = format!("http://{}", headers["host"].to_str().unwrap());
+    let origin = headers.get("origin");
+    let is_accepted = match headers["x-check"] == "required" {
+        true => origin.is_some(),
+        false => origin.is_none_or(|origin| *origin == own),
+    };
+    let accept = || upgrade.on_upgrade(async |_socket| {});
+    is_accepted.then(accept).ok_or(StatusCode::FORBIDDEN)
+}
+
+#[tokio::test]
+async fn own_pages_can_open_websockets_however_the_service_checks_the_origin() {
+    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let router = Router::new().fallback(check_origin);
+    let _service = gateway.service(("socket", ""), router).await;
+    gateway.set_routes(json!([{"path": "/socket", "service": "socket"}]));
+    gateway.wait_for("/socket").await;
+    for (check, proxied_host, status) in [
+        ("required", "localhost", "101"),
+        ("same-as-host", "localhost", "101"),
+        // The client has asked a proxy for another site than that of the page.
+        ("same-as-host", "shop.example.com", "403"),
+    ] {
+        let headers = [
+            ("x-check", check),
+            ("x-forwarded-host", proxied_host),
+            ("origin", "http://localhost"),
+            ("connection", "upgrade"),
+            ("upgrade", "websocket"),
+            ("sec-websocket-version", "13"),
+            ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
+        ];
+        let response = get(&gateway, "/socket", &headers).await;
+        assert_eq!(response.line, status, "{check} {proxied_host}");
+    }
+}

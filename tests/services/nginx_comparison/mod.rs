@@ -1,0 +1,9 @@
+//! Sends the same generated requests through nginx and through the gateway to one service, and
+//! compares the requests that the service gets and the responses that the client gets.
+//!
+//! - [`cases`] generates requests and responses;
+//! - [`differences`] has the differences that are allowed, which `docs/routes.md` lists.
+
+mod cases;
+mod comparison;
+mod differences;
