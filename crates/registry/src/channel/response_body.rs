@@ -246,7 +246,7 @@ mod tests {
         let outcome = outcome.unwrap();
         assert_eq!(outcome.class, Class::Failure);
         assert_eq!(outcome.retry_after, Some(Duration::from_secs(3)));
-        // A date, which the header may also contain, is ignored.
+        // This date has passed.
         let dated = headers(&[("retry-after", "Wed, 21 Oct 2015 07:28:00 GMT")]);
         let outcome = head_outcome(Protocol::Http, StatusCode::OK, &dated).unwrap();
         assert_eq!(

@@ -2,8 +2,7 @@
 //!
 //! | body | the response must begin within 60 s after | enforced by |
 //! |---|---|---|
-//! | none | the start of the call | the HTTP client, by default |
-//! | has arrived with the head | the start of the call | the HTTP client, by a [`ResponseDeadline`] |
+//! | none, or has arrived with the head | the start of the call | the HTTP client |
 //! | is still arriving | the last part that the service has taken | [`Upload::watch`] |
 //!
 //! In the last case, a timeout cancels the call. So the circuit breaker does not count a slow upload
@@ -19,7 +18,6 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
-use catena_app::ResponseDeadline;
 use catena_middleware::{
     admit::body::body_error,
     error::{Error, Result, reasons},
@@ -35,22 +33,21 @@ use super::{headers, mirror::BodyCopy};
 
 /// The time within which a response must begin, if the route has no time limit. As in nginx, this
 /// is long enough for most long polls.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Larger bodies rarely arrive in one part.
 const SINGLE_PART_BYTES_MAX: u64 = 64 << 10;
 
-/// Prepares the body of a request for the service. `copy` gets each part for a mirror. `is_timed` is
-/// whether [`RESPONSE_TIMEOUT`] applies. Returns an [`Upload`] if the body is still arriving.
+/// Prepares the body of a request for the service. `copy` gets each part for a mirror. `deadline` is
+/// the end of [`RESPONSE_TIMEOUT`], if that applies. Returns an [`Upload`] if the body is still arriving.
 pub(super) fn for_service(
     request: &mut Request<Body>,
     copy: Option<BodyCopy>,
-    is_timed: bool,
+    deadline: Option<Instant>,
 ) -> Result<Option<Arc<Upload>>> {
     if request.body().is_end_stream() {
         return Ok(None);
     }
-    let deadline = is_timed.then(|| Instant::now() + RESPONSE_TIMEOUT);
     let is_chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
     let body = request.body_mut();
     let length = body.size_hint().exact().filter(|_| !is_chunked);
@@ -63,9 +60,6 @@ pub(super) fn for_service(
         && let Some(data) = first.as_mut().and_then(Frame::data_mut)
     {
         *body = Body::from(mem::take(data));
-        if let Some(deadline) = deadline {
-            request.extensions_mut().insert(ResponseDeadline(deadline));
-        }
         return Ok(None);
     }
     let upload = Arc::new(Upload {
@@ -207,7 +201,8 @@ mod tests {
             Ok::<_, Infallible>("a")
         });
         let mut request = Request::new(Body::from_stream(parts));
-        let upload = for_service(&mut request, None, true).unwrap().unwrap();
+        let deadline = Some(Instant::now() + RESPONSE_TIMEOUT);
+        let upload = for_service(&mut request, None, deadline).unwrap().unwrap();
         (request.into_body(), upload)
     }
 
@@ -236,12 +231,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_http_client_limits_the_time_of_a_complete_request() {
-        for (text, has_deadline) in [("", false), ("{}", true)] {
+    async fn a_complete_request_is_no_upload() {
+        for text in ["", "{}"] {
             let mut request = Request::new(Body::from(text));
-            assert!(for_service(&mut request, None, true).unwrap().is_none());
-            let deadline = request.extensions().get::<ResponseDeadline>();
-            assert_eq!(deadline.is_some(), has_deadline);
+            assert!(for_service(&mut request, None, None).unwrap().is_none());
             let body = request.into_body().collect().await.unwrap();
             assert_eq!(body.to_bytes(), text);
         }

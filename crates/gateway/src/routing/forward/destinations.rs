@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use catena_app::{BREAKER_OPEN, NO_INSTANCE};
+use catena_app::{BREAKER_OPEN, NO_INSTANCE, ResponseDeadline};
 use catena_middleware::{
     error::{Error, Result},
     protocol::Protocol,
@@ -69,19 +69,21 @@ impl Destinations {
         &self,
         mut request: Request<Body>,
         protocol: Protocol,
+        deadline: Option<ResponseDeadline>,
     ) -> Result<(Response<Body>, &UpstreamClient)> {
         let [only] = self.0.as_slice() else {
             // Boxed, so that the futures of routes with one service stay small.
-            return Box::pin(self.send_by_weight(request, protocol)).await;
+            return Box::pin(self.send_by_weight(request, protocol, deadline)).await;
         };
         let client = only.prepare(&mut request);
-        Ok((client.send(request, protocol).await?, client))
+        Ok((client.send(request, protocol, deadline).await?, client))
     }
 
     async fn send_by_weight(
         &self,
         request: Request<Body>,
         protocol: Protocol,
+        deadline: Option<ResponseDeadline>,
     ) -> Result<(Response<Body>, &UpstreamClient)> {
         let (head, body) = request.into_parts();
         let body = ReplayableBody::new(body);
@@ -96,7 +98,7 @@ impl Destinations {
             };
             let mut request = Request::from_parts(head.clone(), Body::new(body));
             let client = destination.prepare(&mut request);
-            match client.send(request, protocol).await {
+            match client.send(request, protocol, deadline).await {
                 // No instance has processed the request, or it is one that may be repeated.
                 Err(error) if error.is(&NO_INSTANCE) || error.is(&BREAKER_OPEN) => {
                     last_error = Some(error);

@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc};
 
 use axum::body::Body;
-use catena_app::ForwardedResponse;
+use catena_app::{ForwardedResponse, ResponseDeadline};
 use catena_middleware::{
     admit::target::decode,
     chain::RouteRules,
@@ -14,6 +14,7 @@ use catena_middleware::{
 };
 use http::{Request, Response, StatusCode, Version, header};
 use http_body::Body as _;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -126,9 +127,11 @@ impl Route {
         }
         // A gRPC stream can take any time until its first message.
         let is_timed = protocol == Protocol::Http && settings.timeout.is_none();
-        let upload = body::for_service(&mut request, copy, is_timed)?;
+        let deadline = is_timed.then(|| Instant::now() + body::RESPONSE_TIMEOUT);
+        let upload = body::for_service(&mut request, copy, deadline)?;
+        let deadline = deadline.filter(|_| upload.is_none()).map(ResponseDeadline);
         let (mut response, mut upstream) = {
-            let sent = pin!(self.destinations.send(request, protocol));
+            let sent = pin!(self.destinations.send(request, protocol, deadline));
             match upload {
                 None => sent.await?,
                 Some(upload) => upload.watch(sent).await?,
@@ -137,7 +140,8 @@ impl Route {
         if let Some(request) = second_handshake
             && response.status() == StatusCode::FORBIDDEN
         {
-            (response, upstream) = Box::pin(self.destinations.send(*request, protocol)).await?;
+            (response, upstream) =
+                Box::pin(self.destinations.send(*request, protocol, deadline)).await?;
         }
         websocket::relay(handshake, &mut response, &self.closing)?;
         if self.prepare_for_client(&mut response) {

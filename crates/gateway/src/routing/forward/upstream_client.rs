@@ -6,7 +6,7 @@ use std::{
 };
 
 use axum::body::Body;
-use catena_app::{App, ServiceClient, balanced_transport};
+use catena_app::{App, ResponseDeadline, ServiceClient, balanced_transport};
 use catena_middleware::{
     Outbound, Transport,
     error::{Error, Result},
@@ -47,14 +47,15 @@ impl UpstreamClient {
         }
     }
 
-    /// Sends a request with the protocol of the client, without an additional time limit.
+    /// Sends a request with the protocol of the client.
     pub(super) async fn send(
         &self,
         request: Request<Body>,
         protocol: Protocol,
+        deadline: Option<ResponseDeadline>,
     ) -> Result<Response<Body>> {
         match protocol {
-            Protocol::Http => self.http()?.forward(request).await,
+            Protocol::Http => self.http()?.forward_until(request, deadline).await,
             Protocol::Grpc => {
                 let request = request.map(tonic::body::Body::new);
                 let response = self.grpc()?.oneshot(request).await?;
