@@ -10,6 +10,7 @@ use crate::root;
 
 /// The crates of the workspace that each crate may depend on.
 const ALLOWED: &[(&str, &[&str])] = &[
+    ("allocator", &[]),
     ("api", &[]),
     ("runtime", &[]),
     ("wal", &["runtime"]),
