@@ -1,0 +1,5 @@
+//! Who may send which request.
+
+mod rules;
+
+pub use rules::{Access, AccessRules};
