@@ -97,10 +97,15 @@ fn is_plain(segment: &str) -> bool {
 }
 
 /// Whether a segment is a dot segment, or contains one for software that treats an encoded slash or
-/// a backslash as a slash: `a%2F..%2Fb`.
+/// a backslash as a slash, or that drops parameters: `a%2F..%2Fb`, `..;a`.
 fn has_dots(segment: &str) -> bool {
     let mut parts = segment.as_bytes().split(|byte| b"/\\".contains(byte));
-    parts.any(|part| matches!(part, b"." | b".."))
+    parts.any(|part| {
+        matches!(
+            part,
+            b"." | b".." | [b'.', b';', ..] | [b'.', b'.', b';', ..]
+        )
+    })
 }
 
 /// Decodes percent encoding. Returns `None` if it is invalid or not UTF-8.
