@@ -14,10 +14,13 @@ mod check;
 mod methods;
 mod pattern;
 mod rules;
+mod spelling;
 mod tree;
 
 pub use check::{CheckedRules, RuleCheck};
 pub use methods::Methods;
 pub use pattern::PathPattern;
 pub use rules::PathRules;
+#[doc(hidden)]
+pub use spelling::Spelling;
 pub use tree::PathTree;

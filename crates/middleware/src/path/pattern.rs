@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::spelling::fold_case;
 use crate::admit::target::decode;
 
 /// The most segments of a pattern. It limits the depth of the recursion in `tree.rs`.
@@ -140,8 +141,26 @@ impl PathPattern {
         )
     }
 
+    /// The pattern with its literal segments in lower case.
+    pub(super) fn folded(&self) -> Self {
+        let mut folded = self.clone();
+        for segment in &mut folded.segments {
+            if let Segment::Literal(text) = segment {
+                // An encoded slash stays as `decode_segment` writes it.
+                *text = fold_case(text).replace("%2f", "%2F");
+            }
+        }
+        folded
+    }
+
     pub(super) fn uses_alias(&self) -> bool {
         self.uses_alias
+    }
+
+    /// Whether the first segment is literal text, as in `/users/{id}` but not in `/{*rest}`.
+    #[doc(hidden)]
+    pub fn starts_with_literal(&self) -> bool {
+        matches!(self.segments.first(), Some(Segment::Literal(_)))
     }
 
     /// The pattern as it is written.

@@ -2,7 +2,7 @@
 
 use http::Method;
 
-use super::{PathPattern, PathTree};
+use super::{PathPattern, PathTree, Spelling};
 use crate::admit::target::normalize;
 
 /// Rules, each for a path pattern and for some or all methods.
@@ -11,7 +11,13 @@ use crate::admit::target::normalize;
 /// path, a rule that names the method takes precedence over the rule for all methods.
 #[derive(Clone, Debug)]
 pub struct PathRules<T> {
-    paths: PathTree<Vec<Rule<T>>>,
+    /// The rules, grouped by path.
+    groups: Vec<Vec<Rule<T>>>,
+    /// The position of the group for each path.
+    paths: PathTree<Option<usize>>,
+    /// The positions of the groups for each path in lower case.
+    folded_paths: PathTree<Vec<usize>>,
+    has_capitals: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -24,7 +30,10 @@ struct Rule<T> {
 impl<T> Default for PathRules<T> {
     fn default() -> Self {
         Self {
+            groups: Vec::new(),
             paths: PathTree::default(),
+            folded_paths: PathTree::default(),
+            has_capitals: false,
         }
     }
 }
@@ -37,7 +46,7 @@ impl<T> PathRules<T> {
         let Some(pattern) = PathPattern::parse(&normalize(path)) else {
             return false;
         };
-        let rules = self.paths.entry(&pattern);
+        let rules = self.group(&pattern);
         let has_conflict = rules.iter().any(|rule| match methods.is_empty() {
             true => rule.methods.is_empty(),
             false => methods.iter().any(|method| rule.methods.contains(method)),
@@ -56,23 +65,69 @@ impl<T> PathRules<T> {
             return false;
         };
         let methods = Vec::new();
-        *self.paths.entry(&pattern) = vec![Rule { methods, value }];
+        *self.group(&pattern) = vec![Rule { methods, value }];
         true
+    }
+
+    /// The rules for a path. Adds an empty group if there are none.
+    fn group(&mut self, pattern: &PathPattern) -> &mut Vec<Rule<T>> {
+        let position = *self.paths.entry(pattern).get_or_insert(self.groups.len());
+        if position == self.groups.len() {
+            let folded = pattern.folded();
+            self.has_capitals |= folded != *pattern;
+            self.folded_paths.entry(&folded).push(position);
+            self.groups.push(Vec::new());
+        }
+        &mut self.groups[position]
     }
 
     /// Finds the rule for a request.
     pub fn find(&self, method: &Method, path: &str) -> Option<&T> {
-        self.paths.find(&normalize(path), |rules| {
-            let for_method =
-                |method: &Method| rules.iter().find(|rule| rule.methods.contains(method));
-            let for_all_methods = || rules.iter().find(|rule| rule.methods.is_empty());
-            let rule = match *method {
-                // Handlers for GET also answer HEAD.
-                Method::HEAD => for_method(method).or_else(|| for_method(&Method::GET)),
-                _ => for_method(method),
-            };
-            rule.or_else(for_all_methods).map(|rule| &rule.value)
-        })
+        if self.is_empty() {
+            return None;
+        }
+        let in_group = |group: &Option<usize>| self.find_in_group((*group)?, method);
+        self.paths.find(&normalize(path), in_group)
+    }
+
+    /// Finds the rules for a spelling of a request. There are several only if the spelling ignores
+    /// letter case, and the paths of the rules differ in nothing else.
+    #[doc(hidden)]
+    pub fn find_all<'a>(&'a self, spelling: &'a Spelling<'_>) -> impl Iterator<Item = &'a T> {
+        let (method, path) = (&spelling.method, &*spelling.path);
+        let in_group = move |group: &usize| self.find_in_group(*group, method);
+        let has_rule = |groups: &'a Vec<usize>| groups.iter().find_map(in_group).map(|_| groups);
+        let (exact, groups) = match spelling.ignores_case {
+            true => (None, self.folded_paths.find(&normalize(path), has_rule)),
+            false => (self.find(method, path), None),
+        };
+        let folded = groups.into_iter().flatten().filter_map(in_group);
+        exact.into_iter().chain(folded)
+    }
+
+    fn find_in_group(&self, group: usize, method: &Method) -> Option<&T> {
+        let rules = &self.groups[group];
+        let for_method = |method: &Method| rules.iter().find(|rule| rule.methods.contains(method));
+        let for_all_methods = || rules.iter().find(|rule| rule.methods.is_empty());
+        let rule = match *method {
+            // Handlers for GET also answer HEAD.
+            Method::HEAD => for_method(method).or_else(|| for_method(&Method::GET)),
+            _ => for_method(method),
+        };
+        rule.or_else(for_all_methods).map(|rule| &rule.value)
+    }
+
+    /// Whether there are no rules.
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    /// Whether the path of a rule is not in lower case. A request in lower case can then be another
+    /// spelling of that path.
+    #[doc(hidden)]
+    pub fn has_capitals(&self) -> bool {
+        self.has_capitals
     }
 }
 
