@@ -39,6 +39,7 @@ use crate::{
         host::Hosts,
         origin, target,
     },
+    client_address::TrustedProxies,
     cors::{Cors, CorsCheck},
     deadline::{self, Deadline},
     error::{Result, reasons},
@@ -209,6 +210,7 @@ impl<S> Layer<S> for Chain {
                 })),
                 cors: Cors::default(),
                 find_rules: None,
+                trusted_proxies: None,
             }),
             inner: Inner::Service(inner),
         }
@@ -253,6 +255,7 @@ struct Steps {
     limits: Arc<ArcSwap<Limits>>,
     cors: Cors,
     find_rules: Option<FindRules>,
+    trusted_proxies: Option<TrustedProxies>,
 }
 
 impl<S> ChainService<S> {
@@ -268,6 +271,14 @@ impl<S> ChainService<S> {
     #[must_use]
     pub fn with_rules(mut self, find: Option<FindRules>) -> Self {
         Arc::make_mut(&mut self.steps).find_rules = find;
+        self
+    }
+
+    /// Sets the proxies that may report the client's address.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_trusted_proxies(mut self, proxies: Option<TrustedProxies>) -> Self {
+        Arc::make_mut(&mut self.steps).trusted_proxies = proxies;
         self
     }
 
@@ -315,6 +326,9 @@ impl Steps {
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
     {
+        if let Some(proxies) = &self.trusted_proxies {
+            proxies.resolve(&mut request);
+        }
         // Only gateways accept gRPC-web, because they check `Host` and `Origin`. Other servers skip these
         // checks for gRPC.
         let grpc_web = match self.find_rules {

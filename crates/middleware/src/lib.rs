@@ -9,6 +9,7 @@
 //! | which responses are compressed | [`compression`] |
 //! | how web pages call gRPC services | `grpc_web/` |
 //! | which route or rule matches a path | [`path`] |
+//! | the address of a client behind proxies | `request/client_address.rs` |
 //! | the JSON of a response | [`Success`] (`envelope.rs`), [`Error`] (`error/response.rs`) |
 //! | how long a request may take | [`Deadline`], [`RouteLimits`] |
 //! | the log line and the metrics of a request | [`observe`] |
@@ -57,6 +58,8 @@ pub use deprecated::{Record, record};
 pub use envelope::Success;
 pub use error::{Error, Reason, Result, reasons};
 pub use lifecycle::Health;
+#[doc(hidden)]
+pub use request::client_address;
 pub use request::{
     context::{self, RequestContext},
     language::{self, Language},

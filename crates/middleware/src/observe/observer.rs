@@ -32,7 +32,8 @@ const PANICKED: u16 = 500;
 /// unless the client is the cause.
 const BODY_FAILED: u16 = 500;
 
-/// The client's address. The server adds it to the extensions of each request.
+/// The client's address. The server adds it to the extensions of each request. Behind trusted proxies,
+/// it is the address that they report, with port 0 if they report no port.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer(pub SocketAddr);
 

@@ -1,5 +1,6 @@
 //! The properties of a request, and access to those of the current request.
 
+pub mod client_address;
 pub mod context;
 pub mod language;
 pub mod protocol;

@@ -24,7 +24,10 @@ use std::net::IpAddr;
 
 use axum::body::Body;
 use catena_middleware::{
-    context::inject_headers, observe::Peer, protocol::Protocol, serve::OverTls,
+    client_address::{TrustedProxy, connection_address},
+    context::inject_headers,
+    protocol::Protocol,
+    serve::OverTls,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Version, header};
 use http_body::Body as _;
@@ -110,13 +113,15 @@ pub(super) fn for_client(headers: &mut HeaderMap) -> bool {
     has_location
 }
 
-/// Whether the peer may set `x-forwarded-…`, `forwarded` and `x-real-ip`: it is on this machine or in
-/// a private network, as in Ruby on Rails.
+/// Whether the peer may set `x-forwarded-…`, `forwarded` and `x-real-ip`: it is in the list of trusted
+/// proxies, or on this machine or in a private network, as in Ruby on Rails. If there is a list, the
+/// middleware has already removed these headers of all other peers.
 fn is_trusted_proxy(request: &Request<Body>) -> bool {
-    peer_address(request).is_some_and(|address| match address {
-        IpAddr::V4(address) => address.is_loopback() || address.is_private(),
-        IpAddr::V6(address) => address.is_loopback() || address.is_unique_local(),
-    })
+    request.extensions().get::<TrustedProxy>().is_some()
+        || peer_address(request).is_some_and(|address| match address {
+            IpAddr::V4(address) => address.is_loopback() || address.is_private(),
+            IpAddr::V6(address) => address.is_loopback() || address.is_unique_local(),
+        })
 }
 
 /// The headers of a request that need a change.
@@ -299,7 +304,7 @@ fn inject_context(headers: &mut HeaderMap, has_language: bool, adds_language: bo
 }
 
 fn peer_address(request: &Request<Body>) -> Option<IpAddr> {
-    let Peer(address) = request.extensions().get()?;
+    let address = connection_address(request.extensions())?;
     Some(address.ip().to_canonical())
 }
 
