@@ -112,11 +112,17 @@ async fn store() -> (Cluster, Arc<dyn Kv>) {
     (store, kv)
 }
 
+/// Settings with a new key and logins, in which any token can list users.
+fn template() -> String {
+    let text = AuthSettings::template("catena").unwrap();
+    text.replace("manage-users: [admin]", "manage-users: []")
+}
+
 /// Settings with logins, in a file.
 fn settings_file() -> (TempDir, AuthSource) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("auth.yaml");
-    fs::write(&path, AuthSettings::template("catena").unwrap()).unwrap();
+    fs::write(&path, template()).unwrap();
     (directory, AuthSource::File(path))
 }
 
@@ -530,7 +536,7 @@ async fn a_key_is_replaced_without_refusing_a_token() {
     let early = secured.get("/users", "any").await;
     assert_eq!((early.status, &early.reason()[..]), (503, "AUTH_NOT_READY"));
 
-    let old = AuthSettings::template("catena").unwrap();
+    let old = template();
     publish(&kv, &old).await;
     let read = async || {
         AuthSource::Store
@@ -551,9 +557,7 @@ async fn a_key_is_replaced_without_refusing_a_token() {
     accepts(&with_old).await;
 
     // The new key signs from now on, and the old one still verifies.
-    let new = AuthSettings::template("catena")
-        .unwrap()
-        .replace("\"1\"", "\"2\"");
+    let new = template().replace("\"1\"", "\"2\"");
     let key = |text: &str| {
         let begin = text.find("        - id").unwrap();
         let end = text.find("  login:").unwrap();

@@ -14,7 +14,7 @@ use crate::{App, StartError, app::CONFIG_TIMEOUT};
 const TABLE: &str = "auth";
 
 /// The keys of this table. At the top level of a file or document, they have no effect.
-const KEYS: [&str; 3] = ["issuers", "access", "login"];
+const KEYS: [&str; 4] = ["issuers", "access", "manage-users", "login"];
 
 /// The application whose documents have the settings.
 const APPLICATION: &str = "auth";

@@ -11,12 +11,11 @@ use catena_client::Kv;
 use catena_config::Keyring;
 use catena_middleware::{Error, Result};
 use catena_redis::Redis;
-use http::Method;
 use jsonwebtoken::jwk::JwkSet;
 use quick_cache::{Weighter, sync::Cache};
 
 use crate::{
-    AUTH_NOT_READY, Access, AuthSettings, Identity, TOKEN_EXPIRED, TOKEN_INVALID,
+    AUTH_NOT_READY, AuthSettings, Identity, TOKEN_EXPIRED, TOKEN_INVALID,
     login::Logins,
     remote_keys::RemoteKeys,
     revocations::{RevocationId, Revocations},
@@ -130,11 +129,10 @@ impl Authenticator {
         state.ok_or_else(|| Error::of(&AUTH_NOT_READY))
     }
 
-    /// Which token a request needs according to the settings; `None` if they have no rule for it.
-    pub(crate) fn access(&self, method: &Method, path: &str) -> Option<Access> {
+    /// Calls a function with the current settings, if there are any.
+    pub(crate) fn with_settings<R>(&self, read: impl FnOnce(Option<&AuthSettings>) -> R) -> R {
         let state = self.inner.state.load();
-        let access = state.as_ref()?.settings.access.find(method, path);
-        access.cloned()
+        read(state.as_ref().map(|state| &state.settings))
     }
 
     /// Returns the identity in a token. If the token is refused, the client learns only whether it is

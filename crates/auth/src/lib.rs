@@ -40,6 +40,8 @@ mod shared_tokens;
 mod signatures;
 mod token;
 
+#[doc(hidden)]
+pub use access::Operation;
 pub use access::{Access, AccessRules};
 pub use authenticator::Authenticator;
 pub use identity::Identity;

@@ -11,12 +11,13 @@ use axum::{
 use catena_middleware::{
     Error, RequestContext, Result,
     chain::RouteRules,
+    path::Spelling,
     protocol::{Protocol, is_websocket},
 };
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 
 use crate::{
-    Access, AccessRules, Authenticator, Identity, SCOPE_MISSING, TOKEN_MISSING,
+    AccessRules, Authenticator, Identity, TOKEN_MISSING, access::Requirement,
     identity::PublicRequest, revocable_response,
 };
 
@@ -93,21 +94,15 @@ impl AuthMiddleware {
 
     /// Returns the sender of the request. `None` if the request needs no token.
     async fn sender(&self, request: &mut Request<Body>) -> Result<Option<Identity>> {
-        let required = [
-            self.required_scopes(request, request.uri().path()),
-            RouteRules::path_with_plain_slashes(request)
-                .and_then(|path| self.required_scopes(request, &path)),
-        ];
-        if required.iter().all(Option::is_none) {
+        let requirement = self.authenticator.with_settings(|settings| {
+            Requirement::of(request, settings, &self.own, &self.common)
+        })?;
+        if !requirement.needs_token {
             return Ok(None);
         }
         let token = SentToken::of(request)?;
         let identity = self.authenticator.verify(token.text).await?;
-        for scopes in required.iter().flatten() {
-            if !scopes.is_empty() && !scopes.iter().any(|scope| identity.has_scope(scope)) {
-                return Err(Error::of(&SCOPE_MISSING).with_metadata("scope", scopes.join(" ")));
-            }
-        }
+        requirement.check(&identity)?;
         if let (Some(context), Some(value)) = (RequestContext::current(), token.authorization()) {
             context.set_authorization(value);
         }
@@ -116,47 +111,23 @@ impl AuthMiddleware {
         }
         Ok(Some(identity))
     }
-
-    /// The scopes of which a request for `path` needs one. If the list is empty, any token is
-    /// sufficient. `None` if the request needs no token.
-    fn required_scopes(&self, request: &Request<Body>, path: &str) -> Option<Vec<String>> {
-        match self.access(request, path) {
-            Access::Public => None,
-            Access::PublicPage => is_websocket(request.headers()).then(Vec::new),
-            Access::Token { scopes } => Some(scopes),
-        }
-    }
-
-    /// Which token a request for `path` needs.
-    fn access(&self, request: &Request<Body>, path: &str) -> Access {
-        let method = request.method();
-        // A configured route can have the path of a public page, but it leads to another service. So
-        // the rules that make these pages public do not apply to it.
-        let has_configured_route = request.extensions().get::<RouteRules>().is_some();
-        let applies =
-            |access: &&Access| !has_configured_route || matches!(access, Access::Token { .. });
-        let rules = [&self.own, &self.common].into_iter();
-        let mut rules = rules.filter_map(|rules| rules.find(method, path).filter(applies));
-        let default = || rules.next().cloned();
-        let configured = self.authenticator.access(method, path);
-        configured
-            .or_else(default)
-            .unwrap_or(Access::Token { scopes: Vec::new() })
-    }
 }
 
 /// Whether this is a CORS preflight request for another service. Browsers send it without a token.
 ///
 /// Such requests have neither a content type nor a body. A request with both could be a gRPC call,
-/// which a server executes although the HTTP method is OPTIONS.
+/// which a server executes although the HTTP method is OPTIONS. A service could also execute a
+/// request with a method override.
 fn is_forwarded_preflight(request: &Request<Body>) -> bool {
     let headers = request.headers();
-    let rules = request.extensions().get::<RouteRules>();
+    let rules = || request.extensions().get::<RouteRules>();
+    let is_options = |spelling: &Spelling<'_>| spelling.method() == Method::OPTIONS;
     *request.method() == Method::OPTIONS
         && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
         && !headers.contains_key(header::CONTENT_TYPE)
         && request.body().is_end_stream()
-        && rules.is_some_and(|rules| rules.is_forwarded)
+        && rules().is_some_and(|rules| rules.is_forwarded)
+        && Spelling::others(request, false).is_ok_and(|others| others.iter().all(is_options))
 }
 
 /// The token of a request.

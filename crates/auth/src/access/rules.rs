@@ -2,12 +2,13 @@
 
 use catena_middleware::{
     admit::target::normalize,
-    path::{CheckedRules, Methods, PathPattern, PathRules, RuleCheck},
+    path::{CheckedRules, Methods, PathPattern, PathRules, RuleCheck, Spelling},
 };
 use http::Method;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
+use super::Operation;
 use crate::settings::{invalid, value};
 
 /// Which token a request needs.
@@ -40,13 +41,23 @@ impl Access {
 /// request, the one with the most specific path applies. `/users/:id`, `/files/*rest`, `/files/*` and
 /// `/files/**` are [aliases](catena_middleware::path).
 ///
-/// If a request with an encoded slash (`%2F`) is passed on to another service, the rule for the path
-/// with a plain slash applies too, because the service may treat both as the same path.
+/// If a request is passed on to another service, the rules for all spellings that the service may treat
+/// as the same request apply too: `%2F` or `\` for `/`, `;parameters`, another letter case, and method
+/// overrides.
 #[derive(Clone, Debug, Default)]
 pub struct AccessRules {
-    rules: PathRules<Access>,
+    rules: PathRules<Entry>,
+    /// The operations of built-in services that the program serves.
+    operations: Vec<Operation>,
     /// The rules that were read from settings.
     configured: CheckedRules<Rule>,
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    access: Access,
+    /// Whether the rule is in the settings, and is not a catch-all such as `/{*rest}`.
+    is_specific: bool,
 }
 
 impl AccessRules {
@@ -63,7 +74,11 @@ impl AccessRules {
     /// Panics if the path is invalid.
     #[must_use]
     pub fn with(mut self, path: &str, access: Access) -> Self {
-        let is_valid = self.rules.set(path, access);
+        let entry = Entry {
+            access,
+            is_specific: false,
+        };
+        let is_valid = self.rules.set(path, entry);
         assert!(is_valid, "{path:?} is not a path such as /users/{{id}}");
         if let Some(warning) = PathPattern::parse(&normalize(path)).and_then(|path| path.warning())
         {
@@ -72,9 +87,34 @@ impl AccessRules {
         self
     }
 
-    /// Which token a request needs; `None` if there is no rule for it.
-    pub(crate) fn find(&self, method: &Method, path: &str) -> Option<&Access> {
-        self.rules.find(method, path)
+    /// Adds operations of built-in services.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_operations(mut self, operations: Vec<Operation>) -> Self {
+        self.operations.extend(operations);
+        self
+    }
+
+    pub(super) fn operations(&self) -> &[Operation] {
+        &self.operations
+    }
+
+    /// The rules for a spelling of a request.
+    pub(super) fn find_all<'a>(
+        &'a self,
+        spelling: &'a Spelling<'_>,
+    ) -> impl Iterator<Item = &'a Access> {
+        self.rules.find_all(spelling).map(|entry| &entry.access)
+    }
+
+    /// The rule in the settings for a request, unless it is a catch-all.
+    pub(super) fn find_specific(&self, method: &Method, path: &str) -> Option<&Access> {
+        let entry = self.rules.find(method, path)?;
+        entry.is_specific.then_some(&entry.access)
+    }
+
+    pub(super) fn has_capitals(&self) -> bool {
+        self.rules.has_capitals()
     }
 
     /// Keys below the list in the settings, and what to write instead.
@@ -131,6 +171,19 @@ fn scopes<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     value(from, "a list of scopes, such as [admin, users]")
 }
 
+/// Reads the setting `manage-users`.
+pub(crate) fn user_managers<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let scopes = scopes(from)?;
+    match scopes.iter().all(|scope| is_one_word(scope)) {
+        true => Ok(scopes),
+        false => Err(invalid("a list of single words, such as [admin, users]")),
+    }
+}
+
+fn is_one_word(scope: &str) -> bool {
+    !scope.is_empty() && !scope.contains(|c: char| c.is_whitespace() || c == ',')
+}
+
 impl<'de> Deserialize<'de> for Rule {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         Fields::deserialize(from)?.into_rule().map_err(invalid)
@@ -157,12 +210,7 @@ impl Fields {
             let message = "`*` at the end makes no path public: write {name} for one segment, or ** for everything below";
             check.warn("path", message);
         }
-        let is_separator = |c: char| c.is_whitespace() || c == ',';
-        if self
-            .scopes
-            .iter()
-            .any(|scope| scope.is_empty() || scope.contains(is_separator))
-        {
+        if !self.scopes.iter().all(|scope| is_one_word(scope)) {
             let message =
                 "a scope is one word: write several scopes as a list, such as [admin, users]";
             check.warn("scopes", message);
@@ -193,20 +241,30 @@ impl<'de> Deserialize<'de> for AccessRules {
         })?;
         let mut rules = PathRules::default();
         for rule in &configured.rules {
-            let is_added = rules.insert(
-                rule.path.as_str(),
-                rule.methods.clone(),
-                rule.access.clone(),
-            );
+            let entry = Entry {
+                access: rule.access.clone(),
+                is_specific: rule.path.starts_with_literal(),
+            };
+            let is_added = rules.insert(rule.path.as_str(), rule.methods.clone(), entry);
             debug_assert!(is_added, "the rules are checked");
         }
-        Ok(Self { rules, configured })
+        Ok(Self {
+            rules,
+            operations: Vec::new(),
+            configured,
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl AccessRules {
+        fn find(&self, method: &Method, path: &str) -> Option<&Access> {
+            self.rules.find(method, path).map(|entry| &entry.access)
+        }
+    }
 
     fn rules() -> AccessRules {
         serde_json::from_str(

@@ -45,6 +45,8 @@ use crate::AccessRules;
 pub struct AuthSettings {
     pub(crate) issuers: Vec<Issuer>,
     pub(crate) access: AccessRules,
+    /// The scopes for listing, changing and deleting users. If it is empty, any token is sufficient.
+    pub(crate) user_managers: Vec<String>,
     pub(crate) login: Option<LoginSettings>,
 }
 
@@ -58,6 +60,8 @@ struct Fields {
     issuers: Vec<Issuer>,
     #[serde(default)]
     access: AccessRules,
+    #[serde(default, deserialize_with = "crate::access::user_managers")]
+    manage_users: Vec<String>,
     login: Option<LoginSettings>,
 }
 
@@ -66,11 +70,13 @@ impl<'de> Deserialize<'de> for AuthSettings {
         let Fields {
             issuers,
             access,
+            manage_users,
             login,
         } = Fields::deserialize(from)?;
         let settings = Self {
             issuers,
             access,
+            user_managers: manage_users,
             login,
         };
         if settings.issuers.is_empty() {

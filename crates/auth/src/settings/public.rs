@@ -28,7 +28,10 @@ impl AuthSettings {
             .iter()
             .map(|issuer| public_issuer(issuer, jwks_url));
         let issuers: Vec<_> = issuers.collect::<Result<_>>()?;
-        let table = json!({"issuers": issuers, "access": self.access.to_settings()});
+        let mut table = json!({"issuers": issuers, "access": self.access.to_settings()});
+        if !self.user_managers.is_empty() {
+            table["manage-users"] = json!(self.user_managers);
+        }
         let checked = serde_json::from_value::<Self>(table.clone());
         checked.map_err(|error| refusal(&error.to_string()))?;
         Ok(format!("{:#}", json!({ "auth": table })))

@@ -37,8 +37,10 @@ impl AuthSettings {
   login:
     access-ttl: 15m
     refresh-ttl: 168h
+  # Listing, changing and deleting users needs one of these scopes.
+  manage-users: [admin]
   # access:
-  #   - {{ path: "/users/{{id}}", methods: [DELETE], scopes: [admin] }}
+  #   - {{ path: "/users/{{id}}", methods: [GET], scopes: [support, admin] }}
   #   - {{ path: "/news/{{*rest}}", public: true }}
 "#
         ))
