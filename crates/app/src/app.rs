@@ -448,6 +448,7 @@ impl App {
         ProcessState::new(self.health(), self.metrics(), self.request_metrics())
             .with_hosts(self.hosts())
             .with_authenticator(self.authenticator())
+            .with_trusted_proxies(self.inner.settings.trusted_proxies.clone())
     }
 
     /// The accepted values of the `Host` header. With authentication, all values are accepted,

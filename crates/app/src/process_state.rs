@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use catena_auth::Authenticator;
-use catena_middleware::{Health, admit::host::Hosts, observe::RequestMetrics};
+use catena_middleware::{
+    Health, admit::host::Hosts, client_address::TrustedProxies, observe::RequestMetrics,
+};
 use catena_telemetry::metrics::Registry;
 
 /// What [`Service::into_chained`](crate::Service::into_chained) needs from the process: readiness,
@@ -16,6 +18,7 @@ pub struct ProcessState {
     pub(crate) request_metrics: Arc<RequestMetrics>,
     pub(crate) hosts: Hosts,
     pub(crate) authenticator: Option<Authenticator>,
+    pub(crate) trusted_proxies: Option<TrustedProxies>,
 }
 
 impl ProcessState {
@@ -31,6 +34,7 @@ impl ProcessState {
             request_metrics,
             hosts: Hosts::Loopback(Vec::new()),
             authenticator: None,
+            trusted_proxies: None,
         }
     }
 
@@ -38,6 +42,12 @@ impl ProcessState {
     #[must_use]
     pub fn with_authenticator(mut self, authenticator: Option<Authenticator>) -> Self {
         self.authenticator = authenticator;
+        self
+    }
+
+    /// Sets the proxies that may report the client's address.
+    pub(crate) fn with_trusted_proxies(mut self, proxies: Option<TrustedProxies>) -> Self {
+        self.trusted_proxies = proxies;
         self
     }
 

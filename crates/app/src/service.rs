@@ -3,7 +3,7 @@
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
 
 use axum::{Router, response::IntoResponse};
-use catena_auth::{Access, AccessRules};
+use catena_auth::{Access, AccessRules, Operation};
 use catena_middleware::{
     Chain, Limits, RouteLimits,
     admit::body::BodyLimits,
@@ -205,6 +205,14 @@ impl Service {
         self
     }
 
+    /// Adds operations of built-in services, whose REST routes and gRPC methods share their access rules.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn operations(mut self, operations: Vec<Operation>) -> Self {
+        self.access = self.access.with_operations(operations);
+        self
+    }
+
     /// Sets the function that finds the rules for a request, if routes can change while the service
     /// runs. [`RouteRules`](catena_middleware::chain::RouteRules) replace the time limit and other
     /// settings of the service for one route.
@@ -323,6 +331,7 @@ impl Service {
         };
         let service = chain.layer(Router::new());
         let service = service.with_handler(dispatcher.into_handler());
+        let service = service.with_trusted_proxies(process.trusted_proxies.clone());
         Ok(service.with_cors(self.cors).with_rules(self.find_rules))
     }
 }

@@ -8,7 +8,7 @@ use axum::{
     middleware::{Next, from_fn, map_response},
     response::{IntoResponse, Redirect, Response},
 };
-use catena_app::{ForwardedResponse, ProcessState, Service};
+use catena_app::{ForwardedResponse, ProcessState, Service, auth::Operation};
 use catena_middleware::{
     Health, Limits, RouteLimits,
     admit::{body::BodyLimits, host::Hosts},
@@ -119,7 +119,10 @@ pub fn definition(users: UserClient, more: Router, live: Option<LiveFeatures>) -
             .cors(live.web.cors.clone())
             .compression(live.web.compression),
     };
-    let service = service.forms_below(nacos::PREFIX);
+    let service = service
+        .forms_below(nacos::PREFIX)
+        .operations(Operation::of_user_service())
+        .operations(Operation::of_chat_service());
     let access = routes::access::rules().into_iter();
     access.fold(service, |service, (path, access)| {
         service.access(path, access)

@@ -55,5 +55,7 @@ pub use gateway::{Gateway, GatewayOptions, MIDDLEWARE, definition};
 pub use live::{LiveFeatureSettings, LiveFeatures};
 #[doc(hidden)]
 pub use module::GatewayModule;
+#[doc(hidden)]
+pub use routes::access::annotated_operations;
 pub use transcode::annotated::annotated_routes;
 pub use user_client::UserClient;

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use catena_auth::Operation;
 use catena_config::{Config, ConfigOptions, Keyring, Parser, Reader};
 use catena_middleware::Outbound;
 use catena_telemetry::log::LevelControl;
@@ -30,6 +31,8 @@ pub struct Host {
     values: Values,
     modules: &'static [&'static dyn Module],
     log_levels: Arc<LogLevels>,
+    /// Finds the operations that a service declares with annotations.
+    operations: fn(&dyn Module) -> Vec<Operation>,
     /// What services provide to other services of the process.
     provided: Mutex<Extensions>,
     /// What runs after shutdown, the last entry first.
@@ -38,18 +41,20 @@ pub struct Host {
 
 impl Host {
     /// A process without services. `modules` are all built-in services, including those that run
-    /// elsewhere.
+    /// elsewhere. `operations` finds the operations that a service declares with annotations.
     pub fn new(
         app: App,
         values: Values,
         modules: &'static [&'static dyn Module],
         log_level: LevelControl,
+        operations: fn(&dyn Module) -> Vec<Operation>,
     ) -> Self {
         Self {
             app,
             values,
             modules,
             log_levels: Arc::new(LogLevels::new(log_level)),
+            operations,
             provided: Mutex::default(),
             cleanups: Mutex::default(),
         }
@@ -212,6 +217,7 @@ impl Context<'_> {
         let settings = &self.settings;
         let flag = format!("--{}-listen", self.module.name()).leak();
         let service = service.listen(settings.text(LISTEN.name), flag);
+        let service = service.operations((self.host.operations)(self.module));
         if self.module.is_entry_point() {
             return Ok(service.without_registration());
         }

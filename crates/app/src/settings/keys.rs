@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catena_middleware::Language;
+use catena_middleware::{Language, client_address::TrustedProxies};
 use catena_registry::WEIGHT_MAX;
 use catena_telemetry::log::Format;
 
@@ -70,7 +70,7 @@ static SERVICE: [Field; 5] = [
 
 /// The settings of the process.
 #[rustfmt::skip]
-static PROCESS: [Field; 22] = [
+static PROCESS: [Field; 23] = [
     Field { topic: "Instance", key: Key::new("service-version", "VERSION", "Version of this program, in any format. Routes and callers can select instances by it"),
         get: |s| s.attributes.version.clone().unwrap_or_default(), set: |s, text| s.attributes.version = optional(text) },
     Field { topic: "Instance", key: Key::new(LABELS, "NAME=VALUE,…", "Labels of this instance, such as track=canary. Routes, callers and gray rules can select instances by them")
@@ -86,6 +86,9 @@ static PROCESS: [Field; 22] = [
         get: |s| s.is_insecure.to_string(), set: |s, text| s.is_insecure = text == "true" },
     Field { topic: "Access", key: Key::new("auth", "FILE", "Require a token for requests, with the settings in the table [auth] of this file; with `store` instead of a file, the settings are in the configuration documents of the application named `auth`"),
         get: |_| String::new(), set: |s, text| s.auth = AuthSource::parse(text) },
+    Field { topic: "Access", key: Key::new("trusted-proxies", "NETWORKS", "Addresses and networks of the proxies whose X-Forwarded-For has the client's address, separated by commas, such as 127.0.0.1,10.0.0.0/8; none trusts no proxy")
+            .parse(|text| text.parse::<TrustedProxies>().map(|_| text.to_owned())).local(),
+        get: |_| String::new(), set: |s, text| s.trusted_proxies = optional(text).and_then(|text| text.parse().ok()) },
     Field { topic: "Access", key: file("tls-cert", "Certificate with which the services of this process serve HTTPS and gRPC over TLS, in PEM format. A renewed certificate needs no restart"),
         get: |s| s.tls.certificate.clone(), set: |s, text| s.tls.certificate = text.to_owned() },
     Field { topic: "Access", key: file("tls-key", "Key of the certificate in --tls-cert, in PEM format"),

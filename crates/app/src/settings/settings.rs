@@ -3,7 +3,7 @@
 use std::{fmt, path::PathBuf, time::Duration};
 
 use catena_config::Keyring;
-use catena_middleware::{Language, lifecycle::PROPAGATION};
+use catena_middleware::{Language, client_address::TrustedProxies, lifecycle::PROPAGATION};
 use catena_registry::Layout;
 use catena_telemetry::log::LogConfig;
 use clap::{Arg, ArgMatches, Command};
@@ -35,6 +35,7 @@ pub struct Settings {
     pub(crate) attributes: Attributes,
     pub(crate) is_insecure: bool,
     pub(crate) auth: Option<AuthSource>,
+    pub(crate) trusted_proxies: Option<TrustedProxies>,
     pub(crate) endpoints: Vec<String>,
     pub(crate) store_tls: StoreTls,
     pub(crate) tls: TlsSettings,
@@ -83,6 +84,7 @@ impl Settings {
             attributes: Attributes::default(),
             is_insecure: false,
             auth: None,
+            trusted_proxies: None,
             endpoints: vec!["http://127.0.0.1:2379".to_owned()],
             store_tls: StoreTls::default(),
             tls: TlsSettings::default(),

@@ -41,7 +41,13 @@ impl Process {
         let watcher = watch_store(app.registry(), store.address(), store.is_embedded());
         let mut process = Self {
             store,
-            services: Host::new(app, settings.values, modules::all(), log_level),
+            services: Host::new(
+                app,
+                settings.values,
+                modules::all(),
+                log_level,
+                catena_gateway::annotated_operations,
+            ),
             urls: Vec::new(),
             _store_watcher: AbortOnDropHandle::new(tokio::spawn(watcher)),
         };

@@ -8,6 +8,7 @@ use catena_app::auth::SavedIdentity;
 use catena_middleware::{
     RequestContext,
     chain::RouteRules,
+    client_address::{TrustedProxy, connection_address},
     error::{Error, Result},
     observe::Peer,
     serve::OverTls,
@@ -98,6 +99,8 @@ pub(super) struct JobHead {
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 struct Connection {
     peer: Option<SocketAddr>,
+    #[serde(default)]
+    is_trusted_proxy: bool,
     is_over_tls: bool,
 }
 
@@ -164,7 +167,8 @@ impl JobRequest {
                 creator,
                 user: idempotency::user(head),
                 connection: has_configured_route.then(|| Connection {
-                    peer: head.extensions.get::<Peer>().map(|Peer(peer)| *peer),
+                    peer: connection_address(&head.extensions),
+                    is_trusted_proxy: head.extensions.get::<TrustedProxy>().is_some(),
                     is_over_tls: head.extensions.get::<OverTls>().is_some(),
                 }),
             },
@@ -197,12 +201,15 @@ impl JobRequest {
         });
         let body = Body::from(self.body.clone());
         let mut request = request.body(body).map_err(Error::internal)?;
-        if let Some(Connection { peer, is_over_tls }) = self.head.connection {
+        if let Some(connection) = self.head.connection {
             let extensions = request.extensions_mut();
-            if let Some(peer) = peer {
+            if let Some(peer) = connection.peer {
                 extensions.insert(Peer(peer));
+                if connection.is_trusted_proxy {
+                    extensions.insert(TrustedProxy(peer));
+                }
             }
-            if is_over_tls {
+            if connection.is_over_tls {
                 extensions.insert(OverTls);
             }
         }

@@ -1,9 +1,13 @@
 //! The default access rules of the gateway's routes. The settings for authentication take
 //! precedence.
 
-use catena_app::Access;
+use std::collections::BTreeMap;
+
+use catena_app::{Access, auth::Operation, module::Module};
+use http::Method;
 
 use super::matches;
+use crate::annotated_routes;
 
 /// The rules of the gateway, by path.
 pub(crate) fn rules() -> Vec<(&'static str, Access)> {
@@ -19,6 +23,40 @@ pub(crate) fn rules() -> Vec<(&'static str, Access)> {
         ("/v1/config/{*rest}", Access::scope("admin")),
         ("/nacos/{*rest}", Access::scope("admin")),
     ]
+}
+
+/// The operations that a built-in service declares with the annotations `google.api.http`. Invalid
+/// annotations declare none; no gateway starts with them.
+pub fn annotated_operations(module: &dyn Module) -> Vec<Operation> {
+    if module.grpc_services().is_empty() {
+        return Vec::new();
+    }
+    let routes = annotated_routes(module.descriptors(), module.grpc_services());
+    let mut operations: BTreeMap<String, Vec<(Method, String)>> = BTreeMap::new();
+    for (method, template, grpc_method) in routes.unwrap_or_default() {
+        let methods = match method.as_str() {
+            "*" => "GET POST PUT PATCH DELETE",
+            method => method,
+        };
+        let methods = methods.split(' ').filter_map(|name| name.parse().ok());
+        let routes = operations.entry(grpc_method).or_default();
+        routes.extend(methods.map(|method| (method, without_fields(&template))));
+    }
+    let operations = operations.into_iter();
+    let operations = operations.map(|(name, routes)| Operation::new(&name, routes));
+    operations.collect()
+}
+
+/// Converts a template such as `/v1/{name=shelves/*}/{id}` to `/v1/shelves/{}/{}`.
+fn without_fields(template: &str) -> String {
+    // Every second part is a field.
+    let parts = template.split(['{', '}']).enumerate();
+    let parts = parts.map(|(index, part)| match index % 2 {
+        0 => part,
+        _ => part.split_once('=').map_or("*", |(_, pattern)| pattern),
+    });
+    let path: String = parts.collect();
+    path.replace("**", "*").replace('*', "{}")
 }
 
 /// The access rule for the path of a route.

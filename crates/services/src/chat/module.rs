@@ -3,6 +3,7 @@
 use catena_api::example::chat_service_server::ChatServiceServer;
 use catena_app::{
     ConnectionLimits, RunningService, Service, StartError,
+    auth::Operation,
     module::{Context, Examples, Module, PortFlag},
 };
 
@@ -36,6 +37,7 @@ impl Module for ChatModule {
         let definition = Service::new(self.name())
             .grpc(ChatServiceServer::new(chat.clone()))
             .descriptors(self.descriptors())
+            .operations(Operation::of_chat_service())
             // A stream ends at the deadline of its client, if it has one.
             .without_time_limit("/example.ChatService/")
             .connection_limits(ConnectionLimits::GRPC);

@@ -6,7 +6,7 @@ use axum::Router;
 use catena_api::{
     example::user_service_server::UserServiceServer, user::users_server::UsersServer,
 };
-use catena_app::{App, ProcessState, Service};
+use catena_app::{App, ProcessState, Service, auth::Operation};
 use catena_data::{Database, IdentityGuard, OpenError};
 use catena_middleware::{
     Health, LocalCalls, Outbound, admit::host::Hosts, chain::ChainService, observe::RequestMetrics,
@@ -148,6 +148,7 @@ fn definition(store: &UserStore) -> Service {
         .grpc(UserServiceServer::new(store.clone()))
         .grpc(UsersServer::new(store.clone()))
         .descriptors(catena_api::SERVICES)
+        .operations(Operation::of_user_service())
         .time_limit(CALL_LIMIT)
 }
 
