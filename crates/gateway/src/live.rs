@@ -156,13 +156,13 @@ async fn respond(state: Arc<ServiceState>, request: Request) -> Response {
     let handler = |request| routing::respond(request, router);
     let policies = &state.policies;
     let policy = policies.find(&request);
-    match policies.find_with_slashes_decoded(&request, &policy) {
-        None => policies.protect(policy, request, handler).await,
-        Some(second) => {
-            // Both policies must allow the request.
-            let handler = |request| policies.protect(second, request, handler);
-            // Boxed, so that the futures of all other requests stay small.
-            Box::pin(policies.protect(policy, request, handler)).await
+    let further = policies.find_further(&request, &policy);
+    match further.as_ref().is_ok_and(Vec::is_empty) {
+        true => policies.protect(policy, request, handler).await,
+        false => {
+            policies
+                .protect_with_further(policy, further, request, handler)
+                .await
         }
     }
 }

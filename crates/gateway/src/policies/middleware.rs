@@ -1,13 +1,18 @@
 //! [`Policies`]: the middleware.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{future::ready, pin::pin, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use axum::{body::Body, response::IntoResponse};
 use catena_app::App;
-use catena_middleware::{chain::RouteRules, path::PathRules, protocol::Protocol};
+use catena_middleware::{
+    Result,
+    path::{PathRules, Spelling},
+    protocol::Protocol,
+};
 use catena_redis::Redis;
-use http::{Method, Request, Response};
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -25,6 +30,8 @@ const OTHERS: &str = "other paths";
 
 /// The pause of a job that was refused because of overload.
 const JOB_PAUSE: Duration = Duration::from_secs(1);
+
+type BoxedHandler<'a> = Box<dyn FnOnce(Request<Body>) -> BoxFuture<'a, Response<Body>> + Send + 'a>;
 
 /// Overload protection. Clones share its state.
 #[derive(Clone)]
@@ -106,25 +113,55 @@ impl Policies {
 
     /// The policy for a request.
     pub(crate) fn find(&self, request: &Request<Body>) -> Arc<Policy> {
-        self.find_for_path(request.method(), request.uri().path())
+        let table = self.0.table.load();
+        let found = table.find(request.method(), request.uri().path());
+        found.unwrap_or(&self.0.others).clone()
     }
 
-    /// The policy that also applies to a request for another service, because its path has encoded
-    /// slashes, which the service may treat as plain ones. `None` if it is `policy`.
-    pub(crate) fn find_with_slashes_decoded(
+    /// The policies that apply in addition to `policy`, because a service may read the request in
+    /// another way. Fails if there are too many such ways.
+    pub(crate) fn find_further(
         &self,
         request: &Request<Body>,
         policy: &Arc<Policy>,
-    ) -> Option<Arc<Policy>> {
-        let path = RouteRules::path_with_plain_slashes(request)?;
-        let second = self.find_for_path(request.method(), &path);
-        (!Arc::ptr_eq(&second, policy)).then_some(second)
+    ) -> Result<Vec<Arc<Policy>>> {
+        let table = self.0.table.load();
+        let mut further: Vec<Arc<Policy>> = Vec::new();
+        if table.is_empty() {
+            return Ok(further);
+        }
+        let spellings = Spelling::others(request, table.has_capitals())?;
+        for found in spellings.iter().flat_map(|other| table.find_all(other)) {
+            let is_same = |known: &Arc<Policy>| Arc::ptr_eq(known, found);
+            if !is_same(policy) && !further.iter().any(is_same) {
+                further.push(found.clone());
+            }
+        }
+        Ok(further)
     }
 
-    fn find_for_path(&self, method: &Method, path: &str) -> Arc<Policy> {
-        let table = self.0.table.load();
-        let found = table.find(method, path);
-        found.unwrap_or(&self.0.others).clone()
+    /// Runs the handler of a request, if `policy` and the result of
+    /// [`find_further`](Self::find_further) allow that. The future is boxed, so that those of all other
+    /// requests stay small.
+    pub(crate) fn protect_with_further<'a, F>(
+        &'a self,
+        policy: Arc<Policy>,
+        further: Result<Vec<Arc<Policy>>>,
+        request: Request<Body>,
+        handler: impl FnOnce(Request<Body>) -> F + Send + 'a,
+    ) -> BoxFuture<'a, Response<Body>>
+    where
+        F: Future<Output = Response<Body>> + Send + 'a,
+    {
+        let further = match further {
+            Ok(further) => further,
+            Err(error) => return Box::pin(ready(Protocol::of(&request).error_response(error))),
+        };
+        let mut handler: BoxedHandler<'a> = Box::new(|request| Box::pin(handler(request)));
+        for policy in further.into_iter().chain([policy]) {
+            handler = Box::new(move |request| Box::pin(self.protect(policy, request, handler)));
+        }
+        handler(request)
     }
 
     /// Runs the handler of a request, if its policy allows that.
@@ -159,11 +196,12 @@ impl Policies {
         response
     }
 
-    /// Whether a request can run as a job. It cannot if an encoded slash makes a second policy apply,
+    /// Whether a request can run as a job. It cannot if another spelling makes a second policy apply,
     /// because a job is checked against only one policy.
     pub(crate) fn permits_job(&self, request: &Request<Body>) -> bool {
         let policy = self.find(request);
-        policy.permits_jobs() && self.find_with_slashes_decoded(request, &policy).is_none()
+        let further = || self.find_further(request, &policy);
+        policy.permits_jobs() && further().is_ok_and(|further| further.is_empty())
     }
 
     /// Accepts a request as a job, if it is within the rate limits. It needs no worker yet.
