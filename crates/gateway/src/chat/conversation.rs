@@ -10,6 +10,7 @@ use std::{
 
 use axum::extract::ws::{CloseFrame, close_code};
 use catena_api::example::{Message, Pong, chat_service_client::ChatServiceClient, message::Frame};
+use catena_app::Identity;
 use catena_middleware::{
     Transport,
     error::{Error, reasons},
@@ -39,14 +40,17 @@ pub(super) async fn open(
 /// Answers the `Ping` messages of the chat service, and passes all others on.
 pub(super) struct Chat {
     json: Arc<JsonCache>,
+    /// The client, if it has sent a token. The chat service may run without authentication.
+    sender: Option<Identity>,
     /// Whether the last message was a `Leave`, with which the service announces that it stops.
     service_is_stopping: AtomicBool,
 }
 
 impl Chat {
-    pub(super) fn new(json: Arc<JsonCache>) -> Self {
+    pub(super) fn new(json: Arc<JsonCache>, sender: Option<Identity>) -> Self {
         Self {
             json,
+            sender,
             service_is_stopping: AtomicBool::new(false),
         }
     }
@@ -60,7 +64,11 @@ impl Conversation for Chat {
     type Message = Message;
 
     fn parse(&self, text: &str) -> Result<Option<Message>, String> {
-        json::parse(text).map(Some)
+        let mut message = json::parse(text)?;
+        if let Some(sender) = &self.sender {
+            sender.subject().clone_into(&mut message.from);
+        }
+        Ok(Some(message))
     }
 
     fn receive(&self, message: Message) -> Result<MessageAction<Message>, Error> {

@@ -9,6 +9,7 @@
 //!
 //! - Each text message is one `example.Message` in protobuf's JSON format: names are in
 //!   `lowerCamelCase`, 64-bit numbers are strings, and fields with their default value are absent.
+//! - If the request has a token, its subject replaces `from`.
 //! - The gateway answers the `Ping` messages of the chat service. It sends WebSocket pings to the
 //!   client, which every browser and library answers, and disconnects a client that misses two.
 //! - While a client does not read, the gateway does not read from the chat service either, so the
@@ -28,8 +29,9 @@ mod json;
 
 use std::sync::Arc;
 
-use axum::{Router, extract::State, response::Response};
+use axum::{Extension, Router, extract::State, response::Response};
 use catena_api::example::chat_service_client::ChatServiceClient;
+use catena_app::Identity;
 use catena_middleware::{Transport, error::Result};
 use tokio_util::sync::CancellationToken;
 
@@ -68,7 +70,11 @@ pub fn router(transport: Transport, closing: CancellationToken) -> Router {
         .with_state(chat)
 }
 
-async fn open(State(chat): State<ChatState>, Upgrade(upgrade): Upgrade) -> Result<Response> {
+async fn open(
+    State(chat): State<ChatState>,
+    sender: Option<Extension<Identity>>,
+    Upgrade(upgrade): Upgrade,
+) -> Result<Response> {
     let Some(upgrade) = upgrade else {
         return Ok(page::html(include_str!("page.html")));
     };
@@ -77,7 +83,7 @@ async fn open(State(chat): State<ChatState>, Upgrade(upgrade): Upgrade) -> Resul
     let stream = conversation::open(chat.service).await?;
     Ok(relay::respond(
         upgrade,
-        Chat::new(chat.json),
+        Chat::new(chat.json, sender.map(|Extension(sender)| sender)),
         stream,
         chat.closing,
         permit,

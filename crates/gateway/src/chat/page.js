@@ -23,6 +23,16 @@ const send = document.getElementById("send");
 const messages = document.getElementById("messages");
 const statusLine = document.getElementById("status");
 
+// A gateway with authentication needs a token, which also has the name: /chat#access_token=…
+const tokenQuery = () => (location.hash.startsWith("#access_token=") ? `?${location.hash.slice(1)}` : "");
+
+function updateNameField() {
+  join.elements.from.disabled = tokenQuery() !== "";
+  join.elements.from.placeholder = tokenQuery() ? "from your token" : "";
+}
+updateNameField();
+addEventListener("hashchange", updateNameField);
+
 // The room and the name with which the user has joined. The fields may have changed since.
 let room;
 let from;
@@ -82,9 +92,7 @@ function connect() {
   isRefused = false;
   statusLine.textContent = "Connecting…";
   const scheme = location.protocol === "https:" ? "wss:" : "ws:";
-  // A gateway with authentication needs a token: /chat#access_token=…
-  const token = location.hash.startsWith("#access_token=") ? `?${location.hash.slice(1)}` : "";
-  socket = new WebSocket(`${scheme}//${location.host}/chat${token}`);
+  socket = new WebSocket(`${scheme}//${location.host}/chat${tokenQuery()}`);
   // Scripts cannot see why a WebSocket was refused.
   let lossReason = "the gateway or the chat service does not answer, or the address needs a token (/chat#access_token=…)";
   socket.onopen = () => {
@@ -113,7 +121,7 @@ function receive(message) {
   if (message.join) {
     lastSeq = message.join.afterSeq ?? "0";
     retryMs = RETRY_MS;
-    statusLine.textContent = `In the room ${room} as ${from}.`;
+    statusLine.textContent = tokenQuery() ? `In the room ${room}.` : `In the room ${room} as ${from}.`;
     enableSending(true);
     sendFirst();
   }

@@ -3,8 +3,9 @@
 use std::{fmt, sync::Arc};
 
 use catena_api::example::{Message, chat_service_server::ChatService as ChatRpc};
+use catena_app::Identity;
 use catena_middleware::error::{Error, Result, reasons};
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -66,7 +67,7 @@ impl fmt::Debug for ChatService {
     }
 }
 
-/// `example.ChatService`.
+/// `example.ChatService`. If a call has a token, its subject is the sender of all messages.
 #[tonic::async_trait]
 impl ChatRpc for ChatService {
     type BidirectionalChatStream = ChatStream;
@@ -75,6 +76,13 @@ impl ChatRpc for ChatService {
         &self,
         request: Request<Streaming<Message>>,
     ) -> Result<Response<ChatStream>, Status> {
-        Ok(Response::new(self.connect(request.into_inner())?))
+        let sender = request.extensions().get::<Identity>().cloned();
+        let input = request.into_inner().map_ok(move |mut message| {
+            if let Some(sender) = &sender {
+                sender.subject().clone_into(&mut message.from);
+            }
+            message
+        });
+        Ok(Response::new(self.connect(input)?))
     }
 }
