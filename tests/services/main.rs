@@ -5,6 +5,7 @@
 //! - [`request_table`]: a table of valid and invalid requests, over HTTP/1.1 and HTTP/2;
 //! - [`malformed_http`]: requests that only raw bytes can express;
 //! - [`authentication`]: tokens, logins and scopes;
+//! - [`rule_bypasses`]: other spellings of a request, other paths of an operation, proxies;
 //! - [`token_verification`]: services that have no private key;
 //! - [`revocation`]: streams and WebSockets of a session that has ended;
 //! - [`tls`]: certificates of the gateway and of its clients;
@@ -66,6 +67,7 @@ mod rest_contract;
 mod rest_grpc_agreement;
 mod revocation;
 mod rolling_restart;
+mod rule_bypasses;
 mod shutdown;
 mod tls;
 mod token_verification;

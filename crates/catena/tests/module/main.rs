@@ -5,10 +5,10 @@
 
 mod notes;
 
-use std::{env, process::ExitCode, time::Duration};
+use std::{env, fs, process::ExitCode, time::Duration};
 
 use anyhow::{Result, ensure};
-use framework::{Suite, Tool, free_port, free_port_range, http_get, wait_until};
+use framework::{Suite, Tool, free_port, free_port_range, http_get, http_request, wait_until};
 use tokio::runtime::Runtime;
 
 /// The variable that makes this executable the program.
@@ -28,6 +28,9 @@ fn main() -> ExitCode {
     );
     suite.add("service_appears_in_up_and_run".to_owned(), || {
         Runtime::new()?.block_on(up_and_run())
+    });
+    suite.add("rule_for_a_route_applies_to_its_method".to_owned(), || {
+        Runtime::new()?.block_on(access_rule())
     });
     suite.run()
 }
@@ -111,4 +114,37 @@ async fn up_and_run() -> Result<()> {
         ensure!(code == 0, "{printed}");
     }
     Ok(())
+}
+
+async fn access_rule() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [store, peer, notes] = [(); 3].map(|()| free_port());
+    let catena = Tool::new(env::current_exe()?).env(IS_PROGRAM, "1");
+    let file = dir.path().join("auth.yaml");
+    let init = format!("ctl auth init {}", file.display());
+    catena.run(&words(&init))?.ok()?;
+    let public =
+        fs::read_to_string(&file)? + "  access:\n    - { path: /notes.Notes/Read, public: true }\n";
+    let rule = "    - { path: '/notes/{topic}', scopes: [admin] }\n";
+    fs::write(&file, public.clone() + rule)?;
+    let line = format!(
+        "run notes --registry=embedded --data-dir={} --listen-client-urls=http://127.0.0.1:{store} \
+         --advertise-client-urls=http://127.0.0.1:{store} --listen-peer-urls=http://127.0.0.1:{peer} \
+         --notes-listen=127.0.0.1:{notes} --auth={}",
+        dir.path().join("data").display(),
+        file.display()
+    );
+    let run = catena.spawn(&words(&line))?;
+    run.wait_for_output("notes.Notes").await?;
+    let wait_for = async |needs_token: bool| {
+        wait_until("the rules apply", STEP_TIMEOUT, async || {
+            let address = format!("127.0.0.1:{notes}");
+            let response = http_request(&address, "POST", "/notes.Notes/Read", "{}").await;
+            ((response.ok()?.status == 401) == needs_token).then_some(())
+        })
+        .await
+    };
+    wait_for(true).await?;
+    fs::write(&file, public)?;
+    wait_for(false).await
 }
