@@ -14,6 +14,8 @@ mod handshake;
 mod identity;
 mod pem;
 mod reloader;
+#[cfg(test)]
+mod tests;
 mod trust;
 mod x509;
 

@@ -5,11 +5,11 @@
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
-use catena_tls::{FileError, Reloader, read_certificates, read_key, read_roots};
+use catena_tls::{FileError, Reloader, Trust, handshake_failure, read_identity};
 use tokio::{io::AsyncWriteExt, net::TcpStream, task::spawn_blocking};
 use tokio_rustls::{
     TlsAcceptor,
-    rustls::{self, ServerConfig, crypto::ring, server::WebPkiClientVerifier},
+    rustls::{ServerConfig, crypto::ring},
     server::TlsStream,
 };
 
@@ -31,7 +31,7 @@ pub struct ServerTlsFiles {
     /// The private key of the certificate.
     pub key: PathBuf,
     /// Certificate authorities. If given, clients must present a certificate that one of them has
-    /// signed (mutual TLS).
+    /// signed, or exactly one of these certificates (mutual TLS).
     pub client_ca: Option<PathBuf>,
 }
 
@@ -90,6 +90,9 @@ impl ServerTls {
     }
 
     /// Performs the handshake. A client that uses HTTP without TLS gets the error `HTTPS_REQUIRED`.
+    ///
+    /// The text of an error names the cause in words. Its kind is `UnexpectedEof` or
+    /// `ConnectionReset` if the client has only closed the connection, as port checks do.
     pub(super) async fn accept(
         &self,
         stream: TcpStream,
@@ -98,44 +101,32 @@ impl ServerTls {
         let mut first = [0; 3];
         let received = stream.peek(&mut first).await?;
         if is_plain_http(&first[..received]) {
-            refuse_plain_http(stream).await?;
-            return Err(io::Error::other("the client does not use TLS"));
+            // The cause is the same if the client does not wait for the response.
+            let _closed = refuse_plain_http(stream).await;
+            return Err(io::Error::other(
+                "the client does not use TLS: it sent plain HTTP",
+            ));
         }
         let config = Arc::clone(&self.config);
         let config = spawn_blocking(move || config.load()).await?;
         let acceptor = TlsAcceptor::from(config.map_err(io::Error::other)?);
         let stream = WriteTimeout::new(stream, write_idle);
-        acceptor.accept(stream).await
+        let accepted = acceptor.accept(stream).await;
+        accepted
+            .map_err(|error| io::Error::new(error.kind(), handshake_failure(&error, "the client")))
     }
 }
 
 fn build_config(files: &ServerTlsFiles) -> Result<ServerConfig, FileError> {
-    let chain = read_certificates(&files.certificate)?;
-    let key = read_key(&files.key)?;
-    let provider = Arc::new(ring::default_provider());
-    let clients = match &files.client_ca {
-        None => WebPkiClientVerifier::no_client_auth(),
-        Some(path) => {
-            let roots = Arc::new(read_roots(path)?);
-            let provider = Arc::clone(&provider);
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
-            verifier.map_err(|error| FileError::new(path, error))?
-        }
+    let identity = read_identity(&files.certificate, &files.key)?;
+    let config = match &files.client_ca {
+        Some(path) => Trust::read(path)?.server_config(),
+        None => ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("ring supports both versions of TLS")
+            .with_no_client_auth(),
     };
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("ring supports both versions of TLS")
-        .with_client_cert_verifier(clients)
-        .with_single_cert(chain, key);
-    let mut config = config.map_err(|error| match error {
-        rustls::Error::InvalidCertificate(_) => FileError::new(&files.certificate, error),
-        rustls::Error::InconsistentKeys(_) => {
-            let certificate = files.certificate.display();
-            let reason = format!("it is not the key of the certificate in {certificate}");
-            FileError::new(&files.key, reason)
-        }
-        error => FileError::new(&files.key, error),
-    })?;
+    let mut config = config.with_cert_resolver(identity);
     config.alpn_protocols = PROTOCOLS.map(|name| name.as_bytes().to_vec()).into();
     Ok(config)
 }

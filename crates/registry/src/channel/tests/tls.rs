@@ -231,6 +231,25 @@ async fn certificate_of_a_trusted_root_is_accepted() {
 }
 
 #[tokio::test]
+async fn roots_can_be_given_as_text() {
+    let authority = Authority::new();
+    let server = TlsServer::start(Scheme::Https, &authority, &["127.0.0.1"]).await;
+    let trusting = |authority: &Authority| {
+        with_tls(TlsOptions {
+            roots: Roots::from_pem(&authority.certificate.pem()).unwrap(),
+            ..TlsOptions::default()
+        })
+    };
+    let answer = call(&server.instance, trusting(&authority)).await;
+    assert_eq!(answer.as_deref(), Ok("secret"));
+    let error = call(&server.instance, trusting(&Authority::new()))
+        .await
+        .unwrap_err();
+    assert!(error.contains("in the configured certificates"), "{error}");
+    assert!(Roots::from_pem("ca.pem").is_err());
+}
+
+#[tokio::test]
 async fn certificate_of_an_unknown_root_is_rejected() {
     let (authority, other) = (Authority::new(), Authority::new());
     for scheme in TLS_SCHEMES {
