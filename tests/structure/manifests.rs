@@ -19,7 +19,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("text", &[]),
     ("tls", &[]),
     ("store", &["api", "runtime"]),
-    ("client", &["api"]),
+    ("client", &["api", "tls"]),
     ("etcdctl", &["client", "api", "text"]),
     ("config", &["client", "runtime", "telemetry", "text"]),
     (

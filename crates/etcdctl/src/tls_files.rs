@@ -75,5 +75,10 @@ impl TlsFiles {
 }
 
 fn read(flag: &str, path: &str) -> Result<Vec<u8>> {
+    // The error below would print a private key.
+    ensure!(
+        !path.contains("-----BEGIN"),
+        "{flag} has the content of a PEM file, but must be the path of the file"
+    );
     std::fs::read(path).with_context(|| format!("cannot read {path}, the value of {flag}"))
 }

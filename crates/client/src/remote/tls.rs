@@ -6,15 +6,12 @@ use std::{
     sync::Arc,
 };
 
+use catena_tls::{FileError, Trust, parse_identity};
 use tokio::{net::TcpStream, task::spawn_blocking};
 use tokio_rustls::{
     TlsConnector,
     client::TlsStream,
-    rustls::{
-        ClientConfig, RootCertStore,
-        crypto::ring,
-        pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
-    },
+    rustls::{ClientConfig, pki_types::ServerName},
 };
 use tonic::Code;
 
@@ -60,19 +57,20 @@ impl Identity {
 /// Performs TLS handshakes.
 #[derive(Clone)]
 pub(super) struct TlsClient {
-    roots: Arc<RootCertStore>,
+    trust: Trust,
     identity: Option<Identity>,
     server_name: Option<String>,
 }
 
 impl TlsClient {
     pub(super) fn new(options: TlsOptions) -> Result<Self> {
-        let roots = match &options.authorities {
-            Some(pem) => given_roots(pem)?,
-            None => system_roots()?,
+        let trust = match &options.authorities {
+            Some(pem) => Trust::parse(pem).map_err(|error| unusable("CA certificate", error))?,
+            None => Trust::system()
+                .map_err(|error| invalid(format!("{error}; give a CA certificate")))?,
         };
         let client = Self {
-            roots: Arc::new(roots),
+            trust,
             identity: options.identity,
             server_name: options.server_name,
         };
@@ -84,20 +82,14 @@ impl TlsClient {
     /// The configuration of a new connection. Files are read each time, as in etcd's client for Go,
     /// because certificates expire while a program runs.
     fn config(&self) -> Result<ClientConfig> {
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("ring supports both versions of TLS")
-            .with_root_certificates(self.roots.clone());
+        let config = self.trust.client_config();
         let mut config = match &self.identity {
             None => config.with_no_client_auth(),
             Some(identity) => {
-                let what = "client certificate";
                 let (certificate, key) = identity.read()?;
-                let chain = parse_certificates(what, &certificate)?;
-                let key = PrivateKeyDer::from_pem_slice(&key)
-                    .map_err(|error| unusable("key of the client certificate", error))?;
-                let config = config.with_client_auth_cert(chain, key);
-                config.map_err(|error| unusable(what, error))?
+                let identity = parse_identity(&certificate, &key);
+                let identity = identity.map_err(|error| unusable("client certificate", error))?;
+                config.with_client_cert_resolver(identity)
             }
         };
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
@@ -121,41 +113,7 @@ impl TlsClient {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {
-    fs::read(path).map_err(|error| invalid(format!("cannot read {}: {error}", path.display())))
-}
-
-fn given_roots(pem: &[u8]) -> Result<RootCertStore> {
-    let what = "CA certificate";
-    let mut roots = RootCertStore::empty();
-    for certificate in parse_certificates(what, pem)? {
-        let added = roots.add(certificate);
-        added.map_err(|error| unusable(what, error))?;
-    }
-    Ok(roots)
-}
-
-fn system_roots() -> Result<RootCertStore> {
-    let mut roots = RootCertStore::empty();
-    let found = rustls_native_certs::load_native_certs();
-    // System stores contain some certificates that are malformed.
-    roots.add_parsable_certificates(found.certs);
-    if roots.is_empty() {
-        let reasons = found.errors.iter().map(|error| format!(": {error}"));
-        return Err(invalid(format!(
-            "the system has no trusted root certificates, give a CA certificate{}",
-            reasons.collect::<String>()
-        )));
-    }
-    Ok(roots)
-}
-
-fn parse_certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let certificates = certificates.map_err(|error| unusable(what, error))?;
-    match certificates.is_empty() {
-        true => Err(unusable(what, "it has no certificate in PEM format")),
-        false => Ok(certificates),
-    }
+    fs::read(path).map_err(|error| invalid(FileError::new(path, error).to_string()))
 }
 
 fn unusable(what: &str, reason: impl fmt::Display) -> Error {
