@@ -7,6 +7,7 @@
 //! - [`authentication`]: tokens, logins and scopes;
 //! - [`rule_bypasses`]: other spellings of a request, other paths of an operation, proxies;
 //! - [`token_verification`]: services that have no private key;
+//! - [`issuers`]: tokens of identity providers;
 //! - [`revocation`]: streams and WebSockets of a session that has ended;
 //! - [`tls`]: certificates of the gateway and of its clients;
 //! - [`api_documentation`]: `/openapi.json` describes what the routes really do;
@@ -56,6 +57,7 @@ mod forms;
 mod forwarding;
 mod grpc_web;
 mod idempotency;
+mod issuers;
 mod live_routes;
 mod malformed_http;
 mod nginx_comparison;

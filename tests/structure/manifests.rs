@@ -27,7 +27,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["client", "config", "runtime", "api", "telemetry", "tls"],
     ),
     ("middleware", &["telemetry", "api", "tls"]),
-    ("auth", &["client", "config", "middleware", "redis", "text"]),
+    (
+        "auth",
+        &["client", "config", "middleware", "redis", "text", "tls"],
+    ),
     ("data", &["client", "middleware"]),
     ("raft", &["wal", "store", "api", "runtime"]),
     (

@@ -12,7 +12,6 @@ use catena_config::Keyring;
 use catena_middleware::{Error, Result};
 use catena_redis::Redis;
 use jsonwebtoken::jwk::JwkSet;
-use quick_cache::{Weighter, sync::Cache};
 
 use crate::{
     AUTH_NOT_READY, AuthSettings, Identity, TOKEN_EXPIRED, TOKEN_INVALID,
@@ -23,23 +22,8 @@ use crate::{
     settings::{Issuer, Key},
     shared_tokens::SharedTokens,
     token::{Claims, InvalidToken, check_claims, verify},
+    verified_tokens::VerifiedTokens,
 };
-
-/// The expected number of verified tokens in the cache.
-const VERIFIED_TOKENS: usize = 100_000;
-
-/// The largest size of this cache, in bytes.
-const VERIFIED_BYTES_MAX: u64 = 64 << 20;
-
-/// The approximate size of an entry in this cache without the token, in bytes.
-const ENTRY_BYTES: u64 = 300;
-
-/// The approximate size of a scope in this cache, in bytes.
-const SCOPE_BYTES: u64 = 60;
-
-/// How long a verified token stays in the cache, in seconds. It is then verified again, because its
-/// issuer may have withdrawn the key.
-const VERIFIED_SECS_MAX: u64 = 60;
 
 /// Authenticates the requests of a process. Clones share the state.
 ///
@@ -62,21 +46,7 @@ struct State {
     settings: AuthSettings,
     /// The published keys of each issuer.
     remote_keys: Vec<Option<Arc<RemoteKeys>>>,
-    /// The identity in each verified token, and the time of the verification in seconds since 1970.
-    /// The keys of the cache are whole tokens, because comparing them takes less time than
-    /// calculating a secure hash.
-    verified: Cache<String, (Identity, i64), EntryWeighter>,
-}
-
-/// Limits the cache by the size of its entries.
-#[derive(Clone)]
-struct EntryWeighter;
-
-impl Weighter<String, (Identity, i64)> for EntryWeighter {
-    fn weight(&self, token: &String, (identity, _): &(Identity, i64)) -> u64 {
-        let scopes = identity.scopes().len() as u64;
-        token.len() as u64 + ENTRY_BYTES + scopes * SCOPE_BYTES
-    }
+    verified: VerifiedTokens,
 }
 
 impl Authenticator {
@@ -110,17 +80,17 @@ impl Authenticator {
         let known: Vec<_> = known.flatten().collect();
         // Keys that were read earlier stay in use, since their URL may not answer now.
         let remote_keys = |issuer: &Issuer| {
-            let url = issuer.jwks_url.as_ref()?;
-            let known = known.iter().find(|keys| keys.url() == url);
+            let source = issuer.key_source.as_ref()?;
+            let known = known.iter().find(|keys| keys.source() == source);
             Some(match known {
                 Some(keys) => Arc::clone(keys),
-                None => Arc::new(RemoteKeys::new(url.clone())),
+                None => Arc::new(RemoteKeys::new(source.clone())),
             })
         };
         self.inner.state.store(Some(Arc::new(State {
             remote_keys: settings.issuers.iter().map(remote_keys).collect(),
             settings,
-            verified: Cache::with_weighter(VERIFIED_TOKENS, VERIFIED_BYTES_MAX, EntryWeighter),
+            verified: VerifiedTokens::new(),
         })));
     }
 
@@ -138,25 +108,36 @@ impl Authenticator {
     /// Returns the identity in a token. If the token is refused, the client learns only whether it is
     /// expired or invalid. The source of the error has the details, and is only logged.
     pub async fn verify(&self, token: &str) -> Result<Identity> {
+        let identity = match self.cached(token) {
+            Some(identity) => identity,
+            // The future is boxed, so that those of all other requests stay small.
+            None => Box::pin(self.verify_uncached(token)).await?,
+        };
+        match self.revoked_ids().contains(&identity) {
+            true => Err(Error::of(&TOKEN_INVALID).with_source("the token was revoked")),
+            false => Ok(identity),
+        }
+    }
+
+    /// The identity in a token that was verified recently. The state is borrowed, because all
+    /// threads would contend for its reference count.
+    fn cached(&self, token: &str) -> Option<Identity> {
+        self.inner.state.load().as_ref()?.verified.get(token, now())
+    }
+
+    async fn verify_uncached(&self, token: &str) -> Result<Identity> {
         let state = self.state()?;
         let identity = match self.verify_with_known_keys(&state, token) {
-            // The future is boxed, so that those of all other requests stay small.
-            Err(InvalidToken::UnknownKey) => {
-                Box::pin(self.verify_with_unknown_key(&state, token)).await
-            }
+            Err(InvalidToken::UnknownKey) => self.verify_with_unknown_key(&state, token).await,
             verified => verified,
         };
-        let identity = identity.map_err(|invalid| {
+        identity.map_err(|invalid| {
             let reason = match invalid {
                 InvalidToken::Expired => &TOKEN_EXPIRED,
                 _ => &TOKEN_INVALID,
             };
             Error::of(reason).with_source(invalid)
-        })?;
-        match self.revoked_ids().contains(&identity) {
-            true => Err(Error::of(&TOKEN_INVALID).with_source("the token was revoked")),
-            false => Ok(identity),
-        }
+        })
     }
 
     /// Verifies a token with the keys that this process knows. If the issuer has published the key, the
@@ -180,14 +161,17 @@ impl Authenticator {
         token: &str,
     ) -> Result<Identity, InvalidToken> {
         let claims = Claims::unverified(token).ok_or(InvalidToken::UnknownKey)?;
+        let mut issuers = state.settings.issuers.iter();
+        if !issuers.any(|issuer| issuer.name == claims.iss) {
+            return Err(InvalidToken::not_accepted("iss", &claims.iss));
+        }
         if let Some(shared) = self.inner.shared_tokens.get()
             && let Some((issuer, keys)) = state.publishing_issuer(&claims.iss)
             && shared.contains(token, keys, now()).await
         {
             let now = now();
             let identity = check_claims(claims, issuer, now)?;
-            let verified = (identity.clone(), now);
-            state.verified.insert(token.to_owned(), verified);
+            state.verified.insert(token, identity.clone(), now);
             return Ok(identity);
         }
         match state.refresh_keys(&claims.iss).await {
@@ -242,23 +226,13 @@ impl State {
     /// when the key was read.
     fn verify(&self, token: &str) -> Result<(Identity, Option<i64>), InvalidToken> {
         let now = now();
-        let keys_read_at = Cell::new(None);
-        let verify = || {
+        let mut keys_read_at = None;
+        let identity = self.verified.get_or_verify(token, now, || {
             let (identity, read_at) = self.verify_once(token, now)?;
-            keys_read_at.set(read_at);
-            Ok::<_, InvalidToken>((identity, now))
-        };
-        let (mut identity, at) = self.verified.get_or_insert_with(token, verify)?;
-        // Old results are verified again. `abs_diff` also covers a clock that was set back.
-        if now.abs_diff(at) > VERIFIED_SECS_MAX {
-            self.verified.remove(token);
-            (identity, _) = self.verified.get_or_insert_with(token, verify)?;
-        }
-        if identity.claims().expires <= now {
-            self.verified.remove(token);
-            return Err(InvalidToken::Expired);
-        }
-        Ok((identity, keys_read_at.get()))
+            keys_read_at = read_at;
+            Ok(identity)
+        })?;
+        Ok((identity, keys_read_at))
     }
 
     /// Verifies a token without the cache. If the issuer has published the key of the token, also
@@ -329,7 +303,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::remote_keys::PublishedKeys;
+    use crate::remote_keys::{KeySource, PublishedKeys};
 
     #[tokio::test]
     async fn only_tokens_with_a_published_key_are_shared() {
@@ -347,11 +321,12 @@ mod tests {
             (without_keys, keys, Some(7)),
         ] {
             let published = PublishedKeys { keys, read_at: 7 };
-            let remote_keys = RemoteKeys::fixed("http://localhost/".parse().unwrap(), published);
+            let source = KeySource::key_set("http://localhost/").unwrap();
+            let remote_keys = RemoteKeys::fixed(source, published);
             let state = State {
                 settings,
                 remote_keys: vec![Some(Arc::new(remote_keys))],
-                verified: Cache::with_weighter(VERIFIED_TOKENS, VERIFIED_BYTES_MAX, EntryWeighter),
+                verified: VerifiedTokens::new(),
             };
             let (_identity, keys_read_at) = state.verify(&token).unwrap();
             assert_eq!(keys_read_at, expected);

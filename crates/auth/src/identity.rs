@@ -1,6 +1,9 @@
 //! [`Identity`]: who sent a request.
 
-use std::sync::Arc;
+use std::{
+    fmt,
+    sync::{Arc, atomic::AtomicU64},
+};
 
 use axum::extract::FromRequestParts;
 use catena_middleware::Error;
@@ -12,8 +15,27 @@ use crate::{AUTH_NOT_CONFIGURED, TOKEN_MISSING, revocations::RevocationId};
 ///
 /// It is an axum extractor, and an extension of requests to axum routers and tonic services.
 /// Requests for public paths have no identity, because their tokens are not read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity(Arc<VerifiedClaims>);
+#[derive(Clone)]
+pub struct Identity(Arc<Shared>);
+
+struct Shared {
+    claims: VerifiedClaims,
+    unrevoked_in: AtomicU64,
+}
+
+impl PartialEq for Identity {
+    fn eq(&self, other: &Self) -> bool {
+        self.claims() == other.claims()
+    }
+}
+
+impl Eq for Identity {}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Identity").field(self.claims()).finish()
+    }
+}
 
 /// The extension of requests that authentication has let pass without a token.
 #[derive(Clone, Copy)]
@@ -36,7 +58,10 @@ pub(crate) struct VerifiedClaims {
 
 impl Identity {
     pub(crate) fn new(claims: VerifiedClaims) -> Self {
-        Self(Arc::new(claims))
+        Self(Arc::new(Shared {
+            claims,
+            unrevoked_in: AtomicU64::new(0),
+        }))
     }
 
     /// The identity in the extensions of a request, such as `tonic::Request::extensions`. Fails with
@@ -55,24 +80,24 @@ impl Identity {
         extensions.get::<Self>().cloned().ok_or_else(missing)
     }
 
-    /// The claim `sub`, such as the name of a user.
+    /// The claim `sub`, or the issuer's `subject-claim`, such as the name of a user.
     pub fn subject(&self) -> &str {
-        &self.0.subject
+        &self.claims().subject
     }
 
     /// The claim `iss`: who issued the token.
     pub fn issuer(&self) -> &str {
-        &self.0.issuer
+        &self.claims().issuer
     }
 
     /// What the token permits.
     pub fn scopes(&self) -> &[String] {
-        &self.0.scopes
+        &self.claims().scopes
     }
 
     /// Whether the token has a scope.
     pub fn has_scope(&self, scope: &str) -> bool {
-        self.0.scopes.iter().any(|found| found == scope)
+        self.claims().scopes.iter().any(|found| found == scope)
     }
 
     /// The ids that revoke the token: its own, and that of its session.
@@ -83,7 +108,12 @@ impl Identity {
     }
 
     pub(crate) fn claims(&self) -> &VerifiedClaims {
-        &self.0
+        &self.0.claims
+    }
+
+    /// The last version of the revoked ids that did not revoke the token.
+    pub(crate) fn unrevoked_in(&self) -> &AtomicU64 {
+        &self.0.unrevoked_in
     }
 }
 

@@ -39,6 +39,7 @@ mod settings;
 mod shared_tokens;
 mod signatures;
 mod token;
+mod verified_tokens;
 
 #[doc(hidden)]
 pub use access::Operation;

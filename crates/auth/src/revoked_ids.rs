@@ -1,6 +1,9 @@
 //! [`RevokedIds`]: the revoked tokens and sessions that this process knows.
 
-use std::collections::HashSet;
+use std::{
+    collections::HashSet,
+    sync::atomic::{AtomicU64, Ordering},
+};
 
 use parking_lot::RwLock;
 
@@ -10,14 +13,33 @@ use crate::{Identity, open_streams::OpenStreams, revocations::RevocationId};
 #[derive(Default)]
 pub(crate) struct RevokedIds {
     ids: RwLock<HashSet<RevocationId>>,
+    /// Changes when ids are added; 0 until then. A token is looked up once for each version, so most
+    /// requests do not take the lock, which all threads share.
+    version: AtomicU64,
     streams: OpenStreams,
 }
 
 impl RevokedIds {
     /// Whether the token of an identity, or its session, is revoked.
     pub(crate) fn contains(&self, identity: &Identity) -> bool {
+        let version = self.version.load(Ordering::Acquire);
+        if identity.unrevoked_in().load(Ordering::Relaxed) == version {
+            return false;
+        }
         let ids = self.ids.read();
-        !ids.is_empty() && identity.revocation_ids().any(|id| ids.contains(&id))
+        let is_revoked = identity.revocation_ids().any(|id| ids.contains(&id));
+        if !is_revoked {
+            identity.unrevoked_in().store(version, Ordering::Relaxed);
+        }
+        is_revoked
+    }
+
+    /// Starts a new version. Must be called after ids were added, with the lock still held.
+    fn advance_version(&self) {
+        // Versions are unique in the process, because an identity can meet several authenticators.
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        let version = NEXT.fetch_add(1, Ordering::Relaxed);
+        self.version.store(version, Ordering::Release);
     }
 
     /// Waits until the token of an identity, or its session, is revoked.
@@ -31,7 +53,10 @@ impl RevokedIds {
 
     /// Adds an id, and ends the streams that it revokes.
     pub(crate) fn insert(&self, id: RevocationId) {
-        self.ids.write().insert(id);
+        let mut known = self.ids.write();
+        known.insert(id);
+        self.advance_version();
+        drop(known);
         self.streams.end([id]);
     }
 
@@ -52,6 +77,7 @@ impl RevokedIds {
         let mut known = self.ids.write();
         ids.extend(known.difference(previous));
         known.clone_from(&ids);
+        self.advance_version();
         drop(known);
         self.streams.end(ids);
     }
@@ -98,6 +124,19 @@ mod tests {
         revoked.replace(HashSet::from([id("one")]), &revoked.snapshot());
         assert_eq!(poll!(&mut second), Poll::Ready(()));
         assert_eq!(poll!(&mut other), Poll::Pending);
+    }
+
+    #[test]
+    fn a_token_that_has_passed_is_looked_up_again_after_a_change() {
+        let revoked = RevokedIds::default();
+        let (first, second) = (identity("a", "one"), identity("b", "two"));
+        let found = || [&first, &second].map(|identity| revoked.contains(identity));
+        revoked.insert(id("c"));
+        assert_eq!(found(), [false, false]);
+        revoked.insert(id("a"));
+        assert_eq!([found(), found()], [[true, false]; 2]);
+        revoked.replace(HashSet::from([id("two")]), &revoked.snapshot());
+        assert_eq!(found(), [false, true]);
     }
 
     #[test]

@@ -84,7 +84,7 @@ impl SharedTokens {
         hash.update(token.as_bytes());
         // Tokens contain no spaces.
         hash.update(b" ");
-        hash.update(remote_keys.url().to_string().as_bytes());
+        hash.update(remote_keys.source().url().to_string().as_bytes());
         let hash = hash.finish();
         let hash = hash.as_ref().iter().map(|byte| format!("{byte:02x}"));
         self.prefix.clone() + &hash.collect::<String>()

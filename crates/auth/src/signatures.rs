@@ -11,15 +11,21 @@ use ring::{
     digest, hmac,
     rand::SystemRandom,
     signature::{
-        ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ED25519, EcdsaKeyPair,
-        Ed25519KeyPair, KeyPair, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_SHA256,
+        self as schemes, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaEncoding, RsaParameters,
         RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
     },
 };
 use simple_asn1::ASN1Block;
 
-/// The length of a coordinate of a point on the curve P-256.
-const P256_BYTES: usize = 32;
+/// The algorithms for RSA keys.
+pub(crate) const RSA_ALGORITHMS: [Algorithm; 6] = [
+    Algorithm::RS256,
+    Algorithm::RS384,
+    Algorithm::RS512,
+    Algorithm::PS256,
+    Algorithm::PS384,
+    Algorithm::PS512,
+];
 
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: signer,
@@ -38,9 +44,43 @@ pub(crate) fn install() {
     let _other = RING.install_default();
 }
 
+/// The algorithm with this name, if it is supported. ES512 is not, because `ring` lacks its curve.
+pub(crate) fn parse_algorithm(name: &str) -> Option<Algorithm> {
+    match name {
+        "HS384" | "HS512" => None,
+        // The name of RFC 9864.
+        "Ed25519" => Some(Algorithm::EdDSA),
+        _ => name.parse().ok(),
+    }
+}
+
+/// How an algorithm for RSA signs, and how it verifies.
+fn rsa_scheme(
+    algorithm: Algorithm,
+) -> errors::Result<(&'static dyn RsaEncoding, &'static RsaParameters)> {
+    Ok(match algorithm {
+        Algorithm::RS256 => (
+            &schemes::RSA_PKCS1_SHA256,
+            &schemes::RSA_PKCS1_2048_8192_SHA256,
+        ),
+        Algorithm::RS384 => (
+            &schemes::RSA_PKCS1_SHA384,
+            &schemes::RSA_PKCS1_2048_8192_SHA384,
+        ),
+        Algorithm::RS512 => (
+            &schemes::RSA_PKCS1_SHA512,
+            &schemes::RSA_PKCS1_2048_8192_SHA512,
+        ),
+        Algorithm::PS256 => (&schemes::RSA_PSS_SHA256, &schemes::RSA_PSS_2048_8192_SHA256),
+        Algorithm::PS384 => (&schemes::RSA_PSS_SHA384, &schemes::RSA_PSS_2048_8192_SHA384),
+        Algorithm::PS512 => (&schemes::RSA_PSS_SHA512, &schemes::RSA_PSS_2048_8192_SHA512),
+        _ => return Err(ErrorKind::UnsupportedAlgorithm.into()),
+    })
+}
+
 enum SigningKey {
     Hmac(hmac::Key),
-    Rsa(Box<ring::rsa::KeyPair>),
+    Rsa(Box<ring::rsa::KeyPair>, &'static dyn RsaEncoding),
     Ecdsa(Box<EcdsaKeyPair>),
     Ed25519(Box<Ed25519KeyPair>),
 }
@@ -54,10 +94,14 @@ fn signer(algorithm: &Algorithm, key: &EncodingKey) -> errors::Result<Box<dyn Jw
     let der = key.as_bytes();
     let key = match algorithm {
         Algorithm::HS256 => SigningKey::Hmac(hmac::Key::new(hmac::HMAC_SHA256, der)),
-        Algorithm::RS256 => SigningKey::Rsa(Box::new(rsa_key_pair(der)?)),
-        Algorithm::ES256 => SigningKey::Ecdsa(Box::new(ec_key_pair(der)?)),
+        Algorithm::ES256 | Algorithm::ES384 => {
+            SigningKey::Ecdsa(Box::new(ec_key_pair(*algorithm, der)?))
+        }
         Algorithm::EdDSA => SigningKey::Ed25519(Box::new(ed_key_pair(der)?)),
-        _ => return Err(ErrorKind::UnsupportedAlgorithm.into()),
+        _ => {
+            let (encoding, _) = rsa_scheme(*algorithm)?;
+            SigningKey::Rsa(Box::new(rsa_key_pair(der)?), encoding)
+        }
     };
     Ok(Box::new(RingSigner {
         algorithm: *algorithm,
@@ -71,9 +115,9 @@ impl Signer<Vec<u8>> for RingSigner {
         let failed = |_unspecified| signature::Error::new();
         match &self.key {
             SigningKey::Hmac(key) => Ok(hmac::sign(key, message).as_ref().to_vec()),
-            SigningKey::Rsa(key) => {
+            SigningKey::Rsa(key, encoding) => {
                 let mut signature = vec![0; key.public().modulus_len()];
-                key.sign(&RSA_PKCS1_SHA256, &random, message, &mut signature)
+                key.sign(*encoding, &random, message, &mut signature)
                     .map_err(failed)?;
                 Ok(signature)
             }
@@ -100,8 +144,8 @@ struct RingVerifier {
 fn verifier(algorithm: &Algorithm, key: &DecodingKey) -> errors::Result<Box<dyn JwtVerifier>> {
     let family = match algorithm {
         Algorithm::HS256 => AlgorithmFamily::Hmac,
-        Algorithm::RS256 => AlgorithmFamily::Rsa,
-        Algorithm::ES256 => AlgorithmFamily::Ec,
+        rsa if RSA_ALGORITHMS.contains(rsa) => AlgorithmFamily::Rsa,
+        Algorithm::ES256 | Algorithm::ES384 => AlgorithmFamily::Ec,
         Algorithm::EdDSA => AlgorithmFamily::Ed,
         _ => return Err(ErrorKind::UnsupportedAlgorithm.into()),
     };
@@ -120,23 +164,28 @@ impl Verifier<Vec<u8>> for RingVerifier {
         let public = |algorithm: &'static dyn VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(algorithm, key).verify(message, signature)
         };
+        let rsa = || match rsa_scheme(self.algorithm) {
+            Ok((_, parameters)) => Ok(parameters),
+            Err(_unsupported) => Err(signature::Error::new()),
+        };
         let verified = match (self.algorithm, self.key.kind()) {
             (Algorithm::HS256, DecodingKeyKind::SecretOrDer(secret)) => {
                 let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
                 hmac::verify(&key, message, signature)
             }
-            (Algorithm::RS256, DecodingKeyKind::SecretOrDer(der)) => {
-                public(&RSA_PKCS1_2048_8192_SHA256, der)
-            }
-            (Algorithm::RS256, DecodingKeyKind::RsaModulusExponent { n, e }) => {
-                let key = RsaPublicKeyComponents { n, e };
-                key.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature)
-            }
             (Algorithm::ES256, DecodingKeyKind::SecretOrDer(point)) => {
-                public(&ECDSA_P256_SHA256_FIXED, point)
+                public(&schemes::ECDSA_P256_SHA256_FIXED, point)
             }
-            (Algorithm::EdDSA, DecodingKeyKind::SecretOrDer(point)) => public(&ED25519, point),
-            _ => return Err(signature::Error::new()),
+            (Algorithm::ES384, DecodingKeyKind::SecretOrDer(point)) => {
+                public(&schemes::ECDSA_P384_SHA384_FIXED, point)
+            }
+            (Algorithm::EdDSA, DecodingKeyKind::SecretOrDer(point)) => {
+                public(&schemes::ED25519, point)
+            }
+            (_, DecodingKeyKind::SecretOrDer(der)) => public(rsa()?, der),
+            (_, DecodingKeyKind::RsaModulusExponent { n, e }) => {
+                RsaPublicKeyComponents { n, e }.verify(rsa()?, message, signature)
+            }
         };
         verified.map_err(|_unspecified| signature::Error::new())
     }
@@ -153,8 +202,13 @@ fn rsa_key_pair(der: &[u8]) -> errors::Result<ring::rsa::KeyPair> {
         .map_err(|rejected| ErrorKind::InvalidRsaKey(rejected.to_string()).into())
 }
 
-fn ec_key_pair(der: &[u8]) -> errors::Result<EcdsaKeyPair> {
-    EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &SystemRandom::new())
+fn ec_key_pair(algorithm: Algorithm, der: &[u8]) -> errors::Result<EcdsaKeyPair> {
+    let scheme = match algorithm {
+        Algorithm::ES256 => &schemes::ECDSA_P256_SHA256_FIXED_SIGNING,
+        Algorithm::ES384 => &schemes::ECDSA_P384_SHA384_FIXED_SIGNING,
+        _ => return Err(ErrorKind::UnsupportedAlgorithm.into()),
+    };
+    EcdsaKeyPair::from_pkcs8(scheme, der, &SystemRandom::new())
         .map_err(|_rejected| ErrorKind::InvalidEcdsaKey.into())
 }
 
@@ -168,12 +222,12 @@ fn ed_key_pair(der: &[u8]) -> errors::Result<Ed25519KeyPair> {
 pub(crate) fn public_part(algorithm: Algorithm, key: &EncodingKey) -> Option<DecodingKey> {
     let der = key.as_bytes();
     match algorithm {
-        Algorithm::RS256 => {
+        rsa if RSA_ALGORITHMS.contains(&rsa) => {
             let (n, e) = rsa_public_key(der).ok()?;
             Some(DecodingKey::from_rsa_raw_components(&n, &e))
         }
-        Algorithm::ES256 => {
-            let key = ec_key_pair(der).ok()?;
+        Algorithm::ES256 | Algorithm::ES384 => {
+            let key = ec_key_pair(algorithm, der).ok()?;
             Some(DecodingKey::from_ec_der(key.public_key().as_ref()))
         }
         Algorithm::EdDSA => {
@@ -186,7 +240,8 @@ pub(crate) fn public_part(algorithm: Algorithm, key: &EncodingKey) -> Option<Dec
 
 /// A new private key for ES256, in PKCS#8 format.
 pub(crate) fn generate_key() -> Result<Vec<u8>, ring::error::Unspecified> {
-    let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
+    let scheme = &schemes::ECDSA_P256_SHA256_FIXED_SIGNING;
+    let key = EcdsaKeyPair::generate_pkcs8(scheme, &SystemRandom::new());
     Ok(key?.as_ref().to_vec())
 }
 
@@ -217,13 +272,15 @@ fn ec_public_key(
     der: &[u8],
     algorithm: Algorithm,
 ) -> errors::Result<(EllipticCurve, Vec<u8>, Vec<u8>)> {
-    if algorithm != Algorithm::ES256 {
-        return Err(ErrorKind::UnsupportedAlgorithm.into());
-    }
-    let key = ec_key_pair(der)?;
+    let key = ec_key_pair(algorithm, der)?;
+    let curve = match algorithm {
+        Algorithm::ES384 => EllipticCurve::P384,
+        _ => EllipticCurve::P256,
+    };
     // The first byte says that the point is not compressed.
-    let (x, y) = key.public_key().as_ref()[1..].split_at(P256_BYTES);
-    Ok((EllipticCurve::P256, x.to_vec(), y.to_vec()))
+    let point = &key.public_key().as_ref()[1..];
+    let (x, y) = point.split_at(point.len() / 2);
+    Ok((curve, x.to_vec(), y.to_vec()))
 }
 
 fn ed_public_key(der: &[u8], _curve: &EllipticCurve) -> errors::Result<Vec<u8>> {

@@ -94,6 +94,7 @@ TOKENS = [
     ("a scope", True, token(scope="read write")),
     ("a list of scopes", True, token(scp=["read"])),
     ("unknown claims", True, token(extra={"a": [1, 2]})),
+    ("more than 8 KiB", True, token(padding="x" * 9000)),
     ("not before now", True, token(nbf=NOW)),
     ("expired within the tolerance", True, token(exp=NOW - 5)),
     ("a fraction in the expiry", True, token(exp=NOW + 600.5)),
@@ -133,7 +134,6 @@ TOKENS = [
     ("four parts", False, token() + ".e30"),
     ("a space inside", False, token().replace(".", ". ", 1)),
     ("no claims", False, hand_made({"alg": "HS256", "kid": "HS256"}, [], SECRET.encode())),
-    ("too long", False, token(padding="x" * 9000)),
     ("not a token", False, "hello"),
     ("empty", False, ""),
 ]

@@ -1,23 +1,16 @@
-//! [`RemoteKeys`]: the keys that an issuer publishes at a URL (JWKS).
+//! [`RemoteKeys`]: keeps the published keys of an issuer up to date.
 
 use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
-use http::Uri;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_rustls::HttpsConnectorBuilder;
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
-use jsonwebtoken::jwk::Jwk;
-use serde::Deserialize;
 use tokio::{
     sync::Mutex,
     time::{Instant, sleep, timeout},
 };
-use tokio_rustls::rustls::crypto::ring;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
+use super::KeySource;
 use crate::{authenticator::now, settings::Key};
 
 /// The time between two reads of the keys.
@@ -31,11 +24,6 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Time limit of a read.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The largest response that is read.
-const RESPONSE_BYTES_MAX: usize = 1 << 20;
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The keys at a URL, read in the background. They stay in use while the URL cannot be read.
 pub(crate) struct RemoteKeys {
@@ -52,22 +40,16 @@ pub(crate) struct PublishedKeys {
 }
 
 struct Shared {
-    url: Uri,
+    source: KeySource,
     published: ArcSwap<PublishedKeys>,
     /// When the last read ended, and whether it succeeded. Locked during a read.
     last_read: Mutex<Option<(Instant, bool)>>,
 }
 
-/// A key set. Keys of unknown kinds are skipped, not refused.
-#[derive(Deserialize)]
-struct KeySet {
-    keys: Vec<serde_json::Value>,
-}
-
 impl RemoteKeys {
     /// Starts reading the keys.
-    pub(crate) fn new(url: Uri) -> Self {
-        let shared = Arc::new(Shared::new(url));
+    pub(crate) fn new(source: KeySource) -> Self {
+        let shared = Arc::new(Shared::new(source));
         let refresher = shared.clone();
         let refresher = tokio::spawn(async move {
             loop {
@@ -84,8 +66,8 @@ impl RemoteKeys {
         }
     }
 
-    pub(crate) fn url(&self) -> &Uri {
-        &self.shared.url
+    pub(crate) fn source(&self) -> &KeySource {
+        &self.shared.source
     }
 
     pub(crate) fn published(&self) -> Arc<PublishedKeys> {
@@ -104,8 +86,8 @@ impl RemoteKeys {
 #[cfg(test)]
 impl RemoteKeys {
     /// Keys that are never read again.
-    pub(crate) fn fixed(url: Uri, published: PublishedKeys) -> Self {
-        let shared = Shared::new(url);
+    pub(crate) fn fixed(source: KeySource, published: PublishedKeys) -> Self {
+        let shared = Shared::new(source);
         shared.published.store(Arc::new(published));
         Self {
             shared: Arc::new(shared),
@@ -115,9 +97,9 @@ impl RemoteKeys {
 }
 
 impl Shared {
-    fn new(url: Uri) -> Self {
+    fn new(source: KeySource) -> Self {
         Self {
-            url,
+            source,
             published: ArcSwap::default(),
             last_read: Mutex::new(None),
         }
@@ -135,7 +117,7 @@ impl Shared {
                 return is_current;
             }
         }
-        let read = timeout(READ_TIMEOUT, read(&self.url)).await;
+        let read = timeout(READ_TIMEOUT, self.source.read()).await;
         let is_current = match read.unwrap_or_else(|_late| Err("no answer".into())) {
             Ok(keys) => {
                 let read_at = now();
@@ -144,37 +126,12 @@ impl Shared {
                 true
             }
             Err(error) => {
-                warn!(url = %self.url, error, "cannot read the keys of an issuer; the previous keys stay in use");
+                warn!(url = %self.source.url(), error, "cannot read the keys of an issuer; the previous keys stay in use");
                 false
             }
         };
         *last_read = Some((Instant::now(), is_current));
         is_current
-    }
-}
-
-async fn read(url: &Uri) -> Result<Vec<Key>, BoxError> {
-    let connector = HttpsConnectorBuilder::new()
-        .with_provider_and_native_roots(ring::default_provider())?
-        .https_or_http()
-        .enable_http1()
-        .build();
-    let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(connector);
-    let response = client.get(url.clone()).await?;
-    if !response.status().is_success() {
-        return Err(format!("the status is {}", response.status()).into());
-    }
-    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
-    let body = body.collect().await?.to_bytes();
-    let set: KeySet = serde_json::from_slice(&body)?;
-    let keys = set.keys.into_iter().filter_map(|key| {
-        let key: Jwk = serde_json::from_value(key).ok()?;
-        Key::from_jwk(&key)
-    });
-    let keys: Vec<Key> = keys.collect();
-    match keys.is_empty() {
-        true => Err("the key set has no key for RS256, ES256 or EdDSA".into()),
-        false => Ok(keys),
     }
 }
 
@@ -198,7 +155,7 @@ mod tests {
                 counted.fetch_add(1, Relaxed);
             }
         });
-        let shared = Shared::new(url.parse().unwrap());
+        let shared = Shared::new(KeySource::key_set(&url).unwrap());
         for _ in 0..3 {
             assert!(!shared.refresh().await);
         }

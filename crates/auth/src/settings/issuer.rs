@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use http::Uri;
 use serde::{Deserialize, Deserializer};
 
 use super::{Key, invalid, value};
+use crate::remote_keys::KeySource;
 
 /// A party whose tokens are accepted.
 #[derive(Clone, Debug)]
@@ -16,49 +16,83 @@ pub(crate) struct Issuer {
     pub(crate) audience: Vec<String>,
     pub(crate) keys: Vec<Key>,
     /// Where the issuer publishes its keys.
-    pub(crate) jwks_url: Option<Uri>,
+    pub(crate) key_source: Option<KeySource>,
+    pub(crate) claim_names: ClaimNames,
+}
+
+/// The claims that the tokens of an issuer have in place of the usual ones.
+#[derive(Clone, Debug)]
+pub(crate) struct ClaimNames {
+    pub(crate) audience: Option<String>,
+    pub(crate) subject: Option<String>,
+    /// Empty if the usual claims have the scopes.
+    pub(crate) scopes: Vec<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(
     rename_all = "kebab-case",
     deny_unknown_fields,
-    expecting = "a table with `issuer`, `audience`, and `keys` or `jwks-url`"
+    expecting = "a table with `issuer` and `audience`"
 )]
 struct Fields {
     issuer: String,
-    #[serde(deserialize_with = "audience")]
-    audience: OneOrMany,
+    #[serde(deserialize_with = "names")]
+    audience: Vec<String>,
     #[serde(default)]
     keys: Vec<Key>,
     jwks_url: Option<String>,
-}
-
-fn audience<'de, D: Deserializer<'de>>(from: D) -> Result<OneOrMany, D::Error> {
-    value(from, "a name, or a list of names")
+    #[serde(default, deserialize_with = "claim_name")]
+    audience_claim: Option<String>,
+    #[serde(default, deserialize_with = "claim_name")]
+    subject_claim: Option<String>,
+    #[serde(default, deserialize_with = "claim_names")]
+    scope_claims: Vec<String>,
 }
 
 /// A string or a list of strings.
 #[derive(Deserialize)]
 #[serde(untagged)]
-pub(crate) enum OneOrMany {
+enum OneOrMany {
     One(String),
     Many(Vec<String>),
 }
 
-impl From<OneOrMany> for Vec<String> {
-    fn from(values: OneOrMany) -> Self {
-        match values {
-            OneOrMany::One(value) => vec![value],
-            OneOrMany::Many(values) => values,
-        }
+fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    Ok(match value(from, "a name, or a list of names")? {
+        OneOrMany::One(name) => vec![name],
+        OneOrMany::Many(names) => names,
+    })
+}
+
+fn claim_name<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    let expected = "the name of a claim";
+    let name: String = value(from, expected)?;
+    match is_claim_name(&name) {
+        true => Ok(Some(name)),
+        false => Err(invalid(expected)),
     }
+}
+
+fn claim_names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let names = names(from)?;
+    match !names.is_empty() && names.iter().all(|name| is_claim_name(name)) {
+        true => Ok(names),
+        false => Err(invalid(
+            "the name of a claim, or a list such as [scp, roles]",
+        )),
+    }
+}
+
+/// A comma indicates a list without its brackets, which would never match a claim.
+fn is_claim_name(name: &str) -> bool {
+    !name.is_empty() && name.trim() == name && !name.contains(',')
 }
 
 impl<'de> Deserialize<'de> for Issuer {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let fields = Fields::deserialize(from)?;
-        let audience: Vec<String> = fields.audience.into();
+        let audience = fields.audience;
         if fields.issuer.is_empty() || audience.is_empty() || audience.contains(&String::new()) {
             return Err(invalid("an issuer and an audience that are not empty"));
         }
@@ -66,22 +100,28 @@ impl<'de> Deserialize<'de> for Issuer {
         if !fields.keys.iter().all(|key| ids.insert(&key.id)) {
             return Err(invalid("keys with different ids"));
         }
-        let is_web = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https"));
-        let jwks_url = match fields.jwks_url {
-            Some(text) => match text.parse::<Uri>().ok().filter(is_web) {
-                Some(url) => Some(url),
-                None => return Err(invalid("a URL such as https://host/jwks.json")),
-            },
+        let key_source = match &fields.jwks_url {
+            Some(url) => {
+                let source = KeySource::key_set(url);
+                Some(source.ok_or_else(|| invalid("a URL such as https://host/jwks.json"))?)
+            }
+            None if fields.keys.is_empty() => {
+                let expected =
+                    "keys or a jwks-url, or an issuer that is a URL, for OpenID discovery";
+                Some(KeySource::discovery(&fields.issuer).ok_or_else(|| invalid(expected))?)
+            }
             None => None,
         };
-        if fields.keys.is_empty() && jwks_url.is_none() {
-            return Err(invalid("keys or a jwks-url"));
-        }
         Ok(Self {
             name: fields.issuer,
             audience,
             keys: fields.keys,
-            jwks_url,
+            key_source,
+            claim_names: ClaimNames {
+                audience: fields.audience_claim,
+                subject: fields.subject_claim,
+                scopes: fields.scope_claims,
+            },
         })
     }
 }

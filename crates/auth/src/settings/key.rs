@@ -6,7 +6,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, jwk::Jwk};
 use serde::{Deserialize, Deserializer};
 
 use super::invalid;
-use crate::signatures;
+use crate::signatures::{self, parse_algorithm};
 
 /// The shortest secret for HS256, in bytes: the length of the hash, as RFC 7518 requires.
 const SECRET_BYTES_MIN: usize = 32;
@@ -54,25 +54,30 @@ impl Key {
     pub(crate) fn new(id: String, algorithm: &str, key: &str) -> Result<Self, &'static str> {
         signatures::install();
         let key = catena_text::trim(key).as_bytes();
-        let algorithm = match algorithm {
-            "HS256" => Algorithm::HS256,
-            "RS256" => Algorithm::RS256,
-            "ES256" => Algorithm::ES256,
-            "EdDSA" => Algorithm::EdDSA,
-            _ => return Err("one of the algorithms HS256, RS256, ES256 and EdDSA"),
-        };
+        let algorithm = parse_algorithm(algorithm).ok_or(match algorithm {
+            "ES512" => "another algorithm, because ES512 (the curve P-521) is not supported",
+            _ => "one of the algorithms HS256, RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and EdDSA",
+        })?;
         if algorithm == Algorithm::HS256 {
             return Self::from_secret(id, key);
+        }
+        if contains(key, b"ENCRYPTED PRIVATE KEY-----") || contains(key, b"Proc-Type:") {
+            return Err("a key that is not encrypted: remove the passphrase with `openssl pkey`");
         }
         let is_private = key.starts_with(b"-----BEGIN") && contains(key, b"PRIVATE KEY-----");
         let (verifying, signing) = match is_private {
             true => {
                 let (verifying, signing) = private_key(algorithm, key).ok_or(match algorithm {
-                    Algorithm::RS256 => "an RSA private key of at least 2048 bits, in PEM format",
                     Algorithm::ES256 => {
                         "a private key on the curve P-256, as `openssl pkcs8 -topk8 -nocrypt` writes it"
                     }
-                    _ => "an Ed25519 private key, as `openssl genpkey -algorithm ed25519` writes it",
+                    Algorithm::ES384 => {
+                        "a private key on the curve P-384, as `openssl pkcs8 -topk8 -nocrypt` writes it"
+                    }
+                    Algorithm::EdDSA => {
+                        "an Ed25519 private key, as `openssl genpkey -algorithm ed25519` writes it"
+                    }
+                    _ => "an RSA private key of at least 2048 bits, in PEM format",
                 })?;
                 (verifying, Some(signing))
             }
@@ -102,29 +107,6 @@ impl Key {
         })
     }
 
-    /// A key from a set that another party has published. `None` if the key cannot be used here.
-    pub(crate) fn from_jwk(jwk: &Jwk) -> Option<Self> {
-        signatures::install();
-        let verifying = DecodingKey::from_jwk(jwk).ok()?;
-        let algorithm = match verifying.family() {
-            jsonwebtoken::AlgorithmFamily::Rsa => Algorithm::RS256,
-            jsonwebtoken::AlgorithmFamily::Ec => Algorithm::ES256,
-            jsonwebtoken::AlgorithmFamily::Ed => Algorithm::EdDSA,
-            // Everybody who can read the secret could sign tokens.
-            jsonwebtoken::AlgorithmFamily::Hmac => return None,
-        };
-        let declared = jwk.common.key_algorithm;
-        if declared.is_some_and(|declared| declared != algorithm.into()) {
-            return None;
-        }
-        Some(Self {
-            id: jwk.common.key_id.clone().unwrap_or_default(),
-            algorithm,
-            verifying,
-            signing: None,
-        })
-    }
-
     /// The public key, for publication. `None` for a secret.
     pub(crate) fn to_jwk(&self) -> Option<Jwk> {
         if self.algorithm == Algorithm::HS256 {
@@ -143,9 +125,9 @@ fn contains(text: &[u8], part: &[u8]) -> bool {
 
 fn private_key(algorithm: Algorithm, pem: &[u8]) -> Option<(DecodingKey, EncodingKey)> {
     let signing = match algorithm {
-        Algorithm::RS256 => EncodingKey::from_rsa_pem(pem),
-        Algorithm::ES256 => EncodingKey::from_ec_pem(pem),
-        _ => EncodingKey::from_ed_pem(pem),
+        Algorithm::ES256 | Algorithm::ES384 => EncodingKey::from_ec_pem(pem),
+        Algorithm::EdDSA => EncodingKey::from_ed_pem(pem),
+        _ => EncodingKey::from_rsa_pem(pem),
     };
     let signing = signing.ok()?;
     let verifying = signatures::public_part(algorithm, &signing)?;
@@ -153,10 +135,15 @@ fn private_key(algorithm: Algorithm, pem: &[u8]) -> Option<(DecodingKey, Encodin
 }
 
 fn public_key(algorithm: Algorithm, pem: &[u8]) -> Option<DecodingKey> {
-    let key = match algorithm {
-        Algorithm::RS256 => DecodingKey::from_rsa_pem(pem),
-        Algorithm::ES256 => DecodingKey::from_ec_pem(pem),
-        _ => DecodingKey::from_ed_pem(pem),
+    // The length of a point tells its curve: a first byte, and two coordinates.
+    let point = |bytes: usize| {
+        let key = DecodingKey::from_ec_pem(pem).ok()?;
+        (key.try_get_as_bytes().ok()?.len() == 1 + 2 * bytes).then_some(key)
     };
-    key.ok()
+    match algorithm {
+        Algorithm::ES256 => point(32),
+        Algorithm::ES384 => point(48),
+        Algorithm::EdDSA => DecodingKey::from_ed_pem(pem).ok(),
+        _ => DecodingKey::from_rsa_pem(pem).ok(),
+    }
 }

@@ -9,13 +9,16 @@
 //!       audience: shop                       # claim `aud`; a list accepts several
 //!       keys:
 //!         - id: "2026-12"                    # header `kid`
-//!           algorithm: ES256                 # HS256, RS256, ES256 or EdDSA
+//!           algorithm: ES256                 # or HS256, RS256, PS256, ES384, EdDSA, …
 //!           key: |                           # PEM; for HS256 a secret of at least 32 bytes
 //!             -----BEGIN PRIVATE KEY-----
 //!             …
 //!     - issuer: https://accounts.example.com
 //!       audience: shop
 //!       jwks-url: https://accounts.example.com/.well-known/jwks.json
+//!     - issuer: https://id.example.com/realms/shop   # without keys: OpenID discovery
+//!       audience: shop
+//!       scope-claims: [realm_access.roles]   # also `audience-claim` and `subject-claim`
 //!   access:                                  # the rule with the most specific path applies
 //!     - { path: "/news/{*rest}", public: true }
 //!     - { path: "/users/{id}", methods: [DELETE], scopes: [admin] }
@@ -33,7 +36,7 @@ mod login;
 mod public;
 mod template;
 
-pub(crate) use issuer::{Issuer, OneOrMany};
+pub(crate) use issuer::{ClaimNames, Issuer};
 pub(crate) use key::Key;
 pub(crate) use login::LoginSettings;
 use serde::{Deserialize, Deserializer, de::Unexpected};

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use simple_asn1::{ASN1Block, BigInt, BigUint, oid, to_der};
 
 use super::{AuthSettings, Issuer, Key};
+use crate::{remote_keys::KeySource, signatures::RSA_ALGORITHMS};
 
 impl AuthSettings {
     /// A settings file that accepts the same tokens and has the same access rules, but has no private
@@ -41,13 +42,24 @@ impl AuthSettings {
 fn public_issuer(issuer: &Issuer, jwks_url: Option<&str>) -> Result<Value> {
     let keys: Vec<_> = issuer.keys.iter().map(public_key).collect::<Result<_>>()?;
     let mut table = json!({"issuer": issuer.name, "audience": issuer.audience});
-    match (&issuer.jwks_url, jwks_url) {
+    match (&issuer.key_source, jwks_url) {
         (None, Some(url)) => table["jwks-url"] = json!(url),
         (None, None) => table["keys"] = json!(keys),
-        (Some(url), _) => {
+        (Some(KeySource::Discovery { .. }), _) => {}
+        (Some(KeySource::KeySet(url)), _) => {
             table["jwks-url"] = json!(url.to_string());
             table["keys"] = json!(keys);
         }
+    }
+    let names = &issuer.claim_names;
+    if let Some(name) = &names.audience {
+        table["audience-claim"] = json!(name);
+    }
+    if let Some(name) = &names.subject {
+        table["subject-claim"] = json!(name);
+    }
+    if !names.scopes.is_empty() {
+        table["scope-claims"] = json!(names.scopes);
     }
     Ok(table)
 }
@@ -58,10 +70,16 @@ fn public_key(key: &Key) -> Result<Value> {
     let id = |id| ASN1Block::ObjectIdentifier(0, id);
     let integer = |bytes| ASN1Block::Integer(0, BigInt::from(BigUint::from_bytes_be(bytes)));
     let algorithm = match key.algorithm {
-        Algorithm::RS256 => vec![id(oid!(1, 2, 840, 113_549, 1, 1, 1)), ASN1Block::Null(0)],
+        rsa if RSA_ALGORITHMS.contains(&rsa) => {
+            vec![id(oid!(1, 2, 840, 113_549, 1, 1, 1)), ASN1Block::Null(0)]
+        }
         Algorithm::ES256 => vec![
             id(oid!(1, 2, 840, 10_045, 2, 1)),
             id(oid!(1, 2, 840, 10_045, 3, 1, 7)),
+        ],
+        Algorithm::ES384 => vec![
+            id(oid!(1, 2, 840, 10_045, 2, 1)),
+            id(oid!(1, 3, 132, 0, 34)),
         ],
         Algorithm::EdDSA => vec![id(oid!(1, 3, 101, 112))],
         _ => {
@@ -92,7 +110,7 @@ fn refusal(message: &str) -> Error {
 mod tests {
     use std::time::Duration;
 
-    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
+    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
 
     use super::*;
     use crate::{authenticator::now, token::verify};
@@ -112,7 +130,11 @@ mod tests {
 
     #[test]
     fn public_settings_verify_tokens_and_cannot_sign_them() {
-        for (name, algorithm) in [("ES256", &PKCS_ECDSA_P256_SHA256), ("EdDSA", &PKCS_ED25519)] {
+        for (name, algorithm) in [
+            ("ES256", &PKCS_ECDSA_P256_SHA256),
+            ("ES384", &PKCS_ECDSA_P384_SHA384),
+            ("EdDSA", &PKCS_ED25519),
+        ] {
             let key = KeyPair::generate_for(algorithm).unwrap().serialize_pem();
             let private = settings(&["one"], name, &key);
             let file = private.public_file(None).unwrap();
@@ -135,7 +157,7 @@ mod tests {
         let url = "https://shop.example.com/.well-known/jwks.json";
         let one = settings(&["one"], "ES256", &key);
         let public = read(&one.public_file(Some(url)).unwrap());
-        assert_eq!(public.issuers[0].jwks_url, url.parse().ok());
+        assert_eq!(public.issuers[0].key_source, KeySource::key_set(url));
         assert!(public.issuers[0].keys.is_empty());
         assert!(one.public_file(Some("shop.example.com")).is_err());
         let two = settings(&["one", "two"], "ES256", &key);

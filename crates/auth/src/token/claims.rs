@@ -1,9 +1,14 @@
 //! The header and the claims of a token.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde::{Deserialize, de};
+use serde_json::{Map, Value};
 
-use super::verify::parse;
-use crate::{revocations::RevocationId, settings::OneOrMany};
+use super::{InvalidToken, verify::parse};
+use crate::{revocations::RevocationId, settings::ClaimNames};
+
+/// The names that issuers have for the scopes of OAuth 2. Spaces separate the scopes in these
+/// claims. In other claims they do not, so that a role "not admin" does not grant `admin`.
+pub(super) const OAUTH_SCOPE_CLAIMS: [&str; 3] = ["scope", "scp", "scopes"];
 
 /// The header. Fields that contain a key or its URL, such as `jwk`, `jku` and `x5u`, are ignored:
 /// only keys from the settings are trusted.
@@ -16,46 +21,97 @@ pub(super) struct Header {
     pub(super) crit: Option<de::IgnoredAny>,
 }
 
-/// The claims. A missing or mistyped claim that is required makes the token invalid.
-#[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+/// The claims. Times are in seconds since 1970. A claim that is `null` counts as missing.
+#[derive(Debug)]
 pub(crate) struct Claims {
     pub(crate) iss: String,
-    #[serde(deserialize_with = "one_or_many")]
-    pub(crate) aud: Vec<String>,
-    pub(crate) sub: String,
-    #[serde(deserialize_with = "seconds")]
     pub(crate) exp: i64,
-    #[serde(
-        default,
-        deserialize_with = "optional_seconds",
-        skip_serializing_if = "Option::is_none"
-    )]
     pub(crate) nbf: Option<i64>,
-    #[serde(
-        default,
-        deserialize_with = "optional_seconds",
-        skip_serializing_if = "Option::is_none"
-    )]
     pub(crate) iat: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) jti: Option<String>,
     /// The session that the token belongs to.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sid: Option<String>,
-    #[serde(default)]
-    pub(crate) scope: Scopes,
-    /// Other names of `scope`. Some issuers use two names in the same token.
-    #[serde(default, skip_serializing)]
-    pub(super) scp: Scopes,
-    #[serde(default, skip_serializing)]
-    pub(super) scopes: Scopes,
+    /// All claims, for those whose names depend on the issuer.
+    all: Map<String, Value>,
 }
 
 impl Claims {
+    /// Fails if a claim that has the same name for all issuers is missing or has the wrong type.
+    pub(super) fn new(all: Map<String, Value>) -> Result<Self, InvalidToken> {
+        Ok(Self {
+            iss: text(&all, "iss")?.ok_or_else(|| missing("iss"))?,
+            exp: seconds(&all, "exp")?.ok_or_else(|| missing("exp"))?,
+            nbf: seconds(&all, "nbf")?,
+            iat: seconds(&all, "iat")?,
+            jti: text(&all, "jti")?,
+            sid: text(&all, "sid")?,
+            all,
+        })
+    }
+
     /// Reads the claims of a token without checking its signature.
     pub(crate) fn unverified(token: &str) -> Option<Self> {
         let mut parts = token.split('.');
-        parse(parts.nth(1)?)
+        Self::new(parse(parts.nth(1)?)?).ok()
+    }
+
+    /// Checks that the token is meant for one of the `accepted` audiences.
+    pub(super) fn check_audience(
+        &self,
+        names: &ClaimNames,
+        accepted: &[String],
+    ) -> Result<(), InvalidToken> {
+        let has = |name| find(&self.all, name).is_some();
+        let name = match &names.audience {
+            Some(name) => name.as_str(),
+            // Access tokens of Cognito have no `aud`.
+            None if !has("aud") && has("client_id") => "client_id",
+            None => "aud",
+        };
+        let audience = texts(&self.all, name)?;
+        if audience.is_empty() {
+            return Err(missing(name));
+        }
+        match accepted
+            .iter()
+            .any(|accepted| audience.contains(&accepted.as_str()))
+        {
+            true => Ok(()),
+            false => Err(InvalidToken::not_accepted(name, &audience.join(", "))),
+        }
+    }
+
+    /// Whom the token stands for.
+    pub(super) fn subject(&self, names: &ClaimNames) -> Result<String, InvalidToken> {
+        let name = names.subject.as_deref().unwrap_or("sub");
+        let subject = text(&self.all, name)?.filter(|subject| !subject.is_empty());
+        subject.ok_or_else(|| missing(name))
+    }
+
+    /// The scopes in all claims that the settings name, or else in the first of the usual claims
+    /// that has any.
+    pub(super) fn scopes(&self, names: &ClaimNames) -> Result<Vec<String>, InvalidToken> {
+        let mut scopes = Vec::new();
+        for name in &names.scopes {
+            scopes.extend(self.scopes_in(name)?);
+        }
+        for name in OAUTH_SCOPE_CLAIMS {
+            if names.scopes.is_empty() && scopes.is_empty() {
+                scopes = self.scopes_in(name)?;
+            }
+        }
+        Ok(scopes)
+    }
+
+    fn scopes_in(&self, name: &str) -> Result<Vec<String>, InvalidToken> {
+        let texts = texts(&self.all, name)?.into_iter();
+        Ok(match OAUTH_SCOPE_CLAIMS.contains(&name) {
+            true => texts
+                .flat_map(str::split_whitespace)
+                .map(str::to_owned)
+                .collect(),
+            false => texts.map(str::to_owned).collect(),
+        })
     }
 
     /// The id that revokes this token.
@@ -73,48 +129,50 @@ impl Claims {
     }
 }
 
-/// Scopes: separated by spaces as in OAuth 2, or a list as some issuers write them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Scopes(pub(crate) Vec<String>);
+/// The claim with this name. A dot is either a part of a name, as in `https://example.com/roles`,
+/// or leads into an object, as in `realm_access.roles`.
+fn find<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+    let nested = || {
+        name.match_indices('.')
+            .find_map(|(dot, _)| find(claims.get(&name[..dot])?.as_object()?, &name[dot + 1..]))
+    };
+    claims
+        .get(name)
+        .filter(|value| !value.is_null())
+        .or_else(nested)
+}
 
-impl Scopes {
-    /// These scopes, or `others` if there are none.
-    pub(super) fn or(self, others: Self) -> Self {
-        match self.0.is_empty() {
-            true => others,
-            false => self,
-        }
+fn text(claims: &Map<String, Value>, name: &str) -> Result<Option<String>, InvalidToken> {
+    match find(claims, name) {
+        None => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text.clone())),
+        Some(_) => Err(InvalidToken::claim(name, "is not a string")),
     }
 }
 
-impl<'de> Deserialize<'de> for Scopes {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let texts = one_or_many(from)?;
-        let scopes = texts.iter().flat_map(|text| text.split_whitespace());
-        Ok(Self(scopes.map(str::to_owned).collect()))
+/// A string or a list of strings. Empty if the claim is missing.
+fn texts<'a>(claims: &'a Map<String, Value>, name: &str) -> Result<Vec<&'a str>, InvalidToken> {
+    let texts = match find(claims, name) {
+        None => Some(Vec::new()),
+        Some(Value::Array(values)) => values.iter().map(Value::as_str).collect(),
+        Some(value) => value.as_str().map(|text| vec![text]),
+    };
+    texts.ok_or_else(|| InvalidToken::claim(name, "is neither a string nor a list of strings"))
+}
+
+/// A time, possibly with a fraction, which is dropped.
+fn seconds(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, InvalidToken> {
+    match find(claims, name).map(Value::as_f64) {
+        None => Ok(None),
+        // Larger numbers are not times. `as` would saturate.
+        Some(Some(number)) if (0.0..1e12).contains(&number) => Ok(Some(number as i64)),
+        Some(_) => Err(InvalidToken::claim(
+            name,
+            "is not a number of seconds since 1970",
+        )),
     }
 }
 
-impl Serialize for Scopes {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&self.0.join(" "))
-    }
-}
-
-fn one_or_many<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
-    OneOrMany::deserialize(from).map(Into::into)
-}
-
-/// A time in seconds since 1970, possibly with a fraction, which is dropped.
-fn seconds<'de, D: Deserializer<'de>>(from: D) -> Result<i64, D::Error> {
-    let number = f64::deserialize(from)?;
-    // Larger numbers are not times. `as` would saturate.
-    match (0.0..1e12).contains(&number) {
-        true => Ok(number as i64),
-        false => Err(de::Error::custom("expected seconds since 1970")),
-    }
-}
-
-fn optional_seconds<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
-    seconds(from).map(Some)
+fn missing(name: &str) -> InvalidToken {
+    InvalidToken::claim(name, "is missing or empty")
 }

@@ -1,8 +1,10 @@
 //! Tokens: signing and verifying them.
 
 mod claims;
+mod invalid;
 mod sign;
 mod verify;
 
-pub(crate) use claims::{Claims, Scopes};
-pub(crate) use verify::{InvalidToken, LEEWAY_SECS, check_claims, verify};
+pub(crate) use claims::Claims;
+pub(crate) use invalid::{InvalidToken, excerpt};
+pub(crate) use verify::{LEEWAY_SECS, check_claims, verify};

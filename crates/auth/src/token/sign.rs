@@ -6,13 +6,17 @@ use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use catena_middleware::{Error, Result};
 use jsonwebtoken::Header;
 use rand::RngCore;
+use serde_json::{Value, json};
 
-use super::{Claims, Scopes, verify::TOKEN_BYTES_MAX};
-use crate::{AuthSettings, authenticator::now};
+use super::claims::OAUTH_SCOPE_CLAIMS;
+use crate::{AuthSettings, authenticator::now, settings::Issuer};
+
+/// The longest token that is signed. Many servers and proxies refuse longer headers.
+const TOKEN_BYTES_MAX: usize = 8 << 10;
 
 impl AuthSettings {
     /// Signs a token for a program that does not log in, such as one that reads `/metrics`. Fails if
-    /// the token would be refused, because it has no subject or is too long.
+    /// the token has no subject, or would be longer than 8 KiB.
     pub fn sign(&self, subject: &str, scopes: &[String], ttl: Duration) -> Result<String> {
         self.sign_for_session(subject, scopes, ttl, None)
     }
@@ -36,27 +40,46 @@ impl AuthSettings {
         let ttl = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         let mut id = [0; 16];
         rand::rng().fill_bytes(&mut id);
-        let claims = Claims {
-            iss: issuer.name.clone(),
-            aud: issuer.audience.clone(),
-            sub: subject.to_owned(),
-            exp: now.saturating_add(ttl),
-            nbf: None,
-            iat: Some(now),
-            jti: Some(BASE64_URL_SAFE_NO_PAD.encode(id)),
-            sid: session,
-            scope: Scopes(scopes.to_vec()),
-            scp: Scopes::default(),
-            scopes: Scopes::default(),
-        };
+        let mut claims = json!({
+            "iss": issuer.name,
+            "aud": issuer.audience,
+            "sub": subject,
+            "exp": now.saturating_add(ttl),
+            "iat": now,
+            "jti": BASE64_URL_SAFE_NO_PAD.encode(id),
+        });
+        if let Some(session) = session {
+            claims["sid"] = json!(session);
+        }
+        write_named_claims(&mut claims, issuer, subject, scopes);
         let mut header = Header::new(key.algorithm);
         header.kid = Some(key.id.clone());
         let token = jsonwebtoken::encode(&header, &claims, signing).map_err(Error::internal)?;
         match token.len() {
             ..=TOKEN_BYTES_MAX => Ok(token),
             bytes => Err(unusable(format!(
-                "the token would have {bytes} bytes, but gateways accept at most {TOKEN_BYTES_MAX}: use fewer or shorter scopes"
+                "the token would have {bytes} bytes, but can have at most {TOKEN_BYTES_MAX}: use fewer or shorter scopes"
             ))),
         }
+    }
+}
+
+/// Adds the claims whose names depend on the issuer.
+fn write_named_claims(claims: &mut Value, issuer: &Issuer, subject: &str, scopes: &[String]) {
+    let names = &issuer.claim_names;
+    if let Some(name) = &names.audience {
+        claims[name] = json!(issuer.audience);
+    }
+    if let Some(name) = &names.subject {
+        claims[name] = json!(subject);
+    }
+    // A list is preferred, because it keeps a name with spaces in one piece.
+    let mut names = names.scopes.iter().map(String::as_str);
+    match names
+        .clone()
+        .find(|name| !OAUTH_SCOPE_CLAIMS.contains(name))
+    {
+        Some(name) => claims[name] = json!(scopes),
+        None => claims[names.next().unwrap_or("scope")] = json!(scopes.join(" ")),
     }
 }

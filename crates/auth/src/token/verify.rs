@@ -4,39 +4,21 @@
 //! nor a public key that is used as an HMAC secret can pass.
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use jsonwebtoken::Algorithm;
 use serde::de::DeserializeOwned;
 
-use super::{Claims, claims::Header};
+use super::{Claims, InvalidToken, claims::Header, excerpt};
 use crate::{
     Identity,
     identity::VerifiedClaims,
     settings::{Issuer, Key},
+    signatures::parse_algorithm,
 };
-
-/// The longest token.
-pub(super) const TOKEN_BYTES_MAX: usize = 8 << 10;
 
 /// The tolerated difference between the clocks of two machines, in seconds.
 pub(crate) const LEEWAY_SECS: i64 = 30;
 
 /// The values of the header `typ` for access tokens: RFC 7519 and RFC 9068.
-const TYPES: [&str; 3] = ["jwt", "at+jwt", "application/at+jwt"];
-
-/// Why a token is refused. The text is only logged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum InvalidToken {
-    #[error("the token is malformed: {0}")]
-    Malformed(&'static str),
-    #[error("the issuer has no known key that matches the token")]
-    UnknownKey,
-    #[error("the signature is wrong")]
-    Signature,
-    #[error("the claim {0} is not accepted")]
-    Claim(&'static str),
-    #[error("the token has expired")]
-    Expired,
-}
+const TYPES: [&str; 4] = ["jwt", "application/jwt", "at+jwt", "application/at+jwt"];
 
 /// Verifies a token. `keys` are all trusted keys, each with its issuer, and `now` is the time in
 /// seconds since 1970.
@@ -45,9 +27,6 @@ pub(crate) fn verify<'a>(
     keys: impl Iterator<Item = (&'a Issuer, &'a Key)>,
     now: i64,
 ) -> Result<Identity, InvalidToken> {
-    if token.len() > TOKEN_BYTES_MAX {
-        return Err(InvalidToken::Malformed("it is too long"));
-    }
     let (message, signature) = token
         .rsplit_once('.')
         .ok_or(InvalidToken::Malformed("it does not have three parts"))?;
@@ -63,11 +42,11 @@ pub(crate) fn verify<'a>(
     if !header.typ.as_ref().is_none_or(is_access_token) {
         return Err(InvalidToken::Malformed("it is not an access token"));
     }
-    let algorithm: Algorithm = header
-        .alg
-        .parse()
-        .map_err(|_unknown| InvalidToken::UnknownKey)?;
-    let claims: Claims = parse(claims).ok_or(InvalidToken::Malformed("its claims are invalid"))?;
+    let algorithm = parse_algorithm(&header.alg);
+    let algorithm = algorithm.ok_or_else(|| InvalidToken::Algorithm(excerpt(&header.alg)))?;
+    let claims =
+        parse(claims).ok_or(InvalidToken::Malformed("its claims are not a JSON object"))?;
+    let claims = Claims::new(claims)?;
     let mut refused = InvalidToken::UnknownKey;
     for (issuer, key) in keys {
         let is_named = header.kid.as_ref().is_none_or(|id| *id == key.id);
@@ -89,10 +68,10 @@ pub(crate) fn verify<'a>(
             continue;
         }
         // The settings can list an issuer several times, with different audiences.
-        if has_audience(&claims, issuer) {
-            return check_claims(claims, issuer, now);
+        match claims.check_audience(&issuer.claim_names, &issuer.audience) {
+            Ok(()) => return check_claims(claims, issuer, now),
+            Err(invalid) => refused = invalid,
         }
-        refused = InvalidToken::Claim("aud");
     }
     Err(refused)
 }
@@ -103,38 +82,28 @@ pub(super) fn parse<T: DeserializeOwned>(part: &str) -> Option<T> {
     serde_json::from_slice(&json).ok()
 }
 
-/// Whether the token is meant for one of the audiences that are accepted for the issuer.
-fn has_audience(claims: &Claims, issuer: &Issuer) -> bool {
-    claims.aud.iter().any(|name| issuer.audience.contains(name))
-}
-
 /// Checks the claims of a token that the issuer has signed.
 pub(crate) fn check_claims(
     claims: Claims,
     issuer: &Issuer,
     now: i64,
 ) -> Result<Identity, InvalidToken> {
-    if !has_audience(&claims, issuer) {
-        return Err(InvalidToken::Claim("aud"));
-    }
-    if claims.sub.is_empty() {
-        return Err(InvalidToken::Claim("sub"));
-    }
+    claims.check_audience(&issuer.claim_names, &issuer.audience)?;
     if claims.exp + LEEWAY_SECS <= now {
         return Err(InvalidToken::Expired);
     }
     for (name, begins) in [("nbf", claims.nbf), ("iat", claims.iat)] {
         if begins.is_some_and(|begins| begins > now + LEEWAY_SECS) {
-            return Err(InvalidToken::Claim(name));
+            return Err(InvalidToken::claim(name, "is in the future"));
         }
     }
     Ok(Identity::new(VerifiedClaims {
         token_revocation_id: claims.token_revocation_id(),
         session_revocation_id: claims.session_revocation_id(),
-        issuer: claims.iss,
-        subject: claims.sub,
-        scopes: claims.scope.or(claims.scp).or(claims.scopes).0,
+        subject: claims.subject(&issuer.claim_names)?,
+        scopes: claims.scopes(&issuer.claim_names)?,
         expires: claims.exp + LEEWAY_SECS,
+        issuer: claims.iss,
     }))
 }
 
@@ -182,7 +151,7 @@ mod tests {
             for name in names {
                 claims[name] = json!("read write");
             }
-            let claims = serde_json::from_value(claims).unwrap();
+            let claims = Claims::new(serde_json::from_value(claims).unwrap()).unwrap();
             let identity = check_claims(claims, &settings.issuers[0], now()).unwrap();
             assert_eq!(identity.scopes(), ["read", "write"], "{names:?}");
         }
@@ -197,7 +166,7 @@ mod tests {
         let keys = || issuers.iter().map(|issuer| (issuer, &issuer.keys[0]));
         assert_eq!(verify(&token, keys(), now()).unwrap().subject(), "ann");
         let refused = verify(&token, keys().take(1), now());
-        assert_eq!(refused, Err(InvalidToken::Claim("aud")));
+        assert_eq!(refused, Err(InvalidToken::not_accepted("aud", "shop")));
     }
 
     #[test]
