@@ -80,6 +80,31 @@ pub fn grpcurl() -> Result<PathBuf, MissingProgram> {
     built.map_err(|error| MissingProgram::new("grpcurl", error))
 }
 
+/// Returns the program that runs a gRPC service (`service ADDRESS`) or grpc-gateway in front of it
+/// (`gateway ADDRESS SERVICE_ADDRESS`), building it if necessary. `tests/peers/grpc-gateway/echo.proto`
+/// describes the service.
+pub fn grpc_gateway() -> Result<PathBuf, MissingProgram> {
+    let module = peers_dir().join("grpc-gateway");
+    let built = pin(&module).and_then(|mut pin| {
+        pin.extend(fs::read(module.join("echo.proto"))?);
+        install_once("grpc-gateway", &pin, |dir| {
+            let go = |command: &str| {
+                let mut go = Command::new("go");
+                // The generators then share compiled packages with the program.
+                go.env("GOFLAGS", "-trimpath -buildvcs=false");
+                go.current_dir(&module).arg(command);
+                go
+            };
+            run_install_command(go("generate"), "go")?;
+            let mut build = go("build");
+            build.arg("-o").arg(dir.join("grpc-gateway"));
+            run_install_command(build, "go")
+        })
+    });
+    let dir = built.map_err(|error| MissingProgram::new("grpc-gateway", error))?;
+    Ok(dir.join("grpc-gateway"))
+}
+
 /// The checksums of a Go module's dependencies and all its sources, up to one folder deep.
 fn pin(module: &Path) -> io::Result<Vec<u8>> {
     let mut sources = files_with_extension(module, "go")?;

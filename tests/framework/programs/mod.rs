@@ -9,6 +9,7 @@
 //! | kratos, grpc naming | built from the Go module `tests/peers/registry` | go |
 //! | go-zero | built from the Go module `tests/peers/go-zero` | go |
 //! | grpcurl 1.9.3 | built from the Go module `tests/peers/grpcurl` | go |
+//! | grpc-gateway 2.29.0 | built from the Go module `tests/peers/grpc-gateway` | go |
 //! | programs in `tests/peers/python` | packages of PyPI | python3 with pip |
 //!
 //! Each is installed once, into `target/peers/<name>`; a lock file serialises concurrent test
@@ -25,7 +26,7 @@ mod tool;
 
 pub use cargo::cargo;
 pub use etcd::{Programs, Release};
-pub use go::{RegistryLibrary, grpcurl};
+pub use go::{RegistryLibrary, grpc_gateway, grpcurl};
 pub use install::{MissingProgram, install_once, peers_dir, run_install_command, target_dir};
 pub(crate) use install::{install_time, installing};
 pub use nginx::Nginx;
