@@ -12,7 +12,7 @@ use prost_reflect::{DescriptorPool, MethodDescriptor};
 
 use super::{
     fields::{find, resolve},
-    http_rule::{self, HttpRule, InvalidPath},
+    schema::http_rule::{self, HttpRule, InvalidPath},
 };
 use crate::routes::TABLE;
 

@@ -12,12 +12,12 @@
 //!
 //! | you want to know | look at |
 //! |---|---|
-//! | which fields body, query and path set | `request.rs`, `fields.rs` |
-//! | the JSON of responses | `response.rs` |
-//! | how streams are sent to the client | `event_stream.rs`, `websocket.rs` |
-//! | when descriptors are read | `method_cache.rs`, `reflection.rs` |
-//! | which descriptor sets are valid | `descriptor_set.rs` |
-//! | how the annotations `google.api.http` are used | `http_rule.rs`, `path_template.rs` |
+//! | which fields body, query and path set | `request/` |
+//! | the JSON of responses | `response/format.rs` |
+//! | how streams are sent to the client | `response/event_stream.rs`, `websocket.rs` |
+//! | when descriptors are read | `schema/method_cache.rs`, `schema/reflection.rs` |
+//! | which descriptor sets are valid | `schema/descriptor_set.rs` |
+//! | how the annotations `google.api.http` are used | `schema/http_rule.rs`, `schema/path_template.rs` |
 //! | how built-in services declare their routes | `annotated.rs` |
 //!
 //! Calls carry the deadline, trace, language and authorization of the request, as all calls to
@@ -26,18 +26,9 @@
 pub(crate) mod annotated;
 mod client;
 mod codec;
-mod descriptor_pool;
-mod descriptor_set;
-mod editions;
-mod event_stream;
-pub(crate) mod fields;
-mod http_rule;
-mod method_cache;
-mod methods;
-mod path_template;
-mod reflection;
 mod request;
 mod response;
+mod schema;
 #[cfg(test)]
 mod tests;
 mod transcoded_service;
@@ -48,10 +39,11 @@ use catena_middleware::error::Reason;
 use serde::Deserialize;
 
 pub(crate) use annotated::{AnnotatedMatch, AnnotatedRoute, AnnotatedRoutes};
-pub use descriptor_set::DescriptorSets;
-pub(crate) use event_stream::accepts_events;
-use http_rule::Bodies;
+pub(crate) use request::fields;
 pub(crate) use response::HTTP_BODY;
+pub(crate) use response::event_stream::accepts_events;
+pub use schema::descriptor_set::DescriptorSets;
+use schema::http_rule::Bodies;
 pub use transcoder::Transcoder;
 
 /// The service does not have the method, or the gateway cannot find out.

@@ -12,8 +12,11 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use super::{
-    Bodies, WEBSOCKET_REQUIRED, client, event_stream, http_rule::method_name,
-    method_cache::MethodCache, request::RequestFields, response::ResponseFormat,
+    Bodies, WEBSOCKET_REQUIRED, client,
+    request::RequestFields,
+    response::ResponseFormat,
+    response::event_stream,
+    schema::{http_rule::method_name, method_cache::MethodCache},
     websocket::WebSocketTranscoder,
 };
 use crate::{

@@ -21,7 +21,7 @@ use catena_registry::channel::Channel;
 use http::{HeaderMap, HeaderValue, Request, header};
 
 use super::{
-    AnnotatedMatch, Bodies, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, methods::Methods,
+    AnnotatedMatch, Bodies, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, schema::methods::Methods,
     transcoded_service::TranscodedService,
 };
 

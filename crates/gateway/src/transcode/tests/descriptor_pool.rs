@@ -7,7 +7,7 @@ use prost_reflect::{
 use serde_json::{Value, json};
 
 use super::descriptors::FILES;
-use crate::transcode::{descriptor_pool::with_files, http_rule, methods::Methods};
+use crate::transcode::schema::{descriptor_pool::with_files, http_rule, methods::Methods};
 
 /// Reads files that are written in the JSON format of `FileDescriptorProto`.
 fn pool(files: Value) -> Result<DescriptorPool, String> {

@@ -23,7 +23,7 @@ use tracing::{
 };
 
 use super::{
-    super::method_cache::MethodCache,
+    super::schema::method_cache::MethodCache,
     server::{Reflection, start},
 };
 

@@ -3,31 +3,28 @@
 use http::Method;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 
-use super::{
-    Bodies,
-    http_rule::{self, HttpRule},
-};
+use super::http_rule::{self, Bodies, HttpRule};
 
 /// The gRPC methods of a service, and the routes that their annotations declare.
 #[derive(Debug)]
-pub(super) struct Methods {
+pub(crate) struct Methods {
     pool: DescriptorPool,
     /// The most specific paths first.
     rules: Vec<HttpRule>,
 }
 
 /// The annotation that matches a request, and the values in its path.
-pub(super) struct MatchedRule {
-    pub(super) method: MethodDescriptor,
-    pub(super) bodies: Bodies,
+pub(crate) struct MatchedRule {
+    pub(crate) method: MethodDescriptor,
+    pub(crate) bodies: Bodies,
     /// The path of the annotation, such as `/v1/orders/{id}`.
-    pub(super) path: String,
+    pub(crate) path: String,
     /// The fields in the path.
-    pub(super) parameters: Vec<(String, String)>,
+    pub(crate) parameters: Vec<(String, String)>,
 }
 
 impl Methods {
-    pub(super) fn new(pool: DescriptorPool) -> Self {
+    pub(crate) fn new(pool: DescriptorPool) -> Self {
         Self {
             rules: http_rule::read(&pool),
             pool,
@@ -35,12 +32,12 @@ impl Methods {
     }
 
     /// Whether there is no gRPC service.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.pool.services().next().is_none()
     }
 
     /// Finds a method by its name, `package.Service/Method`.
-    pub(super) fn get(&self, name: &str) -> Option<MethodDescriptor> {
+    pub(crate) fn get(&self, name: &str) -> Option<MethodDescriptor> {
         let (service, name) = name.split_once('/')?;
         let service = self.pool.get_service_by_name(service)?;
         service.methods().find(|method| method.name() == name)
@@ -48,7 +45,7 @@ impl Methods {
 
     /// Finds the annotation that matches a request. For WebSockets, the HTTP method of the
     /// annotation is ignored, because every WebSocket begins with GET.
-    pub(super) fn match_rule(
+    pub(crate) fn match_rule(
         &self,
         http_method: &Method,
         path: &str,
@@ -68,7 +65,7 @@ impl Methods {
     }
 
     /// The HTTP methods that the annotations declare for a path.
-    pub(super) fn http_methods(&self, path: &str) -> Vec<&str> {
+    pub(crate) fn http_methods(&self, path: &str) -> Vec<&str> {
         let rules = self.rules.iter();
         let rules = rules.filter(|rule| rule.path.parameters(path).is_some());
         rules.map(|rule| rule.http_method.as_str()).collect()

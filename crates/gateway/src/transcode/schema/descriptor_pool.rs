@@ -30,7 +30,7 @@ const PUBLIC_IMPORT_STEPS_MAX: usize = 10_000_000;
 
 /// Returns a copy of the pool with the files of an encoded `FileDescriptorSet`. The error says what is
 /// wrong with the files.
-pub(super) fn with_files(pool: &DescriptorPool, set: &[u8]) -> Result<DescriptorPool, String> {
+pub(crate) fn with_files(pool: &DescriptorPool, set: &[u8]) -> Result<DescriptorPool, String> {
     let added = panic::catch(|| add(pool.clone(), set));
     added.unwrap_or_else(|_panic| Err("a descriptor is malformed".to_owned()))
 }

@@ -30,10 +30,8 @@ use tonic_reflection::pb::v1::{
     server_reflection_response::MessageResponse,
 };
 
-use super::{
-    client::{self, Messages},
-    descriptor_pool::with_files,
-};
+use super::descriptor_pool::with_files;
+use crate::transcode::client::{self, Messages};
 
 /// The methods of both versions of the reflection service, whose messages are the same. Servers
 /// from 2023 and earlier have only `v1alpha`.
@@ -53,7 +51,7 @@ const BYTES_MAX: usize = 8 << 20;
 
 /// Returns the descriptors of all gRPC services that the transport reaches. Returns `None` if the
 /// server does not support reflection.
-pub(super) async fn read(transport: &Transport) -> Result<Option<DescriptorPool>, Status> {
+pub(crate) async fn read(transport: &Transport) -> Result<Option<DescriptorPool>, Status> {
     for method in METHODS {
         match read_with(transport, method).await {
             Err(status) if status.code() == Code::Unimplemented => {}

@@ -53,7 +53,7 @@ impl Features {
 }
 
 /// Translates a `FileDescriptorProto` if it has an edition. Fails if its syntax or edition is unknown.
-pub(super) fn translate(file: &mut DynamicMessage) -> Result<(), &'static str> {
+pub(crate) fn translate(file: &mut DynamicMessage) -> Result<(), &'static str> {
     match text(file, "syntax").as_str() {
         "" | "proto2" | "proto3" => return Ok(()),
         "editions" if EDITIONS.contains(&number(file, "edition")) => {}

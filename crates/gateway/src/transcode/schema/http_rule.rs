@@ -57,7 +57,7 @@ impl Default for Bodies {
 
 impl HttpRule {
     /// Whether the rule is for requests with this method.
-    pub(super) fn accepts(&self, method: &Method) -> bool {
+    pub(crate) fn accepts(&self, method: &Method) -> bool {
         match self.http_method.as_str() {
             "*" => true,
             // As in other routers, `GET` includes `HEAD`.
@@ -68,7 +68,7 @@ impl HttpRule {
 }
 
 /// Returns the valid rules of all gRPC methods, the most specific paths first.
-pub(super) fn read(descriptors: &DescriptorPool) -> Vec<HttpRule> {
+pub(crate) fn read(descriptors: &DescriptorPool) -> Vec<HttpRule> {
     let mut rules = Vec::new();
     for service in descriptors.services() {
         for method in service.methods() {
@@ -89,10 +89,10 @@ pub(super) fn read(descriptors: &DescriptorPool) -> Vec<HttpRule> {
 }
 
 /// The path of an annotation, which is not a valid template.
-pub(super) struct InvalidPath(pub(super) String);
+pub(crate) struct InvalidPath(pub(crate) String);
 
 /// Returns the rules of one gRPC method, in the order of its annotation.
-pub(super) fn of_method(method: &MethodDescriptor) -> Vec<Result<HttpRule, InvalidPath>> {
+pub(crate) fn of_method(method: &MethodDescriptor) -> Vec<Result<HttpRule, InvalidPath>> {
     let mut rules = Vec::new();
     if let Some(annotation) = method
         .parent_pool()
@@ -151,13 +151,14 @@ fn text(annotation: &DynamicMessage, field: &str) -> Option<String> {
 }
 
 /// The name of a method as in its gRPC path: `package.Service/Method`.
-pub(super) fn method_name(method: &MethodDescriptor) -> String {
+pub(crate) fn method_name(method: &MethodDescriptor) -> String {
     format!("{}/{}", method.parent_service().full_name(), method.name())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{super::tests::descriptors, *};
+    use super::*;
+    use crate::transcode::tests::descriptors;
 
     #[test]
     fn annotations_are_listed_with_their_bindings() {

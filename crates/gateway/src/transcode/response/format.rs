@@ -16,7 +16,7 @@ use prost_reflect::{
 };
 use serde::{Serialize, Serializer, ser::Error as _};
 
-use super::fields::find;
+use crate::transcode::fields::find;
 
 /// With the value `off`, a response is the message itself, without `code` and `message`.
 const ENVELOPE: &str = "x-envelope";
@@ -28,7 +28,7 @@ const OPTIONS: SerializeOptions = SerializeOptions::new().skip_default_fields(fa
 pub(crate) const HTTP_BODY: &str = "google.api.HttpBody";
 
 /// How the messages of a service are sent to the client.
-pub(super) struct ResponseFormat {
+pub(crate) struct ResponseFormat {
     message: MessageDescriptor,
     /// The field that is sent; the whole message if `None`.
     field: Option<FieldDescriptor>,
@@ -38,7 +38,7 @@ pub(super) struct ResponseFormat {
 impl ResponseFormat {
     /// `field` is the field that is sent, or empty for the whole message. `headers` are those of
     /// the request.
-    pub(super) fn new(message: MessageDescriptor, field: &str, headers: &HeaderMap) -> Self {
+    pub(crate) fn new(message: MessageDescriptor, field: &str, headers: &HeaderMap) -> Self {
         let envelope = headers.get(ENVELOPE);
         Self {
             field: find(&message, field),
@@ -48,13 +48,13 @@ impl ResponseFormat {
     }
 
     /// The response with an encoded message, as JSON.
-    pub(super) fn response(&self, encoded: Bytes) -> Result<Response<Body>> {
+    pub(crate) fn response(&self, encoded: Bytes) -> Result<Response<Body>> {
         Ok(self.json(self.decode(encoded)?))
     }
 
     /// The response of a method that returns one message. The body in a `google.api.HttpBody` is
     /// sent as it is.
-    pub(super) fn unary_response(&self, encoded: Bytes) -> Result<Response<Body>> {
+    pub(crate) fn unary_response(&self, encoded: Bytes) -> Result<Response<Body>> {
         let reply = self.decode(encoded)?;
         Ok(match reply.http_body() {
             Some(response) => response,
@@ -70,7 +70,7 @@ impl ResponseFormat {
     }
 
     /// The JSON of an encoded message, without an envelope.
-    pub(super) fn text(&self, encoded: Bytes) -> Result<String> {
+    pub(crate) fn text(&self, encoded: Bytes) -> Result<String> {
         serde_json::to_string(&self.decode(encoded)?).map_err(Error::internal)
     }
 

@@ -18,14 +18,14 @@ use crate::extract::json::{DEPTH_MAX, Value as Json};
 ///
 /// The names of fields are accepted in lowerCamelCase and as in the proto file.
 #[derive(Debug, Default)]
-pub(super) struct FieldReader {
+pub(crate) struct FieldReader {
     checker: Checker,
 }
 
 impl FieldReader {
     /// Reads a message in protobuf's JSON format. Unknown fields are ignored. `path` is the name of
     /// the message in errors; it is empty for a whole body.
-    pub(super) fn message(
+    pub(crate) fn message(
         &mut self,
         descriptor: &MessageDescriptor,
         json: Json,
@@ -53,7 +53,7 @@ impl FieldReader {
     }
 
     /// Sets a field from JSON.
-    pub(super) fn field(
+    pub(crate) fn field(
         &mut self,
         message: &mut DynamicMessage,
         field: &FieldDescriptor,
@@ -125,7 +125,7 @@ impl FieldReader {
 
     /// Sets the field at a path such as `filter.name` from text. A list can have several texts. The
     /// value for a key of a map is at `labels[key]`. Returns false if there is no such field.
-    pub(super) fn text(
+    pub(crate) fn text(
         &mut self,
         message: &mut DynamicMessage,
         path: &str,
@@ -231,7 +231,7 @@ impl FieldReader {
     }
 
     /// Fails with all violations, if there are any.
-    pub(super) fn finish(self) -> Result<()> {
+    pub(crate) fn finish(self) -> Result<()> {
         self.checker.finish()
     }
 }

@@ -35,7 +35,7 @@ struct Field {
 
 impl PathTemplate {
     /// Parses a template. `None` if it is invalid.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (path, verb) = match text.rsplit_once(':') {
             Some((path, verb)) if !verb.contains(['/', '}']) => (path, Some(verb.to_owned())),
             Some(_) | None => (text, None),
@@ -72,7 +72,7 @@ impl PathTemplate {
     }
 
     /// The fields in a path, decoded. `None` if the path does not match.
-    pub(super) fn parameters(&self, path: &str) -> Option<Vec<(String, String)>> {
+    pub(crate) fn parameters(&self, path: &str) -> Option<Vec<(String, String)>> {
         let path = match &self.verb {
             Some(verb) => path.strip_suffix(verb.as_str())?.strip_suffix(':')?,
             None => path,
@@ -101,12 +101,12 @@ impl PathTemplate {
 
     /// The key for sorting templates, so that the first one that matches a path is the most
     /// specific.
-    pub(super) fn priority(&self) -> impl Ord + use<> {
+    pub(crate) fn priority(&self) -> impl Ord + use<> {
         (self.verb.is_none(), self.segments.clone())
     }
 
     /// Templates that match the same paths have the same shape.
-    pub(super) fn shape(&self) -> impl Eq {
+    pub(crate) fn shape(&self) -> impl Eq {
         (&self.segments, &self.verb)
     }
 
@@ -116,7 +116,7 @@ impl PathTemplate {
     }
 
     /// A pattern that matches all paths of the template. With a verb, it also matches others.
-    pub(super) fn pattern(&self) -> Option<PathPattern> {
+    pub(crate) fn pattern(&self) -> Option<PathPattern> {
         let with_verb = self.verb.as_ref().map(|_| self.segments.len() - 1);
         let segments = self.segments.iter().enumerate();
         let segments = segments.map(|(index, segment)| match segment {

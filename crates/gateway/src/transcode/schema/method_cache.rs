@@ -23,7 +23,7 @@ const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(5);
 const NEXT_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads the gRPC methods of a service by reflection, and keeps them in memory.
-pub(super) struct MethodCache {
+pub(crate) struct MethodCache {
     /// The name of the service, for the log.
     service: String,
     transport: Transport,
@@ -43,7 +43,7 @@ struct CachedMethods {
 }
 
 impl MethodCache {
-    pub(super) fn new(
+    pub(crate) fn new(
         service: &str,
         transport: Transport,
         instances: impl Fn() -> u64 + Send + Sync + 'static,
@@ -58,7 +58,7 @@ impl MethodCache {
     }
 
     /// Returns the cached methods. Reads them again if the instances of the service have changed.
-    pub(super) async fn get(&self) -> Result<Arc<Methods>> {
+    pub(crate) async fn get(&self) -> Result<Arc<Methods>> {
         let Some(cached) = self.last_read() else {
             return self.refresh().await;
         };
@@ -73,7 +73,7 @@ impl MethodCache {
     }
 
     /// Reads the methods again. This is for requests whose method is not in the cache.
-    pub(super) async fn refresh(&self) -> Result<Arc<Methods>> {
+    pub(crate) async fn refresh(&self) -> Result<Arc<Methods>> {
         // Without this limit, requests for a service that does not respond would wait for the
         // failed reads of all requests before them.
         let reading = timeout(FIRST_READ_TIMEOUT, self.reading.lock()).await;

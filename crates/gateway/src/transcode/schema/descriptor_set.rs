@@ -39,7 +39,7 @@ struct DescriptorSet(Arc<Methods>);
 
 impl DescriptorSets {
     /// The methods of a service, if it has a descriptor set.
-    pub(super) fn get(&self, service: &str) -> Option<Arc<Methods>> {
+    pub(crate) fn get(&self, service: &str) -> Option<Arc<Methods>> {
         let DescriptorSet(methods) = self.sets.get(service)?;
         Some(methods.clone())
     }
@@ -97,7 +97,8 @@ fn missing_import<'a>(set: &'a FileDescriptorSet, known: &DescriptorPool) -> Opt
 mod tests {
     use serde_json::json;
 
-    use super::{super::tests::descriptors::FILES, *};
+    use super::*;
+    use crate::transcode::tests::descriptors::FILES;
 
     #[test]
     fn methods_and_annotations_are_read() {

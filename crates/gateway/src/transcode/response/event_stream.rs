@@ -21,8 +21,11 @@ use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{client::Messages, response::ResponseFormat};
-use crate::long_requests::{KEEP_ALIVE, UNBUFFERED};
+use super::ResponseFormat;
+use crate::{
+    long_requests::{KEEP_ALIVE, UNBUFFERED},
+    transcode::client::Messages,
+};
 
 /// The content type of server-sent events.
 const EVENTS: &str = "text/event-stream";
@@ -38,7 +41,7 @@ pub(crate) fn accepts_events(headers: &HeaderMap) -> bool {
 }
 
 /// Sends the messages of a service until the client leaves or `closing` is cancelled.
-pub(super) async fn respond(
+pub(crate) async fn respond(
     mut messages: Messages,
     format: ResponseFormat,
     as_events: bool,

@@ -11,7 +11,7 @@ use crate::extract::{json, parse_pairs};
 
 /// Creates messages from the body, the query and the path of a request. The path takes precedence
 /// over the query, and the query over the body.
-pub(super) struct RequestFields {
+pub(crate) struct RequestFields {
     message: MessageDescriptor,
     /// The field that the body sets: `*` for the whole message, empty for none.
     body: String,
@@ -23,7 +23,7 @@ pub(super) struct RequestFields {
 
 impl RequestFields {
     /// `query` is still encoded, and `parameters` are decoded.
-    pub(super) fn new(
+    pub(crate) fn new(
         message: MessageDescriptor,
         body: &str,
         query: &str,
@@ -42,7 +42,7 @@ impl RequestFields {
     }
 
     /// The encoded message for a body. The error names all invalid fields.
-    pub(super) fn message(&self, body: &[u8]) -> Result<Bytes> {
+    pub(crate) fn message(&self, body: &[u8]) -> Result<Bytes> {
         let mut reader = FieldReader::default();
         let mut message = self.body(&mut reader, body)?;
         for (name, values) in &self.query {
@@ -86,7 +86,8 @@ mod tests {
     use catena_middleware::reasons;
     use serde_json::{Value, json};
 
-    use super::{super::tests::descriptors, *};
+    use super::*;
+    use crate::transcode::tests::descriptors;
 
     /// The message for a request, as JSON.
     fn message(body_field: &str, body: &str, query: &str, path: &[(&str, &str)]) -> Result<Value> {
