@@ -4,6 +4,8 @@ use std::{
     borrow::Cow, collections::BTreeMap, error::Error as StdError, fmt, sync::Arc, time::Duration,
 };
 
+use http::HeaderMap;
+
 use super::{Reason, reasons};
 use crate::{language::Language, validate::Violation};
 
@@ -22,6 +24,10 @@ pub(super) struct Parts {
     pub(super) metadata: BTreeMap<String, String>,
     pub(super) violations: Vec<Violation>,
     pub(super) retry_after: Option<Duration>,
+    /// Further headers of the HTTP response.
+    pub(super) headers: HeaderMap,
+    /// A JSON array with the details of a gRPC status that the other fields do not represent.
+    pub(super) grpc_details: Option<String>,
     pub(super) source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
@@ -48,6 +54,8 @@ impl Error {
             metadata: BTreeMap::new(),
             violations: Vec::new(),
             retry_after: None,
+            headers: HeaderMap::new(),
+            grpc_details: None,
             source: None,
         }))
     }
@@ -89,6 +97,22 @@ impl Error {
     #[must_use]
     pub fn with_retry_after(mut self, after: Duration) -> Self {
         self.0.retry_after = Some(after);
+        self
+    }
+
+    /// Adds headers to the HTTP response.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_headers(mut self, headers: HeaderMap) -> Self {
+        self.0.headers.extend(headers);
+        self
+    }
+
+    /// Sets the key `grpc_details` of the HTTP response. `json` must be a JSON array.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_grpc_details(mut self, json: String) -> Self {
+        self.0.grpc_details = Some(json);
         self
     }
 

@@ -34,7 +34,7 @@ pub struct ErrorBody<'a> {
 
 /// Also records reason and causes for the log line of the request.
 impl IntoResponse for Error {
-    fn into_response(self) -> Response {
+    fn into_response(mut self) -> Response {
         let context = RequestContext::current();
         let body = ErrorBody {
             code: self.code(),
@@ -47,11 +47,17 @@ impl IntoResponse for Error {
                 .unwrap_or_default(),
             details: self.violations(),
         };
-        let body = serde_json::to_vec(&body).expect("strings and numbers can be serialised");
+        let mut body = serde_json::to_vec(&body).expect("strings and numbers can be serialised");
+        if let Some(details) = &self.0.grpc_details {
+            // The key takes the place of the closing brace.
+            body.pop();
+            body.extend_from_slice(format!(r#","grpc_details":{details}}}"#).as_bytes());
+        }
         let mut response = Response::new(Body::from(body));
         *response.status_mut() =
             StatusCode::from_u16(self.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let headers = response.headers_mut();
+        *headers = std::mem::take(&mut self.0.headers);
         headers.insert(
             header::CONTENT_TYPE,
             HeaderValue::from_static("application/json"),

@@ -8,7 +8,7 @@
 use std::{collections::HashMap, error::Error as StdError, sync::Arc};
 
 use tonic::{Code, Status, metadata::MetadataMap};
-use tonic_types::{ErrorDetails, FieldViolation, StatusExt};
+use tonic_types::{ErrorDetail, ErrorDetails, ErrorInfo, FieldViolation, StatusExt};
 
 use super::{Error, Reason, reasons, table};
 use crate::validate::Violation;
@@ -76,34 +76,34 @@ impl From<Status> for Error {
         if let Some(error) = from_source(&status) {
             return error;
         }
-        let details = status.get_error_details();
-        let Some(info) = details.error_info().filter(|info| !info.reason.is_empty()) else {
-            return without_reason(status);
+        let (mut info, mut violations, mut retry_after) = (None, Vec::new(), None);
+        for detail in status.get_error_details_vec() {
+            match detail {
+                ErrorDetail::ErrorInfo(found) if !found.reason.is_empty() => info = Some(found),
+                ErrorDetail::BadRequest(bad) => violations.extend(bad.field_violations),
+                ErrorDetail::RetryInfo(retry) => retry_after = retry.retry_delay,
+                _ => {}
+            }
+        }
+        let mut error = match info {
+            Some(info) => with_reason(&status, info),
+            None => without_reason(status),
         };
-        let mut error = Error::new(
-            table::http_from_grpc(status.code()),
-            info.reason.clone(),
-            status.message().to_owned(),
-        );
-        error.0.metadata = info.metadata.clone().into_iter().collect();
-        let exact = error.0.metadata.remove(HTTP_STATUS);
-        if let Some(code) = exact
-            .and_then(|code| code.parse().ok())
-            .filter(is_http_error)
-        {
-            error.0.code = code;
-        }
-        if let Some(bad) = details.bad_request() {
-            error.0.violations = bad
-                .field_violations
-                .iter()
-                .cloned()
-                .map(from_field_violation)
-                .collect();
-        }
-        error.0.retry_after = details.retry_info().and_then(|info| info.retry_delay);
+        error.0.violations = violations.into_iter().map(from_field_violation).collect();
+        error.0.retry_after = retry_after;
         error
     }
+}
+
+/// Converts a status whose details have a reason.
+fn with_reason(status: &Status, info: ErrorInfo) -> Error {
+    let code = table::http_from_grpc(status.code());
+    let mut error = Error::new(code, info.reason, status.message().to_owned());
+    error.0.metadata = info.metadata.into_iter().collect();
+    let exact = error.0.metadata.remove(HTTP_STATUS);
+    let exact = exact.and_then(|code| code.parse().ok());
+    error.0.code = exact.filter(is_http_error).unwrap_or(code);
+    error
 }
 
 fn is_http_error(code: &u16) -> bool {
