@@ -498,6 +498,12 @@ impl Steps {
             }
             return Ok(None);
         }
+        if content::is_postponed(request) {
+            if !has_listed_origin {
+                origin::admit_forwarded(request)?;
+            }
+            return Ok(None);
+        }
         let path = request.uri().path();
         let accepts_forms = forms.is_some_and(|forms| path.starts_with(forms));
         if !has_listed_origin {

@@ -8,6 +8,7 @@ use axum::{Router, body::Body};
 use catena_app::App;
 use catena_middleware::{
     RequestContext,
+    admit::content,
     chain::{FindRules, RouteRules},
     error::{Error, Result, reasons},
     protocol::Protocol,
@@ -129,6 +130,9 @@ impl Routing {
         }
         route.keep_encoding_if_needed(request);
         let rules = route.rules();
+        if !rules.is_forwarded {
+            content::postpone(request);
+        }
         request
             .extensions_mut()
             .insert(FoundRoute::Configured(route));
@@ -142,6 +146,7 @@ impl Routing {
         }
         let found = FoundRoute::Annotated(found, self.transcoder.clone());
         request.extensions_mut().insert(found);
+        content::postpone(request);
         Some(RouteRules {
             timeout: None,
             body_bytes_max: None,

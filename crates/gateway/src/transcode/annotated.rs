@@ -11,7 +11,9 @@ use http::Request;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 
 use super::{
-    fields::{find, resolve},
+    binding::Binding,
+    fields::resolve,
+    schema::any_types::AnyTypes,
     schema::http_rule::{self, HttpRule, InvalidPath},
 };
 use crate::routes::TABLE;
@@ -23,6 +25,7 @@ pub(crate) struct AnnotatedRoute {
     pub(crate) service: String,
     pub(crate) rule: HttpRule,
     pub(crate) method: MethodDescriptor,
+    pub(crate) binding: Arc<Binding>,
     /// The path, as it is shown in logs and metrics.
     pub(crate) label: Arc<str>,
 }
@@ -67,6 +70,7 @@ fn read(
     let mut pool = DescriptorPool::global();
     let decoded = pool.decode_file_descriptor_set(descriptors);
     decoded.map_err(|error| format!("invalid gRPC descriptors: {error}"))?;
+    let types = Arc::new(AnyTypes::new(pool.clone()));
     let mut routes = Vec::new();
     for name in grpc_services {
         let found = pool.get_service_by_name(name);
@@ -75,8 +79,8 @@ fn read(
             for rule in http_rule::of_method(&method) {
                 let rule =
                     rule.map_err(|InvalidPath(path)| format!("{path:?} is not a valid path"));
-                let route =
-                    rule.and_then(|rule| AnnotatedRoute::new(service, rule, method.clone()));
+                let route = rule
+                    .and_then(|rule| AnnotatedRoute::new(service, rule, method.clone(), &types));
                 let name = http_rule::method_name(&method);
                 routes.push(route.map_err(|error| format!("the annotation of {name}: {error}"))?);
             }
@@ -87,19 +91,18 @@ fn read(
 
 impl AnnotatedRoute {
     /// Fails if the rule names a field that does not exist, or would hide a route of the gateway.
-    fn new(service: &str, rule: HttpRule, method: MethodDescriptor) -> Result<Self, String> {
-        let (input, output) = (method.input(), method.output());
-        let missing = |message: &str, field: &str| format!("{message} has no field {field:?}");
+    fn new(
+        service: &str,
+        rule: HttpRule,
+        method: MethodDescriptor,
+        types: &Arc<AnyTypes>,
+    ) -> Result<Self, String> {
+        let input = method.input();
         let is_missing = |name: &&str| resolve(&input, name).is_none();
         if let Some(field) = rule.path.field_names().find(is_missing) {
-            return Err(missing(input.full_name(), field));
+            return Err(format!("{} has no field {field:?}", input.full_name()));
         }
-        let bodies = &rule.bodies;
-        for (message, field) in [(input, &bodies.request), (output, &bodies.response)] {
-            if !["", "*"].contains(&field.as_str()) && find(&message, field).is_none() {
-                return Err(missing(message.full_name(), field));
-            }
-        }
+        let binding = Binding::new(method.clone(), Some(&rule.bodies), types.clone())?;
         let mut own_paths = TABLE.iter().map(|route| route.path);
         if let Some(own) = own_paths.find(|own| rule.path.parameters(own).is_some()) {
             return Err(format!("{} would hide the gateway's {own}", rule.path));
@@ -107,6 +110,7 @@ impl AnnotatedRoute {
         Ok(Self {
             service: service.to_owned(),
             label: rule.path.to_string().into(),
+            binding: Arc::new(binding),
             rule,
             method,
         })

@@ -13,19 +13,22 @@
 //! | you want to know | look at |
 //! |---|---|
 //! | which fields body, query and path set | `request/` |
-//! | the JSON of responses | `response/format.rs` |
-//! | how streams are sent to the client | `response/event_stream.rs`, `websocket.rs` |
+//! | the JSON of responses and errors | `response/format.rs` |
+//! | which headers become metadata, and the reverse | `metadata.rs` |
+//! | how the types in `Any` are found | `schema/any_types.rs` |
+//! | how streams are sent to the client | `response/event_stream.rs`, `response/download.rs`, `websocket.rs` |
 //! | when descriptors are read | `schema/method_cache.rs`, `schema/reflection.rs` |
 //! | which descriptor sets are valid | `schema/descriptor_set.rs` |
-//! | how the annotations `google.api.http` are used | `schema/http_rule.rs`, `schema/path_template.rs` |
+//! | how the annotations `google.api.http` are used | `binding.rs`, `schema/http_rule.rs`, `schema/path_template.rs` |
 //! | how built-in services declare their routes | `annotated.rs` |
 //!
 //! Calls carry the deadline, trace, language and authorization of the request, as all calls to
-//! other services do, and its idempotency key. So the time limit of a route also ends its streams.
+//! other services do. So the time limit of a route also ends its streams.
 
 pub(crate) mod annotated;
+mod binding;
 mod client;
-mod codec;
+mod metadata;
 mod request;
 mod response;
 mod schema;
@@ -39,11 +42,9 @@ use catena_middleware::error::Reason;
 use serde::Deserialize;
 
 pub(crate) use annotated::{AnnotatedMatch, AnnotatedRoute, AnnotatedRoutes};
-pub(crate) use request::fields;
-pub(crate) use response::HTTP_BODY;
 pub(crate) use response::event_stream::accepts_events;
 pub use schema::descriptor_set::DescriptorSets;
-use schema::http_rule::Bodies;
+pub(crate) use schema::fields;
 pub use transcoder::Transcoder;
 
 /// The service does not have the method, or the gateway cannot find out.

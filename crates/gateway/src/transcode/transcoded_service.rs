@@ -1,33 +1,36 @@
 //! [`TranscodedService`]: a gRPC service that is called with JSON.
 
+use std::sync::Arc;
+
 use axum::{body::Body, extract::FromRequestParts, response::Response};
+use bytes::Bytes;
 use catena_middleware::{
     Transport,
-    admit::body,
+    admit::{body, content},
     error::{Error, Result},
 };
-use http::{HeaderMap, Request, uri::PathAndQuery};
-use prost_reflect::MethodDescriptor;
+use http::{Request, request::Parts};
 use tokio_util::sync::CancellationToken;
-use tower::ServiceExt;
 
 use super::{
-    Bodies, WEBSOCKET_REQUIRED, client,
+    WEBSOCKET_REQUIRED,
+    binding::Binding,
+    client::Call,
+    metadata,
     request::RequestFields,
-    response::ResponseFormat,
-    response::event_stream,
-    schema::{http_rule::method_name, method_cache::MethodCache},
-    websocket::WebSocketTranscoder,
+    response::{ResponseFormat, download, event_stream},
+    schema::method_cache::MethodCache,
+    websocket::{self, WebSocketTranscoder},
 };
 use crate::{
-    idempotency, long_requests,
+    long_requests,
     relay::{self, GrpcStream},
     websocket::Upgrade,
 };
 
 /// A gRPC service that is called with JSON.
 pub(super) struct TranscodedService {
-    transport: Transport,
+    transport: Arc<Transport>,
     pub(super) methods: MethodCache,
     /// Ends the streams when it is cancelled.
     closing: CancellationToken,
@@ -44,72 +47,74 @@ impl TranscodedService {
     ) -> Self {
         Self {
             methods: MethodCache::new(service, transport.clone(), instances),
-            transport,
+            transport: Arc::new(transport),
             closing,
         }
     }
 
     /// Calls a method, and responds with its result. `parameters` are the decoded parameters of the
-    /// path.
+    /// path. The futures for streams are boxed, because they are large and rare.
     pub(super) async fn call(
         &self,
-        method: &MethodDescriptor,
-        bodies: &Bodies,
+        binding: &Arc<Binding>,
         parameters: &[(String, String)],
         request: Request<Body>,
     ) -> Result<Response> {
-        let (mut parts, body) = request.into_parts();
-        let format = ResponseFormat::new(method.output(), &bodies.response, &parts.headers);
-        let query = parts.uri.query().unwrap_or_default();
-        let (transport, path) = (self.transport_for(&parts.headers), grpc_path(method)?);
-        let closing = self.closing.clone();
-        if method.is_client_streaming() {
-            let fields = RequestFields::new(method.input(), "*", query, parameters)?;
-            let upgrade = Upgrade::from_request_parts(&mut parts, &()).await?;
-            let upgrade = upgrade.0.ok_or_else(|| Error::of(&WEBSOCKET_REQUIRED))?;
-            let permit = long_requests::acquire_permit()?;
-            let (sender, input) = relay::request_stream();
-            let stream = GrpcStream {
-                sender,
-                messages: client::begin_stream(transport, path, input),
-            };
-            let conversation = WebSocketTranscoder { fields, format };
-            return Ok(relay::respond(
-                upgrade,
-                conversation,
-                stream,
-                closing,
-                permit,
-            ));
+        let (head, body) = request.into_parts();
+        let format = ResponseFormat::new(binding.clone(), self.transport.clone(), &head.headers);
+        let fields = RequestFields::new(binding.clone(), &head, parameters)?;
+        if binding.method.is_client_streaming() {
+            return Box::pin(self.open_websocket(head, fields, format)).await;
         }
-        let fields = RequestFields::new(method.input(), &bodies.request, query, parameters)?;
-        let message = fields.message(&body::read(body).await?)?;
-        if method.is_server_streaming() {
-            let permit = long_requests::acquire_permit()?;
-            let as_events = event_stream::accepts_events(&parts.headers);
-            let messages = client::server_stream(transport, path, message);
-            return event_stream::respond(messages, format, as_events, closing, permit).await;
+        let body = match http_body::Body::is_end_stream(&body) {
+            true => Bytes::new(),
+            false => body::read(body).await?,
+        };
+        if !body.is_empty() {
+            content::admit_postponed(&head, binding.takes_http_body)?;
         }
-        format.unary_response(client::call(transport, path, message).await?)
+        let metadata = metadata::of_request(&head)?;
+        let message = binding
+            .types
+            .convert(&self.transport, |types| fields.message(&body, types));
+        let message = message.await?;
+        if !binding.method.is_server_streaming() {
+            let call = Call::unary(&self.transport, &binding.path, metadata, &message);
+            return format.respond(call).await;
+        }
+        let (closing, permit) = (self.closing.clone(), long_requests::acquire_permit()?);
+        let call = Call::with_message(&self.transport, &binding.path, metadata, &message);
+        if binding.returns_http_body {
+            return Box::pin(download::respond(call, format, closing, permit)).await;
+        }
+        let as_events = event_stream::accepts_events(&head.headers);
+        Box::pin(event_stream::respond(
+            call, format, as_events, closing, permit,
+        ))
+        .await
     }
 
-    /// The transport for the call of a request with these headers. If they have an idempotency key,
-    /// the call has it too, so that the service can recognise a repeated request.
-    fn transport_for(&self, headers: &HeaderMap) -> Transport {
-        let transport = self.transport.clone();
-        let Some(key) = headers.get(idempotency::HEADER).cloned() else {
-            return transport;
-        };
-        let add_key = move |mut request: Request<tonic::body::Body>| {
-            let headers = request.headers_mut();
-            headers.insert(idempotency::HEADER, key.clone());
-            request
-        };
-        Transport::new(transport.map_request(add_key))
+    async fn open_websocket(
+        &self,
+        mut head: Parts,
+        fields: RequestFields,
+        format: ResponseFormat,
+    ) -> Result<Response> {
+        let metadata = metadata::of_request(&head)?;
+        let upgrade = Upgrade::from_request_parts(&mut head, &()).await?;
+        let upgrade = upgrade.0.ok_or_else(|| Error::of(&WEBSOCKET_REQUIRED))?;
+        let permit = long_requests::acquire_permit()?;
+        let (sender, input) = relay::request_stream();
+        let call = Call::with_stream(&self.transport, &fields.binding().path, metadata, input);
+        let messages = websocket::to_json(call.begin(), format);
+        let stream = GrpcStream { sender, messages };
+        let (conversation, closing) = (WebSocketTranscoder { fields }, self.closing.clone());
+        Ok(relay::respond(
+            upgrade,
+            conversation,
+            stream,
+            closing,
+            permit,
+        ))
     }
-}
-
-fn grpc_path(method: &MethodDescriptor) -> Result<PathAndQuery> {
-    let path = format!("/{}", method_name(method));
-    PathAndQuery::try_from(path).map_err(Error::internal)
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     hash::{DefaultHasher, Hash, Hasher},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use arc_swap::ArcSwap;
@@ -21,7 +21,7 @@ use catena_registry::channel::Channel;
 use http::{HeaderMap, HeaderValue, Request, header};
 
 use super::{
-    AnnotatedMatch, Bodies, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, schema::methods::Methods,
+    AnnotatedMatch, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, schema::methods::Methods,
     transcoded_service::TranscodedService,
 };
 
@@ -35,7 +35,7 @@ struct Shared {
     app: App,
     /// The services that were called, by name. Their number is limited, because clients can only
     /// call services that a route names.
-    upstreams: Mutex<HashMap<String, Arc<TranscodedService>>>,
+    upstreams: ArcSwap<HashMap<String, Arc<TranscodedService>>>,
     descriptor_sets: ArcSwap<DescriptorSets>,
 }
 
@@ -45,7 +45,7 @@ impl Transcoder {
         Self {
             shared: Arc::new(Shared {
                 app: app.clone(),
-                upstreams: Mutex::default(),
+                upstreams: ArcSwap::default(),
                 descriptor_sets: ArcSwap::default(),
             }),
         }
@@ -67,23 +67,18 @@ impl Transcoder {
         pass_on_authorization(request.headers());
         let GrpcMethod { service, method } = target;
         let upstream = self.upstream(service)?;
-        let found = match self.methods(service, &upstream).await?.get(method) {
-            None => self
-                .read_methods_again(service, &upstream)
-                .await?
-                .get(method),
-            found => found,
-        };
-        let method = found.ok_or_else(|| {
+        let mut methods = self.methods(service, &upstream).await?;
+        if methods.get(method).is_none() {
+            methods = self.read_methods_again(service, &upstream).await?;
+        }
+        let binding = methods.get(method).ok_or_else(|| {
             let cause = format!(
                 "{service} has no method {method:?}, \
                  or has neither gRPC reflection nor a descriptor set"
             );
             Error::of(&UNKNOWN_METHOD).with_source(cause)
         })?;
-        // The bodies are the whole messages, not single fields of them.
-        let bodies = Bodies::default();
-        upstream.call(&method, &bodies, parameters, request).await
+        upstream.call(binding, parameters, request).await
     }
 
     /// Calls the method of a service whose annotation `google.api.http` matches the request.
@@ -92,20 +87,22 @@ impl Transcoder {
         let upstream = self.upstream(service)?;
         let (http_method, path) = (request.method(), request.uri().path());
         let is_websocket = is_websocket(request.headers());
-        let mut methods = self.methods(service, &upstream).await?;
-        let mut rule = methods.match_rule(http_method, path, is_websocket);
-        if rule.is_none() {
-            methods = self.read_methods_again(service, &upstream).await?;
-            rule = methods.match_rule(http_method, path, is_websocket);
-        }
-        let Some(rule) = rule else {
-            return Ok(refuse(&methods.http_methods(path)));
+        let cached = self.methods(service, &upstream).await?;
+        let current;
+        let (route, parameters) = match cached.find_route(http_method, path, is_websocket) {
+            Some(found) => found,
+            None => {
+                current = self.read_methods_again(service, &upstream).await?;
+                match current.find_route(http_method, path, is_websocket) {
+                    Some(found) => found,
+                    None => return Ok(refuse(&current.http_methods(path))),
+                }
+            }
         };
         if let Some(context) = RequestContext::current() {
-            context.set_route(rule.path);
+            context.set_route(route.label.clone());
         }
-        let call = upstream.call(&rule.method, &rule.bodies, &rule.parameters, request);
-        call.await
+        upstream.call(&route.binding, &parameters, request).await
     }
 
     /// Responds to a request for a path that a built-in service has declared.
@@ -125,8 +122,7 @@ impl Transcoder {
         let parameters = route.rule.path.parameters(request.uri().path());
         let parameters = parameters.ok_or_else(|| Error::of(&reasons::ROUTE_NOT_FOUND))?;
         let upstream = self.upstream(&route.service)?;
-        let call = upstream.call(&route.method, &route.rule.bodies, &parameters, request);
-        call.await
+        upstream.call(&route.binding, &parameters, request).await
     }
 
     /// Returns the methods of a service: those in its descriptor set if it has one, otherwise those
@@ -147,7 +143,7 @@ impl Transcoder {
     ) -> Result<Arc<Methods>> {
         match self.methods_in_descriptor_set(service) {
             Some(methods) => Ok(methods),
-            None => upstream.methods.refresh().await,
+            None => Box::pin(upstream.methods.refresh()).await,
         }
     }
 
@@ -157,8 +153,7 @@ impl Transcoder {
 
     fn upstream(&self, service: &str) -> Result<Arc<TranscodedService>> {
         let Shared { app, upstreams, .. } = &*self.shared;
-        let mut upstreams = upstreams.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(upstream) = upstreams.get(service) {
+        if let Some(upstream) = upstreams.load().get(service) {
             return Ok(upstream.clone());
         }
         let channel = app.channel(service).map_err(Error::internal)?;
@@ -166,7 +161,12 @@ impl Transcoder {
         let instances = move || hash_instances(&channel);
         let upstream = TranscodedService::new(service, transport, instances, app.closing());
         let upstream = Arc::new(upstream);
-        upstreams.insert(service.to_owned(), upstream.clone());
+        // If several requests get here at once, the last service stays. All share the channel.
+        upstreams.rcu(|known| {
+            let mut all = HashMap::clone(known);
+            all.insert(service.to_owned(), upstream.clone());
+            all
+        });
         Ok(upstream)
     }
 }

@@ -1,36 +1,52 @@
 //! WebSockets as bidirectional streams.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use catena_middleware::error::Error;
+use futures_util::TryStreamExt;
 
-use super::{request::RequestFields, response::ResponseFormat};
+use super::{client::Messages, request::RequestFields, response::ResponseFormat};
 use crate::relay::{Conversation, MessageAction};
 
-/// Converts between the text messages of a WebSocket and the messages of a gRPC method. The query
-/// and the path set the same fields in each message. An empty text ends the client's side of the
-/// stream.
+/// Converts the text messages of a WebSocket to the messages of a gRPC method. The query and the
+/// path set the same fields in each message. An empty text ends the client's side of the stream.
 pub(super) struct WebSocketTranscoder {
     pub(super) fields: RequestFields,
-    pub(super) format: ResponseFormat,
 }
 
 impl Conversation for WebSocketTranscoder {
     const MESSAGE_BYTES_MAX: usize = 512 << 10;
 
+    /// An encoded message for the service, or a result of [`to_json`] for the client.
     type Message = Bytes;
 
     fn parse(&self, text: &str) -> Result<Option<Bytes>, String> {
         if text.is_empty() {
             return Ok(None);
         }
-        let message = self.fields.message(text.as_bytes()).map_err(describe)?;
-        Ok(Some(message))
+        let mut types = self.fields.binding().types.resolver();
+        let message = self
+            .fields
+            .message(&Bytes::copy_from_slice(text.as_bytes()), &mut types);
+        Ok(Some(message.map_err(describe)?.into()))
     }
 
-    fn receive(&self, message: Bytes) -> Result<MessageAction<Bytes>, Error> {
-        let text = self.format.text(message)?;
-        Ok(MessageAction::Deliver(text.into()))
+    fn receive(&self, json: Bytes) -> Result<MessageAction<Bytes>, Error> {
+        Ok(MessageAction::Deliver(
+            json.try_into().map_err(Error::internal)?,
+        ))
     }
+}
+
+/// Converts the messages of a service to JSON. A [`Conversation`] cannot, because the conversion may
+/// wait for reflection.
+pub(super) fn to_json(messages: Messages, format: ResponseFormat) -> Messages {
+    let format = Arc::new(format);
+    Box::pin(messages.and_then(move |message| {
+        let format = format.clone();
+        async move { Ok(format.json(message).await?) }
+    }))
 }
 
 /// The violations of an error, or else its message.

@@ -2,7 +2,7 @@
 //! compressed with gzip.
 
 use axum::body::Body;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header, request::Parts};
 
 use super::gzip;
 use crate::{
@@ -25,8 +25,7 @@ pub fn admit(request: &Request<Body>) -> Result<()> {
     if grpc || ((writes || has_body) && !is_json(request.headers())) {
         return Err(Error::of(&reasons::UNSUPPORTED_MEDIA_TYPE));
     }
-    let mut encodings = request.headers().get_all(header::CONTENT_ENCODING).iter();
-    if encodings.any(|encoding| encoding != "identity") && !gzip::is_gzip(request.headers()) {
+    if is_encoded(request.headers()) && !gzip::is_gzip(request.headers()) {
         let message =
             Language::current().pick("只支持 gzip 压缩", "only gzip compression is supported");
         return Err(Error::of(&reasons::UNSUPPORTED_MEDIA_TYPE)
@@ -34,6 +33,52 @@ pub fn admit(request: &Request<Body>) -> Result<()> {
             .with_metadata("header", "content-encoding"));
     }
     Ok(())
+}
+
+/// The error of [`admit`] for a request whose check is postponed.
+#[derive(Clone)]
+struct Postponed(Error);
+
+/// Postpones the check of a request for a gRPC method. Only the handler knows whether the method
+/// takes any content, and whether the body is empty. It must call [`admit_postponed`].
+///
+/// Pages of other sites can send such requests, so the chain checks their origin instead.
+#[doc(hidden)]
+pub fn postpone(request: &mut Request<Body>) {
+    if let Err(error) = admit(request)
+        && Protocol::of(request) == Protocol::Http
+    {
+        request.extensions_mut().insert(Postponed(error));
+    }
+}
+
+/// Whether [`admit`] would refuse a request whose check is postponed.
+pub(crate) fn is_postponed(request: &Request<Body>) -> bool {
+    request.extensions().get::<Postponed>().is_some()
+}
+
+/// Checks a request with a body that is not empty, if [`postpone`] has postponed the check. With
+/// `takes_any_type`, only a body that is still compressed is refused.
+#[doc(hidden)]
+pub fn admit_postponed(request: &Parts, takes_any_type: bool) -> Result<()> {
+    let error = match request.extensions.get() {
+        Some(Postponed(error)) if !takes_any_type => error.clone(),
+        Some(_) if is_encoded(&request.headers) => {
+            let message = Language::current().pick(
+                "此请求体不能压缩，请去掉 Content-Encoding",
+                "this body cannot be compressed: send it without Content-Encoding",
+            );
+            return Err(Error::of(&reasons::UNSUPPORTED_MEDIA_TYPE).with_message(message));
+        }
+        Some(_) | None => return Ok(()),
+    };
+    let accepted = accepted_for(&request.method, &error);
+    Err(error.with_headers(accepted.into_iter().collect()))
+}
+
+fn is_encoded(headers: &HeaderMap) -> bool {
+    let mut encodings = headers.get_all(header::CONTENT_ENCODING).iter();
+    encodings.any(|encoding| encoding != "identity")
 }
 
 /// The response header that says what would have been accepted, if [`admit`] has refused a request
@@ -45,8 +90,12 @@ pub(crate) fn accepted(
     if context.protocol() == Protocol::Grpc || !error.is(&reasons::UNSUPPORTED_MEDIA_TYPE) {
         return None;
     }
+    accepted_for(context.method(), error)
+}
+
+fn accepted_for(method: &Method, error: &Error) -> Option<(HeaderName, HeaderValue)> {
     let is_encoding = error.metadata().contains_key("header");
-    let (name, value) = match *context.method() {
+    let (name, value) = match *method {
         _ if is_encoding => (header::ACCEPT_ENCODING, "gzip"),
         Method::POST => (HeaderName::from_static("accept-post"), "application/json"),
         Method::PATCH => (HeaderName::from_static("accept-patch"), "application/json"),

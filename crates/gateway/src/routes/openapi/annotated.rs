@@ -14,7 +14,7 @@ use super::{
     schema::{envelope, text},
 };
 use crate::transcode::{
-    AnnotatedRoute, AnnotatedRoutes, HTTP_BODY,
+    AnnotatedRoute, AnnotatedRoutes,
     fields::{find, is_well_known_type, resolve},
 };
 
@@ -147,7 +147,11 @@ fn operation(
             Some(field) => schemas.field(&field),
             None => schemas.message(&input),
         };
-        operation["requestBody"] = json!({"content": {"application/json": {"schema": schema}}});
+        let content = match route.binding.takes_http_body {
+            true => json!({"*/*": {"schema": {}}}),
+            false => json!({"application/json": {"schema": schema}}),
+        };
+        operation["requestBody"] = json!({ "content": content });
     }
     described(operation, details.to_owned())
 }
@@ -216,14 +220,11 @@ fn success(route: &AnnotatedRoute, schemas: &mut Schemas) -> (&'static str, Valu
         None => schemas.message(&output),
     };
     let body = json!({"schema": envelope(200, data)});
-    let sent = field.map_or(Some(output.clone()), |field| {
-        field.kind().as_message().cloned()
-    });
-    let (about, content) = if method.is_server_streaming() {
+    let (about, content) = if route.binding.returns_http_body {
+        ("a body of any type", json!({"*/*": {"schema": {}}}))
+    } else if method.is_server_streaming() {
         let content = json!({"application/x-ndjson": body, "text/event-stream": body});
         ("a stream with one message in each line or event", content)
-    } else if sent.is_some_and(|sent| sent.full_name() == HTTP_BODY) {
-        ("a body of any type", json!({"*/*": {"schema": {}}}))
     } else {
         ("success", json!({"application/json": body}))
     };

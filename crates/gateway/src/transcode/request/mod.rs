@@ -1,6 +1,14 @@
-//! Converts HTTP requests to messages.
+//! Converts HTTP requests to encoded messages.
+//!
+//! JSON is encoded directly, because the conversion of prost-reflect changes values: it reads numbers
+//! as `f64`, and drops `-0`. The fields of the query and the path follow those of the body. A
+//! protobuf parser merges the parts: the last value of a field applies, and nested messages are
+//! merged.
 
-pub(crate) mod fields;
+mod encoder;
+mod field_mask;
+mod parameter;
 mod request_fields;
+mod scalar;
 
 pub(super) use request_fields::RequestFields;

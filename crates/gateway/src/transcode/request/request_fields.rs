@@ -1,114 +1,190 @@
 //! [`RequestFields`]: creates messages from the fields in a request.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use catena_middleware::error::{Error, Result};
-use prost_reflect::{DynamicMessage, MessageDescriptor, prost::Message};
+use http::{Method, header, request::Parts};
+use prost_reflect::FieldDescriptor;
 
-use super::fields::{FieldReader, find};
-use crate::extract::{json, parse_pairs};
+use super::{encoder::Encoder, field_mask, parameter::Parameter};
+use crate::{
+    extract::json::{self, Value as Json},
+    transcode::{
+        binding::{Binding, BodyTarget, HttpBody},
+        schema::any_types::TypeResolver,
+    },
+};
 
 /// Creates messages from the body, the query and the path of a request. The path takes precedence
-/// over the query, and the query over the body.
+/// over the query, and the query over the body. With an annotation, the query sets only the fields
+/// that the body cannot set.
 pub(crate) struct RequestFields {
-    message: MessageDescriptor,
-    /// The field that the body sets: `*` for the whole message, empty for none.
-    body: String,
-    /// The values of each name in the query.
-    query: BTreeMap<String, Vec<String>>,
-    /// The parameters of the path.
-    parameters: Vec<(String, String)>,
+    binding: Arc<Binding>,
+    /// Those of the query, then those of the path.
+    parameters: Vec<Parameter>,
+    /// Whether the update mask is created from the body.
+    fills_mask: bool,
+    /// The media type of the body, if the method takes a `google.api.HttpBody`.
+    content_type: String,
 }
 
 impl RequestFields {
-    /// `query` is still encoded, and `parameters` are decoded.
+    /// `path` has the decoded parameters of the path.
     pub(crate) fn new(
-        message: MessageDescriptor,
-        body: &str,
-        query: &str,
-        parameters: &[(String, String)],
+        binding: Arc<Binding>,
+        request: &Parts,
+        path: &[(String, String)],
     ) -> Result<Self> {
-        let mut values: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (name, value) in parse_pairs(query)? {
-            values.entry(name).or_default().push(value);
-        }
+        let in_path = path_parameters(&binding, path)?;
+        let has_whole_body = matches!(binding.body, BodyTarget::Message)
+            && (binding.follows_annotation || binding.takes_http_body);
+        let is_free = |parameter: &Parameter| {
+            !matches!(&binding.body, BodyTarget::Field(field) if parameter.is_within([field]))
+                && !in_path
+                    .iter()
+                    .any(|bound| parameter.is_within(bound.path()))
+        };
+        let mut parameters = match request.uri.query() {
+            Some(query) if !has_whole_body => Parameter::of_query(&binding.input, query, is_free)?,
+            Some(_) | None => Vec::new(),
+        };
+        parameters.extend(in_path);
+        let fills_mask = request.method == Method::PATCH
+            && binding.update_mask.as_ref().is_some_and(|mask| {
+                let mut given = parameters.iter().filter(|given| given.is_within([mask]));
+                given.all(Parameter::is_empty)
+            });
+        let content_type = match binding.takes_http_body {
+            true => request.headers.get(header::CONTENT_TYPE),
+            false => None,
+        };
+        let content_type = content_type.map(|kind| String::from_utf8_lossy(kind.as_bytes()));
         Ok(Self {
-            message,
-            body: body.to_owned(),
-            query: values,
-            parameters: parameters.to_vec(),
+            binding,
+            parameters,
+            fills_mask,
+            content_type: content_type.unwrap_or_default().into_owned(),
         })
     }
 
-    /// The encoded message for a body. The error names all invalid fields.
-    pub(crate) fn message(&self, body: &[u8]) -> Result<Bytes> {
-        let mut reader = FieldReader::default();
-        let mut message = self.body(&mut reader, body)?;
-        for (name, values) in &self.query {
-            // As in grpc-gateway, unknown parameters are ignored.
-            let _is_known = reader.text(&mut message, name, values);
-        }
-        for (name, value) in &self.parameters {
-            // The route names a field that the message does not have. A call without the parameter
-            // could affect other resources, so it is refused.
-            if !reader.text(&mut message, name, std::slice::from_ref(value)) {
-                let message = self.message.full_name();
-                let cause = format!("{message} has no field for the path parameter {name:?}");
-                return Err(Error::internal(cause));
-            }
-        }
-        reader.finish()?;
-        Ok(message.encode_to_vec().into())
+    pub(crate) fn binding(&self) -> &Binding {
+        &self.binding
     }
 
-    /// The message with the fields of the body.
-    fn body(&self, reader: &mut FieldReader, body: &[u8]) -> Result<DynamicMessage> {
-        let mut message = DynamicMessage::new(self.message.clone());
-        if self.body.is_empty() || body.iter().all(u8::is_ascii_whitespace) {
-            return Ok(message);
+    /// The encoded message for a body. The error names all invalid fields.
+    pub(crate) fn message(&self, body: &Bytes, types: &mut TypeResolver<'_>) -> Result<Vec<u8>> {
+        let mut encoder = Encoder::new(types, &self.binding.mask_roots);
+        match &self.binding.body {
+            BodyTarget::Nothing => {}
+            BodyTarget::Message => self.encode_body(None, body, &mut encoder)?,
+            BodyTarget::Field(field) => self.encode_body(Some(field), body, &mut encoder)?,
         }
-        let json = json::parse(body)?;
-        if self.body == "*" {
-            return Ok(reader.message(&self.message, json, ""));
+        for parameter in &self.parameters {
+            parameter.encode(&mut encoder);
         }
-        let field = find(&self.message, &self.body).ok_or_else(|| {
-            let (message, field) = (self.message.full_name(), &self.body);
-            Error::internal(format!("{message} has no field {field:?} for the body"))
-        })?;
-        reader.field(&mut message, &field, json, &self.body);
-        Ok(message)
+        encoder.finish()
     }
+
+    /// `field` is `None` if the body is the whole message.
+    fn encode_body(
+        &self,
+        field: Option<&FieldDescriptor>,
+        body: &Bytes,
+        encoder: &mut Encoder<'_, '_>,
+    ) -> Result<()> {
+        if self.binding.takes_http_body {
+            let (content_type, data) = (self.content_type.clone(), body.clone());
+            encoder.encoded(field, &HttpBody { content_type, data });
+            return Ok(());
+        }
+        if body.iter().all(u8::is_ascii_whitespace) {
+            return Ok(());
+        }
+        let mut json = json::parse(body)?;
+        if let Some(field) = field {
+            if self.fills_mask {
+                let mask = field_mask::of_body(field, &json)?;
+                encoder.encoded(self.binding.update_mask.as_ref(), &mask);
+            }
+            json = Json::Object([(field.name().to_owned(), json)].into());
+        }
+        for parameter in &self.parameters {
+            parameter.remove_from(&mut json);
+        }
+        encoder.message(&self.binding.input, &json);
+        Ok(())
+    }
+}
+
+fn path_parameters(binding: &Binding, path: &[(String, String)]) -> Result<Vec<Parameter>> {
+    let parameters = path.iter().map(|(name, text)| {
+        // The route names a field that the message does not have. A call without the parameter
+        // could affect other resources, so it is refused.
+        let parameter = Parameter::new(&binding.input, name.clone(), text.clone());
+        let mut parameter = parameter.ok_or_else(|| {
+            let message = binding.input.full_name();
+            Error::internal(format!(
+                "{message} has no field for the path parameter {name:?}"
+            ))
+        })?;
+        if binding.follows_annotation {
+            parameter.split_list();
+        }
+        Ok(parameter)
+    });
+    parameters.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use catena_middleware::reasons;
+    use http::Request;
+    use prost_reflect::DynamicMessage;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::transcode::tests::descriptors;
+    use crate::transcode::{
+        schema::{any_types::AnyTypes, http_rule::Bodies},
+        tests::descriptors,
+    };
 
-    /// The message for a request, as JSON.
-    fn message(body_field: &str, body: &str, query: &str, path: &[(&str, &str)]) -> Result<Value> {
-        let order = descriptors::pool()
-            .get_message_by_name("shop.Order")
-            .unwrap();
+    /// The message for a request, as JSON. Without `body_field`, the route names the method.
+    fn message(
+        body_field: Option<&str>,
+        body: &str,
+        query: &str,
+        path: &[(&str, &str)],
+    ) -> Result<Value> {
+        let pool = descriptors::pool();
+        let orders = pool.get_service_by_name("shop.Orders").unwrap();
+        let echo = orders.methods().next().unwrap();
+        let bodies = body_field.map(|field| Bodies {
+            request: field.to_owned(),
+            ..Bodies::default()
+        });
+        let types = Arc::new(AnyTypes::new(pool));
+        let binding = Binding::new(echo.clone(), bodies.as_ref(), types.clone()).unwrap();
+        let (head, ()) = Request::post(format!("/?{query}"))
+            .body(())
+            .unwrap()
+            .into_parts();
         let path: Vec<_> = path
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
-        let fields = RequestFields::new(order.clone(), body_field, query, &path)?;
-        let message = DynamicMessage::decode(order, fields.message(body.as_bytes())?);
+        let fields = RequestFields::new(Arc::new(binding), &head, &path)?;
+        let encoded = fields.message(&body.to_owned().into(), &mut types.resolver())?;
+        let message = DynamicMessage::decode(echo.input(), &encoded[..]);
         Ok(serde_json::to_value(message.unwrap()).unwrap())
     }
 
     fn from_body(body: &str) -> Result<Value> {
-        message("*", body, "", &[])
+        message(None, body, "", &[])
     }
 
     fn from_query(query: &str) -> Result<Value> {
-        message("", "", query, &[])
+        message(Some(""), "", query, &[])
     }
 
     #[test]
@@ -224,20 +300,38 @@ mod tests {
     fn path_takes_precedence_over_query_and_query_over_body() {
         let body = r#"{"id": 1, "customerName": "body", "item": {"name": "body", "price": 1}}"#;
         let query = "id=2&customerName=query&item.name=query";
-        let read = message("*", body, query, &[("id", "3")]).unwrap();
+        let read = message(None, body, query, &[("id", "3")]).unwrap();
         let expected =
             json!({"id": "3", "customerName": "query", "item": {"name": "query", "price": 1.0}});
         assert_eq!(read, expected);
         // A default value replaces a value too.
-        let read = message("*", r#"{"id": 1}"#, "id=0", &[]).unwrap();
+        let read = message(None, r#"{"id": 1}"#, "id=0", &[]).unwrap();
         assert_eq!(read, json!({}));
     }
 
     #[test]
+    fn parameters_replace_lists_and_timestamps_and_add_to_maps() {
+        let body =
+            r#"{"ratings": [1], "createdAt": "2026-01-01T00:00:00.5Z", "labels": {"a": "1"}}"#;
+        let query = "ratings=2&created_at=2027-01-01T00:00:00Z&labels[b]=2";
+        let expected = json!({"ratings": [2], "createdAt": "2027-01-01T00:00:00Z", "labels": {"a": "1", "b": "2"}});
+        assert_eq!(message(None, body, query, &[]).unwrap(), expected);
+    }
+
+    #[test]
+    fn with_an_annotation_the_query_does_not_set_fields_of_the_body() {
+        let query = "item.name=query&id=1";
+        let read = message(Some("*"), r#"{"item": {}}"#, query, &[]).unwrap();
+        assert_eq!(read, json!({"item": {}}));
+        let read = message(Some("item"), "{}", query, &[]).unwrap();
+        assert_eq!(read, json!({"id": "1", "item": {}}));
+    }
+
+    #[test]
     fn body_can_set_one_field_or_none() {
-        let read = message("item", r#"{"name": "tea"}"#, "id=1", &[]).unwrap();
+        let read = message(Some("item"), r#"{"name": "tea"}"#, "id=1", &[]).unwrap();
         assert_eq!(read, json!({"id": "1", "item": {"name": "tea"}}));
-        let read = message("", "not read", "id=1", &[]).unwrap();
+        let read = message(Some(""), "not read", "id=1", &[]).unwrap();
         assert_eq!(read, json!({"id": "1"}));
     }
 
@@ -290,7 +384,7 @@ mod tests {
 
     #[test]
     fn route_with_a_parameter_for_no_field_fails() {
-        let error = message("", "", "", &[("uid", "7")]).unwrap_err();
+        let error = message(Some(""), "", "", &[("uid", "7")]).unwrap_err();
         assert!(error.causes().unwrap().contains("\"uid\""), "{error:?}");
         assert_eq!(error.code(), 500);
     }

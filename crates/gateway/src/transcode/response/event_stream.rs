@@ -10,11 +10,7 @@ use axum::{
     },
 };
 use bytes::Bytes;
-use catena_middleware::{
-    RequestContext,
-    admit::body,
-    error::{Error, Result},
-};
+use catena_middleware::{RequestContext, admit::body, error::Result};
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, header};
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
@@ -24,7 +20,7 @@ use tonic::Status;
 use super::ResponseFormat;
 use crate::{
     long_requests::{KEEP_ALIVE, UNBUFFERED},
-    transcode::client::Messages,
+    transcode::{client::Call, metadata},
 };
 
 /// The content type of server-sent events.
@@ -42,23 +38,24 @@ pub(crate) fn accepts_events(headers: &HeaderMap) -> bool {
 
 /// Sends the messages of a service until the client leaves or `closing` is cancelled.
 pub(crate) async fn respond(
-    mut messages: Messages,
+    mut call: Call,
     format: ResponseFormat,
     as_events: bool,
     closing: CancellationToken,
     permit: OwnedSemaphorePermit,
 ) -> Result<Response<Body>> {
-    let first = match timeout(FIRST_MESSAGE_TIMEOUT, messages.next()).await {
-        Ok(Some(Err(status))) => return Err(status.into()),
-        Ok(first) => first,
+    let first = match timeout(FIRST_MESSAGE_TIMEOUT, call.message()).await {
+        Ok(Err(status)) => return Err(format.call_error(status, call).await),
+        Ok(Ok(first)) => first,
         Err(_late) => None,
     };
+    let metadata = metadata::of_call(&call);
     let writer = Arc::new(Writer {
         format,
         context: RequestContext::current(),
         _permit: permit,
     });
-    let replies = stream::iter(first).chain(messages);
+    let replies = stream::iter(first.map(Ok)).chain(call.into_messages());
     let replies = replies.then(move |message| writer.clone().write(message));
     Ok(match as_events {
         true => {
@@ -70,14 +67,14 @@ pub(crate) async fn respond(
             let events = events.take_until(closing.cancelled_owned());
             let keep_alive = KeepAlive::new().interval(KEEP_ALIVE);
             let events = Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(keep_alive);
-            (UNBUFFERED, events).into_response()
+            (UNBUFFERED, metadata, events).into_response()
         }
         false => {
             let lines = replies.map(|reply| [&reply[..], b"\n"].concat());
             let lines = lines.take_until(closing.cancelled_owned());
             let content_type = [(header::CONTENT_TYPE, "application/x-ndjson")];
             let body = Body::from_stream(lines.map(Ok::<_, Infallible>));
-            (UNBUFFERED, content_type, body).into_response()
+            (UNBUFFERED, metadata, content_type, body).into_response()
         }
     })
 }
@@ -93,16 +90,22 @@ struct Writer {
 impl Writer {
     /// The JSON of a message or of an error, as in a response of its own.
     async fn write(self: Arc<Self>, message: Result<Bytes, Status>) -> Bytes {
-        let response = async {
-            let response = message.map_err(Error::from);
-            let response = response.and_then(|message| self.format.response(message));
-            response.into_response()
+        let json = async {
+            let error = match message {
+                Ok(message) => match self.format.json(message).await {
+                    Ok(json) => return json,
+                    Err(error) => error,
+                },
+                Err(status) => self.format.error(status).await,
+            };
+            // The body is in memory.
+            body::read(error.into_response().into_body())
+                .await
+                .unwrap_or_default()
         };
-        let response = match &self.context {
-            Some(context) => context.clone().scope(response).await,
-            None => response.await,
-        };
-        // The body is in memory.
-        body::read(response.into_body()).await.unwrap_or_default()
+        match &self.context {
+            Some(context) => context.clone().scope(json).await,
+            None => json.await,
+        }
     }
 }

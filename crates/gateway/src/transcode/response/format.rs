@@ -1,128 +1,148 @@
 //! [`ResponseFormat`]: how the messages of a service are sent to the client.
 
-use axum::{
-    Json,
-    body::Body,
-    response::{IntoResponse, Response},
-};
+use std::{error::Error as StdError, sync::Arc};
+
+use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use catena_middleware::{
-    Success,
+    Transport,
     error::{Error, Result, reasons},
 };
-use http::{HeaderMap, HeaderValue, header};
-use prost_reflect::{
-    DynamicMessage, FieldDescriptor, MessageDescriptor, ReflectMessage, SerializeOptions,
-};
-use serde::{Serialize, Serializer, ser::Error as _};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+use prost::Message;
+use prost_reflect::DynamicMessage;
+use tonic::Status;
 
-use crate::transcode::fields::find;
+use super::{error_details, json_writer::JsonWriter};
+use crate::transcode::{
+    binding::{Binding, HttpBody},
+    client::Call,
+    metadata,
+    schema::any_types::TypeResolver,
+};
 
 /// With the value `off`, a response is the message itself, without `code` and `message`.
-const ENVELOPE: &str = "x-envelope";
+const ENVELOPE: HeaderName = HeaderName::from_static("x-envelope");
 
-/// As in grpc-gateway and kratos, fields with their default value are present.
-const OPTIONS: SerializeOptions = SerializeOptions::new().skip_default_fields(false);
+/// The JSON of a [`Success`](catena_middleware::Success) before and after its data.
+const SUCCESS: (&str, &str) = (r#"{"code":200,"message":"success","data":"#, "}");
 
-/// The message with which a service returns a file, a page or another body that is not JSON.
-pub(crate) const HTTP_BODY: &str = "google.api.HttpBody";
+/// Room for the envelope and the names of the fields, in addition to the size of the message.
+const JSON_EXTRA_BYTES: usize = 256;
 
 /// How the messages of a service are sent to the client.
 pub(crate) struct ResponseFormat {
-    message: MessageDescriptor,
-    /// The field that is sent; the whole message if `None`.
-    field: Option<FieldDescriptor>,
+    binding: Arc<Binding>,
+    /// For requesting the types in `Any` values.
+    transport: Arc<Transport>,
     has_envelope: bool,
 }
 
 impl ResponseFormat {
-    /// `field` is the field that is sent, or empty for the whole message. `headers` are those of
-    /// the request.
-    pub(crate) fn new(message: MessageDescriptor, field: &str, headers: &HeaderMap) -> Self {
-        let envelope = headers.get(ENVELOPE);
+    /// `headers` are those of the request.
+    pub(crate) fn new(
+        binding: Arc<Binding>,
+        transport: Arc<Transport>,
+        headers: &HeaderMap,
+    ) -> Self {
+        let is_websocket = binding.method.is_client_streaming();
         Self {
-            field: find(&message, field),
-            message,
-            has_envelope: envelope.is_none_or(|value| value != "off"),
+            binding,
+            transport,
+            has_envelope: !is_websocket && headers.get(ENVELOPE).is_none_or(|value| value != "off"),
         }
     }
 
-    /// The response with an encoded message, as JSON.
-    pub(crate) fn response(&self, encoded: Bytes) -> Result<Response<Body>> {
-        Ok(self.json(self.decode(encoded)?))
-    }
-
-    /// The response of a method that returns one message. The body in a `google.api.HttpBody` is
-    /// sent as it is.
-    pub(crate) fn unary_response(&self, encoded: Bytes) -> Result<Response<Body>> {
-        let reply = self.decode(encoded)?;
-        Ok(match reply.http_body() {
-            Some(response) => response,
-            None => self.json(reply),
-        })
-    }
-
-    fn json(&self, reply: Reply) -> Response<Body> {
-        match self.has_envelope {
-            true => Success::new(reply).into_response(),
-            false => Json(reply).into_response(),
-        }
-    }
-
-    /// The JSON of an encoded message, without an envelope.
-    pub(crate) fn text(&self, encoded: Bytes) -> Result<String> {
-        serde_json::to_string(&self.decode(encoded)?).map_err(Error::internal)
-    }
-
-    fn decode(&self, encoded: Bytes) -> Result<Reply> {
-        let message = DynamicMessage::decode(self.message.clone(), encoded);
-        let invalid = |error| Error::of(&reasons::BAD_UPSTREAM_RESPONSE).with_source(error);
-        Ok(Reply {
-            message: message.map_err(invalid)?,
-            field: self.field.clone(),
-        })
-    }
-}
-
-/// A message, or one of its fields, in protobuf's JSON format.
-struct Reply {
-    message: DynamicMessage,
-    field: Option<FieldDescriptor>,
-}
-
-impl Reply {
-    /// The body in a `google.api.HttpBody`, with its media type. `None` for other messages.
-    fn http_body(&self) -> Option<Response<Body>> {
-        let field = self.field.as_ref();
-        let field = field.map(|field| self.message.get_field(field));
-        let message = match &field {
-            Some(value) => value.as_message()?,
-            None => &self.message,
+    /// The response for a call of a method that returns one message.
+    pub(crate) async fn respond(&self, mut call: Call) -> Result<Response> {
+        let message = match call.only_message().await {
+            Ok(message) => message,
+            Err(status) => return Err(Box::pin(self.call_error(status, call)).await),
         };
-        if message.descriptor().full_name() != HTTP_BODY {
-            return None;
+        let (content_type, body) = match self.binding.returns_http_body {
+            true => self.http_body(message)?,
+            false => (
+                HeaderValue::from_static("application/json"),
+                self.json(message).await?,
+            ),
+        };
+        let mut response = Response::new(Body::from(body));
+        *response.headers_mut() = metadata::of_call(&call);
+        response
+            .headers_mut()
+            .insert(header::CONTENT_TYPE, content_type);
+        Ok(response)
+    }
+
+    /// The JSON of an encoded message.
+    pub(crate) async fn json(&self, encoded: Bytes) -> Result<Bytes> {
+        let capacity = encoded.len() + JSON_EXTRA_BYTES;
+        let message = self.decode(encoded)?;
+        let (before, after) = if self.has_envelope { SUCCESS } else { ("", "") };
+        let write = |types: &mut TypeResolver<'_>| {
+            let mut json = Vec::with_capacity(capacity);
+            json.extend_from_slice(before.as_bytes());
+            let mut writer = JsonWriter::new(&mut json, types);
+            let written = match &self.binding.response_field {
+                Some(field) => writer.field(&message, field),
+                None => writer.message(&message),
+            };
+            written.map_err(invalid)?;
+            json.extend_from_slice(after.as_bytes());
+            Ok(Bytes::from(json))
+        };
+        self.binding.types.convert(&self.transport, write).await
+    }
+
+    /// The media type and the bytes in an encoded message with a `google.api.HttpBody`.
+    pub(super) fn http_body(&self, mut encoded: Bytes) -> Result<(HeaderValue, Bytes)> {
+        if let Some(field) = &self.binding.response_field {
+            let message = self.decode(encoded)?;
+            let body = message
+                .get_field(field)
+                .as_message()
+                .map(Message::encode_to_vec);
+            encoded = body.unwrap_or_default().into();
         }
-        let data = message.get_field_by_name("data")?;
-        let mut response = data.as_bytes()?.clone().into_response();
-        let kind = message.get_field_by_name("content_type")?;
-        if let Ok(kind) = HeaderValue::from_str(kind.as_str()?)
-            && !kind.is_empty()
-        {
-            response.headers_mut().insert(header::CONTENT_TYPE, kind);
+        let HttpBody { content_type, data } = HttpBody::decode(encoded).map_err(invalid)?;
+        let content_type = HeaderValue::try_from(content_type)
+            .ok()
+            .filter(|kind| !kind.is_empty());
+        let unknown = HeaderValue::from_static("application/octet-stream");
+        Ok((content_type.unwrap_or(unknown), data))
+    }
+
+    /// The error for a call that has failed before the response has begun, with its metadata.
+    pub(super) async fn call_error(&self, status: Status, call: Call) -> Error {
+        let trailers = status.metadata().as_ref();
+        let headers = metadata::for_client(&call.headers, Some(trailers));
+        self.error(status).await.with_headers(headers)
+    }
+
+    /// The error for a status, with all its details.
+    pub(super) async fn error(&self, status: Status) -> Error {
+        // Only an error of the gateway itself has a source.
+        let details = match status.source() {
+            Some(_) => Vec::new(),
+            None => error_details::remaining(&status),
+        };
+        if details.is_empty() {
+            return status.into();
         }
-        Some(response)
+        let types = &self.binding.types;
+        let write = |types: &mut TypeResolver<'_>| Ok(error_details::to_json(&details, types));
+        // If reflection fails, the error of the call is more important.
+        let json = types.convert(&self.transport, write).await;
+        let json =
+            json.unwrap_or_else(|_error| error_details::to_json(&details, &mut types.resolver()));
+        Error::from(status).with_grpc_details(json)
+    }
+
+    fn decode(&self, encoded: Bytes) -> Result<DynamicMessage> {
+        DynamicMessage::decode(self.binding.output.clone(), encoded).map_err(invalid)
     }
 }
 
-impl Serialize for Reply {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Some(field) = &self.field else {
-            return self.message.serialize_with_options(serializer, &OPTIONS);
-        };
-        // `prost-reflect` serializes only whole messages.
-        let message = serde_json::value::Serializer;
-        let message = self.message.serialize_with_options(message, &OPTIONS);
-        let message = message.map_err(S::Error::custom)?;
-        message.get(field.json_name()).serialize(serializer)
-    }
+fn invalid(cause: impl Into<Box<dyn StdError + Send + Sync>>) -> Error {
+    Error::of(&reasons::BAD_UPSTREAM_RESPONSE).with_source(cause)
 }

@@ -1,7 +1,9 @@
-//! Converts messages to HTTP responses.
+//! Converts the messages and errors of a service to HTTP responses.
 
+pub(super) mod download;
+mod error_details;
 pub(super) mod event_stream;
 mod format;
+mod json_writer;
 
-pub(crate) use format::HTTP_BODY;
 pub(super) use format::ResponseFormat;

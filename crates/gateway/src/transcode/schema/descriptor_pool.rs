@@ -17,7 +17,7 @@ use super::editions;
 
 /// The longest name, with the names of its file, package and enclosing messages. The pool stores the
 /// full name of each element.
-const NAME_BYTES_MAX: usize = 512;
+pub(super) const NAME_BYTES_MAX: usize = 512;
 
 /// The largest option that the compiler has not resolved. The library resolves it by recursion.
 const UNRESOLVED_OPTION_BYTES_MAX: usize = 256;

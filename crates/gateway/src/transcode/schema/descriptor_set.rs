@@ -15,7 +15,6 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use catena_telemetry::panic;
 use prost_reflect::{DescriptorPool, prost::Message, prost_types::FileDescriptorSet};
 use serde::{Deserialize, Deserializer};
 
@@ -75,8 +74,7 @@ fn parse(text: &str) -> Result<Methods, String> {
     // The pool decodes the bytes itself, because `set` has lost the annotations `google.api.http`.
     let pool = with_files(&pool, &bytes)
         .map_err(|error| format!("a valid descriptor set (the error in this one is: {error})"))?;
-    // The library panics if the set defines `google.api.http` for something else than methods.
-    let methods = panic::catch(|| Methods::new(pool)).map_err(|_panic| invalid.to_owned())?;
+    let methods = Methods::new(pool);
     match methods.is_empty() {
         true => Err("a descriptor set with a gRPC service".to_owned()),
         false => Ok(methods),

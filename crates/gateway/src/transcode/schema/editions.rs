@@ -62,10 +62,12 @@ pub(crate) fn translate(file: &mut DynamicMessage) -> Result<(), &'static str> {
     let mut translator = Translator {
         features: Features::default().of(file),
         has_implicit_presence: false,
+        has_enum_without_zero: false,
     };
     translator.scope(file);
-    // Only proto3 has implicit presence, and only proto2 has enums that do not begin with 0.
-    let syntax = match translator.has_implicit_presence {
+    // Only proto3 has implicit presence, and only proto2 has enums that do not begin with 0. If a
+    // file has both, responses lack the fields that have their default value.
+    let syntax = match translator.has_implicit_presence && !translator.has_enum_without_zero {
         true => "proto3",
         false => "proto2",
     };
@@ -77,11 +79,17 @@ struct Translator {
     /// The features of the file.
     features: Features,
     has_implicit_presence: bool,
+    has_enum_without_zero: bool,
 }
 
 impl Translator {
     /// Translates the fields in a file or a message.
     fn scope(&mut self, scope: &mut DynamicMessage) {
+        for values in items(scope, "enum_type") {
+            let first = items(values, "value").next();
+            let first = first.and_then(|first| first.get_field_by_name("number")?.as_i32());
+            self.has_enum_without_zero |= first.is_some_and(|number| number != 0);
+        }
         let mut maps = BTreeSet::new();
         for list in ["message_type", "nested_type"] {
             for message in items(scope, list) {

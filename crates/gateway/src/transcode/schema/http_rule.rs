@@ -10,18 +10,10 @@
 //! ```
 
 use http::Method;
-use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
+use prost::Message;
+use prost_reflect::MethodDescriptor;
 
 use super::path_template::PathTemplate;
-
-/// The fields of an annotation with a path, and their HTTP methods.
-const METHODS: [(&str, &str); 5] = [
-    ("get", "GET"),
-    ("put", "PUT"),
-    ("post", "POST"),
-    ("delete", "DELETE"),
-    ("patch", "PATCH"),
-];
 
 /// A route that an annotation declares.
 #[derive(Clone, Debug)]
@@ -37,22 +29,13 @@ pub(crate) struct HttpRule {
 }
 
 /// The fields of a gRPC method's messages that are the bodies of its HTTP requests and responses.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bodies {
     /// The field that the body of a request sets: `*` for the whole message. If it is empty, bodies
     /// are ignored.
     pub(crate) request: String,
     /// The field that is sent as the response. If it is empty, the whole message is sent.
     pub(crate) response: String,
-}
-
-impl Default for Bodies {
-    fn default() -> Self {
-        Self {
-            request: "*".to_owned(),
-            response: String::new(),
-        }
-    }
 }
 
 impl HttpRule {
@@ -67,39 +50,15 @@ impl HttpRule {
     }
 }
 
-/// Returns the valid rules of all gRPC methods, the most specific paths first.
-pub(crate) fn read(descriptors: &DescriptorPool) -> Vec<HttpRule> {
-    let mut rules = Vec::new();
-    for service in descriptors.services() {
-        for method in service.methods() {
-            for rule in of_method(&method) {
-                match rule {
-                    Ok(rule) => rules.push(rule),
-                    Err(InvalidPath(path)) => tracing::warn!(
-                        grpc_method = method_name(&method),
-                        path,
-                        "an annotation google.api.http has an invalid path"
-                    ),
-                }
-            }
-        }
-    }
-    rules.sort_by_key(|rule| rule.path.priority());
-    rules
-}
-
 /// The path of an annotation, which is not a valid template.
 pub(crate) struct InvalidPath(pub(crate) String);
 
 /// Returns the rules of one gRPC method, in the order of its annotation.
 pub(crate) fn of_method(method: &MethodDescriptor) -> Vec<Result<HttpRule, InvalidPath>> {
     let mut rules = Vec::new();
-    if let Some(annotation) = method
-        .parent_pool()
-        .get_extension_by_name("google.api.http")
-        && let Some(rule) = method.options().get_extension(&annotation).as_message()
-    {
-        add(&mut rules, method, rule);
+    let options = method.options().transcode_to::<MethodOptions>();
+    if let Some(annotation) = options.ok().and_then(|options| options.http) {
+        add(&mut rules, method, annotation);
     }
     rules
 }
@@ -108,46 +67,75 @@ pub(crate) fn of_method(method: &MethodDescriptor) -> Vec<Result<HttpRule, Inval
 fn add(
     rules: &mut Vec<Result<HttpRule, InvalidPath>>,
     method: &MethodDescriptor,
-    annotation: &DynamicMessage,
+    annotation: Annotation,
 ) {
-    if let Some((http_method, path)) = method_and_path(annotation) {
+    let custom = annotation.custom.unwrap_or_default();
+    let paths = [
+        ("GET", annotation.get),
+        ("PUT", annotation.put),
+        ("POST", annotation.post),
+        ("DELETE", annotation.delete),
+        ("PATCH", annotation.patch),
+        (&custom.kind, custom.path),
+    ];
+    let mut paths = paths.into_iter();
+    if let Some((http_method, path)) =
+        paths.find(|(kind, path)| !kind.is_empty() && !path.is_empty())
+    {
         let template = PathTemplate::parse(&path).ok_or(InvalidPath(path));
         rules.push(template.map(|path| HttpRule {
-            http_method,
+            http_method: http_method.to_owned(),
             path,
             grpc_method: method_name(method),
             bodies: Bodies {
-                request: text(annotation, "body").unwrap_or_default(),
-                response: text(annotation, "response_body").unwrap_or_default(),
+                request: annotation.body,
+                response: annotation.response_body,
             },
         }));
     }
-    let additional = annotation.get_field_by_name("additional_bindings");
-    let additional = additional.as_ref().and_then(|value| value.as_list());
-    for binding in additional.unwrap_or_default() {
-        if let Some(binding) = binding.as_message() {
-            add(rules, method, binding);
-        }
+    for binding in annotation.additional_bindings {
+        add(rules, method, binding);
     }
 }
 
-/// The HTTP method and the path of an annotation.
-fn method_and_path(annotation: &DynamicMessage) -> Option<(String, String)> {
-    for (field, method) in METHODS {
-        if let Some(path) = text(annotation, field) {
-            return Some((method.to_owned(), path));
-        }
-    }
-    let custom = annotation.get_field_by_name("custom")?;
-    let custom = custom.as_message()?;
-    Some((text(custom, "kind")?, text(custom, "path")?))
+/// The annotation among the options of a method. It is read by its number, because reflection may
+/// not supply `google/api/annotations.proto`.
+#[derive(Clone, PartialEq, Message)]
+struct MethodOptions {
+    #[prost(message, optional, tag = "72295728")]
+    http: Option<Annotation>,
 }
 
-/// A field of an annotation, unless it is empty.
-fn text(annotation: &DynamicMessage, field: &str) -> Option<String> {
-    let value = annotation.get_field_by_name(field)?;
-    let text = value.as_str()?;
-    (!text.is_empty()).then(|| text.to_owned())
+/// `google.api.HttpRule`.
+#[derive(Clone, PartialEq, Message)]
+struct Annotation {
+    #[prost(string, tag = "2")]
+    get: String,
+    #[prost(string, tag = "3")]
+    put: String,
+    #[prost(string, tag = "4")]
+    post: String,
+    #[prost(string, tag = "5")]
+    delete: String,
+    #[prost(string, tag = "6")]
+    patch: String,
+    #[prost(string, tag = "7")]
+    body: String,
+    #[prost(message, optional, tag = "8")]
+    custom: Option<CustomPattern>,
+    #[prost(message, repeated, tag = "11")]
+    additional_bindings: Vec<Annotation>,
+    #[prost(string, tag = "12")]
+    response_body: String,
+}
+
+/// `google.api.CustomHttpPattern`.
+#[derive(Clone, PartialEq, Message)]
+struct CustomPattern {
+    #[prost(string, tag = "1")]
+    kind: String,
+    #[prost(string, tag = "2")]
+    path: String,
 }
 
 /// The name of a method as in its gRPC path: `package.Service/Method`.
@@ -157,14 +145,16 @@ pub(crate) fn method_name(method: &MethodDescriptor) -> String {
 
 #[cfg(test)]
 mod tests {
+    use prost_reflect::DescriptorPool;
+
     use super::*;
-    use crate::transcode::tests::descriptors;
+    use crate::transcode::{schema::methods::Methods, tests::descriptors};
 
     #[test]
     fn annotations_are_listed_with_their_bindings() {
-        let rules = read(&descriptors::pool());
-        let rules: Vec<_> = rules
-            .iter()
+        let methods = Methods::new(descriptors::pool());
+        let rules: Vec<_> = methods
+            .rules()
             .map(|rule| {
                 let Bodies { request, response } = &rule.bodies;
                 let (http, grpc) = (&rule.http_method, &rule.grpc_method);
@@ -201,6 +191,6 @@ mod tests {
     #[test]
     fn services_without_annotations_have_no_rules() {
         let pool = DescriptorPool::decode(tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET).unwrap();
-        assert!(read(&pool).is_empty());
+        assert_eq!(Methods::new(pool).rules().count(), 0);
     }
 }

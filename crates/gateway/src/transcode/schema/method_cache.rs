@@ -2,12 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use arc_swap::ArcSwapOption;
 use catena_middleware::{
     Transport,
     error::{Error, Result, reasons},
 };
 use tokio::{
-    sync::{Mutex, watch},
+    sync::Mutex,
     time::{Instant, timeout},
 };
 
@@ -15,6 +16,9 @@ use super::{methods::Methods, reflection};
 
 /// The shortest time between two reads of the descriptors of a service.
 const READ_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The shortest time between two comparisons of the instances, which take time for each instance.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time limit of the first read, and of waiting for a read by another request.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,7 +33,7 @@ pub(crate) struct MethodCache {
     transport: Transport,
     /// Returns a number that changes with the instances of the service.
     instances: Box<dyn Fn() -> u64 + Send + Sync>,
-    cached: watch::Sender<Option<CachedMethods>>,
+    cached: ArcSwapOption<CachedMethods>,
     /// Locked while the methods are read.
     reading: Mutex<()>,
 }
@@ -38,6 +42,8 @@ pub(crate) struct MethodCache {
 struct CachedMethods {
     methods: Arc<Methods>,
     read_at: Instant,
+    /// Until this time, the methods are used without a look at the instances.
+    check_at: Instant,
     /// The result of `MethodCache::instances` when the methods were read.
     instances: u64,
 }
@@ -52,24 +58,38 @@ impl MethodCache {
             service: service.to_owned(),
             transport,
             instances: Box::new(instances),
-            cached: watch::Sender::new(None),
+            cached: ArcSwapOption::empty(),
             reading: Mutex::new(()),
         }
     }
 
     /// Returns the cached methods. Reads them again if the instances of the service have changed.
     pub(crate) async fn get(&self) -> Result<Arc<Methods>> {
+        if let Some(cached) = &*self.cached.load()
+            && Instant::now() < cached.check_at
+        {
+            return Ok(cached.methods.clone());
+        }
+        Box::pin(self.check()).await
+    }
+
+    async fn check(&self) -> Result<Arc<Methods>> {
         let Some(cached) = self.last_read() else {
             return self.refresh().await;
         };
-        if cached.is_recent() || cached.instances == (self.instances)() {
-            return Ok(cached.methods);
-        }
-        match self.reading.try_lock() {
-            Ok(_reading) => self.read().await,
+        let Ok(_reading) = self.reading.try_lock() else {
             // Another request is reading them.
-            Err(_) => Ok(cached.methods),
+            return Ok(cached.methods);
+        };
+        // A read can have ended just before the lock was taken.
+        let cached = self.last_read().unwrap_or(cached);
+        if cached.instances != (self.instances)() {
+            return self.read().await;
         }
+        Ok(self.store(CachedMethods {
+            check_at: Instant::now() + CHECK_INTERVAL,
+            ..cached
+        }))
     }
 
     /// Reads the methods again. This is for requests whose method is not in the cache.
@@ -99,6 +119,7 @@ impl MethodCache {
                 // A service without reflection has an empty list of methods.
                 methods: Arc::new(Methods::new(pool.unwrap_or_default())),
                 read_at: Instant::now(),
+                check_at: Instant::now() + READ_INTERVAL,
                 instances,
             },
             (Err(error), Some(cached)) => {
@@ -109,18 +130,23 @@ impl MethodCache {
                 );
                 CachedMethods {
                     read_at: Instant::now(),
+                    check_at: Instant::now() + READ_INTERVAL,
                     ..cached
                 }
             }
             (Err(error), None) => return Err(error),
         };
+        Ok(self.store(cached))
+    }
+
+    fn store(&self, cached: CachedMethods) -> Arc<Methods> {
         let methods = cached.methods.clone();
-        self.cached.send_replace(Some(cached));
-        Ok(methods)
+        self.cached.store(Some(Arc::new(cached)));
+        methods
     }
 
     fn last_read(&self) -> Option<CachedMethods> {
-        self.cached.borrow().clone()
+        self.cached.load().as_deref().cloned()
     }
 }
 

@@ -1,73 +1,124 @@
 //! [`Methods`]: the gRPC methods of a service.
 
+use std::{collections::HashMap, sync::Arc};
+
 use http::Method;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 
-use super::http_rule::{self, Bodies, HttpRule};
+use super::{
+    any_types::AnyTypes,
+    http_rule::{self, HttpRule, InvalidPath, method_name},
+};
+use crate::transcode::binding::Binding;
 
 /// The gRPC methods of a service, and the routes that their annotations declare.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Methods {
-    pool: DescriptorPool,
+    /// By their names, `package.Service/Method`.
+    methods: HashMap<String, Arc<Binding>>,
     /// The most specific paths first.
-    rules: Vec<HttpRule>,
+    routes: Vec<MethodRoute>,
 }
 
-/// The annotation that matches a request, and the values in its path.
-pub(crate) struct MatchedRule {
-    pub(crate) method: MethodDescriptor,
-    pub(crate) bodies: Bodies,
+/// A route that an annotation declares.
+#[derive(Debug)]
+pub(crate) struct MethodRoute {
+    pub(crate) rule: HttpRule,
+    pub(crate) binding: Arc<Binding>,
     /// The path of the annotation, such as `/v1/orders/{id}`.
-    pub(crate) path: String,
-    /// The fields in the path.
-    pub(crate) parameters: Vec<(String, String)>,
+    pub(crate) label: Arc<str>,
 }
 
 impl Methods {
+    /// Invalid methods and annotations are logged and left out.
     pub(crate) fn new(pool: DescriptorPool) -> Self {
-        Self {
-            rules: http_rule::read(&pool),
-            pool,
+        let types = Arc::new(AnyTypes::new(pool.clone()));
+        let mut all = Self::default();
+        for service in pool.services() {
+            for method in service.methods() {
+                let name = method_name(&method);
+                match Binding::new(method.clone(), None, types.clone()) {
+                    Ok(binding) => all.methods.extend([(name, Arc::new(binding))]),
+                    Err(error) => {
+                        tracing::warn!(grpc_method = name, error, "a gRPC method is invalid")
+                    }
+                }
+                for rule in http_rule::of_method(&method) {
+                    all.add_route(&method, rule, &types);
+                }
+            }
+        }
+        all.routes
+            .sort_by_cached_key(|route| route.rule.path.priority());
+        all
+    }
+
+    fn add_route(
+        &mut self,
+        method: &MethodDescriptor,
+        rule: Result<HttpRule, InvalidPath>,
+        types: &Arc<AnyTypes>,
+    ) {
+        let rule = match rule {
+            Ok(rule) => rule,
+            Err(InvalidPath(path)) => {
+                let grpc_method = method_name(method);
+                return tracing::warn!(
+                    grpc_method,
+                    path,
+                    "an annotation google.api.http has an invalid path"
+                );
+            }
+        };
+        match Binding::new(method.clone(), Some(&rule.bodies), types.clone()) {
+            Ok(binding) => self.routes.push(MethodRoute {
+                label: rule.path.to_string().into(),
+                binding: Arc::new(binding),
+                rule,
+            }),
+            Err(error) => tracing::warn!(
+                grpc_method = rule.grpc_method,
+                error,
+                "an annotation google.api.http is invalid"
+            ),
         }
     }
 
-    /// Whether there is no gRPC service.
+    /// Whether there is no gRPC method.
     pub(crate) fn is_empty(&self) -> bool {
-        self.pool.services().next().is_none()
+        self.methods.is_empty()
     }
 
     /// Finds a method by its name, `package.Service/Method`.
-    pub(crate) fn get(&self, name: &str) -> Option<MethodDescriptor> {
-        let (service, name) = name.split_once('/')?;
-        let service = self.pool.get_service_by_name(service)?;
-        service.methods().find(|method| method.name() == name)
+    pub(crate) fn get(&self, name: &str) -> Option<&Arc<Binding>> {
+        self.methods.get(name)
     }
 
-    /// Finds the annotation that matches a request. For WebSockets, the HTTP method of the
-    /// annotation is ignored, because every WebSocket begins with GET.
-    pub(crate) fn match_rule(
+    /// Finds the annotation that matches a request, and the fields in the path. For WebSockets, the
+    /// HTTP method of the annotation is ignored, because every WebSocket begins with GET.
+    pub(crate) fn find_route(
         &self,
         http_method: &Method,
         path: &str,
         is_websocket: bool,
-    ) -> Option<MatchedRule> {
-        self.rules.iter().find_map(|rule| {
-            let parameters = rule.path.parameters(path)?;
-            let method = self.get(&rule.grpc_method)?;
-            let is_stream = is_websocket && method.is_client_streaming();
-            (is_stream || rule.accepts(http_method)).then(|| MatchedRule {
-                method,
-                bodies: rule.bodies.clone(),
-                path: rule.path.to_string(),
-                parameters,
-            })
-        })
+    ) -> Option<(&MethodRoute, Vec<(String, String)>)> {
+        let mut routes = self.routes.iter().filter(|route| {
+            route.rule.accepts(http_method)
+                || (is_websocket && route.binding.method.is_client_streaming())
+        });
+        routes.find_map(|route| Some((route, route.rule.path.parameters(path)?)))
+    }
+
+    /// The rules of all annotations, the most specific paths first.
+    pub(crate) fn rules(&self) -> impl Iterator<Item = &HttpRule> {
+        self.routes.iter().map(|route| &route.rule)
     }
 
     /// The HTTP methods that the annotations declare for a path.
     pub(crate) fn http_methods(&self, path: &str) -> Vec<&str> {
-        let rules = self.rules.iter();
-        let rules = rules.filter(|rule| rule.path.parameters(path).is_some());
+        let rules = self
+            .rules()
+            .filter(|rule| rule.path.parameters(path).is_some());
         rules.map(|rule| rule.http_method.as_str()).collect()
     }
 }

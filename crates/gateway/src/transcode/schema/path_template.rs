@@ -77,16 +77,19 @@ impl PathTemplate {
             Some(verb) => path.strip_suffix(verb.as_str())?.strip_suffix(':')?,
             None => path,
         };
-        let parts: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
+        let parts = path.strip_prefix('/')?.split('/');
         let has_rest = self.segments.last() == Some(&Segment::Rest);
-        let fits = match has_rest {
-            true => parts.len() >= self.segments.len() - 1,
-            false => parts.len() == self.segments.len(),
-        };
-        let mut pairs = self.segments.iter().zip(&parts);
-        if !fits || !pairs.all(|(segment, part)| segment.matches(part)) {
+        // Most templates do not match, and they are refused without an allocation.
+        let mut remaining = parts.clone();
+        let mut fixed = self
+            .segments
+            .iter()
+            .filter(|segment| **segment != Segment::Rest);
+        let fits = fixed.all(|segment| remaining.next().is_some_and(|part| segment.matches(part)));
+        if !fits || (!has_rest && remaining.next().is_some()) {
             return None;
         }
+        let parts: Vec<&str> = parts.collect();
         let fields = self.fields.iter().map(|field| {
             let Range { start, end } = field.segments;
             let value = match has_rest && end == self.segments.len() {
@@ -165,6 +168,7 @@ impl Segment {
 
     fn matches(&self, part: &str) -> bool {
         match self {
+            Self::Literal(text) if !part.contains('%') => part == text,
             Self::Literal(text) => decode(part).is_some_and(|part| part == *text),
             Self::One => !part.is_empty(),
             Self::Rest => true,

@@ -8,21 +8,17 @@
 //!   file containing shop.Orders        ──► shop.proto, which imports google/api/annotations.proto
 //!   file google/api/annotations.proto  ──► …
 //! ```
+//!
+//! [`files`](super::files) explains what happens if the service cannot supply an import.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Display,
-};
+use std::{collections::BTreeSet, fmt::Display};
 
 use bytes::Bytes;
 use catena_middleware::Transport;
-use futures_util::{StreamExt, stream};
-use http::uri::PathAndQuery;
-use prost_reflect::{
-    DescriptorPool,
-    prost::{self, Message},
-    prost_types::FileDescriptorProto,
-};
+use futures_util::stream;
+use http::{HeaderMap, Uri};
+use prost::Message;
+use prost_reflect::DescriptorPool;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 use tonic_reflection::pb::v1::{
@@ -30,8 +26,8 @@ use tonic_reflection::pb::v1::{
     server_reflection_response::MessageResponse,
 };
 
-use super::descriptor_pool::with_files;
-use crate::transcode::client::{self, Messages};
+use super::files::Files;
+use crate::transcode::client::Call;
 
 /// The methods of both versions of the reflection service, whose messages are the same. Servers
 /// from 2023 and earlier have only `v1alpha`.
@@ -43,7 +39,8 @@ const METHODS: [&str; 2] = [
 /// The most gRPC services whose descriptors are read.
 const SERVICES_MAX: usize = 200;
 
-/// The most files of one gRPC service, with all imports.
+/// The most files of one gRPC service or type, with all imports. It also limits the requests for
+/// missing files and types.
 const FILES_MAX: usize = 500;
 
 /// The largest total size of these files, in bytes.
@@ -62,62 +59,91 @@ pub(crate) async fn read(transport: &Transport) -> Result<Option<DescriptorPool>
     Ok(None)
 }
 
+/// Returns the file that defines a symbol, and the files that it needs and `known` does not have.
+/// Returns `None` if the server does not know the symbol, or does not support reflection.
+pub(super) async fn read_symbol(
+    transport: &Transport,
+    known: &DescriptorPool,
+    symbol: &str,
+) -> Result<Option<Files>, Status> {
+    for method in METHODS {
+        match Session::new(transport, method).files(known, symbol).await {
+            Err(status) if status.code() == Code::Unimplemented => {}
+            result => return result,
+        }
+    }
+    Ok(None)
+}
+
 async fn read_with(transport: &Transport, method: &'static str) -> Result<DescriptorPool, Status> {
     // This pool has the files of `google/protobuf`.
     let mut pool = DescriptorPool::global();
-    let services = Session::open(transport, method).services().await?;
+    let services = Session::new(transport, method).services().await?;
     for service in services.into_iter().take(SERVICES_MAX) {
-        // Some servers end the stream when they do not know a name, so each service gets its own
-        // stream.
-        let mut session = Session::open(transport, method);
-        let files = match session.files(&pool, &service).await {
-            Ok(files) => files,
-            Err(status) if status.code() == Code::NotFound => {
-                tracing::debug!(service, %status, "a gRPC service has no descriptor");
-                continue;
-            }
-            Err(status) => return Err(status),
+        // Some servers send a file only once in a stream, so each service gets its own stream.
+        let Some(files) = Session::new(transport, method)
+            .files(&pool, &service)
+            .await?
+        else {
+            tracing::debug!(service, "a gRPC service has no descriptor");
+            continue;
         };
-        if let Err(error) = add_files(&mut pool, &files) {
-            tracing::warn!(service, %error, "the descriptor of a gRPC service is invalid");
+        match files.add_to(&pool) {
+            Ok(larger) => pool = larger,
+            Err(error) => {
+                tracing::warn!(service, %error, "the descriptor of a gRPC service is invalid")
+            }
         }
     }
     Ok(pool)
 }
 
-/// A stream of the reflection service. All its requests go to the same instance.
-struct Session {
-    requests: mpsc::Sender<Bytes>,
-    responses: Messages,
+/// Requests to the reflection service. They share a stream, so they go to the same instance.
+struct Session<'a> {
+    transport: &'a Transport,
+    method: &'static str,
+    /// `None` before the first request, and after an error.
+    stream: Option<(mpsc::Sender<Bytes>, Call)>,
 }
 
-impl Session {
-    fn open(transport: &Transport, method: &'static str) -> Self {
-        let (requests, mut receiver) = mpsc::channel(1);
-        let input = stream::poll_fn(move |cx| receiver.poll_recv(cx));
-        let path = PathAndQuery::from_static(method);
+impl<'a> Session<'a> {
+    fn new(transport: &'a Transport, method: &'static str) -> Self {
         Self {
-            requests,
-            responses: client::stream(transport.clone(), path, input),
+            transport,
+            method,
+            stream: None,
         }
     }
 
     /// Sends a request, and returns its response.
     async fn call(&mut self, request: MessageRequest) -> Result<MessageResponse, Status> {
+        // Some servers end the stream when they do not know a name, so it is kept only after success.
+        let (requests, mut call) = self.stream.take().unwrap_or_else(|| {
+            let (requests, mut receiver) = mpsc::channel(1);
+            let input = stream::poll_fn(move |cx| receiver.poll_recv(cx));
+            let path = Uri::from_static(self.method);
+            (
+                requests,
+                Call::with_stream(self.transport, &path, HeaderMap::new(), input),
+            )
+        });
         let request = ServerReflectionRequest {
             message_request: Some(request),
             ..ServerReflectionRequest::default()
         };
-        // If this fails, the stream has ended, and `responses` returns the error.
-        let _ended = self.requests.send(request.encode_to_vec().into()).await;
-        let response = self.responses.next().await;
-        let response = response.ok_or_else(|| invalid("the stream has ended"))??;
+        // If this fails, the stream has ended, and `call` returns the error.
+        let _ended = requests.send(request.encode_to_vec().into()).await;
+        let response = call.message().await?;
+        let response = response.ok_or_else(|| invalid("the stream has ended"))?;
         let response = ServerReflectionResponse::decode(response).map_err(invalid)?;
         match response.message_response {
             Some(MessageResponse::ErrorResponse(error)) => {
                 Err(Status::new(error.error_code.into(), error.error_message))
             }
-            Some(response) => Ok(response),
+            Some(response) => {
+                self.stream = Some((requests, call));
+                Ok(response)
+            }
             None => Err(invalid("a response is empty")),
         }
     }
@@ -131,57 +157,64 @@ impl Session {
         Ok(list.service.into_iter().map(|one| one.name).collect())
     }
 
-    /// The file that defines a gRPC service, and all files that it needs and `known` does not have.
+    /// See [`read_symbol`].
     async fn files(
         &mut self,
         known: &DescriptorPool,
-        service: &str,
-    ) -> Result<BTreeMap<String, Vec<u8>>, Status> {
-        let mut files = BTreeMap::new();
-        let mut missing = BTreeSet::new();
-        let mut bytes = 0;
-        let mut request = MessageRequest::FileContainingSymbol(service.to_owned());
-        loop {
-            let MessageResponse::FileDescriptorResponse(response) = self.call(request).await?
-            else {
-                return Err(invalid("a file is missing"));
-            };
-            for encoded in response.file_descriptor_proto {
-                let file = FileDescriptorProto::decode(&encoded[..]).map_err(invalid)?;
-                bytes += encoded.len();
-                files.insert(file.name().to_owned(), encoded);
-                missing.extend(file.dependency);
+        symbol: &str,
+    ) -> Result<Option<Files>, Status> {
+        let mut files = Files::default();
+        let request = MessageRequest::FileContainingSymbol(symbol.to_owned());
+        if !self.add_files(request, &mut files).await? {
+            return Ok(None);
+        }
+        let mut requested = BTreeSet::new();
+        while let Some(request) = next_request(&files, known, &mut requested) {
+            if requested.len() > FILES_MAX {
+                return Err(invalid("the descriptors need too many files"));
             }
-            if files.len() > FILES_MAX || bytes > BYTES_MAX {
-                return Err(invalid("the descriptors are too large"));
-            }
-            missing
-                .retain(|name| !files.contains_key(name) && known.get_file_by_name(name).is_none());
-            match missing.pop_first() {
-                Some(name) => request = MessageRequest::FileByFilename(name),
-                None => return Ok(files),
-            }
+            self.add_files(request, &mut files).await?;
+        }
+        Ok(Some(files))
+    }
+
+    /// Adds the files in the response to a request. Returns false if the server does not have them.
+    async fn add_files(
+        &mut self,
+        request: MessageRequest,
+        files: &mut Files,
+    ) -> Result<bool, Status> {
+        let response = match self.call(request).await {
+            Ok(MessageResponse::FileDescriptorResponse(response)) => response,
+            Ok(_) => return Err(invalid("a file is missing")),
+            Err(status) if status.code() == Code::NotFound => return Ok(false),
+            Err(status) => return Err(status),
+        };
+        for encoded in response.file_descriptor_proto {
+            files.insert(encoded).map_err(invalid)?;
+        }
+        match files.count() > FILES_MAX || files.bytes() > BYTES_MAX {
+            true => Err(invalid("the descriptors are too large")),
+            false => Ok(true),
         }
     }
 }
 
-fn invalid(cause: impl Display) -> Status {
-    Status::internal(format!("gRPC reflection: {cause}"))
+/// The request for a missing import, or else for a missing type. Each name is requested once.
+fn next_request(
+    files: &Files,
+    known: &DescriptorPool,
+    requested: &mut BTreeSet<String>,
+) -> Option<MessageRequest> {
+    let mut first_new = |names: BTreeSet<&str>| {
+        let mut names = names.into_iter().map(str::to_owned);
+        names.find(|name| requested.insert(name.clone()))
+    };
+    let import = first_new(files.missing_imports(known)).map(MessageRequest::FileByFilename);
+    import
+        .or_else(|| first_new(files.missing_types(known)).map(MessageRequest::FileContainingSymbol))
 }
 
-/// Adds files to the pool, or none if one of them is invalid.
-fn add_files(pool: &mut DescriptorPool, files: &BTreeMap<String, Vec<u8>>) -> Result<(), String> {
-    // A `google.protobuf.FileDescriptorSet`, whose field 1 has the files. Decoded files would lack
-    // the annotations.
-    let mut set = Vec::new();
-    for (_, file) in files
-        .iter()
-        .filter(|(name, _)| pool.get_file_by_name(name).is_none())
-    {
-        prost::encoding::bytes::encode(1, file, &mut set);
-    }
-    if !set.is_empty() {
-        *pool = with_files(pool, &set)?;
-    }
-    Ok(())
+fn invalid(cause: impl Display) -> Status {
+    Status::internal(format!("gRPC reflection: {cause}"))
 }

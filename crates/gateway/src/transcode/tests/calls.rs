@@ -1,24 +1,35 @@
 //! Whole calls, from the HTTP request to the response.
 
+use std::sync::Arc;
+
 use axum::body::{Body, to_bytes};
 use catena_middleware::{Error, error::Result, reasons};
 use http::{Request, Response, request};
+use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    super::{Bodies, WEBSOCKET_REQUIRED, transcoded_service::TranscodedService},
+    super::{
+        WEBSOCKET_REQUIRED, binding::Binding, schema::http_rule::Bodies,
+        transcoded_service::TranscodedService,
+    },
     server::{Reflection, start},
 };
 
 /// Calls a method of `shop.Orders` with a request for `/7?…`, whose path has the id.
-async fn call(method: &str, bodies: &Bodies, request: Request<Body>) -> Result<Response<Body>> {
+async fn call(
+    method: &str,
+    bodies: Option<&Bodies>,
+    request: Request<Body>,
+) -> Result<Response<Body>> {
     let (transport, _calls) = start(Reflection::V1);
     let upstream = TranscodedService::new("shop", transport, || 0, CancellationToken::new());
     let methods = upstream.methods.get().await?;
-    let method = methods.get(&format!("shop.Orders/{method}")).unwrap();
+    let named = methods.get(&format!("shop.Orders/{method}")).unwrap();
+    let binding = Binding::new(named.method.clone(), bodies, named.types.clone()).unwrap();
     let id = [("id".to_owned(), "7".to_owned())];
-    upstream.call(&method, bodies, &id, request).await
+    upstream.call(&Arc::new(binding), &id, request).await
 }
 
 fn get(query: &str) -> request::Builder {
@@ -41,7 +52,7 @@ async fn json(response: Response<Body>) -> Value {
 #[tokio::test]
 async fn reply_is_in_the_envelope_with_default_values() {
     let request = empty(get("customer_name=Ann"));
-    let response = call("Echo", &Bodies::default(), request).await.unwrap();
+    let response = call("Echo", None, request).await.unwrap();
     assert_eq!(response.status(), 200);
     let expected = json!({
         "code": 200,
@@ -67,7 +78,7 @@ async fn reply_can_be_a_field_without_envelope() {
     };
     let request = Request::post("/7").header("x-envelope", "off");
     let request = request.body(Body::from(r#"{"name": "tea"}"#)).unwrap();
-    let response = call("Echo", &bodies, request).await.unwrap();
+    let response = call("Echo", Some(&bodies), request).await.unwrap();
     let expected = json!({"name": "tea", "price": 0.0});
     assert_eq!(json(response).await, expected);
 }
@@ -75,16 +86,26 @@ async fn reply_can_be_a_field_without_envelope() {
 #[tokio::test]
 async fn reply_can_be_a_body_that_is_not_json() {
     let request = empty(get(""));
-    let response = call("Invoice", &Bodies::default(), request).await.unwrap();
+    let response = call("Invoice", None, request).await.unwrap();
     assert_eq!(response.headers()["content-type"], "text/csv");
     assert_eq!(text(response).await, "id\n7");
+}
+
+#[tokio::test]
+async fn download_that_fails_does_not_end_like_a_whole_file() {
+    let response = call("Export", None, empty(get(""))).await.unwrap();
+    assert_eq!(response.headers()["content-type"], "text/csv");
+    let mut body = response.into_body();
+    let first = body.frame().await.unwrap().unwrap();
+    assert_eq!(first.into_data().unwrap(), "id\n7");
+    assert!(body.frame().await.unwrap().is_err());
 }
 
 #[tokio::test]
 async fn errors_of_the_service_are_returned() {
     for (method, reason) in [("Echo", "ORDER_NOT_FOUND"), ("Watch", "NOT_FOUND")] {
         let request = empty(get("customer_name=nobody"));
-        let error: Error = call(method, &Bodies::default(), request).await.unwrap_err();
+        let error: Error = call(method, None, request).await.unwrap_err();
         assert_eq!((error.code(), error.reason()), (404, reason));
     }
 }
@@ -92,7 +113,7 @@ async fn errors_of_the_service_are_returned() {
 #[tokio::test]
 async fn a_reply_that_is_too_large_is_not_an_error_of_the_client() {
     let request = empty(get("customer_name=everybody"));
-    let error = call("Echo", &Bodies::default(), request).await.unwrap_err();
+    let error = call("Echo", None, request).await.unwrap_err();
     assert!(error.is(&reasons::BAD_UPSTREAM_RESPONSE), "{error:?}");
 }
 
@@ -100,7 +121,7 @@ async fn a_reply_that_is_too_large_is_not_an_error_of_the_client() {
 async fn a_stream_message_that_is_too_large_is_not_an_error_of_the_client() {
     let request = empty(get("customer_name=everybody"));
     // If the head of the response was already sent, the error is in the body.
-    let reason = match call("Watch", &Bodies::default(), request).await {
+    let reason = match call("Watch", None, request).await {
         Ok(response) => {
             let line: Value = serde_json::from_str(&text(response).await).unwrap();
             line["reason"].as_str().unwrap().to_owned()
@@ -118,7 +139,7 @@ async fn service_gets_the_idempotency_key() {
             true => request.header("idempotency-key", "8e03978e"),
             false => request,
         };
-        let response = call("Echo", &Bodies::default(), empty(request)).await;
+        let response = call("Echo", None, empty(request)).await;
         assert_eq!(response.is_ok(), has_key);
     }
 }
@@ -126,7 +147,7 @@ async fn service_gets_the_idempotency_key() {
 #[tokio::test]
 async fn stream_is_sent_as_lines() {
     let request = empty(get("customer_name=broken"));
-    let response = call("Watch", &Bodies::default(), request).await.unwrap();
+    let response = call("Watch", None, request).await.unwrap();
     assert_eq!(response.headers()["content-type"], "application/x-ndjson");
     let text = text(response).await;
     let lines = text.lines().map(|line| serde_json::from_str(line).unwrap());
@@ -139,7 +160,7 @@ async fn stream_is_sent_as_lines() {
 #[tokio::test]
 async fn stream_is_sent_as_events() {
     let request = empty(get("").header("accept", "text/event-stream"));
-    let response = call("Watch", &Bodies::default(), request).await.unwrap();
+    let response = call("Watch", None, request).await.unwrap();
     let text = text(response).await;
     let events: Vec<_> = text.split_terminator("\n\n").collect();
     assert_eq!(events.len(), 3, "{text}");
@@ -154,12 +175,12 @@ async fn stream_is_sent_as_events() {
 #[tokio::test(start_paused = true)]
 async fn response_begins_before_the_first_message() {
     let request = empty(get("customer_name=silent"));
-    let response = call("Watch", &Bodies::default(), request).await.unwrap();
+    let response = call("Watch", None, request).await.unwrap();
     assert_eq!(response.status(), 200);
 }
 
 #[tokio::test]
 async fn client_streams_need_a_websocket() {
-    let error = call("Talk", &Bodies::default(), empty(get(""))).await;
+    let error = call("Talk", None, empty(get(""))).await;
     assert!(error.unwrap_err().is(&WEBSOCKET_REQUIRED));
 }

@@ -7,7 +7,7 @@ use prost_reflect::{
 use serde_json::{Value, json};
 
 use super::descriptors::FILES;
-use crate::transcode::schema::{descriptor_pool::with_files, http_rule, methods::Methods};
+use crate::transcode::schema::{descriptor_pool::with_files, methods::Methods};
 
 /// Reads files that are written in the JSON format of `FileDescriptorProto`.
 fn pool(files: Value) -> Result<DescriptorPool, String> {
@@ -57,6 +57,13 @@ fn features_of_an_edition_determine_the_encoding() {
 }
 
 #[test]
+fn an_edition_can_have_implicit_presence_and_an_enum_without_zero() {
+    let mut files = edition_2023(&json!({"fieldPresence": "IMPLICIT"}));
+    files[0]["enumType"] = json!([{"name": "E", "value": [{"name": "ONE", "number": 1}]}]);
+    assert!(pool(files).unwrap().get_enum_by_name("E").is_some());
+}
+
+#[test]
 fn files_with_an_edition_keep_their_annotations() {
     let plain = DescriptorPool::decode(&FILES[..]).unwrap();
     let mut set = Vec::new();
@@ -69,7 +76,7 @@ fn files_with_an_edition_keep_their_annotations() {
         prost_reflect::prost::encoding::bytes::encode(1, &encoded, &mut set);
     }
     let pool = with_files(&DescriptorPool::global(), &set).unwrap();
-    assert_eq!(http_rule::read(&pool).len(), 5);
+    assert_eq!(Methods::new(pool).rules().count(), 5);
 }
 
 #[test]

@@ -73,6 +73,7 @@ async fn methods_are_found_by_each_version_of_reflection() {
             methods
                 .get("shop.Orders/Watch")
                 .unwrap()
+                .method
                 .is_server_streaming()
         );
         assert!(methods.get("shop.Orders/Nothing").is_none());

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming, server::Grpc, service::Routes}
 use tonic_reflection::server::Builder;
 use tower::{service_fn, util::MapRequestLayer};
 
-use super::{super::codec::EncodedCodec, descriptors};
+use super::{codec::EncodedCodec, descriptors};
 
 /// The versions of the reflection service that the server has.
 #[derive(Clone, Copy)]
@@ -53,6 +53,7 @@ async fn orders(request: http::Request<Body>) -> http::Response<tonic::body::Bod
     match path.as_str() {
         "/shop.Orders/Echo" => server.unary(service_fn(echo), request).await,
         "/shop.Orders/Invoice" => server.unary(service_fn(invoice), request).await,
+        "/shop.Orders/Export" => server.server_streaming(service_fn(export), request).await,
         "/shop.Orders/Watch" => server.server_streaming(service_fn(watch), request).await,
         _ => server.streaming(service_fn(talk), request).await,
     }
@@ -77,6 +78,20 @@ async fn invoice(_order: Request<Bytes>) -> Result<Response<Bytes>, Status> {
 }
 
 type Orders = BoxStream<'static, Result<Bytes, Status>>;
+
+/// Returns a part of a file, and then fails.
+async fn export(order: Request<Bytes>) -> Result<Response<Orders>, Status> {
+    let parts = [
+        Ok(invoice(order).await?.into_inner()),
+        Err(Status::data_loss("the disk has failed")),
+    ];
+    // tonic would drop a message that is ready together with the error.
+    let parts = stream::iter(parts).then(|part| async {
+        tokio::task::yield_now().await;
+        part
+    });
+    Ok(Response::new(parts.boxed()))
+}
 
 async fn watch(request: Request<Bytes>) -> Result<Response<Orders>, Status> {
     let order = request.into_inner();
