@@ -13,8 +13,11 @@ use catena_api::etcd::etcdserverpb::{
     kv_server::{Kv, KvServer},
 };
 use tokio::net::TcpListener;
-use tokio_stream::{Pending, wrappers::TcpListenerStream};
-use tonic::{Request, Response, Status, transport::Server};
+use tokio_stream::Pending;
+use tonic::{
+    Request, Response, Status,
+    transport::{Server, server::TcpIncoming},
+};
 
 /// A baseline server in its own process. Dropping it kills the process.
 #[derive(Debug)]
@@ -66,14 +69,18 @@ pub(crate) fn serve() -> Result<()> {
         let mut stdout = std::io::stdout();
         writeln!(stdout, "{}", listener.local_addr()?)?;
         stdout.flush()?;
-        let connections = TcpListenerStream::new(listener);
         Server::builder()
-            .tcp_nodelay(true)
             .add_service(KvServer::new(Fixed))
-            .serve_with_incoming(connections)
+            .serve_with_incoming(incoming(listener))
             .await?;
         Ok(())
     })
+}
+
+/// The connections of a listener, with `TCP_NODELAY`. tonic's `Server::tcp_nodelay` does not apply to
+/// connections that are passed to `serve_with_incoming`.
+pub(crate) fn incoming(listener: TcpListener) -> TcpIncoming {
+    TcpIncoming::from(listener).with_nodelay(Some(true))
 }
 
 /// The service with constant responses.

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use anyhow::Result;
-use axum::{Json, Router, routing::get};
+use axum::{Json, Router, routing::get, serve::ListenerExt};
 use catena_api::example::{
     UserRequest, UserResponse,
     user_service_server::{UserService, UserServiceServer},
@@ -14,10 +14,10 @@ use sqlx::{
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions},
 };
 use tokio::net::TcpListener;
-use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 
 use super::server_process::print_addresses;
+use crate::baseline::incoming;
 
 /// The same number of connections as the user service has.
 const CONNECTIONS: u32 = 10;
@@ -79,9 +79,12 @@ pub(super) async fn serve(database: &str) -> Result<()> {
     print_addresses(&[http.local_addr()?, grpc.local_addr()?])?;
     let router = Router::new().route("/ping", get(async || Json(PingJson { message: "pong" })));
     let services = Server::builder()
-        .tcp_nodelay(true)
         .add_service(UserServiceServer::new(Users(pool)))
-        .serve_with_incoming(TcpListenerStream::new(grpc));
+        .serve_with_incoming(incoming(grpc));
+    let http = http.tap_io(|connection| {
+        // Fails only if the connection is already closed.
+        let _ = connection.set_nodelay(true);
+    });
     tokio::select! {
         ended = axum::serve(http, router) => Ok(ended?),
         ended = services => Ok(ended?),
