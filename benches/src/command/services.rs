@@ -19,7 +19,7 @@ pub(crate) struct Services {
     /// Number of rounds, in each of which all servers are measured
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Duration of each measurement in seconds; a round takes 13 times as long
+    /// Duration of each measurement in seconds; a round takes 12 times as long
     #[arg(long, default_value_t = 1.9)]
     seconds: f64,
     /// Directory for the report

@@ -4,9 +4,8 @@ use std::{net::SocketAddr, path::Path, time::Duration};
 
 use anyhow::Result;
 use axum::Router;
-use catena_app::{App, AuthSource, ConnectionLimits, LogConfig, Scheme, Settings};
+use catena_app::{App, AuthSource, ConnectionLimits, LogConfig, Settings};
 use catena_gateway::{LiveFeatureSettings, LiveFeatures, UserClient, definition};
-use catena_registry::{Endpoint, Instance, RegisterOptions, Registrar, Registration, ServiceName};
 use catena_services::user::{UserOptions, UserService};
 use catena_telemetry::log::{self, Output};
 use framework::wait_until;
@@ -16,9 +15,6 @@ use super::server_process::{database, print_addresses};
 
 /// The settings for authentication, in the directory of the database.
 pub(crate) const AUTH_FILE: &str = "auth.yaml";
-
-/// The name of the minimal axum server in the registry.
-const MINIMAL: &str = "minimal";
 
 /// A free port of this machine.
 const LISTEN: &str = "127.0.0.1:0";
@@ -35,16 +31,13 @@ pub(super) enum Mode {
     Pool,
     /// With the policy `guarded`.
     Guarded,
-    /// By a configured route to the minimal axum server.
-    Route,
 }
 
 /// The gateways: how each serves `GET /ping`, and whether the request needs a token.
-pub(super) const GATEWAYS: [(Mode, bool); 7] = [
+pub(super) const GATEWAYS: [(Mode, bool); 6] = [
     (Mode::Direct, false),
     (Mode::Pool, false),
     (Mode::Guarded, false),
-    (Mode::Route, false),
     (Mode::Direct, true),
     (Mode::Pool, true),
     (Mode::Guarded, true),
@@ -57,7 +50,6 @@ impl Mode {
             Self::Direct => "gateway, policy `direct`",
             Self::Pool => "gateway, policy `pool`",
             Self::Guarded => "gateway, policy `guarded`",
-            Self::Route => "gateway, route to minimal axum",
         }
     }
 
@@ -70,13 +62,6 @@ impl Mode {
             Mode::Guarded => {
                 json!({"path": "/ping", "serve": "guarded", "limits": ["1000000/s"]})
             }
-            Mode::Route => {
-                let route = json!({"path": "/ping", "service": MINIMAL});
-                return Ok(LiveFeatureSettings {
-                    routes: from_value(json!([route]))?,
-                    ..LiveFeatureSettings::default()
-                });
-            }
         };
         Ok(LiveFeatureSettings {
             policies: from_value(json!({"paths": [policy]}))?,
@@ -86,15 +71,14 @@ impl Mode {
 }
 
 /// Runs the user service and the [`GATEWAYS`] until the process is killed, and prints their addresses in
-/// this order. `axum` is the address of the minimal axum server.
-pub(super) async fn serve(directory: &Path, store: &str, axum: SocketAddr) -> Result<()> {
+/// this order.
+pub(super) async fn serve(directory: &Path, store: &str) -> Result<()> {
     // The log is turned on, so that it takes as much CPU time as in production.
     log::init(&LogConfig {
         outputs: vec![Output::File("/dev/null".into())],
         ..LogConfig::default()
     })?;
     let app = App::new(Settings::new("user").endpoints([store]))?;
-    let _registration = register(&app, axum).await?;
     let users = UserService::open(UserOptions {
         database: database(directory),
         age_min: 0,
@@ -117,15 +101,6 @@ pub(super) async fn serve(directory: &Path, store: &str, axum: SocketAddr) -> Re
     }
     print_addresses(&addresses)?;
     std::future::pending().await
-}
-
-/// Registers the minimal axum server, so that the gateways find it.
-async fn register(app: &App, address: SocketAddr) -> Result<Registration> {
-    let endpoint = Endpoint::at(Scheme::Http, &address.to_string())?;
-    let instance = Instance::new(ServiceName::new(MINIMAL)?, "1", vec![endpoint]);
-    let registry = app.registry();
-    let registration = registry.register(instance, RegisterOptions::default());
-    Ok(registration.await?)
 }
 
 async fn start_gateway(app: App, mode: Mode) -> Result<SocketAddr> {

@@ -9,7 +9,7 @@
 //!
 //! | request | minimal server | compared with it |
 //! |---|---|---|
-//! | `GET /ping` | axum | the gateway: with each kind of policy, and with a route to minimal axum |
+//! | `GET /ping` | axum | the gateway, with each kind of policy |
 //! | `GET /ping` with a token | axum, which ignores the token | the gateway, which checks it, with each kind of policy |
 //! | `GetUser` | tonic | the user service, which runs the same query on the same SQLite file |
 //!

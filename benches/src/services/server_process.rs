@@ -28,8 +28,6 @@ pub(crate) enum Implementation {
         directory: PathBuf,
         /// URL of the store
         store: String,
-        /// Address of the minimal axum server
-        axum: SocketAddr,
     },
 }
 
@@ -79,11 +77,7 @@ pub(crate) fn serve(implementation: Implementation) -> Result<()> {
     Runtime::new()?.block_on(async {
         match implementation {
             Implementation::Minimal { directory } => minimal::serve(&database(&directory)).await,
-            Implementation::Catena {
-                directory,
-                store,
-                axum,
-            } => catena::serve(&directory, &store, axum).await,
+            Implementation::Catena { directory, store } => catena::serve(&directory, &store).await,
         }
     })
 }

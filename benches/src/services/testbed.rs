@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use super::{
-    catena::{AUTH_FILE, GATEWAYS, Mode},
+    catena::{AUTH_FILE, GATEWAYS},
     load::Call,
     server_process::{ServerProcess, database},
 };
@@ -62,8 +62,7 @@ impl Testbed {
         let [axum, tonic] = minimal.addresses[..] else {
             bail!("the minimal servers did not start");
         };
-        let catena =
-            ServerProcess::start(&["catena", &path, &store.endpoints(), &axum.to_string()])?;
+        let catena = ServerProcess::start(&["catena", &path, &store.endpoints()])?;
         let (users, gateways) = catena.addresses.split_first().context("no user service")?;
         let minimal_server = |title: &str, call, address| Server {
             title: title.to_owned(),
@@ -86,7 +85,7 @@ impl Testbed {
                 servers.push(Server {
                     title: title(mode.title(), has_token),
                     is_minimal: false,
-                    goal: (mode != Mode::Route).then_some(GATEWAY_GOAL),
+                    goal: Some(GATEWAY_GOAL),
                     call: call(),
                     address: *address,
                     process: catena.servers(),
