@@ -14,6 +14,7 @@
 //! - [`growth`]: cost and memory with many keys, watchers, connections or leases, and a long log;
 //! - [`micro`]: the components of a request;
 //! - [`services`]: the gateway and the user service compared with minimal servers;
+//! - [`proxy`]: the gateway compared with nginx, HAProxy, Envoy and grpc-gateway;
 //! - [`report`]: ratios, tables and plots.
 //!
 //! Only results of the same run are comparable, because the speed of a shared machine varies by a
@@ -41,6 +42,7 @@ mod growth;
 
 mod micro;
 
+mod proxy;
 mod services;
 
 mod command;
@@ -50,7 +52,7 @@ use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
 
 use crate::{
-    command::{Full, Growth, Micro, One, Quick, Scenarios, Services},
+    command::{Full, Growth, Micro, One, Proxy, Quick, Scenarios, Services},
     scratch::Scratch,
 };
 
@@ -84,6 +86,9 @@ enum Command {
     /// Gateway and user service compared with minimal axum and tonic servers, about 2 minutes; writes
     /// the report to benches/results
     Services(Services),
+    /// Gateway as a reverse proxy compared with nginx, HAProxy, Envoy and grpc-gateway, about 6
+    /// minutes; writes the report to benches/results
+    Proxy(Proxy),
     /// Runs the servers for `services`
     #[command(subcommand, hide = true)]
     ServicesServer(services::Implementation),
@@ -108,6 +113,7 @@ fn main() -> Result<()> {
         Command::Growth(growth) => growth.run(),
         Command::Micro(micro) => micro.run(),
         Command::Services(services) => services.run(),
+        Command::Proxy(proxy) => proxy.run(),
         Command::ServicesServer(implementation) => services::serve(implementation),
         Command::Baseline => baseline::serve(),
     }

@@ -12,8 +12,17 @@ use crate::machine::git;
 
 /// Builds the working tree; returns the path of the program.
 pub(crate) fn of_working_tree() -> Result<PathBuf> {
+    build_working_tree("catena")
+}
+
+/// Builds the working tree with an allocator that counts; returns the path of the program.
+pub(crate) fn counting_catena() -> Result<PathBuf> {
+    build_working_tree("counting-catena")
+}
+
+fn build_working_tree(binary: &str) -> Result<PathBuf> {
     let tree = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    build(&tree, &target_dir().canonicalize()?)
+    build(&tree, &target_dir().canonicalize()?, binary)
 }
 
 /// Builds a revision; returns the path of the program. The checkout and its target directory are
@@ -24,7 +33,7 @@ pub(crate) fn of_revision(revision: &str) -> Result<PathBuf> {
     let target = target.canonicalize()?;
     let tree = target.join("tree");
     check_out(revision, &tree)?;
-    build(&tree, &target)
+    build(&tree, &target, "catena")
 }
 
 fn check_out(revision: &str, tree: &Path) -> Result<()> {
@@ -42,9 +51,9 @@ fn check_out(revision: &str, tree: &Path) -> Result<()> {
     Ok(())
 }
 
-fn build(tree: &Path, target: &Path) -> Result<PathBuf> {
+fn build(tree: &Path, target: &Path, binary: &str) -> Result<PathBuf> {
     let status = framework::cargo()
-        .args(["build", "--quiet", "--release", "--bin", "catena"])
+        .args(["build", "--quiet", "--release", "--bin", binary])
         // Selects the same features of the libraries as here, so that they are not compiled again.
         .args(["--package", "catena", "--package", "catena-benches"])
         .arg("--target-dir")
@@ -53,5 +62,5 @@ fn build(tree: &Path, target: &Path) -> Result<PathBuf> {
         .status()
         .context("cargo cannot be run")?;
     ensure!(status.success(), "{} does not build", tree.display());
-    Ok(target.join("release/catena"))
+    Ok(target.join("release").join(binary))
 }

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use framework::programs::target_dir;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
 use tokio::signal::unix::{self, SignalKind, signal};
 
 /// Interval between checks whether killed child processes have ended.
@@ -84,6 +84,9 @@ async fn first(
 
 /// Kills all child processes and waits until they have ended.
 fn end_children() {
+    // The workers of a killed server become children of this process, and are killed next. If the
+    // system refuses, they keep running.
+    let _ = set_child_subreaper(Some(getpid()));
     for _ in 0..CHECKS_MAX {
         let children = running_children(process::id());
         if children.is_empty() {
@@ -98,7 +101,7 @@ fn end_children() {
 }
 
 /// The child processes that have not ended.
-fn running_children(parent: u32) -> Vec<Pid> {
+pub(crate) fn running_children(parent: u32) -> Vec<Pid> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries
         .filter_map(|entry| running_child(&entry.path(), parent))

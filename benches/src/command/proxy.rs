@@ -1,0 +1,101 @@
+//! `proxy`: the gateway as a reverse proxy, compared with nginx, HAProxy, Envoy and grpc-gateway.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, ValueEnum, value_parser};
+
+use crate::{
+    machine::Machine,
+    program,
+    proxy::{self, Case, Plan, Programs, Testbed, measure, method, tables},
+};
+
+/// Compare the gateway with nginx, HAProxy, Envoy and grpc-gateway
+#[derive(Args, Debug)]
+pub(crate) struct Proxy {
+    /// The program `catena` (default: a release build of the working tree)
+    #[arg(long, value_name = "PATH")]
+    catena: Option<PathBuf>,
+    /// The program `counting-catena` of this package, which counts allocations (default: a release
+    /// build of the working tree; none with --catena)
+    #[arg(long, value_name = "PATH", requires = "catena")]
+    counting_catena: Option<PathBuf>,
+    /// Measure only these cases, and write no report
+    #[arg(long, value_delimiter = ',')]
+    cases: Vec<Case>,
+    /// Measure only these proxies, and write no report
+    #[arg(long, value_delimiter = ',')]
+    proxies: Vec<proxy::Proxy>,
+    /// Number of rounds; it must be odd, so that one round is the median
+    #[arg(long, default_value_t = 5)]
+    rounds: u32,
+    /// Duration of each measurement in seconds
+    #[arg(long, default_value_t = 2, value_parser = value_parser!(u32).range(1..))]
+    seconds: u32,
+    /// Directory for the report
+    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
+    output: PathBuf,
+}
+
+impl Proxy {
+    /// Measures the cases and prints the tables. A run without filters also writes `proxy.md`.
+    pub(crate) fn run(self) -> Result<()> {
+        ensure!(self.rounds % 2 == 1, "--rounds must be odd");
+        let plan = Plan {
+            rounds: self.rounds,
+            seconds: self.seconds,
+        };
+        let (cases, proxies) = (selected(&self.cases), selected(&self.proxies));
+        let (catena, counting_catena) = match self.catena {
+            Some(catena) => (catena, self.counting_catena),
+            None => (
+                program::of_working_tree()?,
+                Some(program::counting_catena()?),
+            ),
+        };
+        let programs = Programs::find(&catena, counting_catena, &cases, &proxies)?;
+        let left_out = match &programs.missing[..] {
+            [] => String::new(),
+            missing => format!("\nLeft out: {}.\n", missing.join("; ")),
+        };
+        print!("{}", left_out.trim_start());
+        let is_complete = self.cases.is_empty() && self.proxies.is_empty();
+        let machine = is_complete.then(Machine::detect).transpose()?;
+        let testbed = Testbed::start(&programs)?;
+        let mut outcomes = Vec::new();
+        for case in cases.into_iter().filter(|case| programs.can_run(*case)) {
+            let mut proxies = proxies.clone();
+            proxies.retain(|proxy| case.proxies().contains(proxy) && programs.of(*proxy).is_some());
+            outcomes.extend(measure(&testbed, case, &proxies, plan).context(case.title())?);
+        }
+        ensure!(!outcomes.is_empty(), "no proxy can run these cases");
+        let tables = tables(&outcomes);
+        println!("\n{tables}");
+        let Some(machine) = machine else {
+            return Ok(());
+        };
+        let report = format!(
+            "# The gateway as a reverse proxy\n\n\
+             Commit {}, {} ({} cores, shared by proxy, upstream and load generator), Linux {}.\n\n\
+             Versions: {}.\n{left_out}\n{tables}\n{}",
+            machine.commit,
+            machine.cpu,
+            machine.cores,
+            machine.kernel,
+            programs.versions.join(", "),
+            method(plan),
+        );
+        fs::create_dir_all(&self.output)?;
+        fs::write(self.output.join("proxy.md"), report)?;
+        println!("written to {}", self.output.display());
+        Ok(())
+    }
+}
+
+/// The values that a filter selects, in the order of their type. An empty filter selects all.
+fn selected<T: ValueEnum + PartialEq>(filter: &[T]) -> Vec<T> {
+    let is_selected = |value: &&T| filter.is_empty() || filter.contains(value);
+    let values = T::value_variants().iter();
+    values.filter(is_selected).cloned().collect()
+}

@@ -1,0 +1,98 @@
+//! The method and the results, in Markdown.
+
+use clap::ValueEnum;
+
+use super::{
+    Case, Plan, Proxy,
+    load::CONNECTIONS,
+    measure::{IDLE_CONNECTIONS, Outcome, Round},
+};
+use crate::report::{Spread, shown};
+
+/// The section that describes the measurements.
+pub(crate) fn method(plan: Plan) -> String {
+    let Plan { rounds, seconds } = plan;
+    format!(
+        "## Method
+
+- wrk, or h2load for HTTP/2 and gRPC, keeps one request in flight on each of {CONNECTIONS} connections. A failed request ends the run.
+- Each of {rounds} rounds loads the proxies of a case one after another, for {seconds} s each. The tables show medians.
+- A ratio is Catena's CPU time divided by that of a peer in the same round: median (lowest–highest).
+- CPU time is the user and system time of all processes of the proxy. It includes opening the {CONNECTIONS} connections.
+- The HTTP upstream is one nginx with two addresses, and the gRPC upstream is one service in Go. Neither uses TLS.
+- Catena has a `service:` route to registered instances, and its default settings: trace ids, metrics, the sampled request log, and
+  protection of upstreams. Its token is signed with the key of `catena ctl auth init`.
+- nginx, HAProxy and Envoy have one thread for each core, keep their upstream connections, add forwarding headers and a request id, and
+  write no request log. nginx gets the same token, but neither checks it nor limits the rate. grpc-gateway has its default options.
+- Memory is the growth of a new proxy's anonymous resident memory with {IDLE_CONNECTIONS} connections, each idle after one response. It excludes
+  the kernel's memory, and tables that a proxy fills at its start.
+- Allocations include reallocations. They are counted in a separate gateway with a counting allocator, under the same load.
+"
+    )
+}
+
+/// The sections with the goals and with all results.
+pub(crate) fn tables(outcomes: &[Outcome]) -> String {
+    let goals = Case::value_variants().iter();
+    let goals: String = goals.filter_map(|case| goal_row(outcomes, *case)).collect();
+    let results: String = outcomes.iter().map(|it| result_row(outcomes, it)).collect();
+    format!(
+        "## Goals
+
+| CPU time per request | compared with | goal | ratio | |
+| --- | --- | --: | --: | --- |
+{goals}
+## Results
+
+| case | proxy | CPU per request, µs | Catena's ratio | requests/s | p99, ms | KiB per idle connection | allocations per request |
+| --- | --- | --: | --: | --: | --: | --: | --: |
+{results}"
+    )
+}
+
+fn goal_row(outcomes: &[Outcome], case: Case) -> Option<String> {
+    let (goal, peer) = case.goal()?;
+    let ratio = ratio(outcomes, case, peer);
+    let verdict = match ratio {
+        Some(ratio) if ratio.median <= goal => "met",
+        Some(_) => "**missed**",
+        None => "not measured",
+    };
+    Some(format!(
+        "| {} | {} | ≤ {goal} | {} | {verdict} |\n",
+        case.title(),
+        peer.title(),
+        ratio.map(shown).unwrap_or_default()
+    ))
+}
+
+fn result_row(outcomes: &[Outcome], outcome: &Outcome) -> String {
+    let median = |figure: fn(&Round) -> f64| {
+        let spread = Spread::of(outcome.rounds.iter().map(figure).collect());
+        spread.expect("there are rounds").median
+    };
+    let ratio = ratio(outcomes, outcome.case, outcome.proxy);
+    let ratio = ratio.filter(|_| outcome.proxy != Proxy::Catena);
+    let allocations = outcome.allocations.map(|count| format!("{count:.1}"));
+    format!(
+        "| {} | {} | {:.1} | {} | {:.0} | {:.2} | {:.1} | {} |\n",
+        outcome.case.title(),
+        outcome.proxy.title(),
+        median(|round| round.cpu_us),
+        ratio.map(shown).unwrap_or_default(),
+        median(|round| round.load.requests_per_sec),
+        median(|round| round.load.p99_ms),
+        outcome.idle_connection_bytes / 1024.0,
+        allocations.unwrap_or_default()
+    )
+}
+
+/// Catena's CPU time per request divided by that of a peer, if both were measured.
+fn ratio(outcomes: &[Outcome], case: Case, peer: Proxy) -> Option<Spread> {
+    let rounds = |proxy| {
+        let mut of_case = outcomes.iter().filter(|outcome| outcome.case == case);
+        Some(&of_case.find(|outcome| outcome.proxy == proxy)?.rounds)
+    };
+    let pairs = rounds(Proxy::Catena)?.iter().zip(rounds(peer)?);
+    Spread::of(pairs.map(|(own, peer)| own.cpu_us / peer.cpu_us).collect())
+}
