@@ -63,6 +63,8 @@ pub(super) fn upstream(addresses: &[SocketAddr]) -> String {
         "open_file_cache max=1;
         server {{
             {listeners}
+            location = /healthz {{ return 200; }}
+            location = /readyz {{ return 200; }}
             location = /api/small {{ default_type application/json; return 200 '{SMALL_BODY}'; }}
             location = /api/large {{ default_type application/octet-stream; alias {LARGE_FILE}; }}
         }}"

@@ -1,14 +1,19 @@
 //! The load generators: wrk for HTTP/1.1, and h2load for HTTP/2 and gRPC.
 
-use std::{fs, process::Command, str::FromStr, time::Duration};
+use std::{fs, str::FromStr, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
+use tokio::{process::Command, runtime, time::timeout};
 
 use super::{Case, case::GRPC_BODY, client::Target};
 use crate::histogram::Histogram;
 
 /// The connections of the load generator, each with one request in flight.
 pub(super) const CONNECTIONS: usize = 64;
+
+/// How much longer than planned a load generator may run. h2load never stops if a TLS handshake ends
+/// after the planned time, which happens on an overloaded machine.
+const OVERTIME_MAX: Duration = Duration::from_secs(15);
 
 /// The result of a load without errors.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,14 +39,20 @@ pub(super) fn run(target: &Target, seconds: u32) -> Result<Summary> {
     }
     command.arg(target.url());
     let summary = match target.case.has_http2() {
-        true => h2load(&mut command, target.case)?,
-        false => parse_wrk(&output(command.args(["--latency", "--timeout", "10s"]))?)?,
+        true => h2load(&mut command, target.case, seconds)?,
+        false => {
+            command.args(["--latency", "--timeout", "10s"]);
+            parse_wrk(&output(&mut command, seconds)?)?
+        }
     };
-    ensure!(summary.requests > 0, "no response was received");
+    ensure!(
+        summary.requests > 0,
+        "no response was received; try more --seconds"
+    );
     Ok(summary)
 }
 
-fn h2load(command: &mut Command, case: Case) -> Result<Summary> {
+fn h2load(command: &mut Command, case: Case, seconds: u32) -> Result<Summary> {
     let directory = tempfile::tempdir()?;
     let log = directory.path().join("log");
     command.arg("--log-file").arg(&log);
@@ -52,13 +63,20 @@ fn h2load(command: &mut Command, case: Case) -> Result<Summary> {
         command.arg("--data").arg(body);
         body_bytes_min = GRPC_BODY.len() as u64;
     }
-    let output = output(command)?;
+    let output = output(command, seconds)?;
     parse_h2load(&output, &fs::read_to_string(log)?, body_bytes_min)
 }
 
-fn output(command: &mut Command) -> Result<String> {
-    let name = command.get_program().display().to_string();
-    let output = command.output();
+/// Runs a load generator that is planned to take `seconds`, and returns its output.
+fn output(command: &mut Command, seconds: u32) -> Result<String> {
+    let name = command.as_std().get_program().display().to_string();
+    let limit = Duration::from_secs(seconds.into()) + OVERTIME_MAX;
+    let runtime = runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let output =
+        runtime.block_on(async { timeout(limit, command.kill_on_drop(true).output()).await });
+    let output = output.with_context(|| format!("{name} has not ended; try more --seconds"))?;
     let output = output.with_context(|| format!("cannot run {name}"))?;
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     ensure!(output.status.success(), "{name} has failed:\n{text}");

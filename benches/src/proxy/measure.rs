@@ -22,15 +22,19 @@ pub(super) const IDLE_CONNECTIONS: usize = 1000;
 /// The connections that are opened before those, so that each thread has initialised its state.
 const FIRST_CONNECTIONS: usize = 64;
 
-/// The duration of the load before the first round, and of the load whose allocations are counted.
-const SHORT_SECONDS: u32 = 1;
-
 /// The number and duration of the rounds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
     pub(crate) rounds: u32,
     /// The duration of the load on one proxy in one round.
     pub(crate) seconds: u32,
+}
+
+impl Plan {
+    /// The duration of a warm-up, and of the load whose allocations are counted.
+    fn short_seconds(self) -> u32 {
+        self.seconds.div_ceil(2)
+    }
 }
 
 /// The results of one proxy in one case.
@@ -61,7 +65,7 @@ pub(crate) fn measure(
 ) -> Result<Vec<Outcome>> {
     let mut running = Vec::new();
     for &proxy in proxies {
-        running.push(prepare(testbed, case, proxy).context(proxy.title())?);
+        running.push(prepare(testbed, case, proxy, plan).context(proxy.title())?);
     }
     for number in 1..=plan.rounds {
         for (daemon, target, outcome) in &mut running {
@@ -82,17 +86,23 @@ pub(crate) fn measure(
     if let Some(program) = &testbed.programs.counting_catena
         && let Some(catena) = outcomes.iter_mut().find(|it| it.proxy == Proxy::Catena)
     {
-        catena.allocations = Some(allocations(testbed, program, case).context("counting-catena")?);
+        catena.allocations =
+            Some(allocations(testbed, program, case, plan).context("counting-catena")?);
     }
     Ok(outcomes)
 }
 
 /// Starts a proxy, measures its idle connections, and warms it up.
-fn prepare(testbed: &Testbed<'_>, case: Case, proxy: Proxy) -> Result<(Daemon, Target, Outcome)> {
+fn prepare(
+    testbed: &Testbed<'_>,
+    case: Case,
+    proxy: Proxy,
+    plan: Plan,
+) -> Result<(Daemon, Target, Outcome)> {
     let (daemon, target) = testbed.start_proxy(proxy, case)?;
     // After a load, the proxy would have free memory to put the connections in.
     let idle_connection_bytes = idle_connection_bytes(&daemon, &target)?;
-    load::run(&target, SHORT_SECONDS)?;
+    load::run(&target, plan.short_seconds())?;
     println!(
         "{}: {} is {}",
         case.title(),
@@ -130,12 +140,12 @@ fn measure_round(daemon: &Daemon, target: &Target, seconds: u32) -> Result<Round
 }
 
 /// The allocations of the whole gateway under load, per request.
-fn allocations(testbed: &Testbed<'_>, program: &Path, case: Case) -> Result<f64> {
+fn allocations(testbed: &Testbed<'_>, program: &Path, case: Case, plan: Plan) -> Result<f64> {
     let counter = free_address();
     let (_daemon, target) = testbed.start_counting(program, counter, case)?;
-    load::run(&target, SHORT_SECONDS)?;
+    load::run(&target, plan.short_seconds())?;
     let before = read_counter(counter)?;
-    let load = load::run(&target, SHORT_SECONDS)?;
+    let load = load::run(&target, plan.short_seconds())?;
     Ok((read_counter(counter)? - before) as f64 / load.requests as f64)
 }
 
