@@ -110,17 +110,12 @@ impl Call {
         is_unprocessed(error) && self.history.lock().skips < SKIPS_MAX && self.can_repeat()
     }
 
-    /// The request for the next attempt. `None` if the body cannot be sent again.
-    pub(super) fn request(&self) -> Option<Request<RequestBody>> {
-        let body = match &self.body {
-            Some(body) => Some(body.attempt()?),
-            None => None,
-        };
-        let mut request = Request::new(RequestBody(body));
-        *request.method_mut() = self.head.method.clone();
-        *request.uri_mut() = self.head.uri.clone();
-        *request.headers_mut() = self.head.headers.clone();
-        Some(request)
+    /// The body for the next attempt. `None` if it cannot be sent again.
+    pub(super) fn next_body(&self) -> Option<RequestBody> {
+        match &self.body {
+            Some(body) => Some(RequestBody(Some(body.attempt()?))),
+            None => Some(RequestBody(None)),
+        }
     }
 
     pub(super) fn is_first_attempt(&self) -> bool {

@@ -17,7 +17,7 @@ use super::{
     retry,
     shared_balancer::{self, CallGuard, PickedInstance, SharedBalancer},
     timeout::Protocol,
-    transport::{FailureKind, Pool, SendFailure},
+    transport::{Attempt, FailureKind, Pool, SendFailure},
 };
 use crate::{
     Change, ClientSlot, Scheme, ServiceName,
@@ -119,19 +119,23 @@ impl Client {
             // Boxed, so that the futures of all other calls stay small.
             Err(error) => Box::pin(self.pick_after_discovery(call, error)).await?,
         };
-        let Some(mut request) = call.request() else {
+        let Some(body) = call.next_body() else {
             let reason = "its request body is too long to be sent again".to_owned();
             return Err(picked.error(FailureKind::Refused, reason));
         };
-        if let Some(deadline) = call.deadline {
-            let remaining = deadline.saturating_duration_since(Instant::now());
-            if remaining.is_zero() {
-                return Err(Error::Deadline);
-            }
-            self.protocol.set_header(request.headers_mut(), remaining);
+        let remaining = call
+            .deadline
+            .map(|it| it.saturating_duration_since(Instant::now()));
+        if remaining.is_some_and(|remaining| remaining.is_zero()) {
+            return Err(Error::Deadline);
         }
+        let attempt = Attempt {
+            head: call.head(),
+            body,
+            timeout: remaining.map(|remaining| self.protocol.header(remaining)),
+        };
         let sent = {
-            let sending = pin!(self.pool.send(picked.key, &picked.endpoint, request));
+            let sending = pin!(self.pool.send(picked.key, &picked.endpoint, attempt));
             match call.deadline {
                 Some(deadline) => timeout_at(deadline, sending).await.or(Err(deadline)),
                 None => Ok(sending.await),

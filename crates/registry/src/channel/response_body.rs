@@ -8,14 +8,14 @@ use std::{
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, StatusCode};
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{
     Error, retry_after,
     shared_balancer::{CallGuard, PickedInstance},
     timeout::Protocol,
-    transport::{ConnectionGuard, FailureKind, ResponseHead, error_chain},
+    transport::{FailureKind, ReceivedBody},
 };
 use crate::balance::{Class, Outcome};
 
@@ -28,7 +28,7 @@ const GRPC_PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-m
 /// cancels the call and resets its stream.
 #[derive(Debug)]
 pub struct ResponseBody {
-    inner: Incoming,
+    inner: ReceivedBody,
     /// The running call. `None` once it has ended.
     call: Option<Call>,
 }
@@ -36,7 +36,6 @@ pub struct ResponseBody {
 #[derive(Debug)]
 struct Call {
     guard: CallGuard,
-    _connection: ConnectionGuard,
     picked: PickedInstance,
     protocol: Protocol,
     /// The outcome according to the response head. `None` if the trailers will contain it.
@@ -47,10 +46,7 @@ struct Call {
 impl ResponseBody {
     /// Continues a call whose response has started.
     pub(super) fn start(
-        ResponseHead {
-            response,
-            connection,
-        }: ResponseHead,
+        response: http::Response<ReceivedBody>,
         picked: PickedInstance,
         guard: CallGuard,
         protocol: Protocol,
@@ -59,7 +55,6 @@ impl ResponseBody {
         let (parts, inner) = response.into_parts();
         let call = Call {
             guard,
-            _connection: connection,
             picked,
             protocol,
             head: head_outcome(protocol, parts.status, &parts.headers),
@@ -77,9 +72,15 @@ impl ResponseBody {
         http::Response::from_parts(parts, body)
     }
 
+    /// Takes the call, if it is still running.
+    fn end(&mut self) -> Option<Call> {
+        self.inner.release_stream();
+        self.call.take()
+    }
+
     /// Ends the call with the outcome from the response head, because there are no trailers.
     fn finish(&mut self) {
-        if let Some(call) = self.call.take() {
+        if let Some(call) = self.end() {
             // A gRPC response without a status is a failure.
             let outcome = call.head.unwrap_or(Outcome::from(Class::Failure));
             call.guard.done(outcome);
@@ -87,7 +88,7 @@ impl ResponseBody {
     }
 
     fn finish_with(&mut self, outcome: Outcome) {
-        if let Some(call) = self.call.take() {
+        if let Some(call) = self.end() {
             call.guard.done(outcome);
         }
     }
@@ -105,9 +106,8 @@ impl ResponseBody {
         timer.is_some_and(|timer| timer.deadline() <= Instant::now())
     }
 
-    fn fail(&mut self, error: &hyper::Error) -> Error {
-        let reason = error_chain(error);
-        match self.call.take() {
+    fn fail(&mut self, reason: String) -> Error {
+        match self.end() {
             Some(call) => {
                 call.guard.done(Outcome::from(Class::Failure));
                 call.picked.error(FailureKind::Lost, reason)
@@ -133,7 +133,7 @@ impl Body for ResponseBody {
         if polled.is_pending()
             && let Some(deadline) = self.passed_deadline(cx)
         {
-            if let Some(call) = self.call.take() {
+            if let Some(call) = self.end() {
                 call.guard.timed_out(deadline);
             }
             return Poll::Ready(Some(Err(Error::Deadline)));
@@ -142,7 +142,7 @@ impl Body for ResponseBody {
             // The instance has data ready, so the caller reads too slowly. The call ends as
             // cancelled, not as a failure of the instance.
             Some(Ok(frame)) if frame.is_data() && self.is_overdue() => {
-                self.call = None;
+                self.end();
                 Poll::Ready(Some(Err(Error::Deadline)))
             }
             Some(Ok(frame)) => {
@@ -158,7 +158,7 @@ impl Body for ResponseBody {
                 }
                 Poll::Ready(Some(Ok(frame)))
             }
-            Some(Err(error)) => Poll::Ready(Some(Err(self.fail(&error)))),
+            Some(Err(error)) => Poll::Ready(Some(Err(self.fail(error)))),
             None => {
                 self.finish();
                 Poll::Ready(None)

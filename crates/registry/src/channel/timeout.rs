@@ -51,12 +51,12 @@ pub(super) enum Protocol {
 }
 
 impl Protocol {
-    /// Sets the header with the remaining time.
-    pub(super) fn set_header(self, headers: &mut HeaderMap, left: Duration) {
+    /// The header with the remaining time.
+    pub(super) fn header(self, left: Duration) -> (HeaderName, HeaderValue) {
         match self {
-            Self::Grpc => headers.insert(GRPC_TIMEOUT, grpc_value(left)),
-            Self::Http => headers.insert(HTTP_TIMEOUT, HeaderValue::from(millis(left))),
-        };
+            Self::Grpc => (GRPC_TIMEOUT, grpc_value(left)),
+            Self::Http => (HTTP_TIMEOUT, HeaderValue::from(millis(left))),
+        }
     }
 
     fn timeout(self, headers: &HeaderMap) -> Option<Duration> {
@@ -94,13 +94,13 @@ mod tests {
             deadline.map(|at| (at - now).as_secs() / 60)
         };
         assert_eq!(deadline(CallTimeout::Default, &headers), Some(2));
-        Protocol::Grpc.set_header(&mut headers, Duration::from_secs(5 * 60));
+        headers.extend([Protocol::Grpc.header(Duration::from_secs(5 * 60))]);
         assert_eq!(deadline(CallTimeout::Default, &headers), Some(5));
         let own = CallTimeout::Within(Duration::from_secs(9 * 60));
         assert_eq!(deadline(own, &headers), Some(9));
         assert_eq!(deadline(CallTimeout::Never, &headers), None);
         assert_eq!(deadline(CallTimeout::Within(Duration::MAX), &headers), None);
-        Protocol::Http.set_header(&mut headers, Duration::from_millis(7));
+        headers.extend([Protocol::Http.header(Duration::from_millis(7))]);
         assert_eq!(headers["x-request-timeout-ms"], "7");
     }
 }

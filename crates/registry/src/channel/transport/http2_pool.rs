@@ -15,7 +15,7 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use http::{
-    Request, Uri, header,
+    Request, Response, Uri, header,
     uri::{self, Authority, PathAndQuery},
 };
 use hyper::client::conn::http2;
@@ -29,9 +29,11 @@ use tokio::{
 use tracing::debug;
 
 use super::{
+    FailureKind, ReceivedBody, SendFailure,
     connector::{Connector, retirement},
+    error_chain,
     first_frame::{FirstFrame, FirstFrameReader},
-    pool::{ConnectionGuard, FailureKind, PoolKey, ResponseHead, SendFailure, error_chain},
+    pool::PoolKey,
     tls::HTTP2,
 };
 use crate::{
@@ -346,7 +348,7 @@ impl Http2Pool {
         key: PoolKey,
         endpoint: &Endpoint,
         mut request: Request<RequestBody>,
-    ) -> Result<ResponseHead, SendFailure> {
+    ) -> Result<Response<ReceivedBody>, SendFailure> {
         let connections_max = match request.headers().contains_key(GRPC_TIMEOUT) {
             true => CONNECTIONS_MAX,
             false => STREAM_CONNECTIONS_MAX,
@@ -368,10 +370,7 @@ impl Http2Pool {
             let reason = error_chain(&error);
             SendFailure { kind, reason }
         })?;
-        Ok(ResponseHead {
-            response,
-            connection: ConnectionGuard::Http2(stream),
-        })
+        Ok(response.map(|body| ReceivedBody::Hyper(body, Some(stream))))
     }
 }
 

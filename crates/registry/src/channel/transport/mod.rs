@@ -1,15 +1,16 @@
 //! Connections to instances, over TCP or TLS, with a pool for HTTP/2 and one for HTTP/1.1.
 
+mod attempt;
 mod connector;
 mod first_frame;
-mod http1_pool;
+mod http1;
 mod http2_pool;
 mod pool;
 mod stream;
 mod tls;
 
+pub(super) use self::attempt::{Attempt, FailureKind, ReceivedBody, SendFailure, error_chain};
 pub(crate) use self::pool::Pool;
-pub(super) use self::pool::{ConnectionGuard, FailureKind, ResponseHead, SendFailure, error_chain};
 pub use self::tls::{Identity, Roots, TlsOptions};
 #[cfg(test)]
 pub(super) use self::{

@@ -1,0 +1,114 @@
+//! [`Attempt`]: what a transport sends, and what it returns.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, Request, request::Parts};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+
+use super::{http1::Http1Body, http2_pool::StreamGuard};
+use crate::channel::replay_body::RequestBody;
+
+/// The request of one attempt.
+pub(in crate::channel) struct Attempt<'a> {
+    /// Only the path and the query of its URI are used.
+    pub(in crate::channel) head: &'a Parts,
+    pub(in crate::channel) body: RequestBody,
+    /// The header with the remaining time. It replaces the header of that name in `head`.
+    pub(in crate::channel) timeout: Option<(HeaderName, HeaderValue)>,
+}
+
+impl Attempt<'_> {
+    /// A copy of the request, for hyper.
+    pub(super) fn into_request(self) -> Request<RequestBody> {
+        let mut request = Request::new(self.body);
+        *request.method_mut() = self.head.method.clone();
+        *request.uri_mut() = self.head.uri.clone();
+        *request.headers_mut() = self.head.headers.clone();
+        if let Some((name, value)) = self.timeout {
+            request.headers_mut().insert(name, value);
+        }
+        request
+    }
+}
+
+/// The body of a response. Its error is the cause in words.
+#[derive(Debug)]
+pub(in crate::channel) enum ReceivedBody {
+    Http1(Http1Body),
+    /// With the guard of an HTTP/2 stream, until the body has ended.
+    Hyper(Incoming, Option<StreamGuard>),
+}
+
+impl ReceivedBody {
+    /// Stops counting the stream as open.
+    pub(in crate::channel) fn release_stream(&mut self) {
+        if let Self::Hyper(_, stream) = self {
+            *stream = None;
+        }
+    }
+}
+
+impl Body for ReceivedBody {
+    type Data = Bytes;
+    type Error = String;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, String>>> {
+        match self.get_mut() {
+            Self::Http1(body) => body.poll_frame(cx),
+            Self::Hyper(body, _) => Pin::new(body).poll_frame(cx).map_err(|it| error_chain(&it)),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Http1(body) => body.is_end_stream(),
+            Self::Hyper(body, _) => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Http1(body) => body.size_hint(),
+            Self::Hyper(body, _) => body.size_hint(),
+        }
+    }
+}
+
+/// An attempt without a response.
+#[derive(Debug)]
+pub(in crate::channel) struct SendFailure {
+    pub(in crate::channel) kind: FailureKind,
+    pub(in crate::channel) reason: String,
+}
+
+/// What is known about a request without a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::channel) enum FailureKind {
+    /// No connection could be made.
+    Unreachable,
+    /// The instance has not processed the request.
+    Refused,
+    /// The instance may have processed the request.
+    Lost,
+    /// The response is not valid HTTP.
+    InvalidResponse,
+}
+
+/// An error's message with those of its sources, which hyper's own messages leave out.
+pub(in crate::channel) fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        text.push_str(": ");
+        text.push_str(&cause.to_string());
+        source = cause.source();
+    }
+    text
+}
