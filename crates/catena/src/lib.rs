@@ -48,7 +48,10 @@ use std::{
     process::ExitCode,
 };
 
-use catena_app::{Language, module::Module};
+use catena_app::{
+    Language,
+    module::{Module, parse::exit_with_usage_error},
+};
 use catena_etcdctl::{self as etcdctl, hidden_input, print_to_stderr, table};
 use clap::{CommandFactory, Parser, Subcommand};
 
@@ -159,7 +162,11 @@ pub fn main_with(more: &[&'static dyn Module]) -> ExitCode {
 fn run_subcommand(arguments: &[String]) -> ExitCode {
     // Commands that start services set the language for the clients of these services later.
     Language::set_default(Language::English);
-    let result = match Catena::parse_from(arguments).command {
+    let line = Catena::try_parse_from(arguments);
+    let result = match line
+        .unwrap_or_else(|error| exit_with_usage_error(&error))
+        .command
+    {
         Command::Server | Command::Etcdctl(_) => unreachable!("`main` handles this command"),
         Command::Up(options) => up::main(options),
         Command::Dev(options) => dev::main(&options),

@@ -212,3 +212,13 @@ fn without_login_password(url: &str) -> Option<String> {
     let (user, _password) = rest[..at].split_once(':')?;
     Some(format!("{scheme}://{user}:***{}", &rest[at..]))
 }
+
+/// Prints an error of the command line, or its help, and ends the process. clap would quote a private key
+/// that was given in place of its file, because it looks like a flag.
+pub fn exit_with_usage_error(error: &clap::Error) -> ! {
+    if error.use_stderr() && error.to_string().contains("PRIVATE KEY") {
+        let message = "an argument contains a private key: give the path of its file instead\n";
+        clap::Error::raw(error.kind(), message).exit();
+    }
+    error.exit()
+}

@@ -105,7 +105,8 @@ impl Settings {
     /// Applies the program's arguments, the environment and the settings file to these defaults.
     /// `--help` prints the settings and exits, and so does an invalid argument.
     pub fn with_args(self) -> Result<Self, StartError> {
-        let flags = self.command().get_matches();
+        let flags = self.command().try_get_matches();
+        let flags = flags.unwrap_or_else(|error| super::parse::exit_with_usage_error(&error));
         self.with_sources(&variables().map_err(StartError::Setting)?, &flags)
     }
 
