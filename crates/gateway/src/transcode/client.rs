@@ -6,10 +6,10 @@
 
 use std::convert::Infallible;
 
-use base64::Engine;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use catena_middleware::{
-    Deadline, Error, RequestContext, Transport, deadline::GRPC_TIMEOUT, error::table, reasons,
+    Deadline, Error, RequestContext, Transport, deadline::GRPC_TIMEOUT, error::table,
+    protocol::grpc_status, reasons,
 };
 use futures_util::{
     Stream, StreamExt, TryFutureExt,
@@ -22,8 +22,6 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, body::Body};
 use tower::ServiceExt;
-
-use super::metadata::BASE64;
 
 /// The largest message that a service may send, in bytes. It is the default of most gRPC libraries.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
@@ -212,7 +210,7 @@ impl Call {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    fn finish(&mut self, mut trailers: HeaderMap) -> Result<(), Status> {
+    fn finish(&mut self, trailers: HeaderMap) -> Result<(), Status> {
         if trailers
             .get(Status::GRPC_STATUS)
             .is_some_and(|code| code == "0")
@@ -223,13 +221,7 @@ impl Call {
                 false => Err(invalid("the last message is incomplete")),
             };
         }
-        // tonic panics if the details are not in base64.
-        if let Some(details) = trailers.get(Status::GRPC_STATUS_DETAILS)
-            && BASE64.decode(details).is_err()
-        {
-            trailers.remove(Status::GRPC_STATUS_DETAILS);
-        }
-        let status = Status::from_header_map(&trailers);
+        let status = grpc_status(&trailers);
         Err(status.unwrap_or_else(|| invalid("the response has no status")))
     }
 }

@@ -25,7 +25,7 @@ use super::client::Call;
 use crate::idempotency;
 
 /// The encoding of binary metadata, whose padding is optional.
-pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
+const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );

@@ -53,6 +53,12 @@ pub fn admit(request: Request<Body>, limits: BodyLimits) -> Result<Request<Body>
     if length.is_some_and(|length| length > limits.bytes_max) {
         return Err(Error::of(&reasons::BODY_TOO_LARGE));
     }
+    // hyper undoes only the last coding, and the header is not passed on.
+    let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();
+    if codings.any(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked")) {
+        let cause = "the Transfer-Encoding is not chunked alone";
+        return Err(Error::of(&reasons::UNIMPLEMENTED).with_source(cause));
+    }
     let decompresses =
         gzip::is_gzip(request.headers()) && request.extensions().get::<KeepEncoding>().is_none();
     let request = request.map(|body| {

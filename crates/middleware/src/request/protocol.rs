@@ -1,6 +1,10 @@
 //! Whether a request is HTTP or gRPC, and how errors are sent over each.
 
 use axum::{body::Body, response::IntoResponse};
+use base64::{
+    Engine, alphabet,
+    engine::{DecodePaddingMode::Indifferent, GeneralPurpose, GeneralPurposeConfig},
+};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
 use http_body::Frame;
@@ -82,6 +86,21 @@ pub fn is_websocket(headers: &HeaderMap) -> bool {
 pub(crate) fn grpc_code(headers: &HeaderMap) -> Option<Code> {
     let status = headers.get(GRPC_STATUS)?;
     Some(Code::from_bytes(status.as_bytes()))
+}
+
+/// The gRPC status in the headers or trailers of a service. Invalid details are left out, because tonic
+/// would panic on them.
+#[doc(hidden)]
+pub fn grpc_status(headers: &HeaderMap) -> Option<Status> {
+    let config = GeneralPurposeConfig::new().with_decode_padding_mode(Indifferent);
+    let base64 = GeneralPurpose::new(&alphabet::STANDARD, config);
+    let details = headers.get(Status::GRPC_STATUS_DETAILS);
+    if details.is_none_or(|details| base64.decode(details).is_ok()) {
+        return Status::from_header_map(headers);
+    }
+    let mut headers = headers.clone();
+    headers.remove(Status::GRPC_STATUS_DETAILS);
+    Status::from_header_map(&headers)
 }
 
 /// The HTTP status for log and metrics. gRPC responses always have the HTTP status 200, so their

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use catena_middleware::{Deadline, Error, Result, protocol::Protocol};
+use catena_middleware::{
+    Deadline, Error, Result,
+    protocol::{Protocol, grpc_status},
+};
 use catena_registry::channel::{self, Attempts, retry, retry_after};
 use http::{HeaderMap, HeaderName, Response, StatusCode};
-use tonic::{Code, Status, body::Body};
+use tonic::{Code, body::Body};
 
 use super::{
     ProtectedCall, RequestSender, ResponseDeadline,
@@ -98,7 +101,7 @@ fn requested_wait(headers: &HeaderMap) -> Option<Duration> {
         return Some(wait);
     }
     // Services based on this crate send it in the details of the status.
-    let status = Status::from_header_map(headers);
+    let status = grpc_status(headers);
     let requested = status.and_then(|status| Error::from(status).retry_after());
     Some(requested.unwrap_or_default())
 }
@@ -110,6 +113,8 @@ fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
+    use tonic::Status;
+
     use super::*;
 
     #[test]
@@ -127,6 +132,10 @@ mod tests {
             let found = requested_wait(&headers);
             assert_eq!(found, wait.map(Duration::from_millis), "{name}: {value}");
         }
+        let mut damaged = Status::unavailable("").into_http::<Body>();
+        let headers = damaged.headers_mut();
+        headers.insert(Status::GRPC_STATUS_DETAILS, "%".parse().unwrap());
+        assert_eq!(requested_wait(headers), Some(Duration::ZERO));
         let error = Error::new(503, "BUSY", "busy").with_retry_after(Duration::from_secs(3));
         let response = Status::from(error).into_http::<Body>();
         let found = requested_wait(response.headers());
