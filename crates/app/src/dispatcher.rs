@@ -12,10 +12,15 @@ use catena_middleware::{
     chain::RequestHandler,
     compression::{Compression, accepts_gzip},
 };
+use futures_util::{FutureExt, future::BoxFuture};
 use http::Method;
 use tower::{ServiceExt, service_fn};
 
-use crate::{gate::Gate, plain_errors::into_envelope, routes::Routers};
+use crate::{
+    gate::Gate,
+    plain_errors::{into_envelope, is_plain_error},
+    routes::Routers,
+};
 
 /// Handles all requests to a service, between the [`Chain`](catena_middleware::Chain) and the
 /// routers.
@@ -35,21 +40,10 @@ impl Dispatcher {
         Arc::new(move |request| Box::pin(dispatcher.clone().respond(request)))
     }
 
-    async fn respond(self: Arc<Self>, request: Request) -> Response {
-        let Some(compression) = &self.compression else {
-            return self.respond_uncompressed(request).await;
-        };
-        let accepts_gzip = accepts_gzip(request.headers());
-        let response = self.respond_uncompressed(request).await;
-        compression.apply(accepts_gzip, response).await
-    }
-
-    async fn respond_uncompressed(&self, mut request: Request) -> Response {
-        if let Some(refusal) = self
-            .gate
-            .as_ref()
-            .and_then(|gate| gate.refusal(request.uri().path()))
-        {
+    /// The steps are one function, because each nested future would copy the request and the response.
+    async fn respond(self: Arc<Self>, mut request: Request) -> Response {
+        let gate = self.gate.as_ref();
+        if let Some(refusal) = gate.and_then(|gate| gate.refusal(request.uri().path())) {
             return refusal.into_response();
         }
         let identity = match &self.authentication {
@@ -59,34 +53,33 @@ impl Dispatcher {
             },
             None => None,
         };
-        let response = self.dispatch(request).await;
-        match (&self.authentication, identity) {
-            (Some(authentication), Some(identity)) => {
-                authentication.end_when_revoked(response, identity)
-            }
-            _ => response,
-        }
-    }
-
-    /// Passes a request on to the router or function that has its route.
-    async fn dispatch(&self, request: Request) -> Response {
+        let accepts_gzip = self.compression.is_some() && accepts_gzip(request.headers());
         // In a response to `HEAD`, axum replaces the body by its length in the headers. Errors must
         // be converted before that, which only a layer of a router can do. The fallback of `common`
         // has this layer.
-        let is_head = *request.method() == Method::HEAD;
-        if is_head || self.routers.may_be_common(request.uri().path()) {
-            let Ok(response) = self.routers.common.clone().oneshot(request).await;
-            return response;
-        }
+        let is_common =
+            *request.method() == Method::HEAD || self.routers.may_be_common(request.uri().path());
         let response = match &self.routers.handler {
-            Some(handler) => handler(request).await,
-            None => {
-                let Ok(response) = self.routers.program.clone().oneshot(request).await;
-                response
-            }
+            _ if is_common => call(&self.routers.common, request),
+            Some(handler) => handler(request),
+            None => call(&self.routers.program, request),
         };
-        into_envelope(response).await
+        let mut response = response.await;
+        if !is_common && is_plain_error(&response) {
+            response = Box::pin(into_envelope(response)).await;
+        }
+        if let (Some(authentication), Some(identity)) = (&self.authentication, identity) {
+            response = authentication.end_when_revoked(response, identity);
+        }
+        match &self.compression {
+            Some(compression) => compression.apply(accepts_gzip, response).await,
+            None => response,
+        }
     }
+}
+
+fn call(router: &Router, request: Request) -> BoxFuture<'static, Response> {
+    Box::pin(router.clone().oneshot(request).map(|Ok(response)| response))
 }
 
 /// A router without routes that passes all requests on to a handler.

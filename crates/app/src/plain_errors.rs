@@ -25,7 +25,7 @@ pub(crate) async fn into_envelope(response: Response) -> Response {
     }
 }
 
-fn is_plain_error(response: &Response) -> bool {
+pub(crate) fn is_plain_error(response: &Response) -> bool {
     let status = response.status();
     (status.is_client_error() || status.is_server_error())
         && response.extensions().get::<ForwardedResponse>().is_none()

@@ -6,6 +6,7 @@ use axum::{Router, extract::Request, response::Response};
 use catena_app::{App, UpstreamSettings};
 use catena_middleware::{chain::RequestHandler, lifecycle::record_route};
 use catena_redis::Redis;
+use futures_util::future::BoxFuture;
 use http::HeaderName;
 use serde::Deserialize;
 use tower::util::MapRequestLayer;
@@ -125,7 +126,7 @@ impl LiveFeatures {
         // One function applies the policies and the configured routes. A layer of `router` would
         // run only after a route was matched, and each layer clones all layers below it for every
         // request.
-        Arc::new(move |request| Box::pin(respond(state.clone(), request)))
+        Arc::new(move |request| respond(&state, request))
     }
 }
 
@@ -139,32 +140,46 @@ struct ServiceState {
     router_with_keys: Router,
 }
 
-/// Responds to a request if its policy allows that.
-async fn respond(state: Arc<ServiceState>, request: Request) -> Response {
+impl ServiceState {
+    /// Responds to a request that its policies have admitted.
+    fn route(&self, request: Request) -> BoxFuture<'static, Response> {
+        let router = match request.headers().contains_key(IDEMPOTENCY_KEY) {
+            true => &self.router_with_keys,
+            false => &self.router,
+        };
+        routing::respond(request, router)
+    }
+}
+
+/// Responds to a request if its policies allow that. Each case has a future of its own, so that a
+/// request pays only for the steps that it needs.
+fn respond(state: &Arc<ServiceState>, request: Request) -> BoxFuture<'static, Response> {
     if request.headers().contains_key(jobs::PREFER)
         && state.policies.permits_job(&request)
         && state.jobs.accepts(&request)
     {
-        let accept = |request| state.jobs.accept(request);
-        // The future is boxed, so that those of all other requests stay small.
-        return Box::pin(state.policies.accept_job(request, accept)).await;
+        let state = state.clone();
+        return Box::pin(async move {
+            let accept = |request| state.jobs.accept(request);
+            state.policies.accept_job(request, accept).await
+        });
     }
-    let router = match request.headers().contains_key(IDEMPOTENCY_KEY) {
-        true => state.router_with_keys.clone(),
-        false => state.router.clone(),
-    };
-    let handler = |request| routing::respond(request, router);
-    let policies = &state.policies;
-    let policy = policies.find(&request);
-    let further = policies.find_further(&request, &policy);
-    match further.as_ref().is_ok_and(Vec::is_empty) {
-        true => policies.protect(policy, request, handler).await,
-        false => {
-            policies
-                .protect_with_further(policy, further, request, handler)
-                .await
+    if state.policies.admits_everything() {
+        return state.route(request);
+    }
+    let state = state.clone();
+    Box::pin(async move {
+        let (policies, handler) = (&state.policies, |request| state.route(request));
+        let policy = policies.find(&request);
+        let further = policies.find_further(&request, &policy);
+        match further.as_ref().is_ok_and(Vec::is_empty) {
+            true => policies.protect(policy, request, handler).await,
+            false => {
+                let response = policies.protect_with_further(policy, further, request, handler);
+                response.await
+            }
         }
-    }
+    })
 }
 
 #[cfg(test)]

@@ -115,7 +115,7 @@ impl Executor {
         // The routes can have changed since the job was accepted.
         let rules = self.routing.find(&mut request)?;
         let rules = rules.ok_or_else(|| Error::of(&reasons::ROUTE_NOT_FOUND))?;
-        let response = routing::respond(request, router);
+        let response = routing::respond(request, &router);
         // For other requests, the middleware enforces the time limit of the route.
         let limit = rules.timeout;
         match limit.and_then(|limit| Deadline::after(Instant::now(), limit)) {

@@ -111,6 +111,11 @@ impl Policies {
         };
     }
 
+    /// Whether there are no policies, and load shedding is off.
+    pub(crate) fn admits_everything(&self) -> bool {
+        !self.0.shedder.is_on() && self.0.table.load().is_empty()
+    }
+
     /// The policy for a request.
     pub(crate) fn find(&self, request: &Request<Body>) -> Arc<Policy> {
         let table = self.0.table.load();

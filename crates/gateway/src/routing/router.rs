@@ -13,6 +13,7 @@ use catena_middleware::{
     error::{Error, Result, reasons},
     protocol::Protocol,
 };
+use futures_util::{FutureExt, future::BoxFuture};
 use http::{Request, Response, Uri, uri::PathAndQuery};
 use tower::ServiceExt;
 
@@ -157,19 +158,24 @@ impl Routing {
 }
 
 /// Responds to a request by the route that [`Routing::find`] has found, or else by `router`.
-pub(crate) async fn respond(mut request: Request<Body>, router: Router) -> Response<Body> {
+pub(crate) fn respond(
+    mut request: Request<Body>,
+    router: &Router,
+) -> BoxFuture<'static, Response<Body>> {
     let Some(found) = request.extensions_mut().remove::<FoundRoute>() else {
-        let Ok(response) = router.oneshot(request).await;
-        return response;
+        let response = router.clone().oneshot(request);
+        return Box::pin(response.map(|Ok(response)| response));
     };
     let protocol = Protocol::of(&request);
-    // The future is boxed, because it is large. Otherwise, it would also be copied for requests
-    // without a configured route.
-    let response = match found {
-        FoundRoute::Configured(route) => Box::pin(route.respond(request)).await,
-        FoundRoute::Annotated(found, transcoder) => {
-            Box::pin(transcoder.call_built_in(found, request)).await
-        }
-    };
-    response.unwrap_or_else(|error| protocol.error_response(error))
+    let error_response = move |error| protocol.error_response(error);
+    match found {
+        FoundRoute::Configured(route) => Box::pin(async move {
+            let response = route.respond(request, protocol).await;
+            response.unwrap_or_else(error_response)
+        }),
+        FoundRoute::Annotated(found, transcoder) => Box::pin(async move {
+            let response = transcoder.call_built_in(found, request).await;
+            response.unwrap_or_else(error_response)
+        }),
+    }
 }

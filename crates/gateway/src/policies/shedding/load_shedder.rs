@@ -70,6 +70,10 @@ impl LoadShedder {
         self.is_on.store(is_on, Relaxed);
     }
 
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on.load(Relaxed)
+    }
+
     /// Measures the CPU. Never returns.
     pub(crate) async fn follow_cpu(self: Arc<Self>) {
         let mut meter = CpuMeter::new();
@@ -78,7 +82,7 @@ impl LoadShedder {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            if !self.is_on.load(Relaxed) {
+            if !self.is_on() {
                 average = 0.0;
             } else if let Some(usage) = meter.usage() {
                 average = CPU_DECAY * average + (1.0 - CPU_DECAY) * usage;
@@ -89,7 +93,7 @@ impl LoadShedder {
 
     /// Whether a request may run.
     pub(crate) fn admits(&self, is_critical: bool) -> bool {
-        if !self.is_on.load(Relaxed) {
+        if !self.is_on() {
             return true;
         }
         let cpu = self.cpu.load(Relaxed);
@@ -99,7 +103,7 @@ impl LoadShedder {
 
     /// Counts a request as in progress, if load shedding is on.
     pub(crate) fn begin(self: &Arc<Self>, is_critical: bool) -> Option<InFlight> {
-        if !self.is_on.load(Relaxed) {
+        if !self.is_on() {
             return None;
         }
         self.load.lock().begin(is_critical);

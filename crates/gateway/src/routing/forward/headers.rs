@@ -67,7 +67,6 @@ pub(super) fn for_service(
         remove_named(headers, is_proxy_header);
     }
     if forwarding.preserve_host
-        && protocol == Protocol::Http
         && let Some(host) = &host
     {
         headers.insert(header::HOST, host.clone());

@@ -102,6 +102,7 @@ impl Route {
     pub(in crate::routing) async fn respond(
         &self,
         mut request: Request<Body>,
+        protocol: Protocol,
     ) -> Result<Response<Body>> {
         let settings = &*self.settings;
         match &settings.target {
@@ -111,7 +112,6 @@ impl Route {
             }
             Target::Services(_) | Target::Url(_) => {}
         }
-        let protocol = Protocol::of(&request);
         let handshake = Handshake::begin(&mut request);
         let prefix = path::for_service(&mut request, settings)?;
         headers::for_service(&mut request, protocol, settings.forwarding, prefix);
