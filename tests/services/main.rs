@@ -28,6 +28,7 @@
 //! - [`rolling_restart`]: instances and gateways that are restarted or killed under load;
 //! - [`chat`]: chat rooms that several processes share;
 //! - [`transcoding`]: REST calls of any gRPC service;
+//! - [`grpc_gateway`]: the same REST calls through Catena and through grpc-gateway;
 //! - [`descriptor_sets`]: REST calls of a gRPC service without reflection;
 //! - [`annotated_routes`]: routes that a built-in service declares in its `.proto` file;
 //! - [`grpc_web`]: gRPC calls of web pages;
@@ -55,6 +56,7 @@ mod descriptor_sets;
 mod fixture;
 mod forms;
 mod forwarding;
+mod grpc_gateway;
 mod grpc_web;
 mod idempotency;
 mod issuers;
