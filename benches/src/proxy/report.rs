@@ -18,7 +18,8 @@ pub(crate) fn method(plan: Plan) -> String {
 - wrk, or h2load for HTTP/2 and gRPC, keeps one request in flight on each of {CONNECTIONS} connections. A failed request ends the run.
 - Each of {rounds} rounds loads the proxies of a case one after another, for {seconds} s each. The tables show medians.
 - A ratio is Catena's CPU time divided by that of a peer in the same round: median (lowest–highest).
-- CPU time is the user and system time of all processes of the proxy. It includes opening the {CONNECTIONS} connections.
+- CPU time is the user and system time of all processes of the proxy.
+- Each measurement opens its connections. With TLS, the handshakes add to the CPU time and to the p99.
 - The HTTP upstream is one nginx with two addresses, and the gRPC upstream is one service in Go. Neither uses TLS.
 - Catena has a `service:` route to registered instances, and its default settings: trace ids, metrics, the sampled request log, and
   protection of upstreams. Its token is signed with the key of `catena ctl auth init`.
