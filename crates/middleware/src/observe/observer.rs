@@ -101,6 +101,7 @@ impl RequestObserver {
             status: head.status,
             grpc,
             observer: self,
+            failure: None,
         });
         Response::from_parts(head, body)
     }
@@ -152,6 +153,8 @@ struct ObservedBody {
     status: StatusCode,
     grpc: Option<Code>,
     observer: RequestObserver,
+    /// The error for the next poll.
+    failure: Option<axum::Error>,
 }
 
 impl ObservedBody {
@@ -187,6 +190,9 @@ impl http_body::Body for ObservedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let this = &mut *self;
+        if let Some(error) = this.failure.take() {
+            return Poll::Ready(Some(Err(error)));
+        }
         // Streams are produced after the handler has returned, so they need the same protection
         // from panics.
         let polled = recover::catch_poll(|| Pin::new(&mut this.body).poll_frame(cx));
@@ -211,7 +217,13 @@ impl http_body::Body for ObservedBody {
                 }
                 Poll::Ready(Some(Ok(frame)))
             }
-            Some(Err(error)) => Poll::Ready(Some(Err(this.report_failure(error)))),
+            Some(Err(error)) => {
+                // At an error, hyper discards what it has not written yet, even the status. It writes
+                // when the body is pending.
+                this.failure = Some(this.report_failure(error));
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            }
             None => {
                 this.report_end();
                 Poll::Ready(None)
@@ -220,7 +232,7 @@ impl http_body::Body for ObservedBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.failure.is_none() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -322,6 +334,7 @@ mod tests {
         let observer = RequestObserver::start(context.clone(), metrics, None);
         let frames = futures_util::stream::iter([Ok("x"), Err(error)]);
         let mut body = ObservedBody {
+            failure: None,
             body: Body::from_stream(frames),
             status: StatusCode::OK,
             grpc: None,

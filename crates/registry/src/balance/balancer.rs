@@ -2,7 +2,7 @@
 //! instances.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -79,7 +79,7 @@ pub struct Balancer {
     options: Options,
     /// Sorted by id, so that all callers have the same order.
     states: Vec<InstanceState>,
-    index_by_key: HashMap<InstanceKey, usize>,
+    index_by_key: BTreeMap<InstanceKey, usize>,
     groups: Groups,
     generations: Generations,
     next_key: u64,
@@ -139,7 +139,7 @@ impl Balancer {
             overrides: Overrides::default(),
             options,
             states: Vec::new(),
-            index_by_key: HashMap::new(),
+            index_by_key: BTreeMap::new(),
             groups: Groups::new(),
             // Higher than the generations of a new group.
             generations: Generations { list: 1, health: 1 },

@@ -25,9 +25,10 @@ use crate::{
     health::{self, GrpcProbe, HttpProbe},
 };
 
-/// The shortest interval between searches for idle connections. The usual interval is a quarter of
-/// the idle timeout.
+/// The interval between searches for idle and closed connections is a quarter of the idle timeout,
+/// within these limits.
 const SWEEP_MIN: Duration = Duration::from_millis(100);
+const SWEEP_MAX: Duration = Duration::from_secs(2);
 
 /// How often [`Client::send`] repeats an HTTP request that changes nothing, if its connection breaks.
 const RETRIES: u32 = 2;
@@ -65,7 +66,7 @@ impl Client {
             Arc::clone(&balancer),
             changes,
             slot,
-            (idle / 4).max(SWEEP_MIN),
+            (idle / 4).clamp(SWEEP_MIN, SWEEP_MAX),
             move |views| {
                 let listed: HashSet<_> = views.iter().map(|view| view.key).collect();
                 swept.retain(idle, &|key| listed.contains(&key));

@@ -104,3 +104,31 @@ async fn refusal_of_an_upload_is_read_although_the_server_has_closed() {
         assert_eq!(fixture.post(upload.clone()).await, 413);
     }
 }
+
+#[tokio::test]
+async fn upload_continues_after_an_early_success() {
+    const BYTES: usize = 16 << 20;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let list = List::of(&[instance("a", &endpoint)]);
+    let client = list.client(ChannelOptions {
+        health: None,
+        ..options()
+    });
+    let (mut stream, ()) = tokio::join!(
+        async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_u8().await.unwrap();
+            let response = b"HTTP/1.1 202 Accepted\r\ncontent-length: 0\r\n\r\n";
+            stream.write_all(response).await.unwrap();
+            stream
+        },
+        async {
+            let request = Request::post("/").body(Full::new(Bytes::from(vec![0; BYTES])));
+            assert_eq!(client.send(request.unwrap()).await.unwrap().status(), 202);
+        },
+    );
+    let mut received = Vec::new();
+    stream.read_to_end(&mut received).await.unwrap();
+    assert_eq!(received.iter().filter(|byte| **byte == 0).count(), BYTES);
+}

@@ -14,7 +14,8 @@ use http::{HeaderValue, Method, Response};
 use hyper::body::{Frame, SizeHint};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
-    time::Instant,
+    runtime::Handle,
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -42,6 +43,9 @@ const KEPT_OUTPUT_BYTES_MAX: usize = 4 << 10;
 /// A connection is given up this long before the server closes it, so that no request meets the close.
 const KEEP_ALIVE_MARGIN: Duration = Duration::from_secs(1);
 
+/// How long the body of a request is still sent after a complete, successful response.
+const LATE_UPLOAD_MAX: Duration = Duration::from_secs(600);
+
 pub(super) struct Connection {
     stream: Stream,
     /// The `Host` of requests that have none.
@@ -58,8 +62,12 @@ pub(super) struct Connection {
     upload: Option<Upload>,
     sending: Sending,
     input: BytesMut,
+    /// Whether `input` has grown for a body. An idle connection does not keep such a buffer.
+    has_large_input: bool,
     decoder: Decoder,
     is_persistent: bool,
+    /// Whether the status of the response is a success.
+    is_accepted: bool,
 }
 
 /// How far a request was sent.
@@ -90,8 +98,10 @@ impl Connection {
             upload: None,
             sending: Sending::Complete,
             input: BytesMut::new(),
+            has_large_input: false,
             decoder: Decoder::Done,
             is_persistent: false,
+            is_accepted: false,
         })
     }
 
@@ -128,6 +138,7 @@ impl Connection {
                 None => now.checked_add(idle_limit),
             };
             (self.decoder, self.is_persistent) = (head.decoder, head.is_persistent);
+            self.is_accepted = head.response.status().is_success();
             Ok(head.response.map(|()| Http1Body(Some(self))))
         }
     }
@@ -210,10 +221,13 @@ impl Connection {
     fn poll_read(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<Result<bool, String>> {
         if self.input.capacity() - self.input.len() <= bytes / 2 {
             self.input.reserve(bytes);
+            self.has_large_input |= self.input.capacity() > 2 * HEAD_READ_BYTES;
         }
         let read = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(cx));
         Poll::Ready(match read {
             Ok(read) => Ok(read > 0),
+            // Many servers end TLS without `close_notify`. A body with a length is still checked.
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(false),
             Err(error) => Err(error.to_string()),
         })
     }
@@ -243,13 +257,27 @@ impl Connection {
     fn release(mut self: Box<Self>) {
         // The rest of a short body that the caller has not read.
         while let Ok(Some(_unread)) = self.decoder.decode(&mut self.input) {}
-        let is_complete = self.sending == Sending::Complete && self.decoder == Decoder::Done;
-        if is_complete
+        if self.decoder != Decoder::Done {
+            return;
+        }
+        if self.sending == Sending::Begun
+            && self.is_accepted
+            && let Ok(runtime) = Handle::try_current()
+        {
+            // The server has responded first, and may still read the body.
+            let upload = poll_fn(move |cx| match (self.send_more(cx), self.sending) {
+                (Ok(()), Sending::Begun) => Poll::Pending,
+                _ => Poll::Ready(()),
+            });
+            runtime.spawn(timeout(LATE_UPLOAD_MAX, upload));
+        } else if self.sending == Sending::Complete
             && self.is_persistent
             && self.input.is_empty()
             && let Some(home) = self.home.upgrade()
         {
-            self.input = BytesMut::new();
+            if self.has_large_input {
+                (self.input, self.has_large_input) = (BytesMut::new(), false);
+            }
             self.output.shrink_to(KEPT_OUTPUT_BYTES_MAX);
             home.add(self);
         }

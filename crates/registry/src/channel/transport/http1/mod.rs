@@ -11,8 +11,8 @@
 //!     └── when both messages are complete
 //! ```
 //!
-//! The body of the request is sent while the caller waits for the response or reads it. As in nginx,
-//! sending stops when the response is complete.
+//! The body of the request is sent while the caller waits for the response or reads it. After a
+//! complete response, sending continues only if the status is a success.
 
 mod connection;
 mod pool;

@@ -7,8 +7,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Version, he
 use httparse::{ParserConfig, Status};
 use hyper::{body::Frame, ext::ReasonPhrase};
 
-/// The most headers or trailers of a response, as in hyper.
-const FIELDS_MAX: usize = 100;
+/// The most headers or trailers of a response. The parser needs room for them on the stack.
+const FIELDS_MAX: usize = 256;
 
 /// The longest head of a response, and the longest trailers. Large cookies fit many times.
 const HEAD_BYTES_MAX: usize = 256 << 10;
@@ -47,7 +47,7 @@ pub(super) fn parse_head(input: &mut BytesMut, is_head: bool) -> Result<Option<H
         };
         let head = match parsed.code {
             Some(100 | 102..200) => None,
-            _ => Some(head(&parsed, is_head)?),
+            _ => Some(head(&parsed, &input[..length], is_head)?),
         };
         input.advance(length);
         if head.is_some() {
@@ -67,6 +67,8 @@ fn incomplete<T>(input: &[u8], bytes_max: usize, what: &str) -> Result<Option<T>
 #[derive(Default)]
 struct Framing {
     length: Option<u64>,
+    /// How often the length is stated.
+    lengths: usize,
     is_chunked: bool,
     says_close: bool,
     says_keep_alive: bool,
@@ -81,6 +83,7 @@ impl Framing {
                 for item in items {
                     let length = number(item).filter(|new| self.length.is_none_or(|it| it == *new));
                     self.length = Some(length.ok_or("invalid Content-Length")?);
+                    self.lengths += 1;
                 }
             }
             header::TRANSFER_ENCODING => {
@@ -120,15 +123,16 @@ fn number(digits: &[u8]) -> Option<u64> {
     number.filter(|_| !digits.is_empty())
 }
 
-/// The length of the body follows RFC 9112, section 6.3.
-fn head(parsed: &httparse::Response<'_, '_>, is_head: bool) -> Result<Head, Invalid> {
+/// `text` is what was parsed. The length of the body follows RFC 9112, section 6.3.
+fn head(parsed: &httparse::Response<'_, '_>, text: &[u8], is_head: bool) -> Result<Head, Invalid> {
     let status = StatusCode::from_u16(parsed.code.unwrap_or_default());
     let status = status.map_err(|error| error.to_string())?;
     let is_http10 = parsed.version == Some(0);
     let mut headers = HeaderMap::with_capacity(parsed.headers.len() + ADDED_HEADERS);
     let mut framing = Framing::default();
+    let copy = Bytes::copy_from_slice(text);
     for parsed in &*parsed.headers {
-        let (name, value) = field(parsed)?;
+        let (name, value) = field(parsed, text, &copy)?;
         framing.add(&name, parsed.value)?;
         headers.append(name, value);
     }
@@ -143,10 +147,17 @@ fn head(parsed: &httparse::Response<'_, '_>, is_head: bool) -> Result<Head, Inva
         (false, Some(0)) => Decoder::Done,
         (false, Some(length)) => Decoder::Length(length),
     };
-    // With both headers, the server may be confused about where the next response begins.
-    let is_ambiguous = framing.is_chunked && framing.length.is_some();
+    // The server may be confused about where its next response begins.
+    let is_no_content = status == StatusCode::NO_CONTENT;
+    let is_ambiguous = match (framing.is_chunked, framing.length) {
+        (true, Some(_)) => true,
+        (true, None) | (false, Some(1..)) => is_no_content,
+        (false, None | Some(0)) => false,
+    };
     if is_ambiguous {
         headers.remove(header::CONTENT_LENGTH);
+    } else if let (Some(length), 2..) = (framing.length, framing.lengths) {
+        headers.insert(header::CONTENT_LENGTH, length.into());
     }
     let mut response = Response::new(());
     *response.status_mut() = status;
@@ -169,9 +180,18 @@ fn head(parsed: &httparse::Response<'_, '_>, is_head: bool) -> Result<Head, Inva
     })
 }
 
-fn field(parsed: &httparse::Header<'_>) -> Result<(HeaderName, HeaderValue), Invalid> {
+/// Converts a field that was parsed from `text`. All values share one `copy` of the text.
+fn field(
+    parsed: &httparse::Header<'_>,
+    text: &[u8],
+    copy: &Bytes,
+) -> Result<(HeaderName, HeaderValue), Invalid> {
     let name = HeaderName::from_bytes(parsed.name.as_bytes()).map_err(|it| it.to_string())?;
-    let value = HeaderValue::from_bytes(parsed.value).map_err(|it| it.to_string())?;
+    let value = match parsed.value.first().and_then(|it| text.element_offset(it)) {
+        Some(start) => copy.slice(start..start + parsed.value.len()),
+        None => Bytes::new(),
+    };
+    let value = HeaderValue::from_maybe_shared(value).map_err(|it| it.to_string())?;
     Ok((name, value))
 }
 
@@ -251,7 +271,9 @@ impl Decoder {
         let Status::Complete((length, fields)) = parsed.map_err(|error| error.to_string())? else {
             return incomplete(input, HEAD_BYTES_MAX, "the list of trailers");
         };
-        let trailers: HeaderMap = fields.iter().map(field).collect::<Result<_, _>>()?;
+        let copy = Bytes::copy_from_slice(&input[..length]);
+        let fields = fields.iter().map(|parsed| field(parsed, input, &copy));
+        let trailers: HeaderMap = fields.collect::<Result<_, _>>()?;
         input.advance(length);
         *self = Self::Done;
         Ok((!trailers.is_empty()).then(|| Frame::trailers(trailers)))
@@ -286,7 +308,7 @@ mod tests {
         Ok((head.response.status().as_u16(), content, is_reusable))
     }
 
-    const VALID: [(&str, u16, &str, bool); 12] = [
+    const VALID: [(&str, u16, &str, bool); 13] = [
         ("1.1 200 OK|content-length: 2||ab", 200, "ab", true),
         ("1.1 200 OK|Content-Length: 2, 2||ab", 200, "ab", true),
         ("1.1 200 OK|content-length: 1||ab", 200, "a", false),
@@ -304,6 +326,7 @@ mod tests {
             "",
             true,
         ),
+        ("1.1 204 OK|content-length: 2||", 204, "", false),
         ("1.1 304 Same|content-length: 2||", 304, "", true),
         (
             "1.1 100 Continue||HTTP/1.1 103 Hints|a: b||HTTP/1.1 204||",
@@ -369,6 +392,26 @@ mod tests {
         ] {
             let error = parse(&wire(text), 1 << 20).unwrap_err();
             assert!(error.contains(cause), "{error}");
+        }
+    }
+
+    #[test]
+    fn only_one_true_length_is_passed_on() {
+        for (text, expected) in [
+            (
+                "1.1 200 OK|content-length: 5, 5|content-length: 5||",
+                &["5"][..],
+            ),
+            ("1.1 204 OK|content-length: 5||", &[]),
+            (
+                "1.1 200 OK|content-length: 5|transfer-encoding: chunked||",
+                &[],
+            ),
+        ] {
+            let head = parse_head(&mut wire(text)[..].into(), false).unwrap();
+            let (head, ()) = head.unwrap().response.into_parts();
+            let lengths = head.headers.get_all(header::CONTENT_LENGTH);
+            assert_eq!(lengths.iter().collect::<Vec<_>>(), expected, "{text}");
         }
     }
 
