@@ -7,16 +7,15 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
     time::Duration,
 };
 
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
-use http::{Request, Response, StatusCode, Version};
+use http::{Response, StatusCode, Version};
 use http_body::{Body as _, Frame, SizeHint};
-use hyper::body::Incoming;
 use tokio::time::{Instant, sleep};
 
 use super::CloseSignal;
@@ -81,24 +80,22 @@ impl Activity {
         self.is_http10.load(Ordering::Relaxed)
     }
 
-    /// Notes the version of a request, and whether its body is read to the end.
-    pub(super) fn track_request(self: &Arc<Self>, request: Request<Incoming>) -> Request<Body> {
-        let (version, has_body) = (request.version(), !request.body().is_end_stream());
+    /// Notes the version of a request, and whether it has a body.
+    pub(super) fn set_request(&self, version: Version, has_body: bool) {
         let is_http10 = version == Version::HTTP_10;
         self.is_http10.store(is_http10, Ordering::Relaxed);
         self.is_reading_body.store(has_body, Ordering::Relaxed);
-        request.map(|body| match has_body {
-            true => Body::new(RequestBody {
-                body,
-                activity: self.clone(),
-            }),
-            false => Body::empty(),
-        })
+    }
+
+    pub(super) fn end_request_body(&self) {
+        self.is_reading_body.store(false, Ordering::Relaxed);
     }
 
     /// Sets the task that is woken when the connection must be closed.
     pub(super) fn register_reader(&self, cx: &Context<'_>) {
-        self.reader.register(cx.waker());
+        if self.close_signal.get().is_some() {
+            self.reader.register(cx.waker());
+        }
     }
 
     /// Waits until the connection has been idle for `limit`.
@@ -188,36 +185,6 @@ impl Drop for ActiveRequest {
             .last_response_micros
             .fetch_max(now, Ordering::Relaxed);
         activity.active.fetch_sub(1, Ordering::Release);
-    }
-}
-
-struct RequestBody {
-    body: Incoming,
-    activity: Arc<Activity>,
-}
-
-impl http_body::Body for RequestBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if frame.is_none() || self.body.is_end_stream() {
-            let is_reading = &self.activity.is_reading_body;
-            is_reading.store(false, Ordering::Relaxed);
-        }
-        Poll::Ready(frame)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }
 

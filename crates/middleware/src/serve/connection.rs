@@ -12,7 +12,7 @@ use std::{
 };
 
 use axum::body::Body;
-use futures_util::TryFutureExt;
+use futures_util::{StreamExt, TryFutureExt, stream::FuturesUnordered};
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{
@@ -27,8 +27,8 @@ use tokio_util::{either::Either, sync::CancellationToken};
 use tower::{Service, ServiceExt};
 
 use super::{
-    ConnectionLimits, OverTls, ServerTls, activity::Activity, timed_stream::TimedStream,
-    write_timeout::WriteTimeout,
+    ConnectionLimits, OverTls, ServerTls, activity::Activity, linger::RequestBody,
+    timed_stream::TimedStream, write_timeout::WriteTimeout,
 };
 use crate::{admit::target::HeadLimits, observe::Peer};
 
@@ -105,7 +105,7 @@ pub(super) async fn serve_connection<S>(
     );
     let handler = service_fn(|request: Request<Incoming>| {
         let active = activity.start_request();
-        let mut request = activity.track_request(request);
+        let mut request = RequestBody::wrap(request, &activity);
         request.extensions_mut().insert(Peer(peer));
         if let Some(over_tls) = over_tls {
             request.extensions_mut().insert(over_tls);
@@ -126,12 +126,17 @@ pub(super) async fn serve_connection<S>(
     let result = {
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), handler);
         let mut connection = std::pin::pin!(connection);
+        // In this set, the future is polled only when its own timer or signal fires, and not for
+        // each request.
+        let shutdown = shutdown_requested(&stopping, &activity, limits.idle);
+        let mut shutdown = FuturesUnordered::from_iter([shutdown]);
         tokio::select! {
-            result = connection.as_mut() => result,
-            () = shutdown_requested(&stopping, &activity, limits.idle) => {
+            biased;
+            _requested = shutdown.next() => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }
+            result = connection.as_mut() => result,
         }
     };
     // An upgraded connection, such as a WebSocket, is still open after hyper has finished with it.

@@ -6,9 +6,12 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::{Request, Response};
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
+    sync::oneshot,
     time::timeout,
 };
 use tower::service_fn;
@@ -75,4 +78,20 @@ async fn responses_of_a_draining_server_end_their_connection() {
     server.start_draining();
     let response = exchange(&mut client, b"GET / HTTP/1.1\r\n\r\n").await;
     assert!(response.unwrap().contains("connection: close\r\n"));
+}
+
+#[tokio::test]
+async fn early_response_over_http2_does_not_reset_the_upload() {
+    let (server, client) = start().await;
+    let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(client));
+    let (mut sender, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    let (finished, is_finished) = oneshot::channel();
+    let parts = stream::repeat(Bytes::from(vec![0; 1 << 20])).take(8);
+    let end = stream::once(async { finished.send(()).map(|()| Bytes::new()).unwrap() });
+    let body = Body::from_stream(parts.chain(end).map(Ok::<_, Infallible>));
+    let request = Request::post(format!("http://{}/refuse", server.address())).body(body);
+    let response = sender.send_request(request.unwrap()).await.unwrap();
+    assert_eq!(response.status(), 413);
+    is_finished.await.expect("the upload was cancelled");
 }
