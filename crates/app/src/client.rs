@@ -64,7 +64,10 @@ impl ServiceClient {
     /// its token would let the service act as the user. [`forward`](Self::forward) sends the
     /// headers of its request unchanged.
     pub fn new(service: &ServiceName, http: HttpClient) -> Self {
-        let upstream = Upstream::with_defaults(service);
+        Self::external(&Upstream::with_defaults(service), http)
+    }
+
+    pub(crate) fn external(upstream: &Upstream, http: HttpClient) -> Self {
         Self {
             sends_authorization: false,
             ..Self::protected(upstream.protect(http))

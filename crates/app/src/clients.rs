@@ -33,6 +33,13 @@ impl App {
         Ok(ServiceClient::protected(upstream.protect(client)))
     }
 
+    /// Like [`ServiceClient::new`], but calls follow the settings of `service` in `upstreams`. Each
+    /// client has its own circuit breakers and limits.
+    #[doc(hidden)]
+    pub fn external_client(&self, service: &ServiceName, http: HttpClient) -> ServiceClient {
+        ServiceClient::external(&self.upstreams().separate(service), http)
+    }
+
     /// The transport for a client that tonic has generated, such as
     /// `GreeterClient::new(transport)`. Otherwise like [`http_client`](Self::http_client).
     pub fn grpc_client(&self, service: &str) -> Result<Transport, StartError> {

@@ -53,6 +53,11 @@ impl Upstream {
         Self::new(service, None)
     }
 
+    /// Whether anything else has a clone.
+    pub(super) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     /// Protects a client of the service.
     pub(crate) fn protect<S: RequestSender>(&self, sender: S) -> ProtectedClient<S> {
         ProtectedClient::new(self.clone(), sender)

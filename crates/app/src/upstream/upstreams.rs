@@ -28,6 +28,8 @@ pub(crate) struct Caller {
 struct State {
     layers: Layers,
     by_service: BTreeMap<ServiceName, CalledService>,
+    /// Those that share their settings with others of the same name, but not their state.
+    separate: Vec<(ServiceName, Upstream)>,
     /// Set when the first client is created.
     started: Option<Started>,
 }
@@ -83,6 +85,17 @@ impl Upstreams {
         self.0.lock().service(service).upstream.clone()
     }
 
+    /// A protection with the settings of a service, and a state of its own. It has no metrics.
+    pub(crate) fn separate(&self, service: &ServiceName) -> Upstream {
+        let state = &mut *self.0.lock();
+        let loading = state.started.as_ref().map(|it| it.loading.clone());
+        let upstream = Upstream::new(service, loading);
+        upstream.apply(&state.layers.of(service));
+        state.separate.retain(|(_, known)| known.is_shared());
+        state.separate.push((service.clone(), upstream.clone()));
+        upstream
+    }
+
     /// How the channels to a service balance calls.
     pub(crate) fn preferences(&self, service: &ServiceName) -> watch::Receiver<Preferences> {
         self.0.lock().service(service).preferences.subscribe()
@@ -119,6 +132,9 @@ impl State {
 
     fn change(&mut self, change: impl FnOnce(&mut Layers)) {
         change(&mut self.layers);
+        for (service, upstream) in &self.separate {
+            upstream.apply(&self.layers.of(service));
+        }
         for (service, called) in &self.by_service {
             called.apply(service, &self.layers.of(service), self.started.as_ref());
         }

@@ -103,3 +103,18 @@ async fn calls_above_the_limit_are_refused() {
     client.send(request("POST", "/", &[])).await.unwrap();
     first.abort();
 }
+
+#[tokio::test]
+async fn separate_upstreams_share_their_settings_but_not_their_breaker() {
+    let upstreams = Upstreams::default();
+    let name = catena_registry::ServiceName::new("shop").unwrap();
+    let service = HttpService::new(|_| Answer::Http(500, ("x", "")));
+    let [first, second] = [(); 2].map(|()| upstreams.separate(&name).protect(service.clone()));
+    upstream(&upstreams, json!({"breaker": "classic"}));
+    for _ in 0..5 {
+        first.send(request("GET", "/", &[])).await.unwrap();
+    }
+    let refused = first.send(request("GET", "/", &[])).await.unwrap_err();
+    assert!(refused.is(&BREAKER_OPEN), "{refused:?}");
+    second.send(request("GET", "/", &[])).await.unwrap();
+}

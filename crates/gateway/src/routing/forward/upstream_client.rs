@@ -22,7 +22,7 @@ use tower::ServiceExt;
 
 use crate::routing::settings::{Address, BaseUrl, Servers};
 
-/// The service name of all servers outside the registry, in errors.
+/// The service name of all servers outside the registry, in errors and in `upstreams`.
 const EXTERNAL: &str = "external-server";
 
 /// Time limit for a connection to a server outside the registry, which can be far away.
@@ -91,7 +91,7 @@ impl UpstreamClient {
                 let changes = stream::iter([changes]);
                 let client =
                     HttpClient::new(service.clone(), changes, None, external_options(servers));
-                Ok(ServiceClient::new(&service, client))
+                Ok(self.app.external_client(&service, client))
             }
         };
         let client = client.map_err(Error::internal)?;
