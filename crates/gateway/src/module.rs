@@ -58,8 +58,8 @@ const SETTINGS: [Key; 12] = [
         .default("16384").parse(|text| parse::number(text, "a number of bytes", HEADER_BYTES)),
     Key::new("headers-max", "NUMBER", "Maximum number of headers of a request")
         .default("100").parse(|text| parse::number(text, "a number of headers", HEADERS)),
-    Key::duration("request-timeout", "3s", "Time limit for a request, except long polling and streams").live(),
-    Key::duration("call-timeout", "2s", "Time limit for each call to a service behind the gateway").live(),
+    Key::duration("request-timeout", "3s", "Time limit for a request, except long polling, streams and configured routes").live(),
+    Key::duration("call-timeout", "2s", "Time limit for each call to the user service").live(),
     Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients, below /nacos"),
     Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
         .parse(redis_url).redact(catena_text::without_user).local(),

@@ -15,6 +15,7 @@ use base64::{
 };
 use catena_middleware::{
     Language,
+    client_address::TrustedProxy,
     error::{Error, Result},
     observe::Peer,
     validate::Violation,
@@ -75,7 +76,9 @@ pub(super) fn of_request(request: &Parts) -> Result<HeaderMap> {
         Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
         None => request.headers.get(header::HOST).cloned(),
     };
-    if let Some(host) = host.filter(is_printable) {
+    let forwarded = request.headers.get(FORWARDED_HOST);
+    let forwarded = forwarded.filter(|_| request.extensions.get::<TrustedProxy>().is_some());
+    if let Some(host) = forwarded.cloned().or(host).filter(is_printable) {
         metadata.insert(FORWARDED_HOST, host);
     }
     if let Some(address) = client_address(request) {

@@ -1,4 +1,4 @@
-//! The body of a request that is passed on, and the time limit for the response to it.
+//! The bodies that are passed on, and the time limit for the response to a request.
 //!
 //! | body | the response must begin within 60 s after | enforced by |
 //! |---|---|---|
@@ -22,10 +22,10 @@ use catena_middleware::{
     admit::body::body_error,
     error::{Error, Result, reasons},
 };
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt, stream};
 use http::{Request, header};
 use http_body::{Body as _, Frame, SizeHint};
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, BodyStream, StreamBody};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
@@ -37,6 +37,9 @@ pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Larger bodies rarely arrive in one part.
 const SINGLE_PART_BYTES_MAX: u64 = 64 << 10;
+
+/// Longer responses rarely arrive together with their head.
+const SHORT_RESPONSE_BYTES_MAX: u64 = 4 << 10;
 
 /// Prepares the body of a request for the service. `copy` gets each part for a mirror. `deadline` is
 /// the end of [`RESPONSE_TIMEOUT`], if that applies. Returns an [`Upload`] if the body is still arriving.
@@ -75,6 +78,27 @@ pub(super) fn for_service(
         copy,
     });
     Ok(Some(upload))
+}
+
+/// Replaces a short body of a response by its content, if that has arrived. Returns whether the body is
+/// then in memory, so that the middleware need not follow it.
+pub(super) fn read_if_arrived(body: &mut Body) -> bool {
+    let length = body.size_hint().exact();
+    if length.is_none_or(|bytes| bytes > SHORT_RESPONSE_BYTES_MAX) {
+        return false;
+    }
+    let Some(mut first) = body.frame().now_or_never().flatten() else {
+        return body.is_end_stream();
+    };
+    if body.is_end_stream()
+        && let Some(data) = first.as_mut().ok().and_then(Frame::data_mut)
+    {
+        *body = Body::from(mem::take(data));
+        return true;
+    }
+    let frames = stream::iter([first]).chain(BodyStream::new(mem::take(body)));
+    *body = Body::new(StreamBody::new(frames));
+    false
 }
 
 /// The state of a body that is still arriving.

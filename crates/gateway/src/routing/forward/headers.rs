@@ -344,6 +344,7 @@ fn join_values(headers: &mut HeaderMap, name: &HeaderName, separator: &[u8]) {
 mod tests {
     use std::{convert::Infallible, net::SocketAddr};
 
+    use catena_middleware::observe::Peer;
     use futures_util::stream;
 
     use super::*;

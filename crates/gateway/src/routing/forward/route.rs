@@ -156,8 +156,11 @@ impl Route {
         let status = response.status();
         // The client's connection may use another HTTP version than the connection to the service.
         *response.version_mut() = Version::default();
+        let is_complete = body::read_if_arrived(response.body_mut());
         let extensions = response.extensions_mut();
-        extensions.insert(StreamedBody);
+        if !is_complete {
+            extensions.insert(StreamedBody);
+        }
         if status.is_client_error() || status.is_server_error() {
             // Without this extension, errors in plain text would be converted to JSON.
             extensions.insert(ForwardedResponse);

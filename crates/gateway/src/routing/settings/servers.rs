@@ -64,6 +64,8 @@ impl FromText for Urls {
         let path = path.trim_end_matches('/');
         let is_valid = path.is_empty()
             || (path.is_ascii()
+                // Two URLs in one text, instead of a list.
+                && !path.contains("://")
                 && !path.contains(['?', '#', '{', '}', '*'])
                 && PathAndQuery::try_from(path).is_ok());
         is_valid.then(|| Self {
