@@ -21,7 +21,7 @@ use hyper_util::{
 };
 use tokio::{
     net::TcpStream,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 use tokio_util::{either::Either, sync::CancellationToken};
 use tower::{Service, ServiceExt};
@@ -48,6 +48,9 @@ const PING_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The time limit for the reply to a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a stopped server waits for the head of a request that is arriving.
+const ARRIVING_REQUEST_MAX: Duration = Duration::from_secs(1);
 
 /// What the connections of a server share.
 pub(super) struct Server {
@@ -168,6 +171,11 @@ async fn shutdown_requested(
     tokio::select! {
         () = stopping.cancelled() => {}
         () = activity.idle_timeout(idle_limit) => {}
+    }
+    // hyper would close a new connection without reading its request.
+    let end = Instant::now() + ARRIVING_REQUEST_MAX;
+    while activity.is_reading_head() && Instant::now() < end {
+        sleep(ARRIVING_REQUEST_MAX / 100).await;
     }
 }
 

@@ -186,6 +186,23 @@ async fn run<S>(
 {
     let slots = Arc::new(Semaphore::new(connections_max()));
     let mut connections = JoinSet::new();
+    let start = |connections: &mut JoinSet<()>, (stream, peer), permit| {
+        let (service, server) = (service.clone(), server.clone());
+        // Polling `cancelled()` locks the mutex of the token. With a child token, connections do not
+        // compete for one mutex.
+        let stopping = stopping.child_token();
+        let thread = (threads == Threads::PerCore).then(Thread::least_loaded);
+        let thread = thread.flatten();
+        let runtime = thread.as_ref().map(|thread| thread.runtime.clone());
+        let connection = async move {
+            let _held = (permit, thread);
+            match TcpStream::from_std(stream) {
+                Ok(stream) => serve_connection(stream, peer, service, server, stopping).await,
+                Err(error) => tracing::warn!(%error, "failed to accept a connection"),
+            }
+        };
+        connections.spawn_on(connection, &runtime.unwrap_or_else(Handle::current));
+    };
     loop {
         let accepted = async {
             let permit = slots.clone().acquire_owned().await;
@@ -201,32 +218,22 @@ async fn run<S>(
             accepted = accepted => accepted,
         };
         match accepted {
-            Ok((stream, peer)) => {
-                let (service, server) = (service.clone(), server.clone());
-                // Polling `cancelled()` locks the mutex of the token. With a child token, connections do
-                // not compete for one mutex.
-                let stopping = stopping.child_token();
-                let thread = (threads == Threads::PerCore).then(Thread::least_loaded);
-                let thread = thread.flatten();
-                let runtime = thread.as_ref().map(|thread| thread.runtime.clone());
-                let connection = async move {
-                    let _held = (permit, thread);
-                    match TcpStream::from_std(stream) {
-                        Ok(stream) => {
-                            serve_connection(stream, peer, service, server, stopping).await
-                        }
-                        Err(error) => tracing::warn!(%error, "failed to accept a connection"),
-                    }
-                };
-                connections.spawn_on(connection, &runtime.unwrap_or_else(Handle::current));
-            }
+            Ok(accepted) => start(&mut connections, accepted, permit.ok()),
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
-    drop(listener);
+    // Closing the listener resets the connections in its backlog, whose clients may have sent requests.
+    if let Ok(listener) = listener.into_std() {
+        while let Ok(permit) = slots.clone().try_acquire_owned()
+            && let Ok((stream, peer)) = listener.accept()
+            && stream.set_nonblocking(true).is_ok()
+        {
+            start(&mut connections, (stream, peer), Some(permit));
+        }
+    }
     let drained = tokio::time::timeout(server.limits.drain, async {
         while connections.join_next().await.is_some() {}
     });

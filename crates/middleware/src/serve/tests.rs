@@ -81,6 +81,18 @@ async fn responses_of_a_draining_server_end_their_connection() {
 }
 
 #[tokio::test]
+async fn request_in_the_backlog_of_a_stopped_server_is_answered() {
+    let (server, _idle) = start().await;
+    // Without an await, the server has no time to accept this connection before it is stopped.
+    let mut client = std::net::TcpStream::connect(server.address()).unwrap();
+    io::Write::write_all(&mut client, b"POST / HTTP/1.1\r\n\r\n").unwrap();
+    server.stop_accepting();
+    server.finished().await;
+    let response = io::read_to_string(client).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+}
+
+#[tokio::test]
 async fn early_response_over_http2_does_not_reset_the_upload() {
     let (server, client) = start().await;
     let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(client));
