@@ -68,6 +68,8 @@ const SETTINGS: [Key; 12] = [
 /// The gateway.
 pub struct GatewayModule;
 
+// `#[inline]` here, and on the routers that `own_routes` calls, lets the binary's crate compile this code.
+// It runs rarely, and a build from a checkout does not optimise that crate, which saves build time.
 #[tonic::async_trait]
 impl Module for GatewayModule {
     fn name(&self) -> &'static str {
@@ -104,10 +106,12 @@ impl Module for GatewayModule {
         &["routes", "descriptor-sets", "upstreams", "policies", "web"]
     }
 
+    #[inline]
     fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
         Self::read_tables(documents).map(drop)
     }
 
+    #[inline]
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
         head_limits(settings).set();
@@ -172,6 +176,7 @@ impl Module for GatewayModule {
 
 impl GatewayModule {
     /// Reads the tables of the gateway from its documents.
+    #[inline]
     pub fn read_tables(documents: &Reader<'_>) -> DocumentResult<LiveFeatureSettings> {
         let tables: LiveFeatureSettings = documents.get(NAME)?;
         for (table, warnings) in [
@@ -193,6 +198,7 @@ impl GatewayModule {
 }
 
 /// The routes that the gateway serves itself, apart from those for users.
+#[inline]
 fn own_routes(context: &Context<'_>, features: &LiveFeatures) -> Result<Router, StartError> {
     let app = context.app();
     let chat_service = balanced_transport(app.channel("chat")?, &Outbound::without_limit());

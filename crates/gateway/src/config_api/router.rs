@@ -36,6 +36,7 @@ pub(super) struct Api {
 }
 
 /// The routes. Requests that wait or stream end when `closing` is cancelled.
+#[inline]
 pub fn router(center: ConfigCenter, closing: CancellationToken) -> Router {
     let api = Api { center, closing };
     let waiting = Router::new().route(READ_DOCUMENT.path, READ_DOCUMENT.to(document::get));

@@ -34,6 +34,7 @@ pub(super) struct Nacos {
 }
 
 /// The routes. Long polls end when `closing` is cancelled.
+#[inline]
 pub fn router(center: ConfigCenter, namespace: &str, closing: CancellationToken) -> Router {
     let nacos = Nacos {
         center,

@@ -32,6 +32,7 @@ pub(super) static REFRESH_TOKEN: Field = Field::new(
 );
 
 /// The routes for clients that log in.
+#[inline]
 pub fn router(authenticator: Authenticator) -> Router {
     Router::new()
         .route(LOG_IN.path, LOG_IN.to(log_in))

@@ -33,6 +33,7 @@ pub(super) struct Naming {
 }
 
 /// The routes with which clients of Nacos register and find instances, in the namespace of `app`.
+#[inline]
 pub fn naming_router(app: &App) -> Router {
     let namespace: Arc<str> = app.namespace().into();
     let naming = Naming {

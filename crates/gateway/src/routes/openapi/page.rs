@@ -19,11 +19,13 @@ const ALWAYS: [Group; 3] = [Group::Users, Group::Process, Group::Documentation];
 
 /// The routes `/openapi.json` and `/docs`. They describe the routes that every gateway has, and the
 /// routes of `groups`.
+#[inline]
 pub fn router(groups: &[Group]) -> Router {
     build(groups, Arc::default())
 }
 
 /// Like [`router`], and also describes the routes of [`LiveFeatures::serve_annotated`].
+#[inline]
 pub fn router_with(groups: &[Group], features: &LiveFeatures) -> Router {
     build(groups, features.routing.annotated.clone())
 }
