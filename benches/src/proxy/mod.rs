@@ -11,7 +11,7 @@
 //! - [`programs`]: finds or installs the proxies; [`config`]: their configurations;
 //! - [`testbed`]: starts the upstreams and the proxies, each as a [`daemon`];
 //! - [`load`]: runs wrk or h2load; [`client`]: checks responses, and keeps idle connections;
-//! - [`measure`]: one case on all proxies, in alternating rounds; [`report`]: the tables.
+//! - [`mod@measure`]: one case on all proxies, in alternating rounds; [`report`]: the tables.
 
 mod case;
 mod client;

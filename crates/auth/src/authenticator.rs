@@ -11,6 +11,7 @@ use catena_client::Kv;
 use catena_config::Keyring;
 use catena_middleware::{Error, Result};
 use catena_redis::Redis;
+use futures_util::future::BoxFuture;
 use jsonwebtoken::jwk::JwkSet;
 
 use crate::{
@@ -110,8 +111,7 @@ impl Authenticator {
     pub async fn verify(&self, token: &str) -> Result<Identity> {
         let identity = match self.cached(token) {
             Some(identity) => identity,
-            // The future is boxed, so that those of all other requests stay small.
-            None => Box::pin(self.verify_uncached(token)).await?,
+            None => self.verify_boxed(token).await?,
         };
         match self.revoked_ids().contains(&identity) {
             true => Err(Error::of(&TOKEN_INVALID).with_source("the token was revoked")),
@@ -123,6 +123,13 @@ impl Authenticator {
     /// threads would contend for its reference count.
     fn cached(&self, token: &str) -> Option<Identity> {
         self.inner.state.load().as_ref()?.verified.get(token, now())
+    }
+
+    /// Keeps the futures of all other requests small. Being no `async fn`, it is also compiled only in
+    /// this crate, with its HTTP client.
+    #[inline(never)]
+    fn verify_boxed<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Identity>> {
+        Box::pin(self.verify_uncached(token))
     }
 
     async fn verify_uncached(&self, token: &str) -> Result<Identity> {

@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::{
@@ -60,6 +61,16 @@ impl Config {
     /// If the store does not answer within [`StoreOptions::patience`], the store's documents of the
     /// last run are used, provided that they are on disk.
     pub async fn open(options: ConfigOptions) -> Result<Self> {
+        Self::open_boxed(options).await
+    }
+
+    /// Each crate that awaits an `async fn` compiles it again. This function is compiled once.
+    #[inline(never)]
+    fn open_boxed(options: ConfigOptions) -> BoxFuture<'static, Result<Self>> {
+        Box::pin(Self::load_and_follow(options))
+    }
+
+    async fn load_and_follow(options: ConfigOptions) -> Result<Self> {
         let documents = load_local_documents(&options).await?;
         let mut tasks = JoinSet::new();
         let (sender, updates) = mpsc::channel(UPDATES_MAX);

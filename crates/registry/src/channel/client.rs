@@ -3,7 +3,7 @@
 
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::Stream;
+use futures_util::stream::BoxStream;
 use http::{Method, Request, Response};
 use tokio::{
     task::JoinSet,
@@ -49,7 +49,7 @@ impl Client {
     pub(super) fn new(
         protocol: Protocol,
         service: ServiceName,
-        changes: impl Stream<Item = Change> + Send + 'static,
+        changes: BoxStream<'static, Change>,
         slot: Option<ClientSlot>,
         options: ChannelOptions,
     ) -> Self {

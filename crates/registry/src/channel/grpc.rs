@@ -48,7 +48,7 @@ impl Channel {
         slot: Option<ClientSlot>,
         options: ChannelOptions,
     ) -> Self {
-        let client = Client::new(Protocol::Grpc, service, changes, slot, options);
+        let client = Client::new(Protocol::Grpc, service, Box::pin(changes), slot, options);
         Self {
             client: Arc::new(client),
             extension: None,

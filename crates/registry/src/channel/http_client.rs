@@ -38,7 +38,7 @@ impl HttpClient {
         slot: Option<ClientSlot>,
         options: ChannelOptions,
     ) -> Self {
-        let client = Client::new(Protocol::Http, service, changes, slot, options);
+        let client = Client::new(Protocol::Http, service, Box::pin(changes), slot, options);
         Self {
             client: Arc::new(client),
         }
