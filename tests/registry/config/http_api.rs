@@ -337,8 +337,8 @@ async fn long_poll_returns_on_publication_or_timeout(fixture: &Fixture) -> Resul
     );
     let (status, tag, _) = api.call("GET", &poll("0s", 9), &[], None).await?;
     ensure!((status, &*tag) == (200, "\"1\""), "{status}");
-    let (status, tag, _) = api.call("GET", &poll("50ms", 1), &[], None).await?;
-    ensure!((status, &*tag) == (304, "\"1\""));
+    let (status, tag, body) = api.call("GET", &poll("50ms", 1), &[], None).await?;
+    ensure!((status, &*tag) == (304, "\"1\""), "{status}: {body}");
     let path = poll("60s", 1);
     let (waited, published) = tokio::join!(api.call("GET", &path, &[], None), api.publish(2));
     published?;
