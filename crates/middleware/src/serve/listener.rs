@@ -79,7 +79,7 @@ impl ServerHandle {
         self.address
     }
 
-    /// Lets HTTP/1 clients open a new connection for each request, because the server will stop soon.
+    /// Adds `connection: close` to all further HTTP/1 responses, because the server will stop soon.
     pub(crate) fn start_draining(&self) {
         self.is_draining.store(true, Relaxed);
     }

@@ -8,7 +8,9 @@
 //! With [`ServerTls`], a server accepts only TLS. Renewed certificates need no restart.
 //!
 //! While a process is draining, its HTTP/1 responses say `connection: close`, so that a proxy does not
-//! reuse a connection that is about to be closed. A server that is stopped accepts no more connections, asks its clients to finish
+//! reuse a connection that is about to be closed.
+//!
+//! A server that is stopped accepts no more connections, asks its clients to finish
 //! (`connection: close`, GOAWAY), and waits for them for a limited time.
 
 mod activity;

@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout_at};
 /// limit the body of the response, and is not sent to the service.
 ///
 /// If this time passes, the call fails with status 504, and a fallback can replace it. The circuit
-/// breaker counts the timeout only for calls that may be repeated. Other calls stream the request
-/// body from the client to the service, so a slow upload may have caused the timeout.
+/// breaker counts the timeout only for calls that may be repeated, and whose whole body is in memory.
+/// In other calls, a slow upload may have caused the timeout.
 #[derive(Clone, Copy, Debug)]
 pub struct ResponseDeadline(pub Instant);
 

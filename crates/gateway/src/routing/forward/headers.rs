@@ -252,7 +252,7 @@ fn needs_chunks(request: &Request<Body>, announces_trailers: bool) -> bool {
     match body.size_hint().exact() {
         // HTTP/2 allows trailers after a body of known length, but HTTP/1.1 does not.
         Some(_) => announces_trailers && request.version() == Version::HTTP_2,
-        // The HTTP client would assume that these requests have no body.
+        // hyper's client, which sends upgrades, would assume that these requests have no body.
         None => matches!(*request.method(), Method::GET | Method::HEAD),
     }
 }

@@ -15,7 +15,7 @@ use super::{
 use crate::{Endpoint, channel::ChannelOptions};
 
 /// How long a connection to a host name gets new calls. The next connection resolves the name again.
-/// The system's resolver does not report how long an address is valid, but its cache observes that.
+/// The time is fixed, because the system's resolver does not report the TTL of an address.
 pub(in crate::channel) const NAME_VALIDITY: Duration = Duration::from_secs(30);
 
 /// Opens connections.
