@@ -40,13 +40,14 @@ pub(crate) async fn run(server: Arc<Server>) {
     loop {
         let size = server.size_for_quota();
         smallest = size.min(smallest);
-        let mut pause = CHECK_INTERVAL;
-        if size >= next_round_at(smallest, quota) {
-            match reclaim(&server, quota).await {
-                Some(size) => smallest = size,
-                None => pause = RETRY_PAUSE,
-            }
-        }
+        let done = if size >= next_round_at(smallest, quota) {
+            reclaim(&server, quota).await.map(|size| smallest = size)
+        } else if next_round_at(size, quota) < quota {
+            clear_no_space(&server).await
+        } else {
+            Some(())
+        };
+        let pause = done.map_or(RETRY_PAUSE, |()| CHECK_INTERVAL);
         server.runtime.clock.sleep(pause).await;
     }
 }
@@ -60,23 +61,26 @@ fn next_round_at(smallest: u64, quota: u64) -> u64 {
 
 /// One round. Returns the size after it, or `None` after a failure, which is logged.
 async fn reclaim(server: &Server, quota: u64) -> Option<u64> {
-    let newest = server.reader.revision();
-    let mut in_use_max = match server.config.engine {
+    let in_use_max = match server.config.engine {
         Engine::Sled => quota / 4 / SLED_OVERHEAD,
         Engine::Redb | Engine::Memory => quota / 4,
     };
+    compact_down_to(server, in_use_max).await?;
     loop {
-        compact_down_to(server, in_use_max, newest).await?;
         if let Err(error) = server.defragment().await {
             tracing::warn!(%error, "failed to defragment");
             return None;
         }
         let sizes = server.reader.sizes();
-        if sizes.physical < quota / 2 || server.reader.compacted() >= newest {
+        if sizes.physical < quota / 2 {
             break;
         }
-        // The engine needs more space for these data than expected.
-        in_use_max = sizes.in_use / 2;
+        // Much was written in the meantime, or the engine needs more space than expected, or the
+        // current keys are that large. In the last case, another copy would gain little.
+        compact_down_to(server, sizes.in_use / 2).await?;
+        if server.reader.sizes().in_use >= sizes.in_use / 4 * 3 {
+            break;
+        }
     }
     let size = server.reader.sizes().physical;
     if size >= quota / 2 {
@@ -87,15 +91,13 @@ async fn reclaim(server: &Server, quota: u64) -> Option<u64> {
              raise --quota-backend-bytes"
         );
     }
-    if next_round_at(size, quota) < quota {
-        clear_no_space(server).await?;
-    }
     Some(size)
 }
 
-/// Halves the history before the revision `newest` until the data take at most `in_use_max` bytes,
-/// or that history is gone.
-async fn compact_down_to(server: &Server, in_use_max: u64, newest: i64) -> Option<()> {
+/// Halves the history until the data take at most `in_use_max` bytes, or only the history that was
+/// written in the meantime is left.
+async fn compact_down_to(server: &Server, in_use_max: u64) -> Option<()> {
+    let newest = server.reader.revision();
     loop {
         // This may be the compaction of another member.
         let compacted = server.reader.compacted();
@@ -110,7 +112,7 @@ async fn compact_down_to(server: &Server, in_use_max: u64, newest: i64) -> Optio
 }
 
 /// Clears this member's NOSPACE alarm. It is active if the database was full at the start, or if a
-/// burst of writes was faster than a round.
+/// burst of writes was faster than a round. Such a write may raise the alarm after the round's end.
 async fn clear_no_space(server: &Server) -> Option<()> {
     let alarm = pb::AlarmMember {
         member_id: server.node.member_id(),

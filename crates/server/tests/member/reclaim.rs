@@ -5,6 +5,7 @@ use std::time::Duration;
 use catena_api::etcd::etcdserverpb as pb;
 use catena_client::request;
 use catena_store::backend::Engine;
+use tonic::Code;
 
 use crate::fixture::{MemberFixture, get, put, with_timeout};
 
@@ -40,7 +41,20 @@ pub(crate) async fn write_twice_the_quota(
     let value = "v".repeat(VALUE_BYTES);
     let mut revision = 0;
     for _ in 0..2 * QUOTA_BYTES as usize / VALUE_BYTES {
-        revision = writer.put("large", &value).await.revision;
+        // On a busy machine, the writes can be faster than the member that reclaims.
+        let written = async {
+            loop {
+                match writer.kv().put(put("large", &value)).await {
+                    Ok(response) => break response.into_inner().header.unwrap().revision,
+                    Err(status) => assert_eq!(status.code(), Code::ResourceExhausted, "{status}"),
+                }
+                with_timeout(reclaiming.kv().range(get("kept")))
+                    .await
+                    .unwrap();
+                wait_for_room(reclaiming).await;
+            }
+        };
+        revision = with_timeout(written).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
         wait_for_room(reclaiming).await;
     }
@@ -86,4 +100,18 @@ async fn a_member_that_history_has_filled_accepts_writes_again() {
     fixture.member.compact_near_quota();
     wait_for_room(&fixture).await;
     fixture.put("large", &value).await;
+}
+
+#[tokio::test]
+async fn alarm_that_is_raised_after_a_round_is_cleared() {
+    let mut fixture = start(Engine::Redb).await;
+    fixture.member.compact_near_quota();
+    let raise = pb::AlarmRequest {
+        action: pb::alarm_request::AlarmAction::Activate.into(),
+        member_id: fixture.member.id(),
+        alarm: pb::AlarmType::Nospace.into(),
+    };
+    fixture.maintenance().alarm(raise).await.unwrap();
+    wait_for_room(&fixture).await;
+    fixture.put("large", "1").await;
 }

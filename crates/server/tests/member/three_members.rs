@@ -482,11 +482,25 @@ async fn all_members_can_stop_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_compacts_for_the_whole_cluster_near_its_quota() {
     let mut cluster = Cluster::start_adjusted(|config| {
-        (config.engine, config.quota_bytes) = (Engine::Redb, reclaim::QUOTA_BYTES);
+        // The others do not defragment, so they would run out of space if this member is slow.
+        if config.name == "m0" {
+            (config.engine, config.quota_bytes) = (Engine::Redb, reclaim::QUOTA_BYTES);
+        }
     })
     .await;
-    let leader = cluster.leader().await;
-    let follower = (leader + 1) % 3;
-    cluster.members[follower].member.compact_near_quota();
-    reclaim::write_twice_the_quota(&cluster.members[leader], &cluster.members[follower]).await;
+    if cluster.leader().await == 0 {
+        let target_id = cluster.members[1].member.id();
+        let mut maintenance = cluster.members[0].maintenance();
+        let moved = maintenance.move_leader(pb::MoveLeaderRequest { target_id });
+        moved.await.unwrap();
+    }
+    cluster.members[0].member.compact_near_quota();
+    reclaim::write_twice_the_quota(&cluster.members[1], &cluster.members[0]).await;
+    let first = pb::RangeRequest {
+        revision: 2,
+        ..get("large")
+    };
+    let text = "etcdserver: mvcc: required revision has been compacted";
+    let read = cluster.members[1].kv().range(first).await;
+    assert_error(read, Code::OutOfRange, text);
 }
