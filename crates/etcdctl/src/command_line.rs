@@ -14,6 +14,7 @@ use super::{
         AlarmCommand, DefragCommand, DowngradeCommand, EndpointCommand, MemberCommand,
         MoveLeaderCommand, SnapshotCommand,
     },
+    command_path::with_command_first,
     concurrency::{ElectCommand, LockCommand},
     failure::Failure,
     flag_values::parse_bool,
@@ -162,6 +163,7 @@ fn with_go_value(arg: Arg) -> Arg {
 /// returns the exit code.
 pub(super) fn parse(arguments: &[OsString]) -> Result<Etcdctl, ExitCode> {
     let command = definition();
+    let arguments = &with_command_first(&command, arguments);
     let parsed = command
         .clone()
         .try_get_matches_from(arguments)

@@ -5,7 +5,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `command_line`, `flag_values` | the definition of the command line, and how it is parsed |
+//! | `command_line`, `command_path`, `flag_values` | the definition of the command line, and how it is parsed |
 //! | `globals`, `session` | the global flags, and the connection that they describe |
 //! | `kv`, `cluster`, `concurrency`, `auth`, `utility` | the commands, grouped as in etcdctl's help |
 //! | `output`, `go_text` | the formats of `--write-out`; text as Go prints and reads it |
@@ -19,6 +19,7 @@
 mod auth;
 mod cluster;
 mod command_line;
+mod command_path;
 mod concurrency;
 mod failure;
 mod flag_values;
@@ -44,6 +45,7 @@ use std::{
 
 use command_line::Command;
 pub use command_line::{Etcdctl, with_go_syntax};
+pub use command_path::with_command_first;
 use failure::Failure;
 use output::print_bytes;
 pub use tls_files::TlsFiles;

@@ -1,6 +1,7 @@
 //! The commands `catena restore` and `etcdutl`.
 
 use std::{
+    ffi::OsString,
     path::{Path, PathBuf},
     process::ExitCode,
     sync::Arc,
@@ -15,7 +16,10 @@ use super::{
     restore::{self, RestoreOptions},
     status,
 };
-use crate::{etcdctl::with_go_syntax, version};
+use crate::{
+    etcdctl::{with_command_first, with_go_syntax},
+    version,
+};
 
 /// etcdutl's exit code for invalid arguments.
 const EXIT_BAD_ARGUMENTS: u8 = 128;
@@ -61,7 +65,10 @@ enum SnapshotCommand {
 
 /// Runs as `etcdutl`.
 pub(crate) fn etcdutl(arguments: &[String]) -> ExitCode {
-    let parsed = with_go_syntax(Etcdutl::command())
+    let definition = with_go_syntax(Etcdutl::command());
+    let arguments: Vec<OsString> = arguments.iter().map(OsString::from).collect();
+    let arguments = with_command_first(&definition, &arguments);
+    let parsed = definition
         .try_get_matches_from(arguments)
         .and_then(|matches| Etcdutl::from_arg_matches(&matches));
     let etcdutl = match parsed {

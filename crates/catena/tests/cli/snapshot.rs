@@ -115,6 +115,16 @@ fn boolean_flags_can_have_a_value() {
     }
 }
 
+/// The documentation of Kubernetes writes the command like this.
+#[test]
+fn flags_can_stand_before_the_command() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut restore = etcdutl(dir.path(), &["--data-dir", "data", "snapshot", "restore"]);
+    let restored = output(restore.arg(file(dir.path())).current_dir(dir.path()));
+    assert!(restored.status.success(), "{}", stderr(&restored));
+    assert!(dir.path().join("data/member/identity").exists());
+}
+
 #[test]
 fn missing_subcommand_prints_the_help() {
     let dir = tempfile::tempdir().unwrap();
