@@ -10,6 +10,7 @@ use clap::{
 
 use super::{
     auth::{AuthCommand, RoleCommand, UserCommand},
+    check::CheckCommand,
     cluster::{
         AlarmCommand, DefragCommand, DowngradeCommand, EndpointCommand, MemberCommand,
         MoveLeaderCommand, SnapshotCommand,
@@ -100,11 +101,9 @@ pub(super) enum Command {
     /// Manage users
     #[command(subcommand)]
     User(UserCommand),
-    /// Measure the performance of a cluster (not supported)
-    Check {
-        #[arg(hide = true, trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<OsString>,
-    },
+    /// Measure the performance of a cluster
+    #[command(subcommand)]
+    Check(CheckCommand),
     /// Print a completion script for a shell
     Completion(CompletionCommand),
     /// Copy all keys, and then each change, to another store

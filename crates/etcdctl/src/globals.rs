@@ -12,6 +12,7 @@ use super::{
     output::Printer,
     password,
     session::Session,
+    srv,
 };
 
 /// Go's gRPC client raises shorter intervals to this value. etcd's members close connections that
@@ -137,7 +138,7 @@ pub(crate) struct GlobalFlags {
     #[arg(long, global = true, env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY")]
     insecure_skip_tls_verify: bool,
 
-    /// Domain whose SRV records name the endpoints (not supported)
+    /// Domain whose SRV records name the endpoints, in place of --endpoints
     #[arg(
         short,
         long,
@@ -147,7 +148,7 @@ pub(crate) struct GlobalFlags {
     )]
     discovery_srv: String,
 
-    /// Has no effect without --discovery-srv
+    /// Suffix of the names of the SRV records
     #[arg(
         long,
         global = true,
@@ -156,7 +157,8 @@ pub(crate) struct GlobalFlags {
     )]
     discovery_srv_name: String,
 
-    /// Has no effect without --discovery-srv
+    /// Accept SRV records of endpoints without TLS; if false, the certificates of the endpoints
+    /// must be valid for the domain of --discovery-srv
     #[arg(
         long, global = true, env = "ETCDCTL_INSECURE_DISCOVERY", default_value = "true",
         num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse_bool,
@@ -177,6 +179,32 @@ impl GlobalFlags {
             .filter(|endpoint| !endpoint.is_empty())
             .map(str::to_owned)
             .collect()
+    }
+
+    /// Replaces the endpoints by those in the SRV records of `--discovery-srv`, if it is set.
+    pub(super) fn discover_endpoints(&mut self) -> Result<(), Failure> {
+        if self.discovery_srv.is_empty() {
+            return Ok(());
+        }
+        let found = srv::discover("etcd-client", &self.discovery_srv_name, &self.discovery_srv);
+        let found = found.map_err(|error| Failure::error(error.to_string()))?;
+        if let Some(warning) = found.warning {
+            crate::print_to_stderr(format_args!("Warning: {warning}"));
+        }
+        let urls = found.urls.into_iter();
+        let (secure, plain): (Vec<_>, Vec<_>) = urls.partition(|url| url.starts_with("https:"));
+        // A client uses one scheme for all its endpoints.
+        if secure.is_empty() && self.insecure_discovery {
+            self.endpoints = plain;
+            return Ok(());
+        }
+        for url in plain {
+            crate::print_to_stderr(format_args!(
+                "ignoring discovered insecure endpoint {url:?}"
+            ));
+        }
+        self.endpoints = secure;
+        Ok(())
     }
 
     /// The same flags, for a request that has a timeout only if `--command-timeout` is given.
@@ -257,9 +285,11 @@ impl GlobalFlags {
             user => Some(credentials(user, password, "Destination Password: ")?),
         };
         let has_user = user.is_some();
-        // The flags for TLS are for the source.
+        // The flags for TLS and discovery are for the source.
         let tls = TlsFiles::default();
-        let session = self.session(&[endpoint.to_owned()], &tls, user, printer)?;
+        let mut flags = self.clone();
+        flags.discovery_srv.clear();
+        let session = flags.session(&[endpoint.to_owned()], &tls, user, printer)?;
         if has_user {
             log_in(&session).await?;
         }
@@ -300,6 +330,10 @@ impl GlobalFlags {
         let addresses = endpoints.iter().map(|endpoint| with_host(endpoint));
         let addresses: Vec<_> = addresses.collect();
         let mut client = Remote::builder(&addresses).options(options);
+        if !self.insecure_discovery && !self.discovery_srv.is_empty() {
+            // DNS is not trusted, so the names in its records prove nothing.
+            client = client.server_name(self.discovery_srv.trim_end_matches('.'));
+        }
         if let Some((name, password)) = user {
             // The client gets a new token when the store refuses an old one.
             client = client.user(name, password);
@@ -319,12 +353,7 @@ impl GlobalFlags {
                 "--insecure-skip-tls-verify is not supported: name the authority of the store's certificate with --cacert",
             ));
         }
-        match &self.discovery_srv[..] {
-            "" => Ok(()),
-            _ => Err(Failure::unsupported(
-                "--discovery-srv is not supported: list the endpoints in --endpoints",
-            )),
-        }
+        Ok(())
     }
 }
 
@@ -335,7 +364,7 @@ async fn log_in(session: &Session) -> Result<(), Failure> {
 }
 
 /// Go connects to this machine if an endpoint has only a port.
-fn with_host(endpoint: &str) -> String {
+pub(super) fn with_host(endpoint: &str) -> String {
     match endpoint.strip_prefix(':') {
         Some(port) => format!("127.0.0.1:{port}"),
         None => endpoint.to_owned(),

@@ -7,16 +7,17 @@
 //! |---|---|
 //! | `command_line`, `command_path`, `flag_values` | the definition of the command line, and how it is parsed |
 //! | `globals`, `session` | the global flags, and the connection that they describe |
-//! | `kv`, `cluster`, `concurrency`, `auth`, `utility` | the commands, grouped as in etcdctl's help |
+//! | `kv`, `cluster`, `concurrency`, `auth`, `check`, `utility` | the commands, grouped as in etcdctl's help |
 //! | `output`, `go_text` | the formats of `--write-out`; text as Go prints and reads it |
 //! | `failure` | error texts and exit codes |
-//! | [`table`], [`hidden_input`], [`go_values`], [`TlsFiles`] | shared with the other commands of the binary |
+//! | [`table`], [`hidden_input`], [`go_values`], [`srv`], [`TlsFiles`] | shared with the other commands of the binary |
 //!
-//! Deliberate differences: SRV records and unverified TLS are not supported, so their flags are
+//! Deliberate differences: unverified TLS is not supported, so its flag is
 //! refused. The client does not log, so stderr has only errors and warnings. A request to a store
 //! that cannot be reached always ends after `--command-timeout`.
 
 mod auth;
+mod check;
 mod cluster;
 mod command_line;
 mod command_path;
@@ -32,6 +33,7 @@ mod output;
 mod password;
 mod program;
 mod session;
+pub mod srv;
 pub mod table;
 mod tls_files;
 mod utility;
@@ -67,7 +69,13 @@ pub fn main(arguments: &[OsString], version: &str) -> ExitCode {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn run(etcdctl: Etcdctl, version: &str) -> Result<(), Failure> {
+async fn run(mut etcdctl: Etcdctl, version: &str) -> Result<(), Failure> {
+    if !matches!(
+        etcdctl.command,
+        Command::Completion(_) | Command::Options | Command::Version
+    ) {
+        etcdctl.globals.discover_endpoints()?;
+    }
     let globals = &etcdctl.globals;
     match etcdctl.command {
         Command::Compaction(command) => command.run(globals).await,
@@ -89,16 +97,7 @@ async fn run(etcdctl: Etcdctl, version: &str) -> Result<(), Failure> {
         Command::Auth(command) => command.run(globals).await,
         Command::Role(command) => command.run(globals).await,
         Command::User(command) => command.run(globals).await,
-        Command::Check { arguments } => {
-            let check = arguments
-                .first()
-                .map(OsString::as_os_str)
-                .unwrap_or_default();
-            Err(Failure::unsupported(format!(
-                "check {} is not supported: use etcd's own etcdctl",
-                check.display()
-            )))
-        }
+        Command::Check(command) => command.run(globals).await,
         Command::Completion(command) => command.run(),
         Command::MakeMirror(command) => command.run(globals).await,
         Command::Options => print_bytes(command_line::options_text().as_bytes()),

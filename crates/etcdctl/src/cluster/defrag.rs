@@ -50,7 +50,7 @@ impl DefragCommand {
     }
 }
 
-async fn defragment(store: &Remote) -> Result<()> {
+pub(crate) async fn defragment(store: &Remote) -> Result<()> {
     store
         .call(
             Retry::IfUnsent,

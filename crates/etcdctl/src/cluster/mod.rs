@@ -19,8 +19,12 @@ use catena_client::{
 };
 
 pub(super) use self::{
-    alarm::AlarmCommand, defrag::DefragCommand, downgrade::DowngradeCommand,
-    endpoint::EndpointCommand, member::MemberCommand, move_leader::MoveLeaderCommand,
+    alarm::AlarmCommand,
+    defrag::{DefragCommand, defragment},
+    downgrade::DowngradeCommand,
+    endpoint::EndpointCommand,
+    member::MemberCommand,
+    move_leader::MoveLeaderCommand,
     snapshot::SnapshotCommand,
 };
 use super::{failure::Failure, globals::GlobalFlags};

@@ -9,7 +9,7 @@ pub(super) use self::{elect::ElectCommand, lock::LockCommand};
 use super::failure::Failure;
 
 /// Takes over SIGINT and SIGTERM. The returned future completes at the first one.
-fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
+pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
     let listen = |kind| {
         signal(kind).map_err(|error| Failure::error(format!("cannot handle signals: {error}")))
     };
