@@ -5,19 +5,23 @@ use std::{
     path::{Path, PathBuf},
     process::ExitCode,
     sync::Arc,
+    time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use catena_runtime::{Disk, File, OpenMode, Runtime};
-use catena_telemetry::log::{self, Format, LogConfig};
+use catena_telemetry::log::{self, LogConfig};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
+use clap_complete::Shell;
 
 use super::{
+    data_dir, hashkv,
+    output::{Format, UnsupportedFormat},
     restore::{self, RestoreOptions},
     status,
 };
 use crate::{
-    etcdctl::{with_command_first, with_go_syntax},
+    etcdctl::{go_values, with_command_first, with_go_syntax},
     version,
 };
 
@@ -27,7 +31,7 @@ const EXIT_BAD_ARGUMENTS: u8 = 128;
 /// etcdutl's exit code for an unsupported feature.
 const EXIT_UNSUPPORTED: u8 = 4;
 
-/// An administrative command line utility for snapshot files.
+/// An administrative command line utility for snapshot files and data directories.
 #[derive(Debug, Parser)]
 #[command(name = "etcdutl", version = version::catena_version())]
 struct Etcdutl {
@@ -35,9 +39,9 @@ struct Etcdutl {
     #[arg(short, long, global = true, default_value = "simple")]
     write_out: String,
 
-    /// Time to wait for a lock on the file; has no effect, because snapshot files are not locked
-    #[arg(long, global = true, hide = true)]
-    timeout: Option<String>,
+    /// Time to wait while another process uses the data directory; 0 means no limit
+    #[arg(long, global = true, default_value = "10s", value_parser = parse_timeout)]
+    timeout: Duration,
 
     #[command(subcommand)]
     command: Command,
@@ -45,6 +49,30 @@ struct Etcdutl {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Prints a completion script for a shell
+    Completion {
+        /// The shell
+        shell: Shell,
+    },
+    /// Frees unused space in the data directory of a member that is not running
+    Defrag {
+        /// The data directory
+        #[arg(long)]
+        data_dir: PathBuf,
+    },
+    /// Prints the hash of the history of the keys
+    Hashkv {
+        /// A snapshot file, or the data directory of a member that is not running
+        path: PathBuf,
+        /// The last revision to hash; 0 means the latest
+        #[arg(long, default_value_t = 0)]
+        rev: i64,
+    },
+    /// Not supported: changes a data directory for an older etcd
+    Migrate {
+        #[arg(hide = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Manages snapshot files
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
@@ -90,33 +118,44 @@ pub(crate) fn etcdutl(arguments: &[String]) -> ExitCode {
             };
         }
     };
-    let result = match etcdutl.command {
-        Command::Snapshot(SnapshotCommand::Status { file }) => {
-            match status::Format::from_name(&etcdutl.write_out) {
-                Some(format) => status::print(&file, format),
-                None => {
-                    crate::print_to_stderr(format_args!(
-                        "Error: {} not supported as output format",
-                        etcdutl.write_out
-                    ));
-                    return ExitCode::from(EXIT_UNSUPPORTED);
-                }
-            }
-        }
-        Command::Snapshot(SnapshotCommand::Restore(options)) => restore_file(&options),
-        Command::Version => {
-            crate::print(&version::etcdutl_version());
-            Ok(())
-        }
+    let Err(error) = run(etcdutl) else {
+        return ExitCode::SUCCESS;
     };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            crate::print_to_stderr(format_args!("Error: {error:#}"));
-            let bad_arguments = error.is::<restore::BadArguments>();
-            ExitCode::from(if bad_arguments { EXIT_BAD_ARGUMENTS } else { 1 })
-        }
+    crate::print_to_stderr(format_args!("Error: {error:#}"));
+    if error.is::<restore::BadArguments>() {
+        ExitCode::from(EXIT_BAD_ARGUMENTS)
+    } else if error.is::<UnsupportedFormat>() {
+        ExitCode::from(EXIT_UNSUPPORTED)
+    } else {
+        ExitCode::FAILURE
     }
+}
+
+fn run(etcdutl: Etcdutl) -> Result<()> {
+    let format = Format::from_name(&etcdutl.write_out);
+    match etcdutl.command {
+        Command::Completion { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Etcdutl::command(), "etcdutl", &mut script);
+            crate::print(String::from_utf8_lossy(&script).trim_end());
+        }
+        Command::Defrag { data_dir } => {
+            log_to_console()?;
+            data_dir::defragment(&data_dir, etcdutl.timeout)?;
+        }
+        Command::Hashkv { path, rev } => hashkv::print(&path, rev, etcdutl.timeout, format?)?,
+        Command::Migrate { .. } => bail!(
+            "migrate is not supported: a newer Catena opens the data directory of an older one as it is; to move to etcd, run `etcdctl snapshot save` and restore the file with etcd's own etcdutl"
+        ),
+        Command::Snapshot(SnapshotCommand::Status { file }) => status::print(&file, format?)?,
+        Command::Snapshot(SnapshotCommand::Restore(options)) => restore_file(&options)?,
+        Command::Version => crate::print(&version::etcdutl_version()),
+    }
+    Ok(())
+}
+
+fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
+    go_values::parse_duration(text).ok_or("expected a duration with its unit, such as 5s")
 }
 
 /// Runs `catena restore`.
@@ -126,11 +165,16 @@ pub(crate) fn main(options: &RestoreOptions) -> Result<ExitCode> {
 }
 
 fn restore_file(options: &RestoreOptions) -> Result<()> {
+    log_to_console()?;
+    restore::run(options)
+}
+
+fn log_to_console() -> Result<()> {
     log::init(&LogConfig {
-        format: Format::Console,
+        format: log::Format::Console,
         ..LogConfig::default()
     })?;
-    restore::run(options)
+    Ok(())
 }
 
 pub(super) fn open_file(path: &Path) -> Result<Arc<dyn File>> {

@@ -1,7 +1,10 @@
-//! Snapshot files, offline: `catena restore`, and `etcdutl snapshot restore|status` when the
-//! program is started as `etcdutl`.
+//! Snapshot files and data directories, offline: `catena restore`, and the commands of `etcdutl`
+//! when the program is started under that name.
 
 mod command;
+mod data_dir;
+mod hashkv;
+mod output;
 mod restore;
 mod status;
 

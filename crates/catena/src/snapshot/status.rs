@@ -5,28 +5,8 @@ use std::path::Path;
 use anyhow::Result;
 use catena_store::bbolt::{DigestCheck, Reader, Status};
 
+use super::output::Format;
 use crate::table::{Table, humanized};
-
-/// An output format of etcdutl.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
-    Simple,
-    Json,
-    Table,
-    Fields,
-}
-
-impl Format {
-    pub(super) fn from_name(name: &str) -> Option<Self> {
-        Some(match name {
-            "simple" => Self::Simple,
-            "json" => Self::Json,
-            "table" => Self::Table,
-            "fields" => Self::Fields,
-            _ => return None,
-        })
-    }
-}
 
 /// Checks the file and prints its status. As in etcdutl, the SHA-256 hash is not checked, because a
 /// database file has none.

@@ -75,6 +75,16 @@ pub(super) fn check_or_create(engine: Engine, disk: &dyn Disk, dir: &Path) -> Re
     write_text(disk, &path, &format!("{} {FORMAT}\n", engine.name()))
 }
 
+/// The engine that `dir` is marked with, if any.
+pub(super) fn marked_engine(disk: &dyn Disk, dir: &Path) -> Result<Option<Engine>, Fatal> {
+    let path = dir.join(MARKER);
+    if !disk.exists(&path) {
+        return Ok(None);
+    }
+    let marker = read_text(disk, &path)?;
+    Ok(marker.split_whitespace().next().and_then(Engine::from_name))
+}
+
 fn check(engine: Engine, path: &Path, marker: &str) -> Result<(), Fatal> {
     let mut words = marker.split_whitespace();
     let found_engine = words.next().and_then(Engine::from_name);

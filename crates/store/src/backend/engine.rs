@@ -35,6 +35,11 @@ impl Engine {
             .into_iter()
             .find(|engine| engine.name() == name)
     }
+
+    /// The engine that has created `dir`; `None` if it is not the directory of an engine.
+    pub fn of_directory(disk: &dyn Disk, dir: &Path) -> Result<Option<Engine>, Fatal> {
+        directory::marked_engine(disk, dir)
+    }
 }
 
 /// Opens the engine in `dir`. Creates the directory if it does not exist. Removes files that an
