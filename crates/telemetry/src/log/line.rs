@@ -35,7 +35,7 @@ impl<'a> Line<'a> {
     pub(super) fn to_json(&self) -> String {
         let mut out = format!(
             r#"{{"level":"{}","ts":"{}","caller":{},"msg":{}"#,
-            self.level(),
+            self.level_name(),
             timestamp(self.since_epoch),
             Value::from(caller(self.metadata)),
             Value::from(self.message),
@@ -51,7 +51,7 @@ impl<'a> Line<'a> {
         let mut out = format!(
             "{}\t{}\t{}\t{}",
             timestamp(self.since_epoch),
-            self.level(),
+            self.level_name(),
             caller(self.metadata),
             self.message,
         );
@@ -68,10 +68,18 @@ impl<'a> Line<'a> {
         out
     }
 
-    fn level(&self) -> &'static str {
+    /// The level of the line. An error of a library is a warning.
+    pub(super) fn level(&self) -> Level {
         match *self.metadata.level() {
-            Level::ERROR if !is_library(self.metadata) => "error",
-            Level::ERROR | Level::WARN => "warn",
+            Level::ERROR if is_library(self.metadata) => Level::WARN,
+            level => level,
+        }
+    }
+
+    fn level_name(&self) -> &'static str {
+        match self.level() {
+            Level::ERROR => "error",
+            Level::WARN => "warn",
             Level::INFO => "info",
             // zap has no level below debug.
             Level::DEBUG | Level::TRACE => "debug",

@@ -17,4 +17,4 @@ mod subscriber;
 
 pub use config::{Format, LogConfig, LogError, Output};
 pub use line::timestamp;
-pub use subscriber::{LevelControl, init};
+pub use subscriber::{LevelControl, LineWriter, init, init_with_writers};

@@ -38,13 +38,34 @@ impl LevelControl {
     }
 }
 
+/// An output of the log that a program implements itself.
+pub trait LineWriter: Send {
+    /// Writes a line, which ends with a line break. Must not log, because the log is locked. Errors
+    /// are dropped.
+    fn write_line(&mut self, level: Level, line: &str) -> io::Result<()>;
+}
+
 /// Installs the subscriber for the whole process.
 pub fn init(config: &LogConfig) -> Result<LevelControl, LogError> {
+    init_with_writers(config, Vec::new())
+}
+
+/// Like [`init`], and also writes each line to `writers`.
+pub fn init_with_writers(
+    config: &LogConfig,
+    writers: Vec<Box<dyn LineWriter>>,
+) -> Result<LevelControl, LogError> {
     let filter = EventFilter {
         level: config.level,
     };
     let (filter, handle) = reload::Layer::new(filter);
-    let layer = LineLayer::open(config)?.with_filter(filter);
+    let mut layer = LineLayer::open(config)?;
+    let sinks = layer
+        .sinks
+        .get_mut()
+        .unwrap_or_else(PoisonError::into_inner);
+    sinks.extend(writers.into_iter().map(Sink::Writer));
+    let layer = layer.with_filter(filter);
     tracing_subscriber::registry().with(layer).try_init()?;
     Ok(LevelControl { filter: handle })
 }
@@ -95,6 +116,7 @@ enum Sink {
     Stderr,
     Stdout,
     File(File),
+    Writer(Box<dyn LineWriter>),
 }
 
 impl LineLayer {
@@ -153,6 +175,7 @@ impl<S: Subscriber> Layer<S> for LineLayer {
                 Sink::Stderr => io::stderr().write_all(text.as_bytes()),
                 Sink::Stdout => io::stdout().write_all(text.as_bytes()),
                 Sink::File(file) => file.write_all(text.as_bytes()),
+                Sink::Writer(writer) => writer.write_line(line.level(), &text),
             };
             // There is nowhere to report a failed write of a log line.
             drop(written);
