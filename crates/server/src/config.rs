@@ -39,7 +39,8 @@ pub struct ServerConfig {
     pub advertise_client: Vec<String>,
     /// `--initial-advertise-peer-urls`. The member id is a hash of them.
     pub advertise_peer: Vec<String>,
-    /// `--initial-cluster`: pairs of name and peer URL, in the order given.
+    /// `--initial-cluster`: pairs of name and peer URL, in the order given. A URL with an empty
+    /// name is a member of its own, which publishes its name when it starts.
     pub initial_cluster: Vec<(String, String)>,
     /// `--initial-cluster-state`.
     pub initial_state: InitialState,

@@ -135,7 +135,8 @@ pub(super) fn flag_for_key(path: &str) -> Option<&'static Flag> {
     if let Some((_, name)) = NESTED_KEYS.iter().find(|(nested, _)| *nested == path) {
         return flags::find(name);
     }
-    let flag = flags::find(path)?;
+    // The only key of etcd 3.5 and 3.6 that is spelled differently from its flag.
+    let flag = flags::find(&path.replace("-catch-up-", "-catchup-"))?;
     let nested = NESTED_KEYS.iter().any(|(_, name)| *name == path);
     let command_line_only = matches!(path, "config-file" | "version" | "discovery-fallback");
     (!nested && !command_line_only && flag.kind != ValueKind::Ignored).then_some(flag)
@@ -145,6 +146,12 @@ pub(super) fn flag_for_key(path: &str) -> Option<&'static Flag> {
 mod tests {
     use super::*;
     use crate::config::Notice;
+
+    #[test]
+    fn old_key_with_its_own_spelling_is_read() {
+        let values = read("experimental-snapshot-catch-up-entries: 7").unwrap();
+        assert_eq!(values.uint("snapshot-catchup-entries"), 7);
+    }
 
     #[test]
     fn yaml_and_json_are_equivalent() {

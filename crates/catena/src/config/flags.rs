@@ -83,7 +83,7 @@ const fn old_bool_flag(name: &'static str, support: Support) -> Flag {
 
 const TLS_UNSUPPORTED: Support = Unsupported("TLS is not implemented yet");
 const NO_DISCOVERY: Support =
-    Unsupported("discovery is not implemented; list all members in --initial-cluster");
+    Unsupported("there is no discovery service; use --initial-cluster or --discovery-srv");
 const NO_CHECKS: Support = Unsupported("corruption checks between members are not implemented yet");
 const TLS_NO_EFFECT: Support = NoEffect("it configures TLS, which is not implemented yet");
 const AUTH_NO_EFFECT: Support =
@@ -148,8 +148,8 @@ pub(crate) static TOPICS: &[Topic] = &[
         flag("discovery-user", Text, "", NO_DISCOVERY, "User name for the discovery service."),
         flag("discovery-password", Text, "", NO_DISCOVERY, "Password for the discovery service."),
         flag("discovery-fallback", OneOf(&["exit", "proxy"]), "exit", Unsupported("there is no proxy mode"), "What to do if discovery fails."),
-        flag("discovery-srv", Text, "", NO_DISCOVERY, "DNS domain with SRV records of the members."),
-        flag("discovery-srv-name", Text, "", NO_DISCOVERY, "Suffix of the name of the SRV records."),
+        flag("discovery-srv", Text, "", Full, "DNS domain with SRV records of the members, in place of --initial-cluster."),
+        flag("discovery-srv-name", Text, "", Full, "Suffix of the name of the SRV records."),
         flag("strict-reconfig-check", Bool, "true", Full, "Reject member changes that would lose the quorum."),
         flag("pre-vote", Bool, "true", Full, "Ask the other members before an election, so that a member that was disconnected does not disturb the leader."),
         flag("auto-compaction-retention", Text, "0", Full, "History to keep: a duration (hours if it has no unit) or a number of revisions; 0 disables compaction."),
@@ -193,9 +193,9 @@ pub(crate) static TOPICS: &[Topic] = &[
         flag("logger", Text, "zap", Full, "Logger to use; only zap is supported."),
         flag("log-level", Text, "info", Full, "Lowest level of log lines to write: debug, info, warn, error, panic or fatal."),
         flag("log-format", Text, "json", Full, "Format of log lines: json or console."),
-        flag("log-outputs", Text, "default", Full, "Where to write the log: default (stderr), stderr, stdout, or the path of a file."),
-        flag("enable-log-rotation", Bool, "false", Unsupported("log rotation is not implemented yet; use logrotate"), "Rotate the log file."),
-        flag("log-rotation-config-json", Text, r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#, NoEffect("log rotation is not implemented yet"), "Options of the log rotation, as JSON."),
+        flag("log-outputs", Text, "default", Full, "Where to write the log: default (stderr), stderr, stdout, systemd/journal, or the path of a file."),
+        flag("enable-log-rotation", Bool, "false", Full, "Rotate the file in --log-outputs."),
+        flag("log-rotation-config-json", Text, r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#, Full, "Options of the log rotation, as JSON: maxsize in megabytes, maxage in days; 0 keeps all backups."),
         flag("warning-apply-duration", Duration, "100ms", NoEffect("use --warning-unary-request-duration to log slow requests"), "Log a warning if applying a request takes longer."),
         flag("warning-unary-request-duration", Duration, "300ms", Full, "Log a warning if a request takes longer."),
         flag("enable-pprof", Bool, "false", NoEffect("there are no Go profiles"), "Serve Go's profiles at /debug/pprof/."),
@@ -211,7 +211,7 @@ pub(crate) static TOPICS: &[Topic] = &[
         flag("compaction-batch-limit", Int, "1000", Full, "Maximum number of revisions that a compaction deletes in one batch."),
         flag("compaction-sleep-interval", Duration, "10ms", Full, "Pause between the batches of a compaction."),
         flag("watch-progress-notify-interval", Duration, "10m", Full, "Time between progress notifications to an idle watcher."),
-        flag("downgrade-check-time", Duration, "5s", NoEffect("downgrades are not implemented yet"), "Time between checks whether a downgrade is in progress."),
+        flag("downgrade-check-time", Duration, "5s", NoEffect("there are no downgrades"), "Time between checks whether a downgrade is in progress."),
     ]},
     Topic { title: "Unsafe", flags: &[
         flag("force-new-cluster", Bool, "false", Unsupported("not implemented; use `catena restore` to create a cluster from a snapshot"), "Start a new one-member cluster with the data of this member."),

@@ -44,9 +44,9 @@ pub(crate) fn read_values(arguments: &[String]) -> Result<Action<FlagValues>, Er
         (Action::Help, _) => return Ok(Action::Help),
         (_, Some(unexpected)) => {
             let error = match unexpected.as_str() {
-                "gateway" | "grpc-proxy" => {
-                    format!("`etcd {unexpected}` is not implemented: use etcd's own program")
-                }
+                "gateway" | "grpc-proxy" => format!(
+                    "`etcd {unexpected}` is not implemented: give clients the endpoints of all members, or run etcd's own program in front of them"
+                ),
                 _ => format!("\"{unexpected}\" is not a valid flag"),
             };
             return Err(Error::InvalidSettings(error));

@@ -17,6 +17,7 @@ mod config_file_reader;
 pub(crate) mod flags;
 mod gates;
 mod load;
+mod log_outputs;
 mod notice;
 mod parse;
 mod settings;

@@ -44,6 +44,13 @@ impl Notice {
                 );
             }
             Notice::Deprecated { warning } => warn!("{warning}"),
+            Notice::Removed {
+                flag: flag @ "v2-deprecation",
+            } => warn!(
+                flag_name = flag,
+                v2_deprecation = "write-only",
+                "flag is no longer supported - ignoring"
+            ),
             Notice::Removed { flag } => {
                 warn!(flag_name = flag, "flag is no longer supported - ignoring");
             }

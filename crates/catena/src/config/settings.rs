@@ -7,7 +7,8 @@ use catena_store::backend::Engine;
 use catena_telemetry::log::{Format, LogConfig, Output};
 use tracing::Level;
 
-use super::{flags, notice::Notice, syntax, validate, values::FlagValues};
+use super::{flags, log_outputs, notice::Notice, syntax, validate, values::FlagValues};
+use crate::server::{MemberOutputs, SrvDiscovery};
 
 /// All settings of `catena server`.
 #[derive(Clone, Debug)]
@@ -18,7 +19,9 @@ pub(crate) struct ServerSettings {
     pub(crate) defragment_above: u64,
     /// Whether `--auto-compaction-mode` or `--auto-compaction-retention` was given.
     pub(crate) has_compaction_flags: bool,
+    pub(crate) discovery: Option<SrvDiscovery>,
     pub(crate) log: LogConfig,
+    pub(crate) log_outputs: MemberOutputs,
     /// Messages to log first.
     pub(crate) notices: Vec<Notice>,
 }
@@ -28,14 +31,17 @@ pub(crate) fn settings(mut values: FlagValues) -> Result<ServerSettings, String>
     let mut notices = std::mem::take(&mut values.notices);
     validate::validate(&values, &mut notices)?;
     let server = server(&values, &mut notices)?;
-    let log = log(&values)?;
+    let (outputs, log_outputs) = log_outputs::outputs(&values, &mut notices)?;
+    let log = log(&values, outputs)?;
     let megabytes = values.uint("bootstrap-defrag-threshold-megabytes");
     Ok(ServerSettings {
         server,
         defragment_above: megabytes.saturating_mul(1 << 20),
         has_compaction_flags: values.is_set("auto-compaction-mode")
             || values.is_set("auto-compaction-retention"),
+        discovery: discovery(&values),
         log,
+        log_outputs,
         notices,
     })
 }
@@ -215,17 +221,17 @@ pub(crate) fn auto_compaction(values: &FlagValues) -> Result<Option<AutoCompacti
     })
 }
 
-fn log(values: &FlagValues) -> Result<LogConfig, String> {
-    let mut outputs = Vec::new();
-    for text in validate::log_outputs(values) {
-        if text == "systemd/journal" {
-            return Err("--log-outputs=systemd/journal is not supported: use stderr, which systemd writes to the journal".to_owned());
-        }
-        let Ok(output) = text.parse::<Output>();
-        if !outputs.contains(&output) {
-            outputs.push(output);
-        }
-    }
+fn discovery(values: &FlagValues) -> Option<SrvDiscovery> {
+    let domain = values.text("discovery-srv");
+    (!domain.is_empty()).then(|| SrvDiscovery {
+        domain: domain.to_owned(),
+        suffix: values.text("discovery-srv-name").to_owned(),
+        trusts_public_authorities: values.text("peer-trusted-ca-file").is_empty()
+            && !values.bool("peer-auto-tls"),
+    })
+}
+
+fn log(values: &FlagValues, outputs: Vec<Output>) -> Result<LogConfig, String> {
     Ok(LogConfig {
         level: log_level(values.text("log-level"))?,
         format: match values.text("log-format") {

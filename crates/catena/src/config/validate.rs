@@ -57,9 +57,6 @@ fn logging(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String> {
             let error = "--log-outputs requires a single file path when --log-rotate-config-json is defined";
             return Err(error.to_owned());
         }
-        let rotation = values.text("log-rotation-config-json");
-        serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(rotation)
-            .map_err(|error| format!("improperly formatted log rotation config: {error}"))?;
     }
     let format = values.text("log-format");
     if !matches!(format, "" | "json" | "console") {
@@ -124,11 +121,17 @@ fn advertise_urls(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String
     Ok(())
 }
 
-fn bootstrap_choice(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String> {
+fn bootstrap_choice(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<(), String> {
     let given = |name: &str| values.is_set(name) && !values.text(name).is_empty();
     let ways = ["initial-cluster", "discovery-srv", "discovery-endpoints"];
     if ways.into_iter().filter(|name| given(name)).count() > 1 {
         return Err("multiple discovery or bootstrap flags are set. Choose one of \"initial-cluster\", \"discovery-endpoints\" or \"discovery-srv\"".to_owned());
+    }
+    if given("discovery-srv-name") && !given("discovery-srv") {
+        notices.push(Notice::NoEffect {
+            flag: "--discovery-srv-name".to_owned(),
+            why: "--discovery-srv is not set",
+        });
     }
     if given("discovery-token") != given("discovery-endpoints") {
         return Err("both --discovery-token and --discovery-endpoints must be set".to_owned());

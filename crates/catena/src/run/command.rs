@@ -9,7 +9,7 @@ use catena_telemetry::log::{self, LevelControl};
 use super::{
     process::Process,
     report,
-    settings::{RunOptions, RunSettings, SettingValues},
+    settings::{RunOptions, RunSettings, SettingValues, StoreSettings},
     store::Store,
 };
 use crate::{
@@ -37,7 +37,10 @@ const READINESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Runs until a signal, or until an embedded store member stops.
 pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
     let settings = read_values(options)?.settings()?;
-    let log_level = log::init(&settings.log)?;
+    let log_level = match &settings.store {
+        StoreSettings::Embedded(member) => crate::server::init_log(member)?,
+        StoreSettings::Remote(_) => log::init(&settings.log)?,
+    };
     let ended = run_until_stopped(settings, log_level);
     match ended {
         // On a terminal, the error is printed as plain text instead.

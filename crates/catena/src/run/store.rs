@@ -25,7 +25,9 @@ impl Store {
     /// found the others.
     pub(crate) async fn open(settings: StoreSettings) -> Result<(Self, Arc<dyn Kv>)> {
         match settings {
-            StoreSettings::Embedded(settings) => {
+            StoreSettings::Embedded(mut settings) => {
+                let discovered = server::discover_members(&mut settings).await;
+                discovered.map_err(|error| anyhow!(error))?;
                 let config = Box::new(settings.server.clone());
                 let has_compaction_flags = settings.has_compaction_flags;
                 match server::start(*settings).await {

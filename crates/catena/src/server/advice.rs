@@ -194,7 +194,13 @@ fn import_from_etcd(config: &ServerConfig) -> String {
 /// The command that creates `data_dir` from a snapshot.
 fn restore_command(config: &ServerConfig, snapshot: &str, data_dir: &Path) -> String {
     let pairs = config.initial_cluster.iter();
-    let cluster: Vec<String> = pairs.map(|(name, url)| format!("{name}={url}")).collect();
+    let pair = |(name, url): &(String, String)| match &name[..] {
+        // SRV records have no names.
+        "" if config.advertise_peer.contains(url) => format!("{}={url}", config.name),
+        "" => format!("NAME={url}"),
+        name => format!("{name}={url}"),
+    };
+    let cluster: Vec<String> = pairs.map(pair).collect();
     let engine = match config.engine {
         Engine::Sled => " --storage-engine sled",
         Engine::Redb | Engine::Memory => "",

@@ -9,7 +9,8 @@ use catena_telemetry::log::{self, LogConfig};
 use tracing::{error, info, warn};
 
 use super::{
-    advice_for, check_initial_cluster, help_text, initial_cluster::warn_about_unknown_files,
+    advice_for, check_initial_cluster, discover_members, help_text, init_log,
+    initial_cluster::warn_about_unknown_files,
 };
 use crate::{
     config::{self, Action, ServerSettings},
@@ -57,8 +58,8 @@ fn log_arguments() {
 }
 
 fn run(settings: ServerSettings) -> ExitCode {
-    if let Err(error) = log::init(&settings.log) {
-        crate::print_to_stderr(error);
+    if let Err(error) = init_log(&settings) {
+        crate::print_to_stderr(format_args!("{error:#}"));
         return ExitCode::FAILURE;
     }
     log_arguments();
@@ -96,7 +97,11 @@ impl From<String> for StartFailure {
 }
 
 #[tokio::main]
-async fn run_until_stopped(settings: ServerSettings) -> ExitCode {
+async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
+    if let Err(error) = discover_members(&mut settings).await {
+        error!(error, "failed to start");
+        return ExitCode::FAILURE;
+    }
     let config = settings.server.clone();
     match serve(settings).await {
         Ok(reason) => report_stop(&reason, &config).await,
@@ -167,7 +172,9 @@ pub(crate) async fn start(settings: ServerSettings) -> Result<Member, StartFailu
     match identity::read(runtime.disk.as_ref(), &config.data_dir).map_err(start_failure)? {
         Some(_) => info!(%data_dir, dir_type = "member", "server has already been initialized"),
         None => {
-            check_initial_cluster(&config)?;
+            if settings.discovery.is_none() {
+                check_initial_cluster(&config)?;
+            }
             info!(%data_dir, dir_type = "empty", "Initialize and start etcd server");
         }
     }

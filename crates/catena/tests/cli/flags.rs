@@ -149,7 +149,7 @@ fn unsupported_flags_prevent_the_start() {
         "--force-new-cluster",
         "--wal-dir=w",
         "--auth-token=jwt",
-        "--discovery-srv=x",
+        "--discovery=x",
     ] {
         let refused = output(catena().args(["server", flag]).current_dir(dir.path()));
         assert_eq!(refused.status.code(), Some(1), "{flag}");

@@ -46,10 +46,13 @@ pub(crate) async fn bootstrap(
     }
     match config.initial_state {
         InitialState::New => {
+            let is_own = |member: &&Member| match member.name.is_empty() {
+                true => member.peer_urls == config.advertise_peer,
+                false => member.name == config.name,
+            };
             let own = initial_members
                 .iter()
-                .find(|member| member.name == config.name);
-            let own = own
+                .find(is_own)
                 .ok_or_else(|| StartError::NotInCluster(config.name.clone()))?
                 .id;
             Ok(Bootstrap {
@@ -69,14 +72,15 @@ pub(crate) async fn bootstrap(
 
 /// The members in `initial_cluster`, which lists a member with several peer URLs once per URL. Here
 /// each member occurs once. Its URLs are sorted, as in etcd: each first member writes the first log
-/// entry by itself, and these entries must be equal.
+/// entry by itself, and these entries must be equal. Each URL without a name is a member.
 fn initial_members(config: &ServerConfig) -> Vec<Member> {
-    let mut urls: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let mut urls: BTreeMap<(&str, Option<&str>), Vec<String>> = BTreeMap::new();
     for (name, url) in &config.initial_cluster {
-        urls.entry(name).or_default().push(url.clone());
+        let key = (name.as_str(), name.is_empty().then_some(url.as_str()));
+        urls.entry(key).or_default().push(url.clone());
     }
     urls.values_mut().for_each(|urls| urls.sort_unstable());
-    let initial_member = |(name, peer_urls): (&str, Vec<String>)| Member {
+    let initial_member = |((name, _), peer_urls): ((&str, _), Vec<String>)| Member {
         id: id::member_id(&peer_urls, &config.token, None),
         name: name.to_owned(),
         peer_urls,

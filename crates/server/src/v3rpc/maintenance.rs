@@ -143,8 +143,7 @@ impl Maintenance for MaintenanceService {
             Ok(DowngradeAction::Validate) => server.check_downgrade(&request.version)?,
             Ok(DowngradeAction::Enable) => {
                 server.check_downgrade(&request.version)?;
-                let text =
-                    "etcdserver: downgrade is not implemented: there is no older version to run";
+                let text = "etcdserver: downgrade is not implemented: save a snapshot, and restore it with the older version";
                 return Err(Status::unimplemented(text));
             }
             // There is never a downgrade in progress, so there is nothing to cancel.

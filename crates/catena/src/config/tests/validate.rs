@@ -134,7 +134,6 @@ fn unsupported_flags_are_rejected_unless_default() {
         ("--wal-dir=w", "--wal-dir"),
         ("--host-whitelist=example.com", "--host-whitelist"),
         ("--discovery=http://x/y", "--discovery"),
-        ("--discovery-srv=example.com", "--discovery-srv"),
         ("--proxy=on", "--proxy"),
         ("--corrupt-check-time=1h", "--corrupt-check-time"),
         (
