@@ -7,10 +7,14 @@
 )]
 
 mod auth;
+mod check;
 mod completions;
+mod discovery;
 mod flags;
 mod head_limits;
 mod local;
+mod log_rotation;
+mod member;
 mod package;
 mod signals;
 mod snapshot;

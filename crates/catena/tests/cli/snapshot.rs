@@ -1,4 +1,4 @@
-//! `etcdutl snapshot …` and `catena restore`.
+//! `etcdutl` and `catena restore`.
 
 use std::{
     path::{Path, PathBuf},
@@ -12,7 +12,11 @@ use catena_store::{
     bbolt::Writer,
 };
 
-use crate::{RunningProgram, catena, free_ports, output, stderr, stdout, under_name};
+use crate::{
+    RunningProgram, catena, free_ports,
+    member::{Member, succeed},
+    output, stderr, stdout, under_name,
+};
 
 /// Creates a snapshot file with one key, `a`, written at revision 2.
 fn file(dir: &Path) -> PathBuf {
@@ -84,6 +88,9 @@ fn invalid_arguments_exit_with_the_code_of_etcdutl() {
             "couldn't find local name \"b\"",
         ),
         (&["snapshot", "restore", path, "--frob"], 1, "--frob"),
+        (&["hashkv", path, "--rev=3"], 1, "future revision"),
+        (&["defrag", "--data-dir=."], 1, "is not the data directory"),
+        (&["migrate", "--data-dir", "d"], 1, "etcdctl snapshot save"),
     ] {
         let refused = output(etcdutl(dir.path(), args).current_dir(dir.path()));
         assert_eq!(refused.status.code(), Some(code), "{args:?}");
@@ -205,4 +212,46 @@ fn member_starts_from_a_restored_directory() {
     let mut running = RunningProgram::start(&mut command);
     running.wait_for("server has already been initialized");
     running.wait_for("ready to serve client requests");
+}
+
+#[test]
+fn completion_knows_the_commands() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = succeed(&mut etcdutl(dir.path(), &["completion", "bash"]));
+    assert!(script.contains("complete -F _etcdutl") && script.contains("hashkv"));
+}
+
+#[test]
+fn defragmented_directory_and_snapshot_have_the_hash_of_the_member() {
+    for engine in ["--storage-engine=redb", "--storage-engine=sled"] {
+        let dir = tempfile::tempdir().unwrap();
+        let member = Member::new(dir.path(), "a");
+        let mut running = member.start(&[engine]);
+        let etcdctl = |line: &str| {
+            let arguments: Vec<_> = line.split(' ').collect();
+            succeed(member.etcdctl(&arguments).current_dir(dir.path()))
+        };
+        let utility = |line: &str| {
+            let mut command = etcdutl(dir.path(), &line.split(' ').collect::<Vec<_>>());
+            command.current_dir(dir.path());
+            command
+        };
+        for line in ["put k 1", "put k 2", "put k 3", "compaction 3 --physical"] {
+            etcdctl(line);
+        }
+        etcdctl("snapshot save backup.db");
+        let status = etcdctl("endpoint hashkv");
+        let hash = format!("{}, 4, 3\n", status.split(", ").nth(1).unwrap());
+        assert_eq!(succeed(&mut utility("hashkv backup.db")), hash);
+        let refused = stderr(&output(&mut utility("defrag --data-dir a --timeout 1ms")));
+        assert!(refused.contains("in use by another process"), "{refused}");
+
+        running.signal("TERM");
+        running.wait();
+        let log = stderr(&output(&mut utility("defrag --data-dir a")));
+        assert!(log.contains("finished defragmenting directory"), "{log}");
+        assert_eq!(succeed(&mut utility("hashkv a")), hash);
+        let _restarted = member.start(&[engine]);
+        assert_eq!(etcdctl("get k"), "k\n3\n");
+    }
 }
