@@ -124,5 +124,7 @@ mod tests {
     fn journal_is_not_a_file() {
         let settings = read("--log-outputs=systemd/journal").unwrap();
         assert!(settings.log_outputs.journal && settings.log.outputs.is_empty());
+        let both = read("--log-outputs=systemd/journal,a.log --enable-log-rotation").unwrap();
+        assert!(both.log_outputs.journal && both.log_outputs.rotation.is_some());
     }
 }

@@ -53,7 +53,8 @@ fn logging(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String> {
     if values.bool("enable-log-rotation") {
         let is_file = |output: &&&str| !matches!(**output, "default" | "stderr" | "stdout");
         let files = outputs.iter().filter(is_file).count();
-        if files > 1 || (files == 0 && outputs.len() == 1) {
+        let journals = usize::from(outputs.contains(&"systemd/journal"));
+        if files - journals > 1 || (files == 0 && outputs.len() == 1) {
             let error = "--log-outputs requires a single file path when --log-rotate-config-json is defined";
             return Err(error.to_owned());
         }
