@@ -48,13 +48,14 @@ fn certificate_fault(error: &CertificateError) -> String {
         (CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. }, _) => {
             "is not valid yet"
         }
+        (CertificateError::Revoked, _) => "is revoked",
         (
             CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
             _,
         ) => "uses an algorithm that is not supported, such as SHA-1 or the curve P-521",
         (_, Some(webpki::Error::UnsupportedCertVersion)) => {
-            "has X.509 version 1, which is not supported: issue it with an extension, such as subjectAltName"
+            "has X.509 version 1, which only a client may use: issue it with an extension, such as subjectAltName"
         }
         (_, Some(webpki::Error::CaUsedAsEndEntity)) => {
             "is self-signed or that of an authority, and is not among the trusted certificates"

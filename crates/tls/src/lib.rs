@@ -6,9 +6,13 @@
 //! | verify the certificate of a server or a client | [`Trust`] |
 //! | say why a handshake failed | [`handshake_failure`] |
 //! | use renewed certificates without a restart | [`Reloader`] |
+//! | accept and open connections with the settings of a store member | [`TlsContext`] |
 //!
 //! Files are in PEM format. A file is read whole or refused, and no error contains any of its text.
 
+mod context;
+mod der;
+mod end_entity;
 mod error;
 mod handshake;
 mod identity;
@@ -17,11 +21,16 @@ mod reloader;
 #[cfg(test)]
 mod tests;
 mod trust;
+mod verifier;
 mod x509;
 
+pub use context::{
+    Accepted, Identity, PeerNames, Protocols, Refusal, Stream, TlsContext, TlsSettings, TlsVersion,
+    socket_server_name,
+};
 pub use error::{FileError, Unusable};
 pub use handshake::handshake_failure;
 pub use identity::{parse_identity, read_identity};
 pub use pem::{read_certificates, read_key};
 pub use reloader::Reloader;
-pub use trust::{Trust, read_roots};
+pub use trust::{Trust, read_roots, unverified_client_config};

@@ -5,7 +5,9 @@
 
 use std::{fs, path::Path};
 
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use tokio_rustls::rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem::PemObject,
+};
 
 use crate::{FileError, Unusable, x509::Fields};
 
@@ -66,6 +68,26 @@ pub(crate) fn parse_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable>
             "the key is in OpenSSH's format: convert it with `ssh-keygen -p -m pkcs8 -f FILE`",
         )),
         _ => Err(Unusable::new("the key is not for RSA, ECDSA or Ed25519")),
+    }
+}
+
+/// All revocation lists in the content of a file, at least one.
+pub(crate) fn parse_revocation_lists(
+    file: &[u8],
+) -> Result<Vec<CertificateRevocationListDer<'static>>, Unusable> {
+    const LABEL: &str = "X509 CRL";
+    let mut lists = Vec::new();
+    for section in sections(file)? {
+        if section.label == LABEL {
+            let list = section.decode(LABEL);
+            lists.push(list.ok_or_else(|| section.damaged("revocation list"))?);
+        }
+    }
+    match lists.is_empty() {
+        true => Err(Unusable::new(
+            "it has no complete revocation list in PEM or DER format",
+        )),
+        false => Ok(lists),
     }
 }
 

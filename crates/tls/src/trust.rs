@@ -3,25 +3,24 @@
 use std::{env, path::Path, sync::Arc};
 
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error,
-    RootCertStore, ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, ConfigBuilder, DistinguishedName, Error, RootCertStore,
+    ServerConfig,
     client::{
-        WantsClientCert, WebPkiServerVerifier,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_name,
+        WantsClientCert, WebPkiServerVerifier, danger::ServerCertVerifier, verify_server_name,
     },
     crypto::ring,
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
-        ParsedCertificate, WantsServerCert, WebPkiClientVerifier,
-        danger::{ClientCertVerified, ClientCertVerifier},
+        ParsedCertificate, WantsServerCert, WebPkiClientVerifier, danger::ClientCertVerifier,
     },
 };
+use webpki::KeyUsage;
 
 use crate::{
-    FileError, Unusable,
+    FileError, Unusable, end_entity,
     handshake::webpki_error,
     pem::{parse_certificates, read, read_certificates},
+    verifier::Verifier,
     x509::Fields,
 };
 
@@ -44,14 +43,30 @@ fn roots(certificates: &[CertificateDer<'static>]) -> Result<RootCertStore, Unus
 /// A peer is accepted if one of them has signed its certificate, or if it presents exactly one of
 /// them. The second rule is for self-signed certificates: `openssl req -x509` marks them as
 /// authorities, which `webpki` does not accept from a peer. In both cases, the certificate must be
-/// valid at this time and, for a server, have the server's name.
+/// valid at this time and, for a server, have the server's name. The certificate of a client can
+/// have version 1.
 #[derive(Clone, Debug)]
 pub struct Trust {
     certificates: Arc<[CertificateDer<'static>]>,
     roots: Arc<RootCertStore>,
+    servers: Arc<WebPkiServerVerifier>,
+    clients: Arc<dyn ClientCertVerifier>,
 }
 
 impl Trust {
+    /// `roots` must not be empty.
+    fn new(certificates: Vec<CertificateDer<'static>>, roots: RootCertStore) -> Self {
+        let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
+        let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider);
+        Self {
+            certificates: certificates.into(),
+            roots,
+            servers: servers.build().expect("there is a root"),
+            clients: clients.build().expect("there is a root"),
+        }
+    }
+
     /// The certificates in a PEM file.
     pub fn read(path: &Path) -> Result<Self, FileError> {
         Self::parse(&read(path)?).map_err(|error| FileError::new(path, error))
@@ -60,10 +75,8 @@ impl Trust {
     /// The certificates in the content of a PEM file.
     pub fn parse(pem: &[u8]) -> Result<Self, Unusable> {
         let certificates = parse_certificates(pem)?;
-        Ok(Self {
-            roots: Arc::new(roots(&certificates)?),
-            certificates: certificates.into(),
-        })
+        let roots = roots(&certificates)?;
+        Ok(Self::new(certificates, roots))
     }
 
     /// The certificates of the system, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name. Blocks
@@ -91,174 +104,116 @@ impl Trust {
                 reasons.collect::<String>()
             )));
         }
-        Ok(Self {
-            certificates: certificates.into(),
-            roots: Arc::new(roots),
-        })
+        Ok(Self::new(certificates, roots))
     }
 
     /// Starts the configuration of a client that accepts the trusted servers.
     pub fn client_config(&self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-        let provider = Arc::new(ring::default_provider());
-        let chains =
-            WebPkiServerVerifier::builder_with_provider(self.roots.clone(), provider.clone());
-        let verifier = self.verifier(chains.build().expect("there is a root"));
-        ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("ring supports both versions of TLS")
-            .dangerous()
-            .with_custom_certificate_verifier(verifier)
+        client_config(Some(self.clone()))
     }
 
     /// Starts the configuration of a server that accepts only the trusted clients.
     pub fn server_config(&self) -> ConfigBuilder<ServerConfig, WantsServerCert> {
-        let provider = Arc::new(ring::default_provider());
-        let chains =
-            WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider.clone());
-        let verifier = self.verifier(chains.build().expect("there is a root"));
-        ServerConfig::builder_with_provider(provider)
+        ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports both versions of TLS")
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(Verifier::new(Some(self.clone()), None))
     }
 
-    fn verifier<V>(&self, chains: V) -> Arc<Verifier<V>> {
-        let certificates = self.certificates.clone();
-        Arc::new(Verifier {
-            certificates,
-            chains,
-        })
+    /// The names of the authorities, by which a client selects its certificate.
+    pub(crate) fn subjects(&self) -> &[DistinguishedName] {
+        self.clients.root_hint_subjects()
     }
-}
 
-/// Adds the rule for exact certificates to `chains`, a verifier of rustls.
-#[derive(Debug)]
-struct Verifier<V> {
-    certificates: Arc<[CertificateDer<'static>]>,
-    chains: V,
-}
+    pub(crate) fn verify_server(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let servers = &self.servers;
+        match servers.verify_server_cert(certificate, intermediates, name, &[], now) {
+            Ok(_) => Ok(()),
+            Err(refusal) if self.is_exact(certificate, &refusal) => verify_name(certificate, name),
+            Err(refusal) if is_refused_as(&refusal, &webpki::Error::CaUsedAsEndEntity) => {
+                let usage = KeyUsage::server_auth();
+                end_entity::verify(certificate, intermediates, &self.roots, now, usage)
+                    .map_err(|_| refusal)?;
+                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
+            }
+            Err(refusal) => Err(refusal),
+        }
+    }
 
-impl<V> Verifier<V> {
-    /// Whether a certificate that `chains` has refused is trusted itself, and valid at this time.
+    pub(crate) fn verify_client(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let verify_unusual = || {
+            let usage = KeyUsage::client_auth();
+            end_entity::verify(certificate, intermediates, &self.roots, now, usage)
+        };
+        let clients = &self.clients;
+        match clients.verify_client_cert(certificate, intermediates, now) {
+            Ok(_) => Ok(()),
+            Err(refusal) if self.is_exact(certificate, &refusal) => Ok(()),
+            Err(refusal) if is_refused_as(&refusal, &webpki::Error::CaUsedAsEndEntity) => {
+                verify_unusual().map_err(|_| refusal)
+            }
+            Err(refusal) if is_refused_as(&refusal, &webpki::Error::UnsupportedCertVersion) => {
+                Ok(verify_unusual()?)
+            }
+            Err(refusal) => Err(refusal),
+        }
+    }
+
+    /// Whether a certificate that `webpki` has refused is trusted itself, and valid at this time.
     /// `webpki` reports these errors only after it has checked the time.
     fn is_exact(&self, certificate: &CertificateDer<'_>, refusal: &Error) -> bool {
-        let Error::InvalidCertificate(refusal) = refusal else {
-            return false;
-        };
         let is_in_date = matches!(
             refusal,
-            CertificateError::UnknownIssuer
-                | CertificateError::BadSignature
-                | CertificateError::NotValidForNameContext { .. }
-        ) || matches!(
-            webpki_error(refusal),
-            Some(webpki::Error::CaUsedAsEndEntity)
-        );
+            Error::InvalidCertificate(
+                CertificateError::UnknownIssuer
+                    | CertificateError::BadSignature
+                    | CertificateError::NotValidForNameContext { .. }
+            )
+        ) || is_refused_as(refusal, &webpki::Error::CaUsedAsEndEntity);
         let mut trusted = self.certificates.iter();
         is_in_date && trusted.any(|trusted| trusted[..] == certificate[..])
     }
+}
+
+/// Starts the configuration of a client that accepts any certificate. Its traffic is encrypted, but
+/// anyone on the network path can pose as the server.
+pub fn unverified_client_config() -> ConfigBuilder<ClientConfig, WantsClientCert> {
+    client_config(None)
+}
+
+fn client_config(trust: Option<Trust>) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports both versions of TLS")
+        .dangerous()
+        .with_custom_certificate_verifier(Verifier::new(trust, None))
+}
+
+fn is_refused_as(refusal: &Error, cause: &webpki::Error) -> bool {
+    matches!(refusal, Error::InvalidCertificate(error) if webpki_error(error) == Some(cause))
 }
 
 /// Checks the name in an exact certificate. As in OpenSSL, the common name counts if the certificate
 /// has no alternative names.
 fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
     let common_name = Fields::parse(certificate).and_then(|fields| fields.common_name());
-    let is_name = |found: &[u8]| found.eq_ignore_ascii_case(name.to_str().as_bytes());
+    let is_name = |found: String| found.eq_ignore_ascii_case(&name.to_str());
     match verify_server_name(&ParsedCertificate::try_from(certificate)?, name) {
         Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
             presented,
             ..
         })) if presented.is_empty() && common_name.is_some_and(is_name) => Ok(()),
         verified => verified,
-    }
-}
-
-impl ServerCertVerifier for Verifier<Arc<WebPkiServerVerifier>> {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let chains = &self.chains;
-        match chains.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            Err(refusal) if self.is_exact(certificate, &refusal) => {
-                verify_name(certificate, name).map(|()| ServerCertVerified::assertion())
-            }
-            verified => verified,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains
-            .verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains
-            .verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chains.supported_verify_schemes()
-    }
-}
-
-impl ClientCertVerifier for Verifier<Arc<dyn ClientCertVerifier>> {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chains.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        match self
-            .chains
-            .verify_client_cert(certificate, intermediates, now)
-        {
-            Err(refusal) if self.is_exact(certificate, &refusal) => {
-                Ok(ClientCertVerified::assertion())
-            }
-            verified => verified,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains
-            .verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains
-            .verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chains.supported_verify_schemes()
     }
 }

@@ -1,72 +1,124 @@
 //! Reads the few fields of a certificate (RFC 5280) that `webpki` does not provide. Unlike `webpki`,
 //! it also reads certificates of version 1. It verifies nothing.
 
-const SEQUENCE: u8 = 0x30;
-const INTEGER: u8 = 0x02;
-const BIT_STRING: u8 = 0x03;
-const SET: u8 = 0x31;
+use std::{iter, net::IpAddr};
+
+use crate::der::{
+    BIT_STRING, BOOLEAN, INTEGER, OCTET_STRING, SEQUENCE, SET, take, take_any, take_whole,
+};
+
 /// The tag of the version, which certificates of version 1 omit.
 const VERSION: u8 = 0xa0;
+const EXTENSIONS: u8 = 0xa3;
 
-/// The object identifier 2.5.4.3, with its tag and length.
+/// Tags of alternative names.
+const DNS_NAME: u8 = 0x82;
+const IP_ADDRESS: u8 = 0x87;
+
+/// Tags of strings that are not in UTF-8.
+const LATIN_1_STRING: u8 = 0x14;
+const UTF_16_STRING: u8 = 0x1e;
+
+/// Object identifiers, with their tag and length.
 const COMMON_NAME: &[u8] = b"\x06\x03\x55\x04\x03";
+const ALTERNATIVE_NAMES: &[u8] = b"\x06\x03\x55\x1d\x11";
+pub(crate) const BASIC_CONSTRAINTS: &[u8] = b"\x06\x03\x55\x1d\x13";
 
 /// Fields of a certificate, in DER.
 pub(crate) struct Fields<'a> {
+    /// The whole `TBSCertificate`, which the issuer has signed.
+    pub(crate) signed: &'a [u8],
+    /// Everything after the signed part: the algorithm and the signature.
+    pub(crate) signature: &'a [u8],
+    pub(crate) is_version_1: bool,
+    pub(crate) serial_number: &'a [u8],
     /// The content of the subject's name.
     subject: &'a [u8],
     /// The whole `SubjectPublicKeyInfo`.
     pub(crate) public_key: &'a [u8],
+    /// The fields after the public key.
+    pub(crate) optional: &'a [u8],
 }
 
 impl<'a> Fields<'a> {
     /// `None` if the bytes are not exactly one certificate.
     pub(crate) fn parse(mut der: &'a [u8]) -> Option<Self> {
         let mut certificate = take(&mut der, SEQUENCE)?;
-        let mut signed = take(&mut certificate, SEQUENCE)?;
-        let _algorithm = take(&mut certificate, SEQUENCE)?;
-        let _signature = take(&mut certificate, BIT_STRING)?;
-        let _version = take(&mut signed, VERSION);
-        // The serial number, the algorithm, the issuer and the validity.
-        for tag in [INTEGER, SEQUENCE, SEQUENCE, SEQUENCE] {
-            take(&mut signed, tag)?;
+        let signed = take_whole(&mut certificate, SEQUENCE)?;
+        let signature = certificate;
+        take(&mut certificate, SEQUENCE)?;
+        take(&mut certificate, BIT_STRING)?;
+        let mut fields = take(&mut &*signed, SEQUENCE)?;
+        let is_version_1 = take(&mut fields, VERSION).is_none();
+        let serial_number = take(&mut fields, INTEGER)?;
+        // The algorithm, the issuer and the validity.
+        for _ in 0..3 {
+            take(&mut fields, SEQUENCE)?;
         }
-        let subject = take(&mut signed, SEQUENCE)?;
-        let rest = signed;
-        take(&mut signed, SEQUENCE)?;
+        let subject = take(&mut fields, SEQUENCE)?;
+        let public_key = take_whole(&mut fields, SEQUENCE)?;
         der.is_empty().then_some(Self {
+            signed,
+            signature,
+            is_version_1,
+            serial_number,
             subject,
-            public_key: &rest[..rest.len() - signed.len()],
+            public_key,
+            optional: fields,
         })
     }
 
-    /// The first common name (CN) of the subject.
-    pub(crate) fn common_name(&self) -> Option<&'a [u8]> {
-        let mut subject = self.subject;
-        loop {
-            let mut attributes = take(&mut subject, SET)?;
-            let attribute = take(&mut attributes, SEQUENCE)?;
-            if let Some(mut value) = attribute.strip_prefix(COMMON_NAME) {
-                let string_type = *value.first()?;
-                return take(&mut value, string_type);
+    /// The common name (CN) of the subject. Of several names, the last one counts, as in Go.
+    pub(crate) fn common_name(&self) -> Option<String> {
+        let attributes = elements(self.subject, SET).flat_map(|set| elements(set, SEQUENCE));
+        let names = attributes.filter_map(|attribute| attribute.strip_prefix(COMMON_NAME));
+        match take_any(&mut names.last()?)? {
+            (LATIN_1_STRING, text) => Some(text.iter().copied().map(char::from).collect()),
+            (UTF_16_STRING, text) => {
+                let units = text.as_chunks().0.iter().copied().map(u16::from_be_bytes);
+                char::decode_utf16(units).map(Result::ok).collect()
             }
+            (_, text) => String::from_utf8(text.to_vec()).ok(),
         }
+    }
+
+    /// The content of the extension with this identifier, if its value is a sequence.
+    pub(crate) fn extension(&self, id: &[u8]) -> Option<&'a [u8]> {
+        let mut extensions = elements(self.optional, EXTENSIONS).next()?;
+        let mut extensions = elements(take(&mut extensions, SEQUENCE)?, SEQUENCE);
+        let mut extension = extensions.find_map(|extension| extension.strip_prefix(id))?;
+        let _is_critical = take(&mut extension, BOOLEAN);
+        take(&mut take(&mut extension, OCTET_STRING)?, SEQUENCE)
+    }
+
+    /// The host names among the subject alternative names (SAN).
+    pub(crate) fn dns_names(&self) -> Vec<String> {
+        let names = self.alternative_names(DNS_NAME);
+        // cfssl writes an empty name for `"hosts": [""]`.
+        let names = names.filter(|name| !name.is_empty());
+        names
+            .map(|name| String::from_utf8_lossy(name).into_owned())
+            .collect()
+    }
+
+    /// The addresses among the subject alternative names.
+    pub(crate) fn ip_addresses(&self) -> Vec<IpAddr> {
+        let address = |bytes: &[u8]| {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            address.ok().map(|address| address.to_canonical())
+        };
+        let addresses = self.alternative_names(IP_ADDRESS);
+        addresses.filter_map(address).collect()
+    }
+
+    fn alternative_names(&self, tag: u8) -> impl Iterator<Item = &'a [u8]> {
+        elements(self.extension(ALTERNATIVE_NAMES).unwrap_or_default(), tag)
     }
 }
 
-/// Removes the first element from `der` if it has this tag, and returns its content.
-fn take<'a>(der: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
-    let (&first, rest) = der.strip_prefix(&[tag])?.split_first()?;
-    let (length, rest) = match first {
-        0..=0x7f => (usize::from(first), rest),
-        0x81..=0x83 => {
-            let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-            let digits = digits.iter().map(|digit| usize::from(*digit));
-            (digits.fold(0, |length, digit| (length << 8) | digit), rest)
-        }
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    *der = rest;
-    Some(content)
+/// The contents of the elements with this tag.
+fn elements(mut der: &[u8], tag: u8) -> impl Iterator<Item = &[u8]> {
+    let all = iter::from_fn(move || take_any(&mut der));
+    all.filter_map(move |(found, content)| (found == tag).then_some(content))
 }

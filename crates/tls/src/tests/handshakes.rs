@@ -106,7 +106,7 @@ async fn a_server_names_the_fault_of_a_client_certificate() {
         ),
         (Some(&own), &caller, "not among the trusted"),
         (Some(&expired), &expired, "has expired"),
-        (Some(&old), &caller, "version 1"),
+        (Some(&old), &caller, "is not signed by a trusted authority"),
     ] {
         let [_, error] = handshake(client(&own, presented), server(&own, trusted)).await;
         assert!(error.contains(expected), "{expected}: {error}");

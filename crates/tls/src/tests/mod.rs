@@ -1,5 +1,6 @@
 //! Files and handshakes, with certificates that the tests create.
 
+mod context;
 mod files;
 mod handshakes;
 
