@@ -2,13 +2,15 @@
 
 use std::path::PathBuf;
 
+use catena_tls::socket_server_name;
+
 use super::credentials::User;
 use crate::{Error, Result};
 
 /// A parsed endpoint.
 #[derive(Debug)]
 pub(super) struct Address {
-    /// Whether the scheme is `https`. `None` if there is no scheme.
+    /// Whether the scheme is `https` or `unixs`. `None` if there is no scheme.
     pub(super) tls: Option<bool>,
     /// Host and port.
     pub(super) host: String,
@@ -20,12 +22,15 @@ pub(super) struct Address {
 
 impl Address {
     pub(super) fn parse(endpoint: &str) -> Result<Self> {
-        if let Some(path) = endpoint.strip_prefix("unix:") {
+        if let Some((scheme @ ("unix" | "unixs"), path)) = endpoint.split_once(':') {
             // As in etcd's client, the slashes can be left out.
             let path = path.strip_prefix("//").unwrap_or(path);
             return Ok(Self {
-                tls: Some(false),
-                host: "localhost".to_owned(),
+                tls: Some(scheme == "unixs"),
+                host: match scheme {
+                    "unixs" => socket_server_name(path).to_owned(),
+                    _ => "localhost".to_owned(),
+                },
                 socket: Some(path.into()),
                 user: None,
             });
@@ -37,7 +42,11 @@ impl Address {
             None => (None, endpoint),
             Some(("http", rest)) => (Some(false), rest),
             Some(("https", rest)) => (Some(true), rest),
-            Some(_) => return Err(invalid("unsupported scheme, use http, https or unix")),
+            Some(_) => {
+                return Err(invalid(
+                    "unsupported scheme, use http, https, unix or unixs",
+                ));
+            }
         };
         let (user, host) = match rest.rsplit_once('@') {
             None => (None, rest),
@@ -130,6 +139,7 @@ mod tests {
             ("unix:///run/a", "/run/a"),
             ("unix:/run/a", "/run/a"),
             ("unix://a:1", "a:1"),
+            ("unixs://a:1", "a:1"),
         ] {
             let address = Address::parse(endpoint).unwrap();
             assert_eq!(address.socket, Some(path.into()), "{endpoint}");

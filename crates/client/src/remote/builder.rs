@@ -112,6 +112,13 @@ impl RemoteBuilder {
         self
     }
 
+    /// Accepts any certificate of the store, such as one from `--auto-tls`. The traffic is encrypted,
+    /// but anyone on the network path can pose as the store, and so obtain the password.
+    pub fn insecure_skip_tls_verify(mut self) -> Self {
+        self.tls.skips_verification = true;
+        self
+    }
+
     /// Creates the client. Connections are opened on demand, at first to a random member. Must be
     /// called within a tokio runtime.
     ///

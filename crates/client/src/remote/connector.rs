@@ -2,12 +2,9 @@
 
 use std::{error::Error as StdError, fmt, io, path::PathBuf, time::Duration};
 
+use catena_tls::Stream;
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::UnixStream,
-    time::timeout,
-};
+use tokio::{net::UnixStream, time::timeout};
 use tokio_rustls::rustls::{self, CertificateError, InvalidMessage};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{BoxError, ServiceExt, service_fn};
@@ -28,7 +25,7 @@ const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
 pub(super) struct Connector {
     endpoint: Endpoint,
     tcp: HttpConnector,
-    /// Used in place of TCP and TLS.
+    /// Used in place of TCP.
     socket: Option<PathBuf>,
     tls: Option<TlsClient>,
     /// Applies to the whole connection, including the TLS handshake.
@@ -52,10 +49,6 @@ struct ConnectError {
     url: String,
     reason: String,
 }
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 impl Connector {
     /// `host` may have a port.
@@ -90,7 +83,8 @@ impl Connector {
     /// The endpoint, such as `http://127.0.0.1:2379`.
     pub(super) fn url(&self) -> String {
         if let Some(path) = &self.socket {
-            return format!("unix://{}", path.display());
+            let scheme = if self.tls.is_some() { "unixs" } else { "unix" };
+            return format!("{scheme}://{}", path.display());
         }
         let url = self.endpoint.uri().to_string();
         url.trim_end_matches('/').to_owned()
@@ -116,13 +110,13 @@ impl Connector {
     }
 
     async fn open_stream(&self, uri: Uri) -> Result<Box<dyn Stream>, BoxError> {
-        if let Some(path) = &self.socket {
-            return Ok(Box::new(UnixStream::connect(path).await?));
-        }
         let host = uri.host().unwrap_or_default().to_owned();
-        let stream = self.tcp.clone().oneshot(uri).await?.into_inner();
+        let stream: Box<dyn Stream> = match &self.socket {
+            Some(path) => Box::new(UnixStream::connect(path).await?),
+            None => Box::new(self.tcp.clone().oneshot(uri).await?.into_inner()),
+        };
         match &self.tls {
-            None => Ok(Box::new(stream)),
+            None => Ok(stream),
             Some(tls) => Ok(Box::new(tls.connect(&host, stream).await?)),
         }
     }

@@ -6,8 +6,8 @@ use std::{
     sync::Arc,
 };
 
-use catena_tls::{FileError, Trust, parse_identity};
-use tokio::{net::TcpStream, task::spawn_blocking};
+use catena_tls::{FileError, Stream, Trust, parse_identity, unverified_client_config};
+use tokio::task::spawn_blocking;
 use tokio_rustls::{
     TlsConnector,
     client::TlsStream,
@@ -28,12 +28,17 @@ pub(super) struct TlsOptions {
     pub(super) identity: Option<Identity>,
     /// The name that the store's certificate must contain. Default: the host of the endpoint.
     pub(super) server_name: Option<String>,
+    /// Whether any certificate of the store is accepted.
+    pub(super) skips_verification: bool,
 }
 
 impl TlsOptions {
     /// Whether any option is set.
     pub(super) fn is_set(&self) -> bool {
-        self.authorities.is_some() || self.identity.is_some() || self.server_name.is_some()
+        self.authorities.is_some()
+            || self.identity.is_some()
+            || self.server_name.is_some()
+            || self.skips_verification
     }
 }
 
@@ -57,7 +62,8 @@ impl Identity {
 /// Performs TLS handshakes.
 #[derive(Clone)]
 pub(super) struct TlsClient {
-    trust: Trust,
+    /// Without it, any certificate is accepted.
+    trust: Option<Trust>,
     identity: Option<Identity>,
     server_name: Option<String>,
 }
@@ -65,9 +71,14 @@ pub(super) struct TlsClient {
 impl TlsClient {
     pub(super) fn new(options: TlsOptions) -> Result<Self> {
         let trust = match &options.authorities {
-            Some(pem) => Trust::parse(pem).map_err(|error| unusable("CA certificate", error))?,
-            None => Trust::system()
-                .map_err(|error| invalid(format!("{error}; give a CA certificate")))?,
+            _ if options.skips_verification => None,
+            Some(pem) => {
+                Some(Trust::parse(pem).map_err(|error| unusable("CA certificate", error))?)
+            }
+            None => Some(
+                Trust::system()
+                    .map_err(|error| invalid(format!("{error}; give a CA certificate")))?,
+            ),
         };
         let client = Self {
             trust,
@@ -82,7 +93,8 @@ impl TlsClient {
     /// The configuration of a new connection. Files are read each time, as in etcd's client for Go,
     /// because certificates expire while a program runs.
     fn config(&self) -> Result<ClientConfig> {
-        let config = self.trust.client_config();
+        let trust = self.trust.as_ref();
+        let config = trust.map_or_else(unverified_client_config, Trust::client_config);
         let mut config = match &self.identity {
             None => config.with_no_client_auth(),
             Some(identity) => {
@@ -100,8 +112,8 @@ impl TlsClient {
     pub(super) async fn connect(
         &self,
         host: &str,
-        stream: TcpStream,
-    ) -> io::Result<TlsStream<TcpStream>> {
+        stream: Box<dyn Stream>,
+    ) -> io::Result<TlsStream<Box<dyn Stream>>> {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = self.server_name.as_deref().unwrap_or(host);
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
@@ -148,7 +160,7 @@ mod tests {
         let options = TlsOptions {
             authorities: Some(first.pem().into()),
             identity: Some(Identity::Files { certificate, key }),
-            server_name: None,
+            ..TlsOptions::default()
         };
         let client = TlsClient::new(options).unwrap();
         let presented = || {
