@@ -134,8 +134,12 @@ pub(crate) struct GlobalFlags {
     )]
     insecure_transport: bool,
 
-    /// Use TLS without checking the certificate of the server (not supported)
-    #[arg(long, global = true, env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY")]
+    /// Use TLS without checking the certificate of the server
+    #[arg(
+        long, global = true, env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY", default_value = "false",
+        num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse_bool,
+        action = clap::ArgAction::Set
+    )]
     insecure_skip_tls_verify: bool,
 
     /// Domain whose SRV records name the endpoints, in place of --endpoints
@@ -235,11 +239,11 @@ impl GlobalFlags {
 
     /// Like [`connect_to`](Self::connect_to), but does not log in.
     pub(super) fn prepare(&self, endpoints: &[String]) -> Result<Session, Failure> {
-        self.check_supported()?;
         let tls = TlsFiles {
             cacert: self.cacert.clone(),
             cert: self.cert.clone(),
             key: self.key.clone(),
+            skips_verification: self.insecure_skip_tls_verify,
         };
         // The first endpoint decides for those without a scheme.
         let mut endpoints = endpoints.to_vec();
@@ -272,10 +276,11 @@ impl GlobalFlags {
         }
     }
 
-    /// Connects to another store, which has its own users.
+    /// Connects to another store, which has its own certificates and users.
     pub(super) async fn connect_to_mirror(
         &self,
         endpoint: &str,
+        tls: &TlsFiles,
         user: &str,
         password: &str,
     ) -> Result<Session, Failure> {
@@ -285,11 +290,10 @@ impl GlobalFlags {
             user => Some(credentials(user, password, "Destination Password: ")?),
         };
         let has_user = user.is_some();
-        // The flags for TLS and discovery are for the source.
-        let tls = TlsFiles::default();
+        // The flags for discovery are for the source.
         let mut flags = self.clone();
         flags.discovery_srv.clear();
-        let session = flags.session(&[endpoint.to_owned()], &tls, user, printer)?;
+        let session = flags.session(&[endpoint.to_owned()], tls, user, printer)?;
         if has_user {
             log_in(&session).await?;
         }
@@ -343,17 +347,6 @@ impl GlobalFlags {
         client
             .connect()
             .map_err(|error| Failure::arguments(error.to_string()))
-    }
-
-    /// Refuses flags that are not supported, because the program would connect in another way than
-    /// the user wants.
-    fn check_supported(&self) -> Result<(), Failure> {
-        if self.insecure_skip_tls_verify {
-            return Err(Failure::unsupported(
-                "--insecure-skip-tls-verify is not supported: name the authority of the store's certificate with --cacert",
-            ));
-        }
-        Ok(())
     }
 }
 

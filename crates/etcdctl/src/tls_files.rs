@@ -40,6 +40,10 @@ pub struct TlsFiles {
         hide_default_value = true
     )]
     pub key: String,
+
+    /// etcdctl's `--insecure-skip-tls-verify`: whether any certificate of the store is accepted.
+    #[arg(skip)]
+    pub skips_verification: bool,
 }
 
 impl TlsFiles {
@@ -56,6 +60,9 @@ impl TlsFiles {
             self.cert.is_empty() == self.key.is_empty(),
             "--cert and --key belong together: set both, or neither"
         );
+        if self.skips_verification {
+            client = client.insecure_skip_tls_verify();
+        }
         if !self.cacert.is_empty() {
             client = client.ca_certificate(read("--cacert", &self.cacert)?);
         }

@@ -11,6 +11,7 @@ use catena_client::{
 use tokio::time::{Instant, interval_at};
 
 use crate::{
+    TlsFiles,
     failure::Failure,
     flag_values::{parse_bool, parse_i64, parse_u64},
     globals::GlobalFlags,
@@ -59,19 +60,20 @@ pub(crate) struct MakeMirrorCommand {
     #[arg(long, default_value = "")]
     dest_password: String,
 
-    /// TLS certificate for the destination (not supported)
+    /// TLS certificate for the destination
     #[arg(long, default_value = "")]
     dest_cert: String,
 
-    /// TLS key for the destination (not supported)
+    /// TLS key for the destination
     #[arg(long, default_value = "")]
     dest_key: String,
 
-    /// TLS certificates of the authorities to trust for the destination (not supported)
+    /// TLS certificates of the authorities to trust for the destination
     #[arg(long, default_value = "")]
     dest_cacert: String,
 
-    /// Connect to the destination without TLS; `false` is not supported
+    /// For a destination without a scheme: connect without TLS, unless --dest-cacert, --dest-cert or
+    /// --dest-key is set
     #[arg(
         long, default_value = "true", num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = parse_bool, action = clap::ArgAction::Set
@@ -91,14 +93,18 @@ impl MakeMirrorCommand {
                 "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
             ));
         }
-        let tls = [&self.dest_cert, &self.dest_key, &self.dest_cacert];
-        if !self.dest_insecure_transport || tls.iter().any(|file| !file.is_empty()) {
-            return Err(Failure::unsupported(
-                "TLS flags of the destination are not supported: use a plain http endpoint, or etcd's own etcdctl",
-            ));
-        }
+        let tls = TlsFiles {
+            cacert: self.dest_cacert.clone(),
+            cert: self.dest_cert.clone(),
+            key: self.dest_key.clone(),
+            skips_verification: false,
+        };
+        let destination = match self.dest_insecure_transport || destination.contains("://") {
+            true => destination.clone(),
+            false => format!("https://{destination}"),
+        };
         let target = globals
-            .connect_to_mirror(destination, &self.dest_user, &self.dest_password)
+            .connect_to_mirror(&destination, &tls, &self.dest_user, &self.dest_password)
             .await?;
         let mirror = Mirror {
             source: globals.connect().await?,

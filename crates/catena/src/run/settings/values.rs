@@ -229,7 +229,12 @@ impl SettingValues {
             ["cacert", "cert", "key"].map(|name| self.values.text(name).to_owned());
         let store = RemoteStore::new(
             self.values.text("endpoints"),
-            TlsFiles { cacert, cert, key },
+            TlsFiles {
+                cacert,
+                cert,
+                key,
+                ..TlsFiles::default()
+            },
         )?;
         Ok((StoreSettings::Remote(store), log))
     }
