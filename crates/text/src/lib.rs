@@ -12,13 +12,14 @@
 //! | list | [`list`] |
 //! | boolean, number, size in bytes | [`boolean`], [`unsigned`], [`signed`] |
 //! | time | [`duration`], [`nanoseconds`] |
-//! | URL | [`Url`] |
+//! | URL | [`Url`], [`MemberUrl`] |
 //!
 //! Errors of [`decode`] and of values say what is expected, and never contain the text, because it
 //! may be a secret. [`printable`] prepares untrusted text for a terminal.
 
 mod decode;
 mod list;
+mod member_url;
 mod printable;
 mod type_description;
 mod url;
@@ -26,6 +27,7 @@ mod value;
 
 pub use decode::{DecodeError, decode, position, read_file, secret};
 pub use list::{list, trim};
+pub use member_url::MemberUrl;
 pub use printable::printable;
 pub use type_description::type_description;
 pub use url::{Url, UrlError, without_user};

@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::trim;
+use crate::{MemberUrl, trim};
 
 /// An address to listen on, or to reach a member at.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,8 +24,8 @@ pub enum Url {
 /// The URL is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
-    /// `https` and `unixs` require TLS, which is not supported yet.
-    #[error("URL scheme {0} requires TLS, which is not implemented yet: {1}")]
+    /// The scheme is `https` or `unixs`, which only a [`MemberUrl`] can have.
+    #[error("URL scheme {0} is not allowed here: {1}")]
     Tls(String, String),
     /// Unknown or missing scheme.
     #[error("URL scheme must be http, https, unix, or unixs: {0}")]
@@ -81,39 +81,46 @@ impl FromStr for Url {
 
     /// Parses a URL. The scheme can have any letter case. `host:port` alone means HTTP.
     fn from_str(text: &str) -> Result<Self, UrlError> {
-        let text = trim(text);
-        let given = || without_user(text);
-        let (scheme, rest) = match text.split_once("://") {
-            Some((scheme, rest)) => (scheme.to_ascii_lowercase(), rest),
-            None if ends_in_port(text) => ("http".to_owned(), text),
-            None => return Err(UrlError::Scheme(given())),
-        };
-        match scheme.as_str() {
-            "http" => {}
-            "unix" if !rest.is_empty() => {
-                let path = rest.to_owned();
-                return Ok(Self::Unix { path });
-            }
-            "https" | "unixs" => return Err(UrlError::Tls(scheme, given())),
-            _ => return Err(UrlError::Scheme(given())),
-        }
-        let (address, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        let (host, port) = address
-            .rsplit_once(':')
-            .ok_or_else(|| UrlError::Address(given()))?;
-        let bare = match host.strip_prefix('[') {
-            Some(open) => open.strip_suffix(']'),
-            None => Some(host).filter(|host| !host.contains(':')),
-        };
-        let (Some(host), Ok(port)) = (bare, port.parse()) else {
-            return Err(UrlError::Address(given()));
-        };
-        // Even a single trailing slash is rejected, as in etcd.
-        if !path.is_empty() {
-            return Err(UrlError::Path(given()));
-        }
-        Ok(Self::http(host, port))
+        parse(text, false).map(|url| url.socket)
     }
+}
+
+pub(crate) fn parse(text: &str, allows_tls: bool) -> Result<MemberUrl, UrlError> {
+    let text = trim(text);
+    let given = || without_user(text);
+    let (scheme, rest) = match text.split_once("://") {
+        Some((scheme, rest)) => (scheme.to_ascii_lowercase(), rest),
+        None if ends_in_port(text) => ("http".to_owned(), text),
+        None => return Err(UrlError::Scheme(given())),
+    };
+    let is_tls = matches!(scheme.as_str(), "https" | "unixs");
+    match scheme.as_str() {
+        _ if is_tls && !allows_tls => return Err(UrlError::Tls(scheme, given())),
+        "http" | "https" => {}
+        "unix" | "unixs" if !rest.is_empty() => {
+            let path = rest.to_owned();
+            let socket = Url::Unix { path };
+            return Ok(MemberUrl { socket, is_tls });
+        }
+        _ => return Err(UrlError::Scheme(given())),
+    }
+    let (address, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let (host, port) = address
+        .rsplit_once(':')
+        .ok_or_else(|| UrlError::Address(given()))?;
+    let bare = match host.strip_prefix('[') {
+        Some(open) => open.strip_suffix(']'),
+        None => Some(host).filter(|host| !host.contains(':')),
+    };
+    let (Some(host), Ok(port)) = (bare, port.parse()) else {
+        return Err(UrlError::Address(given()));
+    };
+    // Even a single trailing slash is rejected, as in etcd.
+    if !path.is_empty() {
+        return Err(UrlError::Path(given()));
+    }
+    let socket = Url::http(host, port);
+    Ok(MemberUrl { socket, is_tls })
 }
 
 /// Whether a text is `host:port`, with a host.
