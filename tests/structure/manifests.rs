@@ -32,7 +32,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["client", "config", "middleware", "redis", "text", "tls"],
     ),
     ("data", &["client", "middleware"]),
-    ("raft", &["wal", "store", "api", "runtime"]),
+    ("raft", &["wal", "store", "api", "runtime", "tls"]),
     (
         "server",
         &[
@@ -43,6 +43,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "telemetry",
             "runtime",
             "text",
+            "tls",
         ],
     ),
     (

@@ -87,7 +87,7 @@
 //!   calls the trait has no type parameter.
 //!
 //! Not part of this crate: leases and watches, which `server` implements on [`Node::leadership`]
-//! and the store's reader; validation of requests; error texts for clients; TLS between members.
+//! and the store's reader; validation of requests; error texts for clients; accepting TLS.
 
 mod batch_delay;
 mod consensus;

@@ -23,12 +23,12 @@
 //! | `lease` | lease expiry, which only the leader decides |
 //! | `compactor`, `defragment` | automatic compaction, and defragmentation |
 //! | `reclaim` | compaction and defragmentation near the quota |
-//! | `connection` | listeners, limits, client threads, HTTP/2 |
+//! | `connection` | listeners, limits, TLS, client threads, HTTP/2 |
 //! | `v3rpc`, `http` | the handlers of etcd's gRPC services and HTTP endpoints |
 //! | `metrics` | metrics under etcd's names |
 //! | `error` | maps errors of store and raft to gRPC codes and etcd's texts |
 //!
-//! Not implemented yet: authentication, TLS and the JSON gateway.
+//! Not implemented yet: authentication and the JSON gateway.
 
 mod compactor;
 mod config;
@@ -53,7 +53,7 @@ pub use config::{
     AutoCompaction, DEFAULT_QUOTA_BYTES, GRPC_OVERHEAD_BYTES, InitialState, MetricsDetail,
     ServerConfig,
 };
-pub use connection::raise_descriptor_limit;
+pub use connection::{MemberTls, TlsUrls, raise_descriptor_limit};
 #[doc(hidden)]
 #[allow(deprecated, reason = "old names still compile")]
 pub use deprecated::Indoor;

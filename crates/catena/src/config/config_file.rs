@@ -4,11 +4,11 @@ use super::{
     config_file_reader::FileReader,
     flags::{self, Flag},
     syntax::ValueKind,
+    tls::FILE_ONLY_KEYS,
     values::FlagValues,
 };
 
-/// Keys in nested sections, and their flags. Some keys of the client section have no flag of their
-/// own. They map to a flag that is rejected for the same reason.
+/// Keys in nested sections, and their flags.
 const NESTED_KEYS: &[(&str, &str)] = &[
     ("client-transport-security.cert-file", "cert-file"),
     ("client-transport-security.key-file", "key-file"),
@@ -30,16 +30,8 @@ const NESTED_KEYS: &[(&str, &str)] = &[
     ),
     ("client-transport-security.auto-tls", "auto-tls"),
     (
-        "client-transport-security.allowed-cn",
-        "client-cert-allowed-hostname",
-    ),
-    (
         "client-transport-security.allowed-hostname",
         "client-cert-allowed-hostname",
-    ),
-    (
-        "client-transport-security.skip-client-san-verification",
-        "peer-skip-client-san-verification",
     ),
     ("peer-transport-security.cert-file", "peer-cert-file"),
     ("peer-transport-security.key-file", "peer-key-file"),
@@ -135,6 +127,9 @@ pub(super) fn flag_for_key(path: &str) -> Option<&'static Flag> {
     if let Some((_, name)) = NESTED_KEYS.iter().find(|(nested, _)| *nested == path) {
         return flags::find(name);
     }
+    if let Some(key) = FILE_ONLY_KEYS.iter().find(|key| key.name == path) {
+        return Some(key);
+    }
     // The only key of etcd 3.5 and 3.6 that is spelled differently from its flag.
     let flag = flags::find(&path.replace("-catch-up-", "-catchup-"))?;
     let nested = NESTED_KEYS.iter().any(|(_, name)| *name == path);
@@ -227,7 +222,7 @@ mod tests {
     #[test]
     fn sample_file_of_etcd_is_accepted() {
         let values = read(
-            "name: 'default'\ndata-dir:\ncors:\ndiscovery:\ndiscovery-fallback: 'proxy'\ninitial-cluster:\nproxy: 'off'\nproxy-failure-wait: 5000\nproxy-read-timeout: 0\nclient-transport-security:\n  cert-file:\n  auto-tls: false\nlog-level: debug\nlog-outputs: [stderr]\nauto-compaction-retention: \"1\"\ncipher-suites: [\n  TLS_A,\n  TLS_B\n]\ntls-max-version: 'TLS1.3'\n",
+            "name: 'default'\ndata-dir:\ncors:\ndiscovery:\ndiscovery-fallback: 'proxy'\ninitial-cluster:\nproxy: 'off'\nproxy-failure-wait: 5000\nproxy-read-timeout: 0\nclient-transport-security:\n  cert-file:\n  auto-tls: false\nlog-level: debug\nlog-outputs: [stderr]\nauto-compaction-retention: \"1\"\ncipher-suites: [\n  TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,\n  TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384\n]\ntls-max-version: 'TLS1.3'\n",
         );
         let settings = crate::config::settings::settings(values.unwrap());
         assert_eq!(settings.unwrap().log.level, tracing::Level::DEBUG);

@@ -24,6 +24,7 @@ const LIST_KEYS: &[&str] = &[
     "log-outputs",
     "cipher-suites",
     "client-cert-allowed-hostname",
+    super::tls::CLIENT.allowed_common_names,
     "peer-cert-allowed-cn",
     "peer-cert-allowed-hostname",
     "discovery-endpoints",

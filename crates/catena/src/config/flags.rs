@@ -81,11 +81,10 @@ const fn old_bool_flag(name: &'static str, support: Support) -> Flag {
     flag(name, Bool, "false", support, "")
 }
 
-const TLS_UNSUPPORTED: Support = Unsupported("TLS is not implemented yet");
 const NO_DISCOVERY: Support =
     Unsupported("there is no discovery service; use --initial-cluster or --discovery-srv");
 const NO_CHECKS: Support = Unsupported("corruption checks between members are not implemented yet");
-const TLS_NO_EFFECT: Support = NoEffect("it configures TLS, which is not implemented yet");
+const NO_OWN_CLIENT: Support = NoEffect("a member does not connect to its own client port");
 const AUTH_NO_EFFECT: Support =
     NoEffect("it configures authentication, which is not implemented yet");
 const NO_TRACING: Support = NoEffect("exporting traces is not implemented yet");
@@ -157,30 +156,30 @@ pub(crate) static TOPICS: &[Topic] = &[
         flag("max-learners", Int, "1", Full, "Maximum number of learners in the cluster."),
     ]},
     Topic { title: "Security", flags: &[
-        flag("cert-file", Text, "", TLS_UNSUPPORTED, "Server certificate for client connections."),
-        flag("key-file", Text, "", TLS_UNSUPPORTED, "Server key for client connections."),
-        flag("client-cert-auth", Bool, "false", TLS_UNSUPPORTED, "Require client certificates."),
-        flag("client-cert-file", Text, "", TLS_UNSUPPORTED, "Client certificate of this member, for its own requests."),
-        flag("client-key-file", Text, "", TLS_UNSUPPORTED, "Client key of this member, for its own requests."),
-        flag("client-crl-file", Text, "", TLS_UNSUPPORTED, "File with revoked client certificates."),
-        flag("client-cert-allowed-hostname", Text, "", TLS_UNSUPPORTED, "Host names allowed in client certificates."),
-        flag("trusted-ca-file", Text, "", TLS_UNSUPPORTED, "Certificate authority for client certificates."),
-        flag("auto-tls", Bool, "false", TLS_UNSUPPORTED, "Use a generated certificate for client connections."),
-        flag("peer-cert-file", Text, "", TLS_UNSUPPORTED, "Server certificate for peer connections."),
-        flag("peer-key-file", Text, "", TLS_UNSUPPORTED, "Server key for peer connections."),
-        flag("peer-client-cert-auth", Bool, "false", TLS_UNSUPPORTED, "Require certificates from other members."),
-        flag("peer-client-cert-file", Text, "", TLS_UNSUPPORTED, "Client certificate for connections to other members."),
-        flag("peer-client-key-file", Text, "", TLS_UNSUPPORTED, "Client key for connections to other members."),
-        flag("peer-trusted-ca-file", Text, "", TLS_UNSUPPORTED, "Certificate authority for the certificates of members."),
-        flag("peer-cert-allowed-cn", Text, "", TLS_UNSUPPORTED, "Common names allowed in the certificates of members."),
-        flag("peer-cert-allowed-hostname", Text, "", TLS_UNSUPPORTED, "Host names allowed in the certificates of members."),
-        flag("peer-auto-tls", Bool, "false", TLS_UNSUPPORTED, "Use a generated certificate for peer connections."),
-        flag("peer-crl-file", Text, "", TLS_UNSUPPORTED, "File with revoked certificates of members."),
-        flag("peer-skip-client-san-verification", Bool, "false", TLS_UNSUPPORTED, "Do not check that the certificate of a member matches its address."),
-        flag("self-signed-cert-validity", Uint, "1", TLS_NO_EFFECT, "Validity of a generated certificate, in years."),
-        flag("cipher-suites", Text, "", TLS_NO_EFFECT, "Cipher suites, named as in Go."),
-        flag("tls-min-version", Text, "TLS1.2", TLS_NO_EFFECT, "Minimum TLS version."),
-        flag("tls-max-version", Text, "", TLS_NO_EFFECT, "Maximum TLS version."),
+        flag("cert-file", Text, "", Full, "Server certificate for client connections."),
+        flag("key-file", Text, "", Full, "Server key for client connections."),
+        flag("client-cert-auth", Bool, "false", Full, "Require client certificates."),
+        flag("client-cert-file", Text, "", NO_OWN_CLIENT, "Client certificate of this member, for its own requests."),
+        flag("client-key-file", Text, "", NO_OWN_CLIENT, "Client key of this member, for its own requests."),
+        flag("client-crl-file", Text, "", Full, "File with revoked client certificates."),
+        flag("client-cert-allowed-hostname", Text, "", Full, "Host names allowed in client certificates."),
+        flag("trusted-ca-file", Text, "", Full, "Certificate authority for client certificates."),
+        flag("auto-tls", Bool, "false", Full, "Use a generated certificate for client connections."),
+        flag("peer-cert-file", Text, "", Full, "Server certificate for peer connections."),
+        flag("peer-key-file", Text, "", Full, "Server key for peer connections."),
+        flag("peer-client-cert-auth", Bool, "false", Full, "Require certificates from other members."),
+        flag("peer-client-cert-file", Text, "", Full, "Client certificate for connections to other members."),
+        flag("peer-client-key-file", Text, "", Full, "Client key for connections to other members."),
+        flag("peer-trusted-ca-file", Text, "", Full, "Certificate authority for the certificates of members."),
+        flag("peer-cert-allowed-cn", Text, "", Full, "Common names allowed in the certificates of members."),
+        flag("peer-cert-allowed-hostname", Text, "", Full, "Host names allowed in the certificates of members."),
+        flag("peer-auto-tls", Bool, "false", Full, "Use a generated certificate for peer connections."),
+        flag("peer-crl-file", Text, "", Full, "File with revoked certificates of members."),
+        flag("peer-skip-client-san-verification", Bool, "false", Full, "Do not check that the certificate of a member matches its address."),
+        flag("self-signed-cert-validity", Uint, "1", Full, "Validity of a generated certificate, in years."),
+        flag("cipher-suites", Text, "", Full, "Cipher suites, named as in Go."),
+        flag("tls-min-version", Text, "TLS1.2", Full, "Minimum TLS version."),
+        flag("tls-max-version", Text, "", Full, "Maximum TLS version."),
         flag("cors", Text, "*", NoEffect("it configures the JSON gateway, which is not implemented yet"), "Origins allowed to use the JSON gateway."),
         flag("host-whitelist", Text, "*", Unsupported("checking the Host header is not implemented yet"), "Host names allowed in the Host header of HTTP requests."),
         flag("auth-token", Text, "simple", Unsupported("authentication is not implemented yet"), "Type of authentication token, with its options."),

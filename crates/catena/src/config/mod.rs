@@ -12,6 +12,7 @@
 //! its variable is an error. Warnings are collected as [`Notice`]s, because logging only starts
 //! once the settings are known.
 
+pub(crate) mod auto_tls;
 mod config_file;
 mod config_file_reader;
 pub(crate) mod flags;
@@ -24,6 +25,7 @@ mod settings;
 pub(crate) mod syntax;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod validate;
 mod values;
 
@@ -35,4 +37,5 @@ pub(crate) use notice::Notice;
 pub(crate) use parse::{Action, flag_for_variable};
 pub(crate) use settings::ServerSettings;
 pub(crate) use syntax::parse_initial_cluster;
+pub(crate) use tls::TlsFlags;
 pub(crate) use values::FlagValues;

@@ -5,15 +5,17 @@ use std::{path::PathBuf, time::Duration};
 use catena_server::{AutoCompaction, InitialState, MetricsDetail, ServerConfig, Url};
 use catena_store::backend::Engine;
 use catena_telemetry::log::{Format, LogConfig, Output};
+use catena_text::MemberUrl;
 use tracing::Level;
 
-use super::{flags, log_outputs, notice::Notice, syntax, validate, values::FlagValues};
+use super::{TlsFlags, flags, log_outputs, notice::Notice, syntax, validate, values::FlagValues};
 use crate::server::{MemberOutputs, SrvDiscovery};
 
 /// All settings of `catena server`.
 #[derive(Clone, Debug)]
 pub(crate) struct ServerSettings {
     pub(crate) server: ServerConfig,
+    pub(crate) tls: TlsFlags,
     /// `--bootstrap-defrag-threshold-megabytes` in bytes: the member defragments its store at start
     /// if so many bytes are unused; 0 = never.
     pub(crate) defragment_above: u64,
@@ -36,6 +38,7 @@ pub(crate) fn settings(mut values: FlagValues) -> Result<ServerSettings, String>
     let megabytes = values.uint("bootstrap-defrag-threshold-megabytes");
     Ok(ServerSettings {
         server,
+        tls: TlsFlags::read(&values)?,
         defragment_above: megabytes.saturating_mul(1 << 20),
         has_compaction_flags: values.is_set("auto-compaction-mode")
             || values.is_set("auto-compaction-retention"),
@@ -52,10 +55,10 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
     let listen_client = values.urls("listen-client-urls");
     let advertised = AdvertisedUrls::resolve(values, &listen_peer, &listen_client, notices);
     let mut config = ServerConfig::new(name, data_dir(values, notices));
-    config.listen_peer = listen_peer;
-    config.listen_client = listen_client;
-    config.listen_client_http = values.urls("listen-client-http-urls");
-    config.listen_metrics = values.urls("listen-metrics-urls");
+    config.listen_peer = values.sockets("listen-peer-urls", false);
+    config.listen_client = values.sockets("listen-client-urls", false);
+    config.listen_client_http = values.sockets("listen-client-http-urls", false);
+    config.listen_metrics = values.sockets("listen-metrics-urls", false);
     config.advertise_peer = advertised.peer;
     config.advertise_client = advertised.client;
     config.initial_cluster = syntax::parse_initial_cluster(&advertised.cluster);
@@ -143,8 +146,8 @@ impl AdvertisedUrls {
     /// default route. A member with only a name is a one-member cluster of its own.
     fn resolve(
         values: &FlagValues,
-        listen_peer: &[Url],
-        listen_client: &[Url],
+        listen_peer: &[MemberUrl],
+        listen_client: &[MemberUrl],
         notices: &mut Vec<Notice>,
     ) -> Self {
         let peer = advertised(values, "initial-advertise-peer-urls", listen_peer, notices);
@@ -173,12 +176,12 @@ fn default_value(name: &str) -> &'static str {
 fn advertised(
     values: &FlagValues,
     flag: &'static str,
-    listen: &[Url],
+    listen: &[MemberUrl],
     notices: &mut Vec<Notice>,
 ) -> Vec<String> {
-    let texts: Vec<String> = values.urls(flag).iter().map(Url::to_string).collect();
-    let port = match listen.first() {
-        Some(Url::Http { host, port }) if host == "0.0.0.0" => *port,
+    let texts: Vec<String> = values.urls(flag).iter().map(MemberUrl::to_string).collect();
+    let (port, is_tls) = match listen.first().map(|url| (&url.socket, url.is_tls)) {
+        Some((Url::Http { host, port }, is_tls)) if host == "0.0.0.0" => (*port, is_tls),
         _ => return texts,
     };
     if texts != [default_value(flag)] {
@@ -189,7 +192,8 @@ fn advertised(
         return texts;
     };
     notices.push(Notice::DefaultHost { host: host.clone() });
-    vec![Url::http(host, port).to_string()]
+    let socket = Url::http(host, port);
+    vec![MemberUrl { socket, is_tls }.to_string()]
 }
 
 /// Combines `--auto-compaction-mode` and `--auto-compaction-retention`. As in etcd, a plain number

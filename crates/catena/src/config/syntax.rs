@@ -4,7 +4,7 @@
 
 pub(crate) use catena_etcdctl::go_values::{parse_duration, parse_int, parse_uint};
 use catena_server::Url;
-use catena_text::ValueError;
+use catena_text::{MemberUrl, ValueError};
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,8 @@ impl ValueKind {
             ValueKind::Duration => catena_text::nanoseconds(text).map(|_| text.to_owned()),
             ValueKind::UrlsOrNone if text.is_empty() => Ok(String::new()),
             ValueKind::Urls | ValueKind::UrlsOrNone => {
-                let urls: Vec<String> = parse_urls(text)?.iter().map(Url::to_string).collect();
+                let urls: Vec<String> =
+                    parse_urls(text)?.iter().map(MemberUrl::to_string).collect();
                 Ok(urls.join(","))
             }
             ValueKind::OneOf(words) => return one_of(words, text),
@@ -87,11 +88,11 @@ fn alternatives(words: &[&str]) -> String {
 }
 
 /// Parses URLs separated by commas, without duplicates, sorted by their text as in etcd.
-pub(crate) fn parse_urls(text: &str) -> Result<Vec<Url>, String> {
+pub(crate) fn parse_urls(text: &str) -> Result<Vec<MemberUrl>, String> {
     check_commas(text)?;
     let mut urls = Vec::new();
     for element in catena_text::list(text) {
-        let url: Url = element.parse().map_err(|error| format!("{error}"))?;
+        let url: MemberUrl = element.parse().map_err(|error| format!("{error}"))?;
         if !urls.contains(&url) {
             urls.push(url);
         }
@@ -99,7 +100,7 @@ pub(crate) fn parse_urls(text: &str) -> Result<Vec<Url>, String> {
     if urls.is_empty() {
         return Err("expected a URL, such as http://127.0.0.1:2379".to_owned());
     }
-    urls.sort_by_key(Url::to_string);
+    urls.sort_by_key(MemberUrl::to_string);
     Ok(urls)
 }
 
@@ -120,8 +121,8 @@ fn check_commas(text: &str) -> Result<(), String> {
     }
 }
 
-/// Parses endpoints of a store, separated by commas. Unlike the URLs of a member, they can use TLS
-/// and have a user: `https://name:password@host:2379`. Endpoints without a scheme get the scheme of
+/// Parses endpoints of a store, separated by commas. Unlike the URLs of a member, they can
+/// have a user: `https://name:password@host:2379`. Endpoints without a scheme get the scheme of
 /// the others: https if any of them is https. If no endpoint has a scheme, none is added.
 pub(crate) fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
     check_commas(text)?;
@@ -181,7 +182,7 @@ pub(crate) fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
 pub(crate) fn parse_initial_cluster(text: &str) -> Vec<(String, String)> {
     let pair = |element: &str| {
         let (name, url) = element.split_once('=').unwrap_or((element, ""));
-        let url = match url.parse::<Url>() {
+        let url = match url.parse::<MemberUrl>() {
             Ok(url) => url.to_string(),
             Err(_) => catena_text::trim(url).to_owned(),
         };

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use catena_server::Url;
+use catena_text::{MemberUrl, Url};
 
 use super::{
     flags::{self, Flag, Support},
@@ -92,8 +92,8 @@ fn listen_urls(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<(), Str
     Ok(())
 }
 
-fn can_be_bound(url: &Url) -> Result<(), String> {
-    match url {
+fn can_be_bound(url: &MemberUrl) -> Result<(), String> {
+    match &url.socket {
         Url::Http { host, .. } if host != "localhost" && host.parse::<IpAddr>().is_err() => {
             Err(format!("expected IP in URL for binding ({url})"))
         }
@@ -110,9 +110,10 @@ fn advertise_urls(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String
         ),
     ] {
         let urls = values.urls(flag);
-        let hostless = |url: &&Url| matches!(url, Url::Http { host, .. } if host.is_empty());
+        let hostless =
+            |url: &&MemberUrl| matches!(&url.socket, Url::Http { host, .. } if host.is_empty());
         if let Some(url) = urls.iter().find(hostless) {
-            let all: Vec<String> = urls.iter().map(Url::to_string).collect();
+            let all: Vec<String> = urls.iter().map(MemberUrl::to_string).collect();
             return Err(format!(
                 "--{flag} \"{}\" must be {form} (unexpected empty host ({url}))",
                 all.join(",")

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use catena_server::Url;
+use catena_text::{MemberUrl, Url};
 
 use super::{
     flags::{self, Flag, Support},
@@ -106,6 +106,7 @@ impl FlagValues {
     pub(crate) fn as_flags(&self) -> Vec<String> {
         let given = self.given.iter();
         given
+            .filter(|(name, _)| flags::find(name).is_some())
             .map(|(name, given)| format!("--{name}={}", given.text))
             .collect()
     }
@@ -131,10 +132,17 @@ impl FlagValues {
     }
 
     /// The value of a flag with a list of URLs.
-    pub(crate) fn urls(&self, name: &str) -> Vec<Url> {
+    pub(crate) fn urls(&self, name: &str) -> Vec<MemberUrl> {
         match self.text(name) {
             "" => Vec::new(),
             text => syntax::parse_urls(text).expect("checked when it was set"),
         }
+    }
+
+    /// The addresses of those URLs of a flag that use TLS, or of those that do not.
+    pub(crate) fn sockets(&self, name: &str, is_tls: bool) -> Vec<Url> {
+        let urls = self.urls(name).into_iter();
+        let urls = urls.filter(|url| url.is_tls == is_tls);
+        urls.map(|url| url.socket).collect()
     }
 }

@@ -33,6 +33,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
         warnings.map(|text| Finding::warning("configuration", text, "correct or unset it")),
     );
     findings.extend(machine::ports(&settings, options.services_or_file.is_empty()).await);
+    findings.extend(machine::member_tls(&settings));
     findings.push(machine::files());
     let has_member = matches!(settings.store, StoreSettings::Embedded(_));
     let dirs = machine::data_directories(&settings);

@@ -45,14 +45,29 @@ fn addresses(settings: &RunSettings) -> Vec<(String, String)> {
         all.push((address.to_owned(), format!("--{name}-listen")));
     }
     if let StoreSettings::Embedded(member) = &settings.store {
-        let server = &member.server;
-        for (urls, flag) in [
-            (&server.listen_client, "--listen-client-urls"),
-            (&server.listen_client_http, "--listen-client-http-urls"),
-            (&server.listen_metrics, "--listen-metrics-urls"),
-            (&server.listen_peer, "--listen-peer-urls"),
+        let (server, tls) = (&member.server, &member.tls.urls);
+        for (plain, secure, flag) in [
+            (
+                &server.listen_client,
+                &tls.listen_client,
+                "--listen-client-urls",
+            ),
+            (
+                &server.listen_client_http,
+                &tls.listen_client_http,
+                "--listen-client-http-urls",
+            ),
+            (
+                &server.listen_metrics,
+                &tls.listen_metrics,
+                "--listen-metrics-urls",
+            ),
+            (&server.listen_peer, &tls.listen_peer, "--listen-peer-urls"),
         ] {
-            let urls = urls.iter().filter(|url| matches!(url, Url::Http { .. }));
+            let urls = plain
+                .iter()
+                .chain(secure.iter().filter(|url| !plain.contains(url)));
+            let urls = urls.filter(|url| matches!(url, Url::Http { .. }));
             all.extend(urls.map(|url| (url.address(), flag.to_owned())));
         }
     }
@@ -153,6 +168,20 @@ fn port_taken(address: &str, flag: &str, error: &io::Error) -> Finding {
         format!("cannot listen on {address}: {error}"),
         catena_app::listen_remedy(address, flag, error),
     )
+}
+
+/// Checks the TLS files of an embedded member, if it has any.
+pub(super) fn member_tls(settings: &RunSettings) -> Option<Finding> {
+    let tls = match &settings.store {
+        StoreSettings::Embedded(member) if member.tls.is_used() => &member.tls,
+        _ => return None,
+    };
+    // Generated certificates must not be left in the data directory.
+    let scratch = tempfile::tempdir().map_err(|error| error.to_string());
+    Some(match scratch.and_then(|dir| tls.open(dir.path())) {
+        Ok(_) => Finding::ok("tls", "the member can use its certificates and keys"),
+        Err(error) => Finding::failure("tls", error, "correct the file, or the flag that names it"),
+    })
 }
 
 /// Checks the limit of open files. `catena run` raises it to the maximum when it starts.

@@ -7,7 +7,7 @@ use catena_client::Kv;
 use catena_server::{Member, ServerConfig, StopReason};
 
 use super::settings::StoreSettings;
-use crate::{remote_store::RemoteStore, server};
+use crate::{config::TlsFlags, remote_store::RemoteStore, server};
 
 /// The store of a process.
 pub(crate) enum Store {
@@ -15,6 +15,7 @@ pub(crate) enum Store {
     Embedded {
         member: Box<Member>,
         config: Box<ServerConfig>,
+        tls: Box<TlsFlags>,
     },
     /// A store in other processes.
     Remote(RemoteStore),
@@ -29,6 +30,7 @@ impl Store {
                 let discovered = server::discover_members(&mut settings).await;
                 discovered.map_err(|error| anyhow!(error))?;
                 let config = Box::new(settings.server.clone());
+                let tls = Box::new(settings.tls.clone());
                 let has_compaction_flags = settings.has_compaction_flags;
                 match server::start(*settings).await {
                     Ok(mut member) => {
@@ -36,11 +38,18 @@ impl Store {
                             member.compact_near_quota();
                         }
                         let (kv, member) = (member.kv(), Box::new(member));
-                        Ok((Self::Embedded { member, config }, kv))
+                        Ok((
+                            Self::Embedded {
+                                member,
+                                config,
+                                tls,
+                            },
+                            kv,
+                        ))
                     }
                     Err(failure) => Err(anyhow!(
                         "{}",
-                        server::failure_message(failure, &config).await
+                        server::failure_message(failure, &config, &tls).await
                     )),
                 }
             }
@@ -66,7 +75,7 @@ impl Store {
     /// The address of the store, for messages.
     pub(crate) fn address(&self) -> String {
         match self {
-            Self::Embedded { member, config } if config.advertise_client.is_empty() => {
+            Self::Embedded { member, config, .. } if config.advertise_client.is_empty() => {
                 let addresses = member.client_addrs().iter();
                 let urls: Vec<String> = addresses
                     .map(|address| format!("http://{address}"))
@@ -94,7 +103,12 @@ impl Store {
     /// Completes when an embedded member has stopped. As in etcd, a member that was removed from
     /// its cluster counts as success.
     pub(crate) async fn member_stopped(&self) -> Result<()> {
-        let Self::Embedded { member, config } = self else {
+        let Self::Embedded {
+            member,
+            config,
+            tls,
+        } = self
+        else {
             return std::future::pending().await;
         };
         match member.stopped().await {
@@ -105,7 +119,7 @@ impl Store {
                 Ok(())
             }
             StopReason::Failed { why, remedy } => {
-                let next = server::advice_for(remedy, config).await;
+                let next = server::advice_for(remedy, config, tls).await;
                 let next = next.map(|next| format!(": {next}")).unwrap_or_default();
                 Err(anyhow!("{why}{next}").context("the member stopped after an error"))
             }

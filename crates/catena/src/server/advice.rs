@@ -22,7 +22,7 @@ use catena_server::{Remedy, ServerConfig};
 use catena_store::{Member, backend::Engine};
 use rustix::process::{getegid, geteuid};
 
-use crate::version;
+use crate::{config::TlsFlags, version};
 
 /// Timeout for each of the other members to return the member list. It is short, because this
 /// member has already failed and its operator is waiting.
@@ -43,11 +43,15 @@ const ETCD_DATABASE: &str = "member/snap/db";
 const LOCK_FILES: [&str; 2] = ["member/wal/lock", "member/snap/db.redb"];
 
 /// The advice for a remedy; `None` if the error message already contains it.
-pub(crate) async fn advice_for(remedy: Remedy, config: &ServerConfig) -> Option<String> {
+pub(crate) async fn advice_for(
+    remedy: Remedy,
+    config: &ServerConfig,
+    tls: &TlsFlags,
+) -> Option<String> {
     let dir = shell_quoted(&config.data_dir);
     Some(match remedy {
         Remedy::SEE_MESSAGE => return None,
-        Remedy::Replace => replace(config).await,
+        Remedy::Replace => replace(config, tls).await,
         Remedy::FreeSpace => format!(
             "free space on the file system of the data directory (see `df -h {dir}`), then start the member again: it continues \
              where it stopped"
@@ -82,7 +86,7 @@ pub(crate) async fn advice_for(remedy: Remedy, config: &ServerConfig) -> Option<
 }
 
 /// How to continue without the data: from the other members, or from a snapshot.
-async fn replace(config: &ServerConfig) -> String {
+async fn replace(config: &ServerConfig, tls: &TlsFlags) -> String {
     let others = peers_of_others(config);
     if others.is_empty() {
         return format!(
@@ -90,7 +94,14 @@ async fn replace(config: &ServerConfig) -> String {
             restore(config)
         );
     }
-    match transport::discover(&others, &config.advertise_peer, DISCOVER_TIMEOUT).await {
+    match transport::discover(
+        &others,
+        &config.advertise_peer,
+        &tls.peer_client(),
+        DISCOVER_TIMEOUT,
+    )
+    .await
+    {
         Ok(cluster) => rejoin(config, &cluster),
         Err(_) => format!(
             "no member answers at {}: if a majority of the members can run, start them, then start this one again to see how to replace \
@@ -300,9 +311,13 @@ mod tests {
 
     #[tokio::test]
     async fn single_member_gets_restore_command() {
-        let text = advice_for(Remedy::Replace, &config("a=http://a:1"))
-            .await
-            .unwrap();
+        let text = advice_for(
+            Remedy::Replace,
+            &config("a=http://a:1"),
+            &TlsFlags::default(),
+        )
+        .await
+        .unwrap();
         let command = "`catena restore SNAPSHOT --name a --data-dir '/no where/a.etcd/' --initial-cluster a=http://a:1 \
                        --initial-cluster-token etcd-cluster --initial-advertise-peer-urls http://a:1`";
         assert!(text.contains(command), "{text}");
@@ -314,11 +329,15 @@ mod tests {
         let mut config = config("a=http://a:1");
         config.data_dir = dir.path().join("d");
         let remedy = Remedy::OtherDirectory;
-        let text = advice_for(remedy, &config).await.unwrap();
+        let text = advice_for(remedy, &config, &TlsFlags::default())
+            .await
+            .unwrap();
         assert!(!text.contains("catena restore"), "{text}");
         fs::create_dir_all(config.data_dir.join("member/snap")).unwrap();
         fs::write(config.data_dir.join(ETCD_DATABASE), "bbolt").unwrap();
-        let text = advice_for(remedy, &config).await.unwrap();
+        let text = advice_for(remedy, &config, &TlsFlags::default())
+            .await
+            .unwrap();
         let data_dir = config.data_dir.display();
         let command = format!(
             "`catena restore {data_dir}/member/snap/db --name a --data-dir {data_dir}.catena "
@@ -329,7 +348,9 @@ mod tests {
     #[tokio::test]
     async fn files_of_another_user_get_the_user_of_the_process() {
         let config = config("a=http://a:1");
-        let text = advice_for(Remedy::ChangeOwner, &config).await.unwrap();
+        let text = advice_for(Remedy::ChangeOwner, &config, &TlsFlags::default())
+            .await
+            .unwrap();
         let user = geteuid().as_raw();
         assert!(text.contains(&format!("`chown -R {user}:")), "{text}");
     }

@@ -13,7 +13,7 @@ use super::{
     initial_cluster::warn_about_unknown_files,
 };
 use crate::{
-    config::{self, Action, ServerSettings},
+    config::{self, Action, ServerSettings, TlsFlags},
     notify,
     shutdown::{StopRequest, StopRequests},
     version,
@@ -81,9 +81,13 @@ impl std::fmt::Display for StartFailure {
 }
 
 /// The message for a member that did not start: the cause, and what to do.
-pub(crate) async fn failure_message(failure: StartFailure, config: &ServerConfig) -> String {
+pub(crate) async fn failure_message(
+    failure: StartFailure,
+    config: &ServerConfig,
+    tls: &TlsFlags,
+) -> String {
     let StartFailure { cause, remedy } = failure;
-    match advice_for(remedy, config).await {
+    match advice_for(remedy, config, tls).await {
         Some(next) => format!("{cause}: {next}"),
         None => cause,
     }
@@ -102,11 +106,11 @@ async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
         error!(error, "failed to start");
         return ExitCode::FAILURE;
     }
-    let config = settings.server.clone();
+    let (config, tls) = (settings.server.clone(), settings.tls.clone());
     match serve(settings).await {
-        Ok(reason) => report_stop(&reason, &config).await,
+        Ok(reason) => report_stop(&reason, &config, &tls).await,
         Err(StartFailure { cause, remedy }) => {
-            let next = advice_for(remedy, &config).await;
+            let next = advice_for(remedy, &config, &tls).await;
             error!(error = cause, next, "failed to start");
             ExitCode::FAILURE
         }
@@ -114,7 +118,7 @@ async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
 }
 
 /// As in etcd, a member that was removed from its cluster exits with code 0.
-async fn report_stop(reason: &StopReason, config: &ServerConfig) -> ExitCode {
+async fn report_stop(reason: &StopReason, config: &ServerConfig, tls: &TlsFlags) -> ExitCode {
     match reason {
         StopReason::Asked => ExitCode::SUCCESS,
         StopReason::Removed => {
@@ -123,7 +127,7 @@ async fn report_stop(reason: &StopReason, config: &ServerConfig) -> ExitCode {
             ExitCode::SUCCESS
         }
         StopReason::Failed { why, remedy } => {
-            let next = advice_for(*remedy, config).await;
+            let next = advice_for(*remedy, config, tls).await;
             error!(error = why, next, "the member stopped after an error");
             ExitCode::FAILURE
         }
@@ -178,7 +182,9 @@ pub(crate) async fn start(settings: ServerSettings) -> Result<Member, StartFailu
             info!(%data_dir, dir_type = "empty", "Initialize and start etcd server");
         }
     }
-    let started = Member::start(config, runtime).await;
+    settings.tls.log(&config);
+    let tls = settings.tls.open(&config.data_dir)?;
+    let started = Member::start_with_tls(config, tls, runtime).await;
     let mut member = started.map_err(|error| StartFailure {
         cause: error.to_string(),
         remedy: error.remedy(),

@@ -7,7 +7,10 @@ use std::{
 };
 
 use catena_server::{ServerConfig, Url};
+use catena_text::MemberUrl;
 use tracing::warn;
+
+use crate::config::auto_tls;
 
 /// etcd's checks before a new member starts, with etcd's error texts. A member that has data skips
 /// them: its data says which cluster it belongs to.
@@ -35,7 +38,7 @@ fn peer_urls_by_member(config: &ServerConfig) -> Result<BTreeMap<&str, BTreeSet<
                 "error setting up initial cluster: empty URL given for \"{name}\""
             ));
         }
-        let url: Url = url
+        let url: MemberUrl = url
             .trim()
             .parse()
             .map_err(|error| format!("error setting up initial cluster: {error}"))?;
@@ -99,15 +102,17 @@ fn check_advertised_urls(config: &ServerConfig, own: &BTreeSet<String>) -> Resul
     ))
 }
 
-/// The addresses that the URLs resolve to; `None` if any of them has none.
-fn resolve(urls: &BTreeSet<String>) -> Option<BTreeSet<SocketAddr>> {
+/// The addresses that the URLs resolve to, and whether they use TLS; `None` if any URL has no
+/// address.
+fn resolve(urls: &BTreeSet<String>) -> Option<BTreeSet<(SocketAddr, bool)>> {
     let mut addresses = BTreeSet::new();
     for url in urls {
-        let url: Url = url.parse().ok()?;
-        let Url::Http { host, port } = url else {
+        let url: MemberUrl = url.parse().ok()?;
+        let Url::Http { host, port } = url.socket else {
             return None;
         };
-        addresses.insert((host.as_str(), port).to_socket_addrs().ok()?.next()?);
+        let address = (host.as_str(), port).to_socket_addrs().ok()?.next()?;
+        addresses.insert((address, url.is_tls));
     }
     Some(addresses)
 }
@@ -120,7 +125,7 @@ pub(crate) fn warn_about_unknown_files(data_dir: &Path) {
     };
     for entry in entries
         .flatten()
-        .filter(|entry| entry.file_name() != "member")
+        .filter(|entry| entry.file_name() != "member" && entry.file_name() != auto_tls::DIRECTORY)
     {
         warn!(
             filename = %entry.file_name().to_string_lossy(),

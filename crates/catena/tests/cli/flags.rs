@@ -145,7 +145,6 @@ fn errors_of_services_are_printed_in_english() {
 fn unsupported_flags_prevent_the_start() {
     let dir = tempfile::tempdir().unwrap();
     for flag in [
-        "--cert-file=a.pem",
         "--force-new-cluster",
         "--wal-dir=w",
         "--auth-token=jwt",

@@ -124,8 +124,10 @@ pub(crate) fn check_owner(
             remedy: Remedy::OtherDirectory,
         })
     };
-    let shares =
-        |urls: &[String], member: &Member| member.peer_urls.iter().any(|url| urls.contains(url));
+    let shares = |urls: &[String], member: &Member| {
+        let is_listed = |own: &String| urls.iter().any(|url| address(url) == address(own));
+        member.peer_urls.iter().any(is_listed)
+    };
     if !own.name.is_empty() && own.name != expected.name && !shares(&expected.peer_urls, own) {
         return refuse(&format!(
             "not to {:?} with {}",
@@ -142,6 +144,11 @@ pub(crate) fn check_owner(
         return refuse("and no peer URL in --initial-cluster belongs to that cluster");
     }
     Ok(())
+}
+
+/// A URL without its scheme, which changes when a cluster moves to TLS.
+fn address(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, address)| address)
 }
 
 #[cfg(test)]
@@ -215,6 +222,8 @@ mod tests {
         let cluster = ["http://a:1", "http://b:1"];
         assert!(is_accepted("a", "http://a:1", &cluster));
         assert!(is_accepted("renamed", "http://a:1", &cluster));
+        let with_tls = ["https://a:1", "https://b:1"];
+        assert!(is_accepted("a", "https://a:1", &with_tls));
         assert!(is_accepted(
             "a",
             "http://moved:1",

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use catena_store::backend::Engine;
+use catena_tls::TlsContext;
 
 use super::{NoopObserver, Observer};
 use crate::{StartError, data_dir::identity::Identity, transport::AddressBook};
@@ -70,6 +71,8 @@ pub struct Config {
     pub wal: catena_wal::Options,
     /// The addresses of the members. The member updates them, the transport reads them.
     pub addresses: AddressBook,
+    /// For connections to peer URLs with TLS.
+    pub tls: TlsContext,
     /// Receives events, for metrics.
     pub observer: Arc<dyn Observer>,
 }
@@ -97,6 +100,7 @@ impl Config {
             store: catena_store::Options::default(),
             wal: catena_wal::Options::default(),
             addresses: AddressBook::default(),
+            tls: TlsContext::default(),
             observer: Arc::new(NoopObserver),
         }
     }

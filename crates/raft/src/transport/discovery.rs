@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use catena_api::peer::{DiscoverRequest, Member as PeerMember, door_client::DoorClient};
 use catena_runtime::NetError;
 use catena_store::Member;
+use catena_tls::TlsContext;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use tonic::transport::Endpoint;
 
-use super::status::from_status;
+use super::{dial::dial, status::from_status};
 use crate::wire::method;
 
 /// A running cluster, as described by one of its members.
@@ -49,9 +49,13 @@ impl ClusterInfo {
 pub async fn discover(
     peer_urls: &[String],
     own: &[String],
+    tls: &TlsContext,
     timeout: Duration,
 ) -> Result<ClusterInfo, NetError> {
-    let asked = peer_urls.iter().map(|url| discover_at(url, timeout));
+    let asked = peer_urls.iter().map(|url| async move {
+        let answer = tokio::time::timeout(timeout, discover_at(url, tls, timeout)).await;
+        answer.unwrap_or_else(|_| Err(NetError::Unreachable(format!("{url} does not answer"))))
+    });
     let mut answers = FuturesUnordered::from_iter(asked);
     let mut found = Err(NetError::Unreachable("no peer URL is given".to_owned()));
     while let Some(answer) = answers.next().await {
@@ -66,12 +70,12 @@ pub async fn discover(
     found
 }
 
-async fn discover_at(url: &str, timeout: Duration) -> Result<ClusterInfo, NetError> {
-    let unreachable =
-        |error: tonic::transport::Error| NetError::Unreachable(format!("{url}: {error}"));
-    let endpoint = Endpoint::from_shared(url.to_owned()).map_err(unreachable)?;
-    let endpoint = endpoint.connect_timeout(timeout).timeout(timeout);
-    let channel = endpoint.connect().await.map_err(unreachable)?;
+async fn discover_at(
+    url: &str,
+    tls: &TlsContext,
+    timeout: Duration,
+) -> Result<ClusterInfo, NetError> {
+    let channel = dial(url, tls, timeout, |endpoint| endpoint).await?;
     let answer = DoorClient::new(channel).discover(DiscoverRequest {}).await;
     let answer = answer.map_err(|status| from_status(&status))?.into_inner();
     let initialized = answer.members.iter().filter(|member| member.met);

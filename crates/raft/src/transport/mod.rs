@@ -11,10 +11,13 @@
 //! lost its data, is refused with a text that names the commands to run. The member stops when it
 //! reads this text.
 //!
+//! A member connects with TLS if the peer URL has the scheme `https` or `unixs`.
+//!
 //! A member uses three connections to each peer, so that entries never delay a heartbeat, and a
 //! snapshot delays neither.
 
 mod address_book;
+mod dial;
 mod discovery;
 mod handshake;
 mod incarnations;

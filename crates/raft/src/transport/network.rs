@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use catena_runtime::{BoxFuture, Duplex, NetError, Network, Runtime};
+use catena_tls::TlsContext;
 use parking_lot::Mutex;
 
 use super::{
@@ -27,6 +28,7 @@ pub(super) struct TransportShared {
     pub(super) runtime: Runtime,
     pub(super) identity: Identity,
     pub(super) addresses: AddressBook,
+    pub(super) tls: TlsContext,
     pub(super) incarnations: Incarnations,
     pub(super) handshakes: HandshakeCounts,
     pub(super) observer: Arc<dyn Observer>,
@@ -57,6 +59,7 @@ impl Transport {
                 runtime,
                 identity: config.identity,
                 addresses: config.addresses.clone(),
+                tls: config.tls.clone(),
                 incarnations,
                 handshakes: HandshakeCounts::default(),
                 observer: config.observer.clone(),

@@ -39,6 +39,7 @@ use tonic::{
 use super::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, KEEPALIVE, METHOD_KEY, PROTOCOL_VERSION, SESSION_KEY,
     STREAM_WINDOW_BYTES,
+    dial::{dial, uses_tls},
     incarnations::IncarnationCheck,
     network::TransportShared,
     status::{from_status, is_unknown_session},
@@ -47,6 +48,10 @@ use crate::{CUSTOM_METHOD_MIN, runtime::timeout, wire::method};
 
 /// Longest time to connect to one URL, including the handshake.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
+
+/// The same with TLS, which needs more round trips. The peer may also resolve the names in the
+/// certificate of this member.
+const CONNECT_TLS_MAX: Duration = Duration::from_secs(5);
 
 /// Pause after the first failure. Each further failure doubles it.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -325,7 +330,11 @@ impl Inner {
         let mut last = NetError::Unreachable(format!("no peer URL of {:x} is known", self.to));
         for url in self.shared.addresses.urls(self.to) {
             let clock = self.shared.runtime.clock.as_ref();
-            let connected = timeout(clock, CONNECT_MAX, self.open_session(&url)).await;
+            let limit = match uses_tls(&url) {
+                true => CONNECT_TLS_MAX,
+                false => CONNECT_MAX,
+            };
+            let connected = timeout(clock, limit, self.open_session(&url)).await;
             let connected = connected
                 .unwrap_or_else(|| Err(NetError::Unreachable(format!("{url} does not answer"))));
             match connected {
@@ -359,18 +368,15 @@ impl Inner {
     }
 
     async fn open_session(&self, url: &str) -> Result<OpenConnection, NetError> {
-        let unreachable =
-            |error: tonic::transport::Error| NetError::Unreachable(format!("{url}: {error}"));
-        let endpoint = Endpoint::from_shared(url.to_owned())
-            .map_err(unreachable)?
-            .connect_timeout(CONNECT_MAX)
-            .tcp_nodelay(true)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE)
-            .keep_alive_while_idle(true);
-        let channel = endpoint.connect().await.map_err(unreachable)?;
+        let configure = |endpoint: Endpoint| {
+            endpoint
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .http2_keep_alive_interval(KEEPALIVE)
+                .keep_alive_timeout(KEEPALIVE)
+                .keep_alive_while_idle(true)
+        };
+        let channel = dial(url, &self.shared.tls, CONNECT_MAX, configure).await?;
         let own = self.shared.identity;
         let hello = HelloRequest {
             protocol_version: PROTOCOL_VERSION,

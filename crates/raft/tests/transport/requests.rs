@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catena_raft::transport::discover;
+use catena_tls::TlsContext;
 
 use crate::cluster::{TestCluster, TestMember, listen, put, put_with_retry, wait_until};
 
@@ -52,6 +53,7 @@ async fn new_member_discovers_its_id_and_joins() {
     let found = discover(
         std::slice::from_ref(&first.url),
         &[],
+        &TlsContext::default(),
         Duration::from_secs(5),
     )
     .await
@@ -72,7 +74,9 @@ async fn new_member_discovers_its_id_and_joins() {
     // The id has been used. A member without data under this id has lost its data, and is refused
     // with the commands to run.
     let peers = std::slice::from_ref(&first.url);
-    let found = discover(peers, &[], Duration::from_secs(5)).await.unwrap();
+    let found = discover(peers, &[], &TlsContext::default(), Duration::from_secs(5))
+        .await
+        .unwrap();
     let refused = found.check_new(own.id).unwrap_err().to_string();
     assert!(refused.contains("etcdctl member remove"), "{refused}");
     joiner.stop().await;

@@ -8,10 +8,15 @@ use std::{
     time::Duration,
 };
 
+use catena_text::MemberUrl;
+use catena_tls::Stream;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
-use super::limits::{ConnectionLimit, ConnectionPermit};
+use super::{
+    Security,
+    limits::{ConnectionLimit, ConnectionPermit},
+};
 use crate::{Url, metrics::RejectReason, server::Server};
 
 /// Delay after a failed `accept`, for example because there are no free file descriptors.
@@ -24,6 +29,23 @@ const BACKLOG: u32 = 4096;
 /// The kernel probes a connection after this time without traffic, and then at the same interval, as
 /// in etcd. Otherwise, connections of machines that were switched off would stay open for hours.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
+
+/// A listening socket, and whether it uses TLS.
+pub(crate) struct Port {
+    pub(crate) listener: Listener,
+    pub(crate) security: Security,
+}
+
+impl Port {
+    /// The bound URLs, with the actual port. There are two if TLS is optional.
+    pub(crate) fn urls(&self) -> impl Iterator<Item = MemberUrl> {
+        let schemes = self.security.schemes().iter();
+        schemes.map(|&is_tls| MemberUrl {
+            socket: self.listener.url(),
+            is_tls,
+        })
+    }
+}
 
 /// A listening socket.
 pub(crate) enum Listener {
@@ -44,7 +66,7 @@ pub(super) enum Connection {
 }
 
 impl Connection {
-    fn address(&self) -> Option<IpAddr> {
+    pub(super) fn address(&self) -> Option<IpAddr> {
         match self {
             Self::Tcp(_, address) => Some(address.ip()),
             Self::Unix(_) => None,
@@ -59,6 +81,14 @@ impl Connection {
             }
             Self::Unix(stream) => Self::Unix(UnixStream::from_std(stream.into_std()?)?),
         })
+    }
+
+    /// Erases the type, so that the server is compiled once for all kinds of connections.
+    pub(super) fn into_stream(self) -> Box<dyn Stream> {
+        match self {
+            Self::Tcp(stream, _) => Box::new(stream),
+            Self::Unix(stream) => Box::new(stream),
+        }
     }
 
     /// The remote address, for log messages.
@@ -100,11 +130,12 @@ impl Listener {
         }
     }
 
-    /// The bound URL, with the actual port.
-    pub(crate) fn url(&self) -> String {
+    fn url(&self) -> Url {
         match self {
-            Self::Tcp(_, address) => format!("http://{address}"),
-            Self::Unix(socket) => format!("unix://{}", socket.path.display()),
+            Self::Tcp(_, address) => Url::http(address.ip().to_string(), address.port()),
+            Self::Unix(socket) => Url::Unix {
+                path: socket.path.display().to_string(),
+            },
         }
     }
 

@@ -1,36 +1,38 @@
 //! Accepts connections, and serves gRPC and HTTP on one port.
 //!
 //! The first bytes of a connection select the protocol, as in etcd: the preface of HTTP/2 selects
-//! gRPC, anything else the HTTP endpoints.
+//! gRPC, anything else the HTTP endpoints. With TLS, programs such as curl also use HTTP/2, so the
+//! content type of each request decides.
 //!
 //! Unlike etcd, a client that pings more often than `grpc-keepalive-min-time` allows is not
 //! disconnected, unless it sends more than 1000 pings within 10 s while it receives no data; see
 //! [`flood_guard`](super::flood_guard).
 
-use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, future::ready, pin::pin, sync::Arc, time::Duration};
 
 use axum::{BoxError, Router, body::Body};
 use bytes::Bytes;
 use catena_raft::transport::Transport;
-use futures_util::stream;
+use catena_runtime::BoxFuture;
+use catena_tls::Stream;
+use futures_util::{StreamExt, stream};
 use h2::server::SendResponse;
-use http::{Request, Response};
+use http::{Request, Response, header::CONTENT_TYPE};
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    task::JoinSet,
-};
-use tokio_util::{either::Either, sync::CancellationToken};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use super::{
+    ClientCertificate, OverTls,
     client_threads::{ClientThread, ClientThreads},
     coalescing_writer::CoalescingWriter,
     flood_guard::FloodGuard,
     http2::{self, Incoming, Keepalive},
     limits::{ConnectionLimit, ConnectionPermit},
-    listener::{Connection, Listener},
+    listener::{Connection, Port},
+    tls::{Opened, Remote, Security},
     wake_batch,
 };
 use crate::{
@@ -74,6 +76,41 @@ const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
 /// Time to complete open requests when a member stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// What the handshake has established about a client connection.
+struct ConnectionInfo {
+    is_tls: bool,
+    certificate: Option<ClientCertificate>,
+}
+
+impl ConnectionInfo {
+    fn of(opened: &Opened) -> Self {
+        let certificate = opened.client.as_ref().map(|names| ClientCertificate {
+            common_name: names.common_name.as_str().into(),
+        });
+        Self {
+            is_tls: opened.is_tls,
+            certificate,
+        }
+    }
+
+    /// Adds the extensions that handlers read. Each costs an allocation, so gRPC calls get only
+    /// those that they need.
+    fn extend<B>(&self, request: &mut Request<B>, is_grpc: bool) {
+        if self.is_tls && !is_grpc {
+            request.extensions_mut().insert(OverTls);
+        }
+        if let Some(certificate) = &self.certificate {
+            request.extensions_mut().insert(certificate.clone());
+        }
+    }
+
+    /// Whether a request over HTTP/2 is a gRPC call.
+    fn is_grpc(&self, request: &Request<Incoming>) -> bool {
+        let content_type = || Some(request.headers().get(CONTENT_TYPE)?.as_bytes());
+        !self.is_tls || content_type().is_some_and(|text| text.starts_with(b"application/grpc"))
+    }
+}
+
 /// The handlers of a port.
 pub(crate) struct PortHandlers {
     /// gRPC services; `None` on an HTTP-only port.
@@ -91,10 +128,11 @@ impl PortHandlers {
     fn call(
         self: Arc<Self>,
         request: Request<Incoming>,
+        is_grpc: bool,
         mut stream: SendResponse<Bytes>,
     ) -> impl Future<Output = ()> + Send {
         async move {
-            match &self.grpc {
+            match self.grpc.as_ref().filter(|_| is_grpc) {
                 Some(services) => {
                     let response = {
                         let response = pin!(services.call(request));
@@ -122,7 +160,7 @@ impl PortHandlers {
 /// Accepts and serves connections until the member stops. Then waits up to [`DRAIN_TIMEOUT`] for
 /// them to finish, and aborts the rest.
 pub(crate) async fn serve_clients(
-    listener: Listener,
+    Port { listener, security }: Port,
     handlers: Arc<PortHandlers>,
     server: Arc<Server>,
     limit: ConnectionLimit,
@@ -137,7 +175,14 @@ pub(crate) async fn serve_clients(
             accepted = listener.accept_within_limit(&server, &limit) => accepted,
         };
         let thread = threads.least_loaded();
-        let served = serve_on_thread(thread.clone(), connection, permit, &handlers, &server);
+        let served = serve_on_thread(
+            thread.clone(),
+            connection,
+            permit,
+            security.clone(),
+            &handlers,
+            &server,
+        );
         connections.spawn_on(served, thread.handle());
     }
     drop(listener);
@@ -157,6 +202,7 @@ fn serve_on_thread(
     thread: ClientThread,
     connection: Connection,
     permit: ConnectionPermit,
+    security: Security,
     handlers: &Arc<PortHandlers>,
     server: &Arc<Server>,
 ) -> impl Future<Output = ()> + Send + 'static {
@@ -164,28 +210,25 @@ fn serve_on_thread(
     async move {
         let _counted_as_load = thread;
         let peer = connection.peer();
-        match connection.move_to_current_runtime() {
-            Ok(Connection::Tcp(stream, _)) => {
-                let stream = FloodGuard::new(stream, server.clone(), peer, permit);
-                wake_batch::with_batched_wakes(Box::pin(serve_connection(
-                    stream, handlers, server,
-                )))
-                .await;
-            }
-            Ok(Connection::Unix(stream)) => {
-                let stream = FloodGuard::new(stream, server.clone(), peer, permit);
-                wake_batch::with_batched_wakes(Box::pin(serve_connection(
-                    stream, handlers, server,
-                )))
-                .await;
-            }
-            Err(error) => tracing::warn!(%error, "failed to take over a connection"),
-        }
+        let connection = match connection.move_to_current_runtime() {
+            Ok(connection) => connection,
+            Err(error) => return tracing::warn!(%error, "failed to take over a connection"),
+        };
+        let opened = tokio::select! {
+            opened = security.open(connection, Remote::Client, &server) => opened,
+            () = server.stopping.cancelled() => None,
+        };
+        let Some(opened) = opened else { return };
+        let info = ConnectionInfo::of(&opened);
+        let stream = FloodGuard::new(opened.stream, server.clone(), peer, permit);
+        let served = serve_connection(stream, info, handlers, server);
+        wake_batch::with_batched_wakes(Box::pin(served)).await;
     }
 }
 
-async fn serve_connection<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
-    mut stream: FloodGuard<S>,
+async fn serve_connection(
+    mut stream: FloodGuard<Box<dyn Stream>>,
+    info: ConnectionInfo,
     handlers: Arc<PortHandlers>,
     server: Arc<Server>,
 ) {
@@ -208,7 +251,11 @@ async fn serve_connection<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
                     () = server.stopping.cancelled() => return,
                 }
             }
-            let call = |request, stream| handlers.clone().call(request, stream);
+            let call = |mut request, stream| {
+                let is_grpc = info.is_grpc(&request);
+                info.extend(&mut request, is_grpc);
+                handlers.clone().call(request, is_grpc, stream)
+            };
             let (settings, stopping) = (http2_settings(&server.config), server.stopping.clone());
             http2::serve(
                 CoalescingWriter::new(stream),
@@ -220,7 +267,7 @@ async fn serve_connection<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
             .await
             .map_err(Into::into)
         }
-        Ok(false) => serve_http1(stream, handlers, &server.stopping)
+        Ok(false) => serve_http1(stream, info, handlers, &server.stopping)
             .await
             .map_err(Into::into),
         Err(error) => Err(error.into()),
@@ -230,12 +277,14 @@ async fn serve_connection<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     }
 }
 
-async fn serve_http1<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
-    stream: S,
+async fn serve_http1(
+    stream: FloodGuard<Box<dyn Stream>>,
+    info: ConnectionInfo,
     handlers: Arc<PortHandlers>,
     stopping: &CancellationToken,
 ) -> Result<(), hyper::Error> {
-    let route = service_fn(move |request: Request<hyper::body::Incoming>| {
+    let route = service_fn(move |mut request: Request<hyper::body::Incoming>| {
+        info.extend(&mut request, false);
         let handlers = handlers.clone();
         async move { Ok::<_, Infallible>(handlers.route(request).await) }
     });
@@ -264,9 +313,11 @@ fn http2_settings(config: &ServerConfig) -> h2::server::Builder {
     settings
 }
 
-/// Serves other members until this member stops.
+/// Serves other members until this member stops. With `checks_address`, a member must connect from
+/// a host that its certificate names.
 pub(crate) async fn serve_peers(
-    listener: Listener,
+    Port { listener, security }: Port,
+    checks_address: bool,
     transport: Arc<Transport>,
     server: Arc<Server>,
     limit: ConnectionLimit,
@@ -278,21 +329,37 @@ pub(crate) async fn serve_peers(
             return;
         }
     };
-    let node = server.node.clone();
-    let incoming = stream::unfold((listener, server, limit), |state| async {
-        let (listener, server, limit) = &state;
-        let (connection, permit) = listener.accept_within_limit(server, limit).await;
-        let peer = connection.peer();
-        let stream = match connection {
-            Connection::Tcp(stream, _) => Either::Left(stream),
-            Connection::Unix(stream) => Either::Right(stream),
-        };
-        let stream = FloodGuard::new(stream, server.clone(), peer, permit);
-        Some((Ok(stream), state))
-    });
-    if let Err(error) = transport.serve(incoming, node).await {
+    let (port, remote) = (Port { listener, security }, Remote::Peer { checks_address });
+    if let Err(error) = serve_peer_port(port, remote, transport, server, limit).await {
         tracing::warn!(%error, "peer traffic is no longer served");
     }
+}
+
+/// Not an async function, because the compiler could not prove that its future is `Send`.
+fn serve_peer_port(
+    Port { listener, security }: Port,
+    remote: Remote,
+    transport: Arc<Transport>,
+    server: Arc<Server>,
+    limit: ConnectionLimit,
+) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
+    let node = server.node.clone();
+    let accepted = stream::unfold((listener, server.clone(), limit), |state| async {
+        let (listener, server, limit) = &state;
+        let accepted = listener.accept_within_limit(server, limit).await;
+        Some((accepted, state))
+    });
+    let handshakes = accepted.map(move |(connection, permit): (Connection, _)| {
+        let (security, server) = (security.clone(), server.clone());
+        async move {
+            let peer = connection.peer();
+            let opened = security.open(connection, remote, &server).await?;
+            Some(Ok(FloodGuard::new(opened.stream, server, peer, permit)))
+        }
+    });
+    // `limit` bounds the number of handshakes.
+    let incoming = handshakes.buffer_unordered(usize::MAX).filter_map(ready);
+    Box::pin(transport.serve(incoming, node))
 }
 
 #[cfg(test)]

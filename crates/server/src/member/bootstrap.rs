@@ -10,6 +10,7 @@ use catena_raft::{
 };
 use catena_runtime::Runtime;
 use catena_store::Member;
+use catena_tls::TlsContext;
 
 use super::StartError;
 use crate::config::{InitialState, ServerConfig};
@@ -27,6 +28,7 @@ pub(crate) struct Bootstrap {
 /// Determines the identity of this member, and creates the data directory if there is none.
 pub(crate) async fn bootstrap(
     config: &ServerConfig,
+    tls: &TlsContext,
     runtime: &Runtime,
 ) -> Result<Bootstrap, StartError> {
     let existing = identity::read(runtime.disk.as_ref(), &config.data_dir)?;
@@ -61,7 +63,7 @@ pub(crate) async fn bootstrap(
             })
         }
         InitialState::Existing => {
-            let identity = join_cluster(config, runtime).await?;
+            let identity = join_cluster(config, tls, runtime).await?;
             Ok(Bootstrap {
                 identity,
                 initial_members: None,
@@ -91,7 +93,11 @@ fn initial_members(config: &ServerConfig) -> Vec<Member> {
 
 /// Asks the running cluster for the cluster id, and for the id that it gave this member in `member
 /// add`.
-async fn join_cluster(config: &ServerConfig, runtime: &Runtime) -> Result<Identity, StartError> {
+async fn join_cluster(
+    config: &ServerConfig,
+    tls: &TlsContext,
+    runtime: &Runtime,
+) -> Result<Identity, StartError> {
     let own = &config.advertise_peer;
     let others: Vec<String> = config
         .initial_cluster
@@ -99,7 +105,7 @@ async fn join_cluster(config: &ServerConfig, runtime: &Runtime) -> Result<Identi
         .map(|(_, url)| url.clone())
         .filter(|url| !own.contains(url))
         .collect();
-    let cluster = transport::discover(&others, own, DISCOVER_TIMEOUT)
+    let cluster = transport::discover(&others, own, tls, DISCOVER_TIMEOUT)
         .await
         .map_err(|error| StartError::Discover(error.to_string()))?;
     let added = cluster.member_at(own);
@@ -155,7 +161,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut config = ServerConfig::new("a", dir.path());
         config.name = "other".to_owned();
-        let refused = bootstrap(&config, &Runtime::system()).await;
+        let refused = bootstrap(&config, &TlsContext::default(), &Runtime::system()).await;
         assert!(matches!(refused.err(), Some(StartError::NotInCluster(name)) if name == "other"));
     }
 
@@ -164,18 +170,22 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let runtime = Runtime::system();
         let mut config = ServerConfig::new("a", dir.path());
-        let first = bootstrap(&config, &runtime).await.unwrap();
+        let first = bootstrap(&config, &TlsContext::default(), &runtime)
+            .await
+            .unwrap();
         assert_eq!(first.identity.member_id, 0x8e9e_05c5_2164_694d);
         assert_eq!(first.identity.cluster_id, 0xcdf8_1819_4e3a_8c32);
         assert!(
-            bootstrap(&config, &runtime)
+            bootstrap(&config, &TlsContext::default(), &runtime)
                 .await
                 .unwrap()
                 .initial_members
                 .is_some()
         );
         config.token = "another".to_owned();
-        let again = bootstrap(&config, &runtime).await.unwrap();
+        let again = bootstrap(&config, &TlsContext::default(), &runtime)
+            .await
+            .unwrap();
         assert_eq!(again.identity, first.identity);
         assert!(again.initial_members.is_none());
     }

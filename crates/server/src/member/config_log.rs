@@ -1,13 +1,15 @@
 //! Logs the effective settings of a member when it starts, with etcd's message and field names.
 
+use catena_text::MemberUrl;
+
 use crate::{
-    Url,
+    TlsUrls, Url,
     config::{AutoCompaction, InitialState, ServerConfig},
     server::ETCD_VERSION,
 };
 
 /// Logs the settings. `has_data` says whether the member has started before.
-pub(super) fn log_config(config: &ServerConfig, has_data: bool) {
+pub(super) fn log_config(config: &ServerConfig, tls: &TlsUrls, has_data: bool) {
     let (auto_compaction_mode, auto_compaction_retention) = match config.auto_compaction {
         None => ("periodic", "0s".to_owned()),
         Some(AutoCompaction::Periodic(retention)) => ("periodic", format!("{retention:?}")),
@@ -25,11 +27,11 @@ pub(super) fn log_config(config: &ServerConfig, has_data: bool) {
         snapshot_count = config.proposals_max(),
         snapshot_catchup_entries = config.proposals_keep(),
         initial_advertise_peer_urls = ?config.advertise_peer,
-        listen_peer_urls = ?texts(&config.listen_peer),
+        listen_peer_urls = ?texts(&config.listen_peer, &tls.listen_peer),
         advertise_client_urls = ?config.advertise_client,
-        listen_client_urls = ?texts(&config.listen_client),
-        listen_client_http_urls = ?texts(&config.listen_client_http),
-        listen_metrics_urls = ?texts(&config.listen_metrics),
+        listen_client_urls = ?texts(&config.listen_client, &tls.listen_client),
+        listen_client_http_urls = ?texts(&config.listen_client_http, &tls.listen_client_http),
+        listen_metrics_urls = ?texts(&config.listen_metrics, &tls.listen_metrics),
         initial_cluster = initial_cluster(config),
         initial_cluster_state = match config.initial_state {
             InitialState::New => "new",
@@ -48,8 +50,11 @@ pub(super) fn log_config(config: &ServerConfig, has_data: bool) {
     );
 }
 
-fn texts(urls: &[Url]) -> Vec<String> {
-    urls.iter().map(Url::to_string).collect()
+fn texts(plain: &[Url], secure: &[Url]) -> Vec<String> {
+    let is_tls = true;
+    let secure = secure.iter().cloned();
+    let secure = secure.map(|socket| MemberUrl { socket, is_tls }.to_string());
+    plain.iter().map(Url::to_string).chain(secure).collect()
 }
 
 /// The first members, in the form of `--initial-cluster`.

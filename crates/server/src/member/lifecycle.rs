@@ -15,6 +15,7 @@ use super::{
     listeners::{self, Listeners},
 };
 use crate::{
+    MemberTls,
     config::ServerConfig,
     connection,
     metrics::{MetricsObserver, ServerMetrics},
@@ -48,18 +49,32 @@ impl Member {
         config: ServerConfig,
         runtime: Runtime,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(Self::start_member(config, runtime))
+        Self::start_with_tls(config, MemberTls::default(), runtime)
     }
 
-    async fn start_member(config: ServerConfig, runtime: Runtime) -> Result<Self, StartError> {
+    /// Like [`Member::start`], for a member that uses TLS.
+    pub fn start_with_tls(
+        config: ServerConfig,
+        tls: MemberTls,
+        runtime: Runtime,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::start_member(config, tls, runtime))
+    }
+
+    async fn start_member(
+        config: ServerConfig,
+        tls: MemberTls,
+        runtime: Runtime,
+    ) -> Result<Self, StartError> {
         connection::raise_descriptor_limit();
         let existing = identity::read(runtime.disk.as_ref(), &config.data_dir)?;
-        log_config(&config, existing.is_some());
-        let listeners = Listeners::bind(&config).await?;
+        log_config(&config, &tls.urls, existing.is_some());
+        let listeners = Listeners::bind(&config, &tls).await?;
         let metrics = ServerMetrics::register(&config).map_err(StartError::metrics)?;
         let consensus = ConsensusRuntime::start();
         let member_runtime = consensus.with_tasks(&runtime);
-        let (node, transport) = start_node(&config, &consensus, &member_runtime, &metrics).await?;
+        let (node, transport) =
+            start_node(&config, &tls, &consensus, &member_runtime, &metrics).await?;
         metrics
             .set_member_id(node.member_id())
             .map_err(StartError::metrics)?;
@@ -83,11 +98,7 @@ impl Member {
         let peers = listeners::addresses(&listeners.peers);
         let (reason_sender, reason) = watch::channel(None);
         background.push(server.spawn("watch-node", watch_node(server.clone(), reason_sender)));
-        background.extend(listeners::serve_peers(
-            &server,
-            transport,
-            std::mem::take(&mut listeners.peers),
-        ));
+        background.extend(listeners::serve_peers(&server, transport, &mut listeners));
         let client_tasks = listeners::serve_clients(&server, &kv, listeners, client_runtime);
         Self {
             server,
@@ -189,11 +200,12 @@ impl Member {
 
 async fn start_node(
     config: &ServerConfig,
+    tls: &MemberTls,
     consensus: &ConsensusRuntime,
     runtime: &Runtime,
     metrics: &ServerMetrics,
 ) -> Result<(Node, Arc<Transport>), StartError> {
-    let bootstrapped = bootstrap::bootstrap(config, runtime).await?;
+    let bootstrapped = bootstrap::bootstrap(config, &tls.peer, runtime).await?;
     let mut raft = Config::new(&config.data_dir, bootstrapped.identity);
     raft.initial = bootstrapped.initial_members;
     raft.expected = Some(expected(config));
@@ -207,6 +219,7 @@ async fn start_node(
     raft.max_learners = config.max_learners;
     raft.store.compaction_batch_limit = config.compaction_batch_limit;
     raft.compaction_pause = config.compaction_pause;
+    raft.tls = tls.peer.clone();
     raft.observer = Arc::new(MetricsObserver::new(metrics));
     let transport = Transport::new(runtime.clone(), &raft)?;
     let start = Node::start(runtime.clone(), transport.clone(), raft);

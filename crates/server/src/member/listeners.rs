@@ -1,16 +1,18 @@
 //! The listening sockets of a member, and which handlers each of them serves.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use catena_client::Kv;
 use catena_raft::transport::Transport;
 use catena_runtime::{Runtime, Task};
+use catena_text::MemberUrl;
+use catena_tls::TlsContext;
 
 use super::StartError;
 use crate::{
-    Url,
+    MemberTls, Url,
     config::ServerConfig,
-    connection::{self, ClientThreads, ConnectionLimit, Listener, PortHandlers},
+    connection::{self, ClientThreads, ConnectionLimit, Listener, Port, PortHandlers, Security},
     http,
     server::Server,
     v3rpc::Services,
@@ -18,50 +20,73 @@ use crate::{
 
 /// The listening sockets of a member, by purpose.
 pub(super) struct Listeners {
-    pub(super) clients: Vec<Listener>,
-    pub(super) http_only: Vec<Listener>,
-    pub(super) metrics: Vec<Listener>,
-    pub(super) peers: Vec<Listener>,
+    pub(super) clients: Vec<Port>,
+    pub(super) http_only: Vec<Port>,
+    pub(super) metrics: Vec<Port>,
+    pub(super) peers: Vec<Port>,
+    checks_peer_address: bool,
 }
 
 impl Listeners {
-    pub(super) async fn bind(config: &ServerConfig) -> Result<Self, StartError> {
+    pub(super) async fn bind(config: &ServerConfig, tls: &MemberTls) -> Result<Self, StartError> {
+        let (urls, client) = (&tls.urls, &tls.client);
+        let http_only = &config.listen_client_http;
         Ok(Self {
-            clients: bind_all(&config.listen_client).await?,
-            http_only: bind_all(&config.listen_client_http).await?,
-            metrics: bind_all(&config.listen_metrics).await?,
-            peers: bind_all(&config.listen_peer).await?,
+            clients: bind_all(&config.listen_client, &urls.listen_client, client).await?,
+            http_only: bind_all(http_only, &urls.listen_client_http, client).await?,
+            metrics: bind_all(&config.listen_metrics, &urls.listen_metrics, client).await?,
+            peers: bind_all(&config.listen_peer, &urls.listen_peer, &tls.peer).await?,
+            checks_peer_address: !tls.skips_peer_address_check,
         })
     }
 }
 
-async fn bind_all(urls: &[Url]) -> Result<Vec<Listener>, StartError> {
-    let mut listeners = Vec::with_capacity(urls.len());
-    for url in urls {
-        let listener = Listener::bind(url)
-            .await
-            .map_err(|error| StartError::Listen {
-                url: url.to_string(),
-                error,
-            })?;
-        listeners.push(listener);
+/// Binds the addresses without TLS, and then those with TLS. An address that is in both lists is
+/// bound once.
+async fn bind_all(
+    plain: &[Url],
+    secure: &[Url],
+    tls: &TlsContext,
+) -> Result<Vec<Port>, StartError> {
+    let only_secure = secure.iter().filter(|url| !plain.contains(url));
+    let mut ports = Vec::new();
+    for url in plain.iter().chain(only_secure).collect::<Vec<_>>() {
+        let is_tls = secure.contains(url);
+        let cannot_listen = |error| {
+            let socket = url.clone();
+            let url = MemberUrl { socket, is_tls }.to_string();
+            StartError::Listen { url, error }
+        };
+        let security = match (is_tls, plain.contains(url)) {
+            (false, _) => Security::Plain,
+            _ if tls.settings().identity.is_none() => {
+                return Err(cannot_listen(io::Error::other("there is no certificate")));
+            }
+            (true, false) => Security::Tls(tls.clone()),
+            (true, true) => Security::Both(tls.clone()),
+        };
+        let listener = Listener::bind(url).await.map_err(cannot_listen)?;
+        ports.push(Port { listener, security });
     }
-    Ok(listeners)
+    Ok(ports)
 }
 
+/// Serves the peer ports, and removes them from `listeners`.
 pub(super) fn serve_peers(
     server: &Arc<Server>,
     transport: &Arc<Transport>,
-    listeners: Vec<Listener>,
+    listeners: &mut Listeners,
 ) -> Vec<Task> {
-    let limit = ConnectionLimit::for_peers();
-    let serve = |listener: Listener| {
-        tracing::info!(address = listener.url(), "serving peer traffic");
-        let run =
-            connection::serve_peers(listener, transport.clone(), server.clone(), limit.clone());
+    let (limit, checks_address) = (ConnectionLimit::for_peers(), listeners.checks_peer_address);
+    let serve = |port: Port| {
+        for address in port.urls() {
+            tracing::info!(%address, "serving peer traffic");
+        }
+        let (transport, limit) = (transport.clone(), limit.clone());
+        let run = connection::serve_peers(port, checks_address, transport, server.clone(), limit);
         server.spawn("peers", run)
     };
-    listeners.into_iter().map(serve).collect()
+    listeners.peers.drain(..).map(serve).collect()
 }
 
 pub(super) fn serve_clients(
@@ -108,18 +133,10 @@ pub(super) fn serve_clients(
     let threads = Arc::new(ClientThreads::start(&server.node));
     for (listeners, handlers, traffic, limit) in ports {
         let handlers = Arc::new(handlers);
-        for listener in listeners {
-            let address = listener.url();
-            match traffic {
-                Some(traffic) => tracing::info!(
-                    traffic,
-                    address,
-                    "serving client traffic insecurely; this is strongly discouraged!"
-                ),
-                None => tracing::info!(address, "serving metrics"),
-            }
+        for port in listeners {
+            port.urls().for_each(|url| log_serving(&url, traffic));
             let run = connection::serve_clients(
-                listener,
+                port,
                 handlers.clone(),
                 server.clone(),
                 limit.clone(),
@@ -131,13 +148,30 @@ pub(super) fn serve_clients(
     tasks
 }
 
-pub(super) fn addresses(listeners: &[Listener]) -> Vec<SocketAddr> {
-    listeners.iter().filter_map(Listener::address).collect()
+/// `traffic` is `None` on a port for metrics.
+fn log_serving(address: &MemberUrl, traffic: Option<&str>) {
+    match traffic {
+        Some(traffic) if address.is_tls => {
+            tracing::info!(traffic, %address, "serving client traffic securely");
+        }
+        Some(traffic) => tracing::info!(
+            traffic,
+            %address,
+            "serving client traffic insecurely; this is strongly discouraged!"
+        ),
+        None => tracing::info!(%address, "serving metrics"),
+    }
 }
 
-pub(super) fn client_urls(config: &ServerConfig, listeners: &[Listener]) -> Vec<String> {
+pub(super) fn addresses(ports: &[Port]) -> Vec<SocketAddr> {
+    let address = |port: &Port| port.listener.address();
+    ports.iter().filter_map(address).collect()
+}
+
+pub(super) fn client_urls(config: &ServerConfig, ports: &[Port]) -> Vec<String> {
     if config.advertise_client.is_empty() {
-        listeners.iter().map(Listener::url).collect()
+        let urls = ports.iter().flat_map(Port::urls);
+        urls.map(|url| url.to_string()).collect()
     } else {
         config.advertise_client.clone()
     }

@@ -7,9 +7,10 @@ use catena_api::{
     etcd::etcdserverpb::{self as pb, cluster_server::Cluster},
 };
 use catena_store::Member;
+use catena_text::MemberUrl;
 use tonic::{Request, Response, Status};
 
-use crate::{Url, UrlError, error::to_status, server::Server};
+use crate::{error::to_status, server::Server};
 
 /// No member is added if there is no leader for this number of election timeouts. By default, this
 /// is less than the timeout of etcdctl.
@@ -135,16 +136,8 @@ async fn check_quorum(server: &Server) -> Result<(), Status> {
 fn parse_urls(urls: &[String]) -> Result<Vec<String>, Status> {
     let parse = |text: &String| {
         // Only flags may omit the scheme.
-        let (_, address) = text.split_once("://")?;
-        match text.parse::<Url>() {
-            Ok(url) => Some(url.to_string()),
-            // Another version of the member may support TLS.
-            Err(UrlError::Tls(scheme, url)) => {
-                let is_valid = || format!("http://{address}").parse::<Url>().is_ok();
-                (scheme == "unixs" || is_valid()).then_some(url)
-            }
-            Err(_) => None,
-        }
+        text.split_once("://")?;
+        Some(text.parse::<MemberUrl>().ok()?.to_string())
     };
     let parsed: Option<Vec<String>> = urls.iter().map(parse).collect();
     parsed

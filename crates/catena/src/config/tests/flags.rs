@@ -68,6 +68,7 @@ fn every_feature_gate_of_an_old_flag_exists() {
 fn every_supported_flag_is_read() {
     let readers = [
         include_str!("../settings.rs"),
+        include_str!("../tls.rs"),
         include_str!("../validate.rs"),
         include_str!("../gates.rs"),
         include_str!("../log_outputs.rs"),

@@ -2,4 +2,5 @@
 
 mod compose;
 mod flags;
+mod tls;
 mod validate;

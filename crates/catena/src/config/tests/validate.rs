@@ -127,8 +127,6 @@ fn the_first_wrong_setting_in_etcds_order_is_reported() {
 #[test]
 fn unsupported_flags_are_rejected_unless_default() {
     for (flags, named) in [
-        ("--cert-file=a.pem", "--cert-file"),
-        ("--client-cert-auth", "--client-cert-auth"),
         ("--auth-token=jwt,sign-method=RS256", "--auth-token"),
         ("--force-new-cluster", "--force-new-cluster"),
         ("--wal-dir=w", "--wal-dir"),
@@ -164,9 +162,9 @@ fn unsupported_flags_are_rejected_unless_default() {
 
 #[test]
 fn all_unsupported_flags_are_reported_at_once() {
-    let error = check("--cert-file=a --key-file=b").unwrap_err();
+    let error = check("--proxy=on --socket-reuse-port").unwrap_err();
     assert!(
-        error.contains("--cert-file") && error.contains("--key-file"),
+        error.contains("--proxy") && error.contains("--socket-reuse-port"),
         "{error}"
     );
 }
@@ -205,11 +203,11 @@ fn configuration_file_needs_no_advertised_urls() {
 
 #[test]
 fn unsupported_key_is_reported_by_its_name_in_the_file() {
-    let text = "client-transport-security:\n  cert-file: a.pem\n";
+    let text = "socket-options:\n  reuse-port: true\n";
     let values = config_file::read(text).unwrap();
     let error = validate(&values, &mut Vec::new()).unwrap_err();
     assert!(
-        error.starts_with("client-transport-security.cert-file is not supported"),
+        error.starts_with("socket-options.reuse-port is not supported"),
         "{error}"
     );
 }

@@ -14,7 +14,7 @@
 use std::net::IpAddr;
 
 use anyhow::Result;
-use catena_server::Url;
+use catena_text::{MemberUrl, Url};
 
 use super::SettingValues;
 use crate::{config::syntax, modules};
@@ -32,8 +32,8 @@ pub(super) fn derive(settings: &mut SettingValues) -> Result<()> {
         syntax::parse_initial_cluster(&text(settings, "initial-cluster").unwrap_or_default());
     let own = cluster.iter().filter(|(member, _)| *member == name);
     // The member reports invalid URLs itself.
-    let peers: Vec<Url> = own.filter_map(|(_, url)| url.parse().ok()).collect();
-    let Some(Url::Http { host, .. }) = peers.first() else {
+    let peers: Vec<MemberUrl> = own.filter_map(|(_, url)| url.parse().ok()).collect();
+    let Some(Url::Http { host, .. }) = peers.first().map(|url| &url.socket) else {
         return Ok(());
     };
     if text(settings, "initial-advertise-peer-urls").is_none() {
@@ -53,7 +53,8 @@ pub(super) fn derive(settings: &mut SettingValues) -> Result<()> {
     let clients =
         text(settings, "listen-client-urls").and_then(|urls| syntax::parse_urls(&urls).ok());
     if let (Some(mut urls), None) = (clients, text(settings, "advertise-client-urls")) {
-        let is_local = |url: &Url| matches!(url, Url::Http { host, .. } if is_loopback(host));
+        let is_local =
+            |url: &MemberUrl| matches!(&url.socket, Url::Http { host, .. } if is_loopback(host));
         if !urls.iter().all(is_local) {
             urls.retain(|url| !is_local(url));
         }
@@ -88,9 +89,9 @@ fn is_loopback(host: &str) -> bool {
 }
 
 /// The URLs as a list, with another host for those hosts that must be replaced.
-fn with_host(mut urls: Vec<Url>, must_replace: impl Fn(&str) -> bool, other: &str) -> String {
+fn with_host(mut urls: Vec<MemberUrl>, must_replace: impl Fn(&str) -> bool, other: &str) -> String {
     for url in &mut urls {
-        if let Url::Http { host, .. } = url
+        if let Url::Http { host, .. } = &mut url.socket
             && must_replace(host)
         {
             other.clone_into(host);
@@ -99,7 +100,7 @@ fn with_host(mut urls: Vec<Url>, must_replace: impl Fn(&str) -> bool, other: &st
     joined(urls)
 }
 
-fn joined(urls: Vec<Url>) -> String {
-    let urls: Vec<String> = urls.iter().map(Url::to_string).collect();
+fn joined(urls: Vec<MemberUrl>) -> String {
+    let urls: Vec<String> = urls.iter().map(MemberUrl::to_string).collect();
     urls.join(",")
 }

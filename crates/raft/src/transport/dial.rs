@@ -1,0 +1,66 @@
+//! Opens connections to peer URLs, with or without TLS.
+
+use std::{error::Error, time::Duration};
+
+use catena_runtime::NetError;
+use catena_tls::{Stream, TlsContext, socket_server_name};
+use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
+use tokio::net::UnixStream;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tower::{BoxError, ServiceExt, service_fn};
+
+/// Whether the scheme of a peer URL is `https` or `unixs`.
+pub(super) fn uses_tls(url: &str) -> bool {
+    url.starts_with("https://") || url.starts_with("unixs://")
+}
+
+/// Connects to `url`. `socket_timeout` limits the time to open the socket, but not the TLS
+/// handshake. `configure` sets the options of HTTP/2.
+pub(super) async fn dial(
+    url: &str,
+    tls: &TlsContext,
+    socket_timeout: Duration,
+    configure: fn(Endpoint) -> Endpoint,
+) -> Result<Channel, NetError> {
+    let connect = async {
+        if !uses_tls(url) {
+            let endpoint = configure(Endpoint::from_shared(url.to_owned())?);
+            return endpoint.connect_timeout(socket_timeout).connect().await;
+        }
+        let (url, tls) = (url.to_owned(), tls.clone());
+        let open = move |_: Uri| open_tls(url.clone(), tls.clone(), socket_timeout);
+        // The connector ignores this URL, and so does the peer.
+        let endpoint = configure(Endpoint::from_static("http://peer"));
+        endpoint.connect_with_connector(service_fn(open)).await
+    };
+    let connected = connect.await;
+    connected.map_err(|error| NetError::Unreachable(format!("{url}: {}", root_cause(&error))))
+}
+
+async fn open_tls(
+    url: String,
+    tls: TlsContext,
+    socket_timeout: Duration,
+) -> Result<TokioIo<Box<dyn Stream>>, BoxError> {
+    let handshake = if let Some(path) = url.strip_prefix("unixs://") {
+        let socket = UnixStream::connect(path).await?;
+        tls.connect(socket_server_name(path), Box::new(socket))
+    } else {
+        let uri: Uri = url.parse()?;
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(socket_timeout));
+        let socket = tcp.oneshot(uri.clone()).await?.into_inner();
+        tls.connect(uri.host().unwrap_or_default(), Box::new(socket))
+    };
+    Ok(TokioIo::new(handshake.await?))
+}
+
+/// tonic's own text is only "transport error".
+fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error
+}
