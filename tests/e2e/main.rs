@@ -7,6 +7,7 @@
 //!   member itself recommends;
 //! - [`services`]: the user service and the gateway, `catena run`, `dev`, `up`, `ctl` and
 //!   `doctor`;
+//! - [`tls`]: members with certificates;
 //! - [`documentation`]: the commands in README.md and `docs/`.
 //!
 //! A test is named `<target>_x<members>::<module>::<fact>`, followed by `/<version>` where it runs
@@ -19,6 +20,7 @@ mod documentation;
 mod etcdctl;
 mod fixture;
 mod services;
+mod tls;
 
 use std::{process::ExitCode, sync::Arc};
 
@@ -88,6 +90,7 @@ fn main() -> ExitCode {
         .collect();
     let mut suite = Suite::from_args();
     documentation::add_pages(&mut suite);
+    tls::add_cases(&mut suite);
     for (cases, programs) in CASES {
         fixture::add_cases(&mut suite, &pools, cases, programs);
     }

@@ -1,0 +1,175 @@
+//! kube-apiserver on three members that have the flags and the certificates of kubeadm.
+//!
+//! The test downloads Kubernetes with micromamba into `target/peers`, so it runs only when it is
+//! named:
+//!
+//! ```text
+//! cargo test -p catena-tests --test kubernetes
+//! ```
+
+use std::{fs, path::PathBuf, process::Command, process::ExitCode, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use framework::{
+    Cluster, Member, Setup, Suite, Target, Tool, free_port, http_get,
+    programs::{MissingProgram, install_once, run_install_command},
+    wait_until,
+};
+use tokio::runtime::Runtime;
+
+const VERSION: &str = "1.34.3";
+
+/// Time limit of one step, on a busy machine.
+const STEP_TIMEOUT: Duration = Duration::from_secs(300);
+
+const TOKEN: &str = "test-token";
+
+fn main() -> ExitCode {
+    let mut suite = Suite::from_args();
+    suite.add("api_server_outlives_the_leader".to_owned(), || {
+        let mut cluster = Cluster::prepare(Setup::new(Target::Catena, 3))?;
+        let result = Runtime::new()?.block_on(api_server_outlives_the_leader(&mut cluster));
+        result.inspect_err(|_| cluster.print_logs())
+    });
+    suite.run()
+}
+
+async fn api_server_outlives_the_leader(cluster: &mut Cluster) -> Result<()> {
+    let (programs, dir) = (install()?, tempfile::tempdir()?);
+    let pki = dir.path().display().to_string();
+    create_certificates(&Tool::new(programs.join("kubeadm")), &pki)?;
+    let initial_cluster = https(&cluster.initial_cluster());
+    let metrics = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+    for (member, metrics) in cluster.members.iter_mut().zip(&metrics) {
+        add_kubeadm_flags(member, &pki, &initial_cluster, metrics);
+        member.start()?;
+    }
+    let port = free_port();
+    let flags = api_server_flags(&pki, &https(&cluster.endpoints()), port)?;
+    let api_server = Tool::new(programs.join("kube-apiserver")).spawn(&flags)?;
+    let curl = Tool::new("curl".into())
+        .leading_arg("--no-buffer")
+        .default_flag("--noproxy", "*")
+        .default_flag("--cacert", &format!("{pki}/ca.crt"))
+        .default_flag("--oauth2-bearer", TOKEN);
+    let url = format!("https://127.0.0.1:{port}/api/v1/namespaces/default/configmaps");
+    let created = create_config_map(&curl, &url, "before").await;
+    created.with_context(|| api_server.output())?;
+    let watch = curl.spawn(&[format!("{url}?watch=true")])?;
+    watch.wait_for_output(r#""name":"before""#).await?;
+
+    let leader = wait_until("a leader", STEP_TIMEOUT, async || {
+        for (index, address) in metrics.iter().enumerate() {
+            let metrics = http_get(address, "/metrics").await.ok()?.body;
+            if metrics.contains("\netcd_server_is_leader 1") {
+                return Some(index);
+            }
+        }
+        None
+    })
+    .await?;
+    cluster.members[leader].kill()?;
+    create_config_map(&curl, &url, "after").await?;
+    watch.wait_for_output(r#""name":"after""#).await?;
+    let list = curl.run(&[&url])?.ok()?;
+    ensure!(list.contains("before") && list.contains("after"), "{list}");
+
+    cluster.members[leader].start()?;
+    // The readiness probe of kubeadm.
+    wait_until("the old leader is ready", STEP_TIMEOUT, async || {
+        let answer = http_get(&metrics[leader], "/readyz").await.ok()?;
+        (answer.status == 200).then_some(())
+    })
+    .await
+}
+
+/// Returns the folder of the programs.
+fn install() -> Result<PathBuf, MissingProgram> {
+    let installed = install_once("kubernetes", VERSION.as_bytes(), |dir| {
+        let mut micromamba = Command::new("micromamba");
+        micromamba
+            .args(["create", "--yes", "--channel", "conda-forge", "--prefix"])
+            .arg(dir.join("env"))
+            .arg(format!("kubernetes-server={VERSION}"));
+        run_install_command(micromamba, "micromamba")
+    });
+    let dir = installed.map_err(|error| MissingProgram::new("Kubernetes", error))?;
+    Ok(dir.join("env/bin"))
+}
+
+fn https(urls: &str) -> String {
+    urls.replace("http://", "https://")
+}
+
+fn create_certificates(kubeadm: &Tool, pki: &str) -> Result<()> {
+    // kubeadm refuses to advertise loopback. This address is only written into certificates.
+    let settings = format!(
+        "apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+localAPIEndpoint: {{advertiseAddress: 192.0.2.1}}
+nodeRegistration: {{name: node, criSocket: 'unix://{pki}/unused'}}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: v{VERSION}
+certificatesDir: {pki}
+apiServer: {{certSANs: [127.0.0.1]}}
+"
+    );
+    let file = format!("{pki}/kubeadm.yaml");
+    fs::write(&file, settings)?;
+    let arguments = ["init", "phase", "certs", "all", "--config", &file];
+    kubeadm.run(&arguments)?.ok().map(drop)
+}
+
+/// The flags in the manifest that kubeadm writes for etcd.
+fn add_kubeadm_flags(member: &mut Member, pki: &str, initial_cluster: &str, metrics: &str) {
+    let (client, peer) = (https(&member.endpoint()), https(&member.peer_url()));
+    for flag in [
+        format!("--advertise-client-urls={client}").as_str(),
+        &format!("--cert-file={pki}/etcd/server.crt"),
+        "--client-cert-auth=true",
+        &format!("--initial-advertise-peer-urls={peer}"),
+        &format!("--initial-cluster={initial_cluster}"),
+        &format!("--key-file={pki}/etcd/server.key"),
+        &format!("--listen-client-urls={client}"),
+        &format!("--listen-metrics-urls=http://{metrics}"),
+        &format!("--listen-peer-urls={peer}"),
+        &format!("--peer-cert-file={pki}/etcd/peer.crt"),
+        "--peer-client-cert-auth=true",
+        &format!("--peer-key-file={pki}/etcd/peer.key"),
+        &format!("--peer-trusted-ca-file={pki}/etcd/ca.crt"),
+        "--snapshot-count=10000",
+        &format!("--trusted-ca-file={pki}/etcd/ca.crt"),
+        "--watch-progress-notify-interval=5s",
+    ] {
+        member.add_flag(flag);
+    }
+}
+
+fn api_server_flags(pki: &str, endpoints: &str, port: u16) -> Result<Vec<String>> {
+    fs::write(
+        format!("{pki}/tokens.csv"),
+        format!("{TOKEN},admin,1,system:masters\n"),
+    )?;
+    let flags = format!(
+        "--etcd-servers={endpoints} --etcd-cafile={pki}/etcd/ca.crt \
+         --etcd-certfile={pki}/apiserver-etcd-client.crt --etcd-keyfile={pki}/apiserver-etcd-client.key \
+         --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --secure-port={port} --endpoint-reconciler-type=none \
+         --tls-cert-file={pki}/apiserver.crt --tls-private-key-file={pki}/apiserver.key --token-auth-file={pki}/tokens.csv \
+         --service-account-key-file={pki}/sa.pub --service-account-signing-key-file={pki}/sa.key --service-account-issuer=test"
+    );
+    Ok(flags.split_whitespace().map(str::to_owned).collect())
+}
+
+/// Tries until the object exists. An attempt that has failed may still have created it.
+async fn create_config_map(curl: &Tool, url: &str, name: &str) -> Result<()> {
+    let body = format!(r#"{{"metadata":{{"name":"{name}"}}}}"#);
+    let json = "Content-Type: application/json";
+    wait_until(&format!("{name} is created"), STEP_TIMEOUT, async || {
+        let status = curl.run(&["-H", json, "-d", &body, "-w", "%{http_code}", url]);
+        let status = status.ok()?.stdout;
+        (status.ends_with("201") || status.ends_with("409")).then_some(())
+    })
+    .await
+}
