@@ -47,6 +47,18 @@ errors! {
     AUTH_FAILED = InvalidArgument, "etcdserver: authentication failed, invalid user ID or password";
     AUTH_OLD_REVISION = InvalidArgument, "etcdserver: revision of auth store is old";
     INVALID_AUTH_TOKEN = Unauthenticated, "etcdserver: invalid auth token";
+    ROLE_EMPTY = InvalidArgument, "etcdserver: role name is empty";
+    PERMISSION_NOT_GIVEN = InvalidArgument, "etcdserver: permission not given";
+    INVALID_AUTH_MANAGEMENT = InvalidArgument, "etcdserver: invalid auth management";
+    PERMISSION_DENIED = PermissionDenied, "etcdserver: permission denied";
+    ROOT_USER_MISSING = FailedPrecondition, "etcdserver: root user does not exist";
+    ROOT_ROLE_MISSING = FailedPrecondition, "etcdserver: root user does not have root role";
+    USER_EXISTS = FailedPrecondition, "etcdserver: user name already exists";
+    USER_NOT_FOUND = FailedPrecondition, "etcdserver: user name not found";
+    ROLE_EXISTS = FailedPrecondition, "etcdserver: role name already exists";
+    ROLE_NOT_FOUND = FailedPrecondition, "etcdserver: role name not found";
+    ROLE_NOT_GRANTED = FailedPrecondition, "etcdserver: role is not granted to the user";
+    PERMISSION_NOT_GRANTED = FailedPrecondition, "etcdserver: permission is not granted to the role";
     COMPACTED = OutOfRange, "etcdserver: mvcc: required revision has been compacted";
     FUTURE_REVISION = OutOfRange, "etcdserver: mvcc: required revision is a future revision";
     LEASE_TTL_TOO_LARGE = OutOfRange, "etcdserver: too large lease TTL";
@@ -89,6 +101,9 @@ errors! {
 
     TIMEOUT_LEADER_TRANSFER = Unknown, "etcdserver: request timed out, leader transfer took too long";
     AUTH_OLD_HEADER_REVISION = Unknown, "auth: revision in header is old";
+    NO_PASSWORD_USER = Unknown, "auth: authentication failed, password was given for no password user";
+    VERIFY_ONLY_KEY = Unknown, "auth: token signing attempted with verify-only key";
+    PASSWORD_TOO_LONG = Unknown, "bcrypt: password length exceeds 72 bytes";
     UNKNOWN_METHOD = Unknown, "etcdserver: unknown method";
     PROPOSAL_DROPPED = Unknown, "raft proposal dropped";
     NOT_PRIMARY_LESSOR = Unknown, "not a primary lessor";

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use catena_store::backend::Engine;
 
-use crate::Url;
+use crate::{AuthConfig, Url};
 
 /// As in etcd, the largest gRPC message that is received is this much larger than
 /// `max_request_bytes`.
@@ -90,6 +90,8 @@ pub struct ServerConfig {
     pub metrics: MetricsDetail,
     /// The storage engine.
     pub engine: Engine,
+    /// `--auth-token`, `--auth-token-ttl` and `--bcrypt-cost`.
+    pub auth: AuthConfig,
 }
 
 /// Whether this member starts a new cluster or joins an existing one.
@@ -158,6 +160,7 @@ impl ServerConfig {
             warning_unary_duration: Duration::from_millis(300),
             metrics: MetricsDetail::Basic,
             engine: Engine::default(),
+            auth: AuthConfig::default(),
         }
     }
 

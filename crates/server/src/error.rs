@@ -2,7 +2,7 @@
 
 use catena_api::errors::{self, ApiError};
 use catena_raft::{LinearizableReadError, MemberError, MoveError, ProposeError};
-use catena_store::{Error, Fatal};
+use catena_store::{AuthError, Error, Fatal};
 use tonic::Status;
 
 /// An error that corresponds to one of etcd's API errors.
@@ -34,6 +34,35 @@ impl ToApi for Error {
             Error::NotLearner => errors::NOT_LEARNER,
             Error::StreamSort => errors::RANGE_STREAM_SORT,
             Error::StreamFilter => errors::RANGE_STREAM_FILTER,
+            Error::Auth(error) => error.to_api(),
+        }
+    }
+}
+
+impl ToApi for AuthError {
+    fn to_api(&self) -> ApiError {
+        match self {
+            AuthError::UserEmpty => errors::USER_EMPTY,
+            AuthError::RoleEmpty => errors::ROLE_EMPTY,
+            AuthError::NameTooLong => ApiError {
+                code: tonic::Code::InvalidArgument,
+                text: "etcdserver: user or role name is longer than 4096 bytes",
+            },
+            AuthError::PermissionDenied => errors::PERMISSION_DENIED,
+            AuthError::InvalidToken => errors::INVALID_AUTH_TOKEN,
+            AuthError::OldRevision => errors::AUTH_OLD_REVISION,
+            AuthError::Failed => errors::AUTH_FAILED,
+            AuthError::NoPassword => errors::NO_PASSWORD_USER,
+            AuthError::NotEnabled => errors::AUTH_NOT_ENABLED,
+            AuthError::RootUserMissing => errors::ROOT_USER_MISSING,
+            AuthError::RootRoleMissing => errors::ROOT_ROLE_MISSING,
+            AuthError::UserExists => errors::USER_EXISTS,
+            AuthError::UserNotFound => errors::USER_NOT_FOUND,
+            AuthError::RoleExists => errors::ROLE_EXISTS,
+            AuthError::RoleNotFound => errors::ROLE_NOT_FOUND,
+            AuthError::RoleNotGranted => errors::ROLE_NOT_GRANTED,
+            AuthError::PermissionNotGranted => errors::PERMISSION_NOT_GRANTED,
+            AuthError::InvalidManagement => errors::INVALID_AUTH_MANAGEMENT,
         }
     }
 }

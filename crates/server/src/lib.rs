@@ -20,6 +20,7 @@
 //! | `member` | start and stop, bootstrap, publishing of the member's name, leadership transfer, in-process access |
 //! | `server` | the state that all handlers share |
 //! | `write` | the path of a write: quota, validation, Raft proposal |
+//! | `auth` | credentials, tokens and passwords of clients |
 //! | `lease` | lease expiry, which only the leader decides |
 //! | `compactor`, `defragment` | automatic compaction, and defragmentation |
 //! | `reclaim` | compaction and defragmentation near the quota |
@@ -27,9 +28,8 @@
 //! | `v3rpc`, `http` | the handlers of etcd's gRPC services and HTTP endpoints |
 //! | `metrics` | metrics under etcd's names |
 //! | `error` | maps errors of store and raft to gRPC codes and etcd's texts |
-//!
-//! Not implemented yet: authentication and the JSON gateway.
 
+mod auth;
 mod compactor;
 mod config;
 mod connection;
@@ -45,6 +45,7 @@ mod server;
 mod v3rpc;
 mod write;
 
+pub use auth::{AuthConfig, AuthConfigError};
 pub use catena_raft::Remedy;
 pub use catena_runtime::Runtime;
 pub use catena_store::backend::Engine;

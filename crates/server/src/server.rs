@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::{
+    auth::{PasswordHasher, TokenCache},
     config::ServerConfig,
     connection,
     error::{engine_error_status, to_status},
@@ -68,6 +69,8 @@ pub(crate) struct Server {
     pub(crate) node: Node,
     pub(crate) reader: Reader,
     pub(crate) lessor: Lessor,
+    pub(crate) tokens: TokenCache,
+    pub(crate) passwords: PasswordHasher,
     pub(crate) metrics: ServerMetrics,
     /// Memory of incomplete requests.
     pub(crate) request_memory: MemoryBudget,
@@ -96,6 +99,8 @@ impl Server {
         let leadership = node.leadership();
         Self {
             lessor: Lessor::default(),
+            tokens: TokenCache::default(),
+            passwords: PasswordHasher::default(),
             request_memory: MemoryBudget::new(REQUEST_MEMORY_BYTES_MAX),
             response_memory: MemoryBudget::new(RESPONSE_MEMORY_BYTES_MAX),
             range_permits: Arc::new(Semaphore::new(CONCURRENT_RANGES_MAX)),

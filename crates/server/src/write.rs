@@ -1,4 +1,5 @@
-//! The path of a write: quota check, validation, size limit, Raft proposal, second quota check.
+//! The path of a write: quota check, validation, size limit, permission, Raft proposal, second quota
+//! check.
 //!
 //! Clients can observe this order, which is etcd's: when the database is over its quota, even an
 //! invalid put is answered with "database space exceeded". etcd checks the quota again when it
@@ -9,11 +10,13 @@
 use std::time::Duration;
 
 use catena_api::{errors, etcd::etcdserverpb as pb};
-use catena_store::{Command, Error, Outcome, Request, Response, check, quota};
+use catena_store::{
+    AuthError, Command, Error, Identity, Operation, Outcome, Request, Response, check, quota,
+};
 use prost::Message;
 use tonic::Status;
 
-use crate::{error::to_status, server::Server};
+use crate::{auth::Caller, error::to_status, server::Server};
 
 /// etcd measures a request together with an internal header (request id, tags and lengths). This is
 /// the size of that header.
@@ -27,6 +30,7 @@ impl Server {
     /// Validates and replicates a client's request. Returns the response and its header.
     pub(crate) async fn write(
         &self,
+        caller: &Caller,
         request: Request,
     ) -> Result<(Response, pb::ResponseHeader), Status> {
         let cost = quota::cost(&request);
@@ -37,7 +41,7 @@ impl Server {
         if encoded_len(&request) + INTERNAL_HEADER_BYTES > self.config.max_request_bytes {
             return Err(errors::REQUEST_TOO_LARGE.into());
         }
-        let outcome = self.propose(request).await?;
+        let outcome = self.propose_for(caller, request).await?;
         let response = outcome.result.map_err(to_status)?;
         self.metrics.mvcc.count(&response);
         // The store contains the write already, so its cost is not added again.
@@ -48,14 +52,36 @@ impl Server {
         Ok((response, header))
     }
 
-    /// Replicates a request without validation.
+    /// Replicates a request of the member itself, without validation.
     pub(crate) async fn propose(&self, request: Request) -> Result<Outcome, Status> {
-        let _pending = self.metrics.pending_proposal();
-        let proposed = self.node.propose(Command::new(request)).await;
-        proposed.map_err(|error| {
-            self.metrics.proposals_failed.inc();
-            to_status(error)
-        })
+        Box::pin(self.propose_for(&Caller::MEMBER, request)).await
+    }
+
+    /// Replicates a request if the caller may make it. This check only keeps refused requests out
+    /// of the log: the store decides when it applies the command.
+    async fn propose_for(&self, caller: &Caller, mut request: Request) -> Result<Outcome, Status> {
+        let mut may_repeat = matches!(
+            caller,
+            Caller::Token(_) | Caller::Verified(Identity::Member)
+        );
+        loop {
+            let identity = self.authorize(caller, Operation::Command(&request)).await?;
+            // A member that has not yet applied that authentication is enabled ignores credentials.
+            // The store then refuses the command, and the member proposes it again with them.
+            let copy =
+                (may_repeat && identity == Identity::Anonymous).then(|| Box::new(request.clone()));
+            let _pending = self.metrics.pending_proposal();
+            let proposed = self.node.propose(Command { identity, request }).await;
+            let outcome = proposed.map_err(|error| {
+                self.metrics.proposals_failed.inc();
+                to_status(error)
+            })?;
+            match (copy, &outcome.result) {
+                (Some(copy), Err(Error::Auth(AuthError::UserEmpty))) => request = *copy,
+                _ => return Ok(outcome),
+            }
+            may_repeat = false;
+        }
     }
 
     fn check(&self, request: &Request) -> Result<(), Error> {
@@ -69,6 +95,7 @@ impl Server {
             | Request::LeaseCheckpoint(_)
             | Request::Alarm(_)
             | Request::Member(_)
+            | Request::Auth(_)
             | Request::ClusterVersion(_) => Ok(()),
         }
     }
@@ -137,6 +164,8 @@ fn encoded_len(request: &Request) -> usize {
         Request::LeaseGrant(request) => request.encoded_len(),
         Request::LeaseRevoke(request) => request.encoded_len(),
         Request::Alarm(request) => request.encoded_len(),
+        // Only an administrator can make this large, up to the size limit of a message.
+        Request::Auth(_) => 0,
         // Only members propose these, so no client can make them large.
         Request::LeaseCheckpoint(_) | Request::Member(_) | Request::ClusterVersion(_) => 0,
     }

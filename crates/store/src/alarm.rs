@@ -74,6 +74,7 @@ impl Alarms {
             Request::LeaseCheckpoint(_)
             | Request::Alarm(_)
             | Request::Member(_)
+            | Request::Auth(_)
             | Request::ClusterVersion(_) => false,
         };
         if touches_data && self.is_active(AlarmType::Corrupt) {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 
-use crate::backend::Bucket;
+use crate::{AuthError, backend::Bucket};
 
 /// Why a request is refused. All of these errors are deterministic: every member gets the same
 /// error for the same log entry, and returns it to the client.
@@ -71,6 +71,9 @@ pub enum Error {
     /// A streamed range has revision filters.
     #[error("RangeStream does not support revision filters")]
     StreamFilter,
+    /// The request is not permitted, or users and roles cannot be changed in this way.
+    #[error(transparent)]
+    Auth(#[from] AuthError),
 }
 
 /// Why a read failed.

@@ -1,7 +1,7 @@
 //! Starts a new cluster from the state in a snapshot file.
 //!
-//! The data of the users is copied: keys, leases, alarms and the cluster version. The old
-//! membership is not copied. The new cluster has its own members, and each of them imports the same
+//! Keys, leases, alarms, users, roles and the cluster version are copied. The old membership and the
+//! simple tokens are not. The new cluster has its own members, and each of them imports the same
 //! file.
 //!
 //! The revision can be raised, and all earlier revisions marked as compacted. Then watchers and
@@ -10,7 +10,7 @@
 use bytes::Bytes;
 
 use crate::{
-    Fatal, Member, Members, Position,
+    Fatal, Member, Members, Position, auth,
     backend::{Backend, Bucket, Change, Visit},
     bbolt,
     mvcc::Revision,
@@ -21,9 +21,15 @@ use crate::{
 /// member's memory.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// The buckets that are copied completely. The buckets of authentication are not copied: see
-/// [`Error::Authentication`].
-const IMPORTED_BUCKETS: [Bucket; 4] = [Bucket::Key, Bucket::Lease, Bucket::Alarm, Bucket::Cluster];
+/// The buckets that are copied completely.
+const IMPORTED_BUCKETS: [Bucket; 6] = [
+    Bucket::Key,
+    Bucket::Lease,
+    Bucket::Alarm,
+    Bucket::Cluster,
+    Bucket::AuthRoles,
+    Bucket::AuthUsers,
+];
 
 /// The keys of the bucket `meta` that describe the data. The others describe the log of the old
 /// cluster.
@@ -56,13 +62,6 @@ pub enum Error {
     /// The storage engine failed.
     #[error(transparent)]
     Backend(#[from] Fatal),
-    /// The snapshot has authentication enabled. This version has no authentication, so the data
-    /// would be open to everyone.
-    #[error(
-        "the snapshot has authentication enabled, which is not supported yet, so its data would be \
-         open to everyone: disable authentication before taking the snapshot"
-    )]
-    Authentication,
     /// The raised revision does not fit into 64 bits.
     #[error("the revision {0} cannot be raised by {1}")]
     Bump(i64, i64),
@@ -75,7 +74,6 @@ pub fn import(
     backend: &dyn Backend,
     new_cluster: &NewCluster,
 ) -> Result<(), Error> {
-    check_authentication_disabled(file)?;
     let mut copier = BucketCopier {
         backend,
         changes: Vec::new(),
@@ -91,6 +89,7 @@ pub fn import(
             Ok(true)
         })?;
     }
+    copier.copy_bucket(file, Bucket::Auth, |key, _| Ok(!auth::is_token_key(key)))?;
     copier.copy_bucket(file, Bucket::Meta, |key, value| {
         if !IMPORTED_META_KEYS.contains(&key) {
             return Ok(false);
@@ -109,18 +108,6 @@ pub fn import(
         copier.push(change)?;
     }
     Ok(copier.write()?)
-}
-
-fn check_authentication_disabled(file: &bbolt::Reader) -> Result<(), Error> {
-    let mut enabled = false;
-    file.scan(Bucket::Auth.name().as_bytes(), &mut |key, value| {
-        enabled |= key == b"authEnabled" && value == [1];
-        Visit::Continue
-    })?;
-    match enabled {
-        true => Err(Error::Authentication),
-        false => Ok(()),
-    }
 }
 
 /// As in etcd: writes an empty record at the raised revision and marks everything up to it as
@@ -342,14 +329,53 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_with_authentication_is_refused() {
+    fn users_and_roles_are_imported_and_tokens_are_not() {
+        use crate::{AuthChange, AuthInfo, TokenId};
+        let root = || "root".to_owned();
+        let id = TokenId {
+            expires_at: 9,
+            digest: [1; 32],
+        };
+        let login = AuthInfo {
+            user: "root".into(),
+            auth_revision: 4,
+        };
+        let changes = [
+            AuthChange::AddUser {
+                user: root(),
+                password_hash: Some("hash".into()),
+            },
+            AuthChange::AddRole { role: root() },
+            AuthChange::GrantRole {
+                user: root(),
+                role: root(),
+            },
+            AuthChange::Enable,
+            AuthChange::IssueToken { id, login, now: 1 },
+        ];
+        let mut old = sample_store();
+        let entry = Entry {
+            position: Position {
+                term: 9,
+                index: 100,
+            },
+            membership: None,
+            commands: changes.map(Request::Auth).map(Command::new).into(),
+        };
+        old.apply(entry).unwrap();
+        assert!(old.reader().auth().token(&id).is_some());
+
+        let file = snapshot_file(Arc::new(old.reader().snapshot()));
         let backend = memory();
-        let key = Bytes::from_static(b"authEnabled");
-        let enabled = Change::Put(Bucket::Auth, key, Bytes::from_static(&[1]));
-        backend.write(&[enabled]).unwrap();
-        let file = snapshot_file(Arc::from(backend.view().unwrap()));
-        let result = import(&file, memory().as_ref(), &new_cluster(0));
-        assert!(matches!(result, Err(Error::Authentication)));
+        import(&file, backend.as_ref(), &new_cluster(0)).unwrap();
+        let auth = Store::open(backend, Options::default())
+            .unwrap()
+            .reader()
+            .auth();
+        assert_eq!((auth.is_enabled(), auth.revision()), (true, 4));
+        assert_eq!(auth.password_hash("root"), Ok(&b"hash"[..]));
+        assert_eq!(auth.roles_of("root").unwrap(), auth.role_names());
+        assert_eq!(auth.token(&id), None);
     }
 
     #[test]

@@ -70,6 +70,16 @@ impl Leases {
         Ok(lease.keys.iter().cloned().collect())
     }
 
+    /// The attached keys; `None` if there is no such lease.
+    pub(crate) fn key_set(&self, id: i64) -> Option<&OrdSet<Key>> {
+        self.by_id.get(&id).map(|lease| &lease.keys)
+    }
+
+    /// The attached keys of each lease.
+    pub(crate) fn key_sets(&self) -> impl Iterator<Item = &OrdSet<Key>> {
+        self.by_id.values().map(|lease| &lease.keys)
+    }
+
     pub(crate) fn remove(&mut self, id: i64) {
         self.by_id.remove(&id);
     }

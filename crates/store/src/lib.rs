@@ -1,4 +1,4 @@
-//! The replicated state machine: keys, leases, watches, members and alarms behind one `apply`.
+//! The replicated state machine: keys, leases, watches, members, alarms and users behind one `apply`.
 //!
 //! ```text
 //!            entry                     FrozenBatch
@@ -32,6 +32,7 @@
 //! | `state_machine` | [`Store`], [`Reader`], [`Flusher`], [`Snapshot`]: start reading at `store.rs` and `apply.rs` |
 //! | `mvcc` | the versions of keys: revisions, key index, records, transactions, compaction; explained with an example |
 //! | `watch` | delivery of events to watchers |
+//! | `auth` | users, roles and tokens, and the authorisation of every operation |
 //! | `lease`, `member`, `alarm` | the other parts of the state |
 //! | `request` | the commands in the log; [`check`] validates requests, [`quota`] computes their size |
 //! | [`backend`] | storage engines |
@@ -39,6 +40,7 @@
 //! | [`codec`] | the binary encoding of commands and small records |
 
 mod alarm;
+mod auth;
 pub mod backend;
 pub mod bbolt;
 pub mod codec;
@@ -51,12 +53,15 @@ mod request;
 mod state_machine;
 mod watch;
 
+pub use auth::{
+    AuthChange, AuthError, AuthInfo, AuthState, AuthVersion, Identity, Operation, TokenId,
+};
 pub use error::{Error, Fatal, ReadError};
 pub use lease::{LeaseChange, LeaseFeed, LeaseView};
 pub use member::Members;
 pub use request::{
-    AuthInfo, Command, LeaseCheckpoint, Member, MemberChange, Outcome, Position, Request, Response,
-    check, quota,
+    Command, LeaseCheckpoint, Member, MemberChange, Outcome, Position, Request, Response, check,
+    quota,
 };
 pub use state_machine::{
     Entry, Flusher, FrozenBatch, KvHash, Options, RangeStream, Reader, ReplacedState,

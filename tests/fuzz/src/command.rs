@@ -68,6 +68,7 @@ fn read(part: &[u8]) -> Option<Command> {
         | Request::LeaseCheckpoint(_)
         | Request::Alarm(_)
         | Request::Member(_)
+        | Request::Auth(_)
         | Request::ClusterVersion(_) => Ok(()),
     };
     if let Err(error) = &checked {

@@ -85,8 +85,6 @@ const NO_DISCOVERY: Support =
     Unsupported("there is no discovery service; use --initial-cluster or --discovery-srv");
 const NO_CHECKS: Support = Unsupported("corruption checks between members are not implemented yet");
 const NO_OWN_CLIENT: Support = NoEffect("a member does not connect to its own client port");
-const AUTH_NO_EFFECT: Support =
-    NoEffect("it configures authentication, which is not implemented yet");
 const NO_TRACING: Support = NoEffect("exporting traces is not implemented yet");
 const BBOLT_NO_EFFECT: Support = NoEffect("the storage engine is not bbolt");
 
@@ -182,9 +180,9 @@ pub(crate) static TOPICS: &[Topic] = &[
         flag("tls-max-version", Text, "", Full, "Maximum TLS version."),
         flag("cors", Text, "*", NoEffect("it configures the JSON gateway, which is not implemented yet"), "Origins allowed to use the JSON gateway."),
         flag("host-whitelist", Text, "*", Unsupported("checking the Host header is not implemented yet"), "Host names allowed in the Host header of HTTP requests."),
-        flag("auth-token", Text, "simple", Unsupported("authentication is not implemented yet"), "Type of authentication token, with its options."),
-        flag("auth-token-ttl", Uint, "300", AUTH_NO_EFFECT, "Lifetime of a simple token, in seconds."),
-        flag("bcrypt-cost", Uint, "10", AUTH_NO_EFFECT, "Cost of the bcrypt hash of passwords."),
+        flag("auth-token", Text, "simple", Full, "Type of authentication token: simple, or jwt with its options."),
+        flag("auth-token-ttl", Uint, "300", Full, "Lifetime of a simple token, in seconds."),
+        flag("bcrypt-cost", Uint, "10", Full, "Cost of the bcrypt hash of passwords."),
     ]},
     Topic { title: "Monitoring and logging", flags: &[
         flag("metrics", OneOf(&["basic", "extensive"]), "basic", Full, "Detail of the metrics: basic, or extensive to also measure the duration of each RPC."),

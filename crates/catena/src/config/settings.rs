@@ -8,7 +8,7 @@ use catena_telemetry::log::{Format, LogConfig, Output};
 use catena_text::MemberUrl;
 use tracing::Level;
 
-use super::{TlsFlags, flags, log_outputs, notice::Notice, syntax, validate, values::FlagValues};
+use super::{TlsFlags, auth, flags, log_outputs, notice::Notice, syntax, validate, values::FlagValues};
 use crate::server::{MemberOutputs, SrvDiscovery};
 
 /// All settings of `catena server`.
@@ -97,6 +97,7 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
         "sled" => Engine::Sled,
         _ => Engine::Redb,
     };
+    config.auth = auth::settings(values, notices)?;
     Ok(config)
 }
 
@@ -358,6 +359,7 @@ mod tests {
             warning_unary_duration: Duration::from_secs(4),
             metrics: MetricsDetail::Extensive,
             engine: Engine::Sled,
+            auth: Default::default(),
         };
         assert_eq!(read(&flags).server, expected);
     }

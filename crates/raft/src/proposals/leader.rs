@@ -100,6 +100,7 @@ pub(crate) fn may_be_proposed(command: &Command) -> bool {
         | Request::LeaseRevoke(_)
         | Request::LeaseCheckpoint(_)
         | Request::Alarm(_)
+        | Request::Auth(_)
         | Request::ClusterVersion(_) => true,
     }
 }

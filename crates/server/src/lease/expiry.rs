@@ -122,7 +122,7 @@ async fn check_leases(server: &Server) {
 async fn revoke(server: &Server, term: u64, expired: &[i64]) {
     let revoke = |&id: &i64| {
         let request = pb::LeaseRevokeRequest { id };
-        Command::new(Request::LeaseRevoke(request))
+        server.own_command(Request::LeaseRevoke(request))
     };
     let commands: Vec<Command> = expired.iter().map(revoke).collect();
     match server.node.propose_as_leader(term, &commands).await {

@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use catena_api::etcd::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use catena_client::{Error, Kv, Result, WatchResponse, WatchSender, Watcher, watch};
 use catena_runtime::Task;
+use catena_store::Operation;
 use catena_telemetry::panic::abort_on_panic;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
@@ -20,6 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use crate::{
+    auth::Caller,
     server::Server,
     v3rpc::{kv::KvService, lease::LeaseService, watch::ServerWatchStream},
 };
@@ -31,6 +33,7 @@ const REQUEST_QUEUE_LEN: usize = 2;
 /// Implements [`Kv`] within the process of the member.
 pub(crate) struct EmbeddedKv {
     server: Arc<Server>,
+    caller: Caller,
     kv: KvService,
     lease: LeaseService,
     watches: Arc<WatchTasks>,
@@ -44,8 +47,15 @@ struct WatchTasks {
 }
 
 impl EmbeddedKv {
+    /// Access with all rights. Code in the process of a member can read its files anyway.
     pub(crate) fn new(server: Arc<Server>) -> Self {
+        Self::for_caller(server, Caller::MEMBER)
+    }
+
+    /// Access with the rights of a client.
+    pub(crate) fn for_caller(server: Arc<Server>, caller: Caller) -> Self {
         Self {
+            caller,
             kv: KvService(server.clone()),
             lease: LeaseService(server.clone()),
             watches: Arc::default(),
@@ -65,38 +75,43 @@ async fn run_handler<T>(
 #[async_trait]
 impl Kv for EmbeddedKv {
     async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
-        run_handler(self.kv.range(request)).await
+        run_handler(self.kv.range(&self.caller, request)).await
     }
 
     async fn put(&self, request: pb::PutRequest) -> Result<pb::PutResponse> {
-        run_handler(self.kv.put(request)).await
+        run_handler(self.kv.put(&self.caller, request)).await
     }
 
     async fn delete_range(
         &self,
         request: pb::DeleteRangeRequest,
     ) -> Result<pb::DeleteRangeResponse> {
-        run_handler(self.kv.delete_range(request)).await
+        run_handler(self.kv.delete_range(&self.caller, request)).await
     }
 
     async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse> {
-        run_handler(self.kv.txn(request)).await
+        run_handler(self.kv.txn(&self.caller, request)).await
     }
 
     async fn compact(&self, request: pb::CompactionRequest) -> Result<pb::CompactionResponse> {
-        run_handler(self.kv.compact(request)).await
+        run_handler(self.kv.compact(&self.caller, request)).await
     }
 
     async fn lease_grant(&self, request: pb::LeaseGrantRequest) -> Result<pb::LeaseGrantResponse> {
-        run_handler(self.lease.lease_grant(request)).await
+        run_handler(self.lease.lease_grant(&self.caller, request)).await
     }
 
     async fn lease_revoke(&self, lease: i64) -> Result<pb::LeaseRevokeResponse> {
         let request = pb::LeaseRevokeRequest { id: lease };
-        run_handler(self.lease.lease_revoke(request)).await
+        run_handler(self.lease.lease_revoke(&self.caller, request)).await
     }
 
     async fn lease_renew(&self, lease: i64) -> Result<pb::LeaseKeepAliveResponse> {
+        run_handler(
+            self.server
+                .authorize(&self.caller, Operation::RenewLease(lease)),
+        )
+        .await?;
         let header = self.server.header(self.server.reader.revision());
         let ttls = abort_on_panic(self.server.renew_leases(&[lease])).await?;
         Ok(pb::LeaseKeepAliveResponse {
@@ -110,11 +125,15 @@ impl Kv for EmbeddedKv {
         &self,
         request: pb::LeaseTimeToLiveRequest,
     ) -> Result<pb::LeaseTimeToLiveResponse> {
-        run_handler(self.lease.lease_time_to_live(request)).await
+        run_handler(self.lease.lease_time_to_live(&self.caller, request)).await
     }
 
     async fn leases(&self) -> Result<pb::LeaseLeasesResponse> {
-        run_handler(self.lease.lease_leases(pb::LeaseLeasesRequest {})).await
+        run_handler(
+            self.lease
+                .lease_leases(&self.caller, pb::LeaseLeasesRequest {}),
+        )
+        .await
     }
 
     async fn watch(&self, request: pb::WatchCreateRequest) -> Result<Watcher> {
@@ -127,7 +146,11 @@ impl Kv for EmbeddedKv {
         // request never precedes it.
         let first = stream::iter([Ok(watch_request(RequestUnion::CreateRequest(create)))]);
         let received = ReceiverStream::new(received).map(Ok);
-        let mut stream = ServerWatchStream::new(self.server.clone(), first.chain(received).boxed());
+        let mut stream = ServerWatchStream::new(
+            self.server.clone(),
+            self.caller.clone(),
+            first.chain(received).boxed(),
+        );
         let created = abort_on_panic(next_response(&mut stream)).await?;
         if created.canceled {
             return Err(cancel_error(&created));

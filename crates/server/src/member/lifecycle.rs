@@ -99,7 +99,7 @@ impl Member {
         let (reason_sender, reason) = watch::channel(None);
         background.push(server.spawn("watch-node", watch_node(server.clone(), reason_sender)));
         background.extend(listeners::serve_peers(&server, transport, &mut listeners));
-        let client_tasks = listeners::serve_clients(&server, &kv, listeners, client_runtime);
+        let client_tasks = listeners::serve_clients(&server, listeners, client_runtime);
         Self {
             server,
             kv,

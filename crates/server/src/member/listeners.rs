@@ -2,7 +2,6 @@
 
 use std::{io, net::SocketAddr, sync::Arc};
 
-use catena_client::Kv;
 use catena_raft::transport::Transport;
 use catena_runtime::{Runtime, Task};
 use catena_text::MemberUrl;
@@ -91,12 +90,11 @@ pub(super) fn serve_peers(
 
 pub(super) fn serve_clients(
     server: &Arc<Server>,
-    kv: &Arc<dyn Kv>,
     listeners: Listeners,
     client_runtime: &Runtime,
 ) -> Vec<Task> {
     let is_http_separate = !listeners.http_only.is_empty();
-    let services = Services::new(server, kv);
+    let services = Services::new(server);
     let client = PortHandlers {
         http: if is_http_separate {
             axum::Router::new()

@@ -27,6 +27,7 @@ mod lifecycle;
 mod listeners;
 mod publish;
 
+pub(crate) use self::embedded_kv::EmbeddedKv;
 pub use self::{
     core::MemberCore,
     error::{StartError, StopReason},

@@ -23,6 +23,7 @@ pub(super) struct StateMetrics {
     db_in_use: IntGauge,
     current_revision: IntGauge,
     compact_revision: IntGauge,
+    auth_revision: IntGauge,
     cluster_version: IntGaugeVec,
     alarms: IntGaugeVec,
     known_peers: IntGaugeVec,
@@ -71,6 +72,10 @@ impl StateMetrics {
             compact_revision: r.gauge(
                 "etcd_debugging_mvcc_compact_revision",
                 "The revision of the last compaction in store.",
+            )?,
+            auth_revision: r.gauge(
+                "etcd_debugging_auth_revision",
+                "The current revision of auth store.",
             )?,
             cluster_version: r.gauges(
                 "etcd_cluster_version",
@@ -132,6 +137,9 @@ impl Server {
         state.db_in_use.set(sizes.in_use as i64);
         state.current_revision.set(self.reader.revision());
         state.compact_revision.set(self.reader.compacted());
+        state
+            .auth_revision
+            .set(self.reader.auth().revision() as i64);
         if let Some(version) = self.reader.cluster_version() {
             state.set_cluster_version(minor(&version));
         }

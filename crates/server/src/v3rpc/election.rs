@@ -11,19 +11,16 @@ use catena_api::{
         election_server::Election,
     },
 };
-use catena_client::{Kv, election};
+use catena_client::election;
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use tonic::{Request, Response, Status};
 
-use super::lock::{to_unknown_status, until_stopped};
+use super::lock::{store_of_caller, to_unknown_status, until_stopped};
 use crate::server::Server;
 
 /// Handlers of the service.
 #[derive(Clone)]
-pub(crate) struct ElectionService {
-    pub(crate) server: Arc<Server>,
-    pub(crate) kv: Arc<dyn Kv>,
-}
+pub(crate) struct ElectionService(pub(crate) Arc<Server>);
 
 #[tonic::async_trait]
 impl Election for ElectionService {
@@ -31,9 +28,10 @@ impl Election for ElectionService {
         &self,
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
+        let kv = store_of_caller(&self.0, &request);
         let CampaignRequest { name, lease, value } = request.into_inner();
-        let won = election::campaign(&self.kv, &name, lease, value);
-        let response = until_stopped(&self.server, won).await?;
+        let won = election::campaign(&kv, &name, lease, value);
+        let response = until_stopped(&self.0, won).await?;
         Ok(Response::new(response))
     }
 
@@ -41,9 +39,10 @@ impl Election for ElectionService {
         &self,
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
+        let kv = store_of_caller(&self.0, &request);
         let ProclaimRequest { leader, value } = request.into_inner();
         let leader = required(leader)?;
-        let proclaimed = election::proclaim(self.kv.as_ref(), &leader, value).await;
+        let proclaimed = election::proclaim(kv.as_ref(), &leader, value).await;
         Ok(Response::new(ProclaimResponse {
             header: Some(proclaimed.map_err(to_unknown_status)?),
         }))
@@ -53,8 +52,9 @@ impl Election for ElectionService {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
+        let kv = store_of_caller(&self.0, &request);
         let name = request.into_inner().name;
-        let response = election::leader(self.kv.as_ref(), &name).await;
+        let response = election::leader(kv.as_ref(), &name).await;
         response.map(Response::new).map_err(to_unknown_status)
     }
 
@@ -64,8 +64,9 @@ impl Election for ElectionService {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let observer = election::observe(self.kv.clone(), &request.into_inner().name);
-        let start = Some((self.server.clone(), observer));
+        let kv = store_of_caller(&self.0, &request);
+        let observer = election::observe(kv, &request.into_inner().name);
+        let start = Some((self.0.clone(), observer));
         let stream = stream::unfold(start, |state| async move {
             let (server, mut observer) = state?;
             match until_stopped(&server, observer.next()).await {
@@ -80,8 +81,9 @@ impl Election for ElectionService {
         &self,
         request: Request<ResignRequest>,
     ) -> Result<Response<ResignResponse>, Status> {
+        let kv = store_of_caller(&self.0, &request);
         let leader = required(request.into_inner().leader)?;
-        let resigned = election::resign(self.kv.as_ref(), &leader).await;
+        let resigned = election::resign(kv.as_ref(), &leader).await;
         Ok(Response::new(ResignResponse {
             header: Some(resigned.map_err(to_unknown_status)?),
         }))

@@ -4,7 +4,7 @@ use std::{collections::HashMap, pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use catena_api::{errors, etcd::etcdserverpb as pb};
-use catena_store::{LeaseView, Request as StoreRequest, Response as StoreResponse};
+use catena_store::{LeaseView, Operation, Request as StoreRequest, Response as StoreResponse};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
@@ -14,7 +14,7 @@ use super::grpc::{
     request::{self, MessageStream},
     response::{self, ResponseBody},
 };
-use crate::{server::Server, write::unexpected_response};
+use crate::{auth::Caller, server::Server, write::unexpected_response};
 
 /// The longest allowed TTL, in seconds.
 const TTL_SECS_MAX: i64 = 9_000_000_000;
@@ -30,24 +30,26 @@ impl LeaseService {
     /// Handles a call of this service.
     pub(super) async fn call(
         &self,
+        caller: &Caller,
         method: &str,
         body: MeteredRequest,
     ) -> Result<ResponseBody, Status> {
         match method {
-            "LeaseGrant" => {
-                ResponseBody::message(self.lease_grant(request::read_message(body).await?).await?)
-            }
-            "LeaseRevoke" => ResponseBody::message(
-                self.lease_revoke(request::read_message(body).await?)
+            "LeaseGrant" => ResponseBody::message(
+                self.lease_grant(caller, request::read_message(body).await?)
                     .await?,
             ),
-            "LeaseKeepAlive" => Ok(self.lease_keep_alive(body)),
+            "LeaseRevoke" => ResponseBody::message(
+                self.lease_revoke(caller, request::read_message(body).await?)
+                    .await?,
+            ),
+            "LeaseKeepAlive" => Ok(self.lease_keep_alive(caller, body)),
             "LeaseTimeToLive" => ResponseBody::message(
-                self.lease_time_to_live(request::read_message(body).await?)
+                self.lease_time_to_live(caller, request::read_message(body).await?)
                     .await?,
             ),
             "LeaseLeases" => ResponseBody::message(
-                self.lease_leases(request::read_message(body).await?)
+                self.lease_leases(caller, request::read_message(body).await?)
                     .await?,
             ),
             method => Err(Status::unimplemented(format!("unknown method {method}"))),
@@ -56,10 +58,15 @@ impl LeaseService {
 
     pub(crate) async fn lease_grant(
         &self,
+        caller: &Caller,
         request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Status> {
         let request = self.0.with_defaults(request);
-        match self.0.write(StoreRequest::LeaseGrant(request)).await? {
+        match self
+            .0
+            .write(caller, StoreRequest::LeaseGrant(request))
+            .await?
+        {
             (StoreResponse::LeaseGrant(mut response), header) => {
                 response.header = Some(header);
                 Ok(response)
@@ -70,9 +77,14 @@ impl LeaseService {
 
     pub(crate) async fn lease_revoke(
         &self,
+        caller: &Caller,
         request: pb::LeaseRevokeRequest,
     ) -> Result<pb::LeaseRevokeResponse, Status> {
-        match self.0.write(StoreRequest::LeaseRevoke(request)).await? {
+        match self
+            .0
+            .write(caller, StoreRequest::LeaseRevoke(request))
+            .await?
+        {
             (StoreResponse::LeaseRevoke(mut response), header) => {
                 response.header = Some(header);
                 Ok(response)
@@ -82,11 +94,13 @@ impl LeaseService {
     }
 
     /// Renews leases for as long as the client sends requests.
-    fn lease_keep_alive(&self, requests: MeteredRequest) -> ResponseBody {
+    fn lease_keep_alive(&self, caller: &Caller, requests: MeteredRequest) -> ResponseBody {
         let keep_alives = KeepAliveStream {
             stopping: Box::pin(self.0.stopping.clone().cancelled_owned()),
             server: self.0.clone(),
+            caller: caller.clone(),
             requests: MessageStream::new(requests),
+            refusal: None,
             ended: false,
         };
         let responses = stream::unfold(keep_alives, |mut keep_alives| async move {
@@ -98,9 +112,11 @@ impl LeaseService {
 
     pub(crate) async fn lease_time_to_live(
         &self,
+        caller: &Caller,
         request: pb::LeaseTimeToLiveRequest,
     ) -> Result<pb::LeaseTimeToLiveResponse, Status> {
         let Self(server) = self;
+        server.authorize(caller, Operation::Inspect).await?;
         let remaining = server.lease_remaining_secs(request.id).await?;
         let mut response = pb::LeaseTimeToLiveResponse {
             id: request.id,
@@ -113,6 +129,8 @@ impl LeaseService {
                 response.ttl = remaining;
                 response.granted_ttl = lease.ttl_secs;
                 if request.keys {
+                    let operation = Operation::ListLeaseKeys(&lease.keys);
+                    server.authorize(caller, operation).await?;
                     response.keys = lease.keys;
                 }
             }
@@ -123,9 +141,11 @@ impl LeaseService {
 
     pub(crate) async fn lease_leases(
         &self,
+        caller: &Caller,
         _request: pb::LeaseLeasesRequest,
     ) -> Result<pb::LeaseLeasesResponse, Status> {
         let Self(server) = self;
+        server.authorize(caller, Operation::ListLeases).await?;
         let mut leases = server.reader.leases();
         // The lessor only determines the order: it learns of grants and revocations after their
         // clients were answered. A lease that it does not know yet was just granted.
@@ -166,7 +186,10 @@ impl Server {
 /// A stream of renewals. It has no task of its own: the connection polls it when it can send.
 struct KeepAliveStream {
     server: Arc<Server>,
+    caller: Caller,
     requests: MessageStream<pb::LeaseKeepAliveRequest>,
+    /// Ends the stream after the responses to the renewals before the refused one.
+    refusal: Option<Status>,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     ended: bool,
 }
@@ -177,8 +200,17 @@ impl KeepAliveStream {
         if self.ended {
             return None;
         }
+        if let Some(refusal) = self.refusal.take() {
+            self.ended = true;
+            return Some(Err(refusal));
+        }
         let responses = {
-            let renewed = renew_received(&self.server, &mut self.requests);
+            let renewed = renew_received(
+                &self.server,
+                &self.caller,
+                &mut self.requests,
+                &mut self.refusal,
+            );
             tokio::select! {
                 biased;
                 renewed = renewed => renewed,
@@ -194,12 +226,22 @@ impl KeepAliveStream {
 /// closed its side of the stream.
 async fn renew_received(
     server: &Server,
+    caller: &Caller,
     requests: &mut MessageStream<pb::LeaseKeepAliveRequest>,
+    refusal: &mut Option<Status>,
 ) -> Result<Option<Bytes>, Status> {
     let mut ids = Vec::new();
     let mut request = requests.next().await;
     while let Some(next) = request {
-        ids.push(next?.id);
+        let id = next?.id;
+        match server.authorize(caller, Operation::RenewLease(id)).await {
+            Ok(_) => ids.push(id),
+            Err(refused) if ids.is_empty() => return Err(refused),
+            Err(refused) => {
+                *refusal = Some(refused);
+                break;
+            }
+        }
         if ids.len() == RENEWAL_BATCH_MAX {
             break;
         }

@@ -1,4 +1,5 @@
-//! Service `v3lockpb.Lock`, implemented with `catena_client::mutex` on this member's own store.
+//! Service `v3lockpb.Lock`, implemented with `catena_client::mutex` on this member's own store,
+//! with the rights of the caller.
 //!
 //! In etcd, these handlers use an internal client, whose errors lose their gRPC code: all have the
 //! code `Unknown` with the original text. Clients rely on that.
@@ -10,23 +11,22 @@ use catena_api::{
     etcd::lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock},
 };
 use catena_client::{Error, Kv, mutex};
+use catena_store::Identity;
 use tonic::{Request, Response, Status};
 
-use crate::server::Server;
+use crate::{auth::Caller, member::EmbeddedKv, server::Server};
 
 /// Handlers of the service.
 #[derive(Clone)]
-pub(crate) struct LockService {
-    pub(crate) server: Arc<Server>,
-    pub(crate) kv: Arc<dyn Kv>,
-}
+pub(crate) struct LockService(pub(crate) Arc<Server>);
 
 #[tonic::async_trait]
 impl Lock for LockService {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
+        let kv = store_of_caller(&self.0, &request);
         let LockRequest { name, lease } = request.into_inner();
-        let locked = mutex::lock(&self.kv, &name, lease);
-        let response = until_stopped(&self.server, locked).await?;
+        let locked = mutex::lock(&kv, &name, lease);
+        let response = until_stopped(&self.0, locked).await?;
         Ok(Response::new(response))
     }
 
@@ -34,14 +34,29 @@ impl Lock for LockService {
         &self,
         request: Request<UnlockRequest>,
     ) -> Result<Response<UnlockResponse>, Status> {
+        let kv = store_of_caller(&self.0, &request);
         let key = request.into_inner().key;
-        let header = mutex::unlock(self.kv.as_ref(), key)
+        let header = mutex::unlock(kv.as_ref(), key)
             .await
             .map_err(to_unknown_status)?;
         Ok(Response::new(UnlockResponse {
             header: Some(header),
         }))
     }
+}
+
+/// Access to the store with the rights of the request's caller. A token is verified once, since it
+/// may expire or become outdated while the call waits.
+pub(super) fn store_of_caller<T>(server: &Arc<Server>, request: &Request<T>) -> Arc<dyn Kv> {
+    let caller = Caller::of(request);
+    let caller = match server.identify(&caller) {
+        Ok(Identity::Anonymous) | Err(_) => caller,
+        Ok(Identity::Signed(login)) if login.auth_revision < server.reader.auth().revision() => {
+            caller
+        }
+        Ok(identity) => Caller::Verified(identity.for_open_stream()),
+    };
+    Arc::new(EmbeddedKv::for_caller(server.clone(), caller))
 }
 
 /// Converts an error to what etcd's clients expect.

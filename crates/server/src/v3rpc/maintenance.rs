@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use crate::{
     CLUSTER_VERSION, ETCD_VERSION,
+    auth::Caller,
     error::{engine_error_status, to_status},
     server::Server,
     v3rpc::snapshot,
@@ -34,13 +35,14 @@ impl Maintenance for MaintenanceService {
         request: Request<pb::AlarmRequest>,
     ) -> Result<Response<pb::AlarmResponse>, Status> {
         let Self(server) = self;
+        let caller = Caller::of(&request);
         let request = request.into_inner();
         if request.action == i32::from(AlarmAction::Get) {
             // An alarm that was just set on another member must be listed, as in etcd.
             server.ensure_linearizable().await?;
             return Ok(Response::new(server.alarms(request.alarm)));
         }
-        match server.write(StoreRequest::Alarm(request)).await? {
+        match server.write(&caller, StoreRequest::Alarm(request)).await? {
             (StoreResponse::Alarm(mut response), header) => {
                 response.header = Some(header);
                 Ok(Response::new(response))

@@ -6,7 +6,7 @@
 //! A call passes through these steps; there is no router:
 //!
 //! ```text
-//! path ─► rpc_table::find_index ─► interceptor (checks, metrics, limits) ─► handler ─► ResponseBody
+//! path ─► rpc_table::find_index ─► interceptor (checks, metrics, limits) ─► access ─► handler ─► ResponseBody
 //! ```
 //!
 //! KV, Watch and Lease, which are called most, are implemented directly on HTTP/2 (see [`grpc`]).
@@ -24,5 +24,6 @@ pub(crate) mod maintenance;
 mod services;
 mod snapshot;
 pub(crate) mod watch;
+mod watch_access;
 
 pub(crate) use self::services::Services;

@@ -11,7 +11,6 @@ use catena_api::etcd::{
     health::health_server::HealthServer,
     lockpb::lock_server::LockServer,
 };
-use catena_client::Kv;
 use catena_runtime::BoxFuture;
 use futures_util::FutureExt;
 use http::{HeaderMap, Request, Response};
@@ -25,7 +24,7 @@ use super::{
         compression,
         interceptor::{self, Call, MeteredRequest, MeteredResponse, WritePermit},
         response::{ResponseBody, respond},
-        rpc_table::{self, RPCS, Service},
+        rpc_table::{self, Access, RPCS, Service},
     },
     health::HealthService,
     kv::KvService,
@@ -34,7 +33,7 @@ use super::{
     maintenance::MaintenanceService,
     watch::WatchBody,
 };
-use crate::{connection::Incoming, server::Server};
+use crate::{auth::Caller, connection::Incoming, server::Server};
 
 /// All gRPC services of a member.
 #[derive(Clone)]
@@ -59,26 +58,17 @@ macro_rules! unlimited {
 }
 
 impl Services {
-    /// Creates the services of `server`. Lock and election use `kv`, the in-process access to the
-    /// same member.
-    pub(crate) fn new(server: &Arc<Server>, kv: &Arc<dyn Kv>) -> Self {
+    /// Creates the services of `server`.
+    pub(crate) fn new(server: &Arc<Server>) -> Self {
         let shared = || server.clone();
-        let lock = LockService {
-            server: shared(),
-            kv: kv.clone(),
-        };
-        let election = ElectionService {
-            server: shared(),
-            kv: kv.clone(),
-        };
         Self {
             kv: KvService(shared()),
             lease: LeaseService(shared()),
             cluster: unlimited!(ClusterServer, ClusterService(shared())),
             maintenance: unlimited!(MaintenanceServer, MaintenanceService(shared())),
             auth: unlimited!(AuthServer, AuthService(shared())),
-            lock: unlimited!(LockServer, lock),
-            election: unlimited!(ElectionServer, election),
+            lock: unlimited!(LockServer, LockService(shared())),
+            election: unlimited!(ElectionServer, ElectionService(shared())),
             health: unlimited!(HealthServer, HealthService(shared())),
             server: shared(),
         }
@@ -100,19 +90,20 @@ impl Services {
             };
             let rpc = &RPCS[index];
             let call = Call::start(self.server.clone(), index, request.headers());
-            let response = match self.admit(&call, request.headers()).await {
+            let caller = Caller::new(request.headers(), request.extensions());
+            let response = match self.admit(&call, &caller, request.headers()).await {
                 Ok(_write_permit) => match rpc.service {
                     Service::Kv => {
                         let body = call.meter_request(request.into_body());
-                        respond(self.kv.call(rpc.method, body).await)
+                        respond(self.kv.call(&caller, rpc.method, body).await)
                     }
                     Service::Lease => {
                         let body = call.meter_request(request.into_body());
-                        respond(Box::pin(self.lease.call(rpc.method, body)).await)
+                        respond(Box::pin(self.lease.call(&caller, rpc.method, body)).await)
                     }
                     Service::Watch => {
                         let body = call.meter_request(request.into_body());
-                        let watch = WatchBody::new(&self.server, body);
+                        let watch = WatchBody::new(&self.server, caller, body);
                         respond(Ok(ResponseBody::Watch(Box::new(watch))))
                     }
                     Service::Cluster => call_tonic(&self.cluster, &call, request).await,
@@ -135,9 +126,13 @@ impl Services {
     async fn admit(
         &self,
         call: &Call,
+        caller: &Caller,
         headers: &HeaderMap,
     ) -> Result<Option<WritePermit<'_>>, Status> {
         call.check(headers)?;
+        if let Access::Needs(operation) = call.rpc().access {
+            Box::pin(self.server.authorize(caller, operation)).await?;
+        }
         interceptor::acquire_write_permit(&self.server, call.rpc()).await
     }
 }

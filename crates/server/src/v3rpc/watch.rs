@@ -26,7 +26,7 @@ use catena_api::{
     etcd::etcdserverpb::{self as pb, watch_request::RequestUnion},
 };
 use catena_runtime::BoxFuture;
-use catena_store::WatchStream;
+use catena_store::{AuthVersion, WatchStream};
 use futures_util::{StreamExt, stream::BoxStream};
 use hyper::body::{Body, Frame};
 use prost::Message;
@@ -34,8 +34,11 @@ use tokio::task::coop;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 
-use super::grpc::{interceptor::MeteredRequest, request::MessageStream, response};
-use crate::{error::engine_error_status, metrics::GaugeGuard, server::Server};
+use super::{
+    grpc::{interceptor::MeteredRequest, request::MessageStream, response},
+    watch_access::{self, CheckedRequest, WatchOwner},
+};
+use crate::{auth::Caller, error::engine_error_status, metrics::GaugeGuard, server::Server};
 
 /// Bytes of events that are read at a time. Enough to fill the flow control window of a connection,
 /// but little enough to be held in memory for each client that does not read.
@@ -53,10 +56,12 @@ pub(crate) struct WatchBody(ServerWatchStream);
 
 impl WatchBody {
     /// Opens a watch stream that is controlled by `requests`.
-    pub(super) fn new(server: &Arc<Server>, requests: MeteredRequest) -> Self {
+    pub(super) fn new(server: &Arc<Server>, caller: Caller, requests: MeteredRequest) -> Self {
+        let requests = MessageStream::new(requests).map(|request| request.map_err(canceled_status));
         Self(ServerWatchStream::new(
             server.clone(),
-            MessageStream::new(requests).boxed(),
+            caller,
+            requests.boxed(),
         ))
     }
 }
@@ -129,6 +134,8 @@ pub(crate) struct ServerWatchStream {
     watches: WatchStream,
     /// Responses that have not been sent yet.
     pending: VecDeque<pb::WatchResponse>,
+    /// The version of the permissions that all watches were checked against.
+    auth_version: AuthVersion,
     control: Box<ControlInputs>,
     /// Whether [`ControlInputs`] must be polled.
     is_control_ready: bool,
@@ -141,7 +148,9 @@ struct ControlInputs {
     waker: Waker,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Requests of the client; `None` after the last one.
-    requests: Option<BoxStream<'static, Result<pb::WatchRequest, Status>>>,
+    requests: Option<BoxStream<'static, Result<CheckedRequest, Status>>>,
+    owner: WatchOwner,
+    auth_changed: BoxFuture<'static, ()>,
     progress_timer: BoxFuture<'static, ()>,
     progress_interval: Duration,
     /// Counts this stream in the metrics.
@@ -152,14 +161,17 @@ struct ControlInputs {
 /// An event of [`ControlInputs`].
 enum ControlEvent {
     Stop,
-    Request(Option<Result<pb::WatchRequest, Status>>),
+    AuthChanged,
+    Request(Option<Result<CheckedRequest, Status>>),
     Tick,
 }
 
 impl ControlInputs {
     fn new(
-        server: &Server,
+        server: &Arc<Server>,
         waker: Waker,
+        caller: Caller,
+        auth_version: AuthVersion,
         requests: BoxStream<'static, Result<pb::WatchRequest, Status>>,
     ) -> Self {
         let interval = server
@@ -175,7 +187,13 @@ impl ControlInputs {
         Self {
             waker,
             stopping: Box::pin(server.stopping.clone().cancelled_owned()),
-            requests: Some(requests),
+            requests: Some(watch_access::check_requests(
+                server.clone(),
+                caller.clone(),
+                requests,
+            )),
+            owner: WatchOwner::new(caller),
+            auth_changed: Box::pin(server.reader.auth_changed(auth_version)),
             progress_timer: server.runtime.clock.sleep(progress_interval),
             progress_interval,
             _streams: streams,
@@ -188,6 +206,9 @@ impl ControlInputs {
         let cx = &mut Context::from_waker(&self.waker);
         if self.stopping.as_mut().poll(cx).is_ready() {
             return Poll::Ready(ControlEvent::Stop);
+        }
+        if self.auth_changed.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(ControlEvent::AuthChanged);
         }
         if let Some(requests) = &mut self.requests
             && let Poll::Ready(request) = requests.poll_next_unpin(cx)
@@ -204,11 +225,15 @@ impl ControlInputs {
 impl ServerWatchStream {
     pub(crate) fn new(
         server: Arc<Server>,
+        caller: Caller,
         requests: BoxStream<'static, Result<pb::WatchRequest, Status>>,
     ) -> Self {
         let watches = server.reader.watch();
+        let auth_version = server.reader.auth_version();
+        let control = ControlInputs::new(&server, watches.waker(), caller, auth_version, requests);
         Self {
-            control: Box::new(ControlInputs::new(&server, watches.waker(), requests)),
+            control: Box::new(control),
+            auth_version,
             watches,
             pending: VecDeque::new(),
             is_control_ready: true,
@@ -262,8 +287,9 @@ impl ServerWatchStream {
     fn handle_control(&mut self, event: ControlEvent) -> Result<(), Status> {
         match event {
             ControlEvent::Stop => return Err(errors::STOPPED.into()),
+            ControlEvent::AuthChanged => drop(self.cancel_forbidden()),
             ControlEvent::Request(Some(request)) => {
-                self.handle_request(request.map_err(canceled_status)?);
+                self.handle_request(request?);
                 self.control.watchers.set(self.watches.len() as i64);
             }
             // The client has closed its side. Its watches continue.
@@ -280,7 +306,15 @@ impl ServerWatchStream {
         Ok(())
     }
 
-    fn handle_request(&mut self, request: pb::WatchRequest) {
+    fn handle_request(&mut self, (request, permit): CheckedRequest) {
+        match permit {
+            Some(Ok(identity)) => self.control.owner.set_identity(identity),
+            Some(Err(refusal)) => {
+                let response = self.watches.refuse(watch_access::cancel_reason(&refusal));
+                return self.push(response);
+            }
+            None => {}
+        }
         let response = match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => Some(self.watches.create(&create)),
             Some(RequestUnion::CancelRequest(cancel)) => self.watches.cancel(cancel.watch_id),
@@ -300,12 +334,36 @@ impl ServerWatchStream {
     fn poll_watches(&mut self) -> Result<(), Status> {
         let limit = self.server.config.receive_bytes_max();
         let deliveries = self.watches.poll(POLL_BYTES_MAX);
-        for delivery in deliveries.map_err(|fatal| engine_error_status(&fatal))? {
+        let mut deliveries = deliveries.map_err(|fatal| engine_error_status(&fatal))?;
+        // The events may be newer than a change of permissions whose notification is still to come.
+        if self.server.reader.auth_version() != self.auth_version {
+            let canceled = self.cancel_forbidden();
+            deliveries.retain(|delivery| canceled.binary_search(&delivery.watch_id).is_err());
+        }
+        for delivery in deliveries {
             for response in delivery.into_responses(limit) {
                 self.push(response);
             }
         }
         Ok(())
+    }
+
+    /// Cancels the watches that the client may no longer read. Returns their ids in ascending order.
+    #[cold]
+    fn cancel_forbidden(&mut self) -> Vec<i64> {
+        let (responses, version) = self
+            .control
+            .owner
+            .cancel_forbidden(&self.server, &mut self.watches);
+        self.auth_version = version;
+        self.control.auth_changed = Box::pin(self.server.reader.auth_changed(version));
+        self.is_control_ready = true;
+        self.control.watchers.set(self.watches.len() as i64);
+        let canceled = responses.iter().map(|response| response.watch_id).collect();
+        for response in responses {
+            self.push(response);
+        }
+        canceled
     }
 
     fn push(&mut self, mut response: pb::WatchResponse) {

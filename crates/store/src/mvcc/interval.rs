@@ -35,6 +35,15 @@ impl Interval {
         }
     }
 
+    /// The end in the form of a request.
+    pub(crate) fn range_end(&self) -> Bytes {
+        match &self.end {
+            IntervalEnd::Single => Bytes::new(),
+            IntervalEnd::Before(end) => end.clone(),
+            IntervalEnd::Unbounded => Bytes::from_static(b"\0"),
+        }
+    }
+
     /// Whether the interval contains no key.
     pub(crate) fn is_empty(&self) -> bool {
         matches!(&self.end, IntervalEnd::Before(end) if *end <= self.start)

@@ -5,7 +5,7 @@ use catena_api::etcd::etcdserverpb as pb;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::{codec, error::Error};
+use crate::{AuthChange, Identity, codec, error::Error};
 
 /// Position of an entry in the log.
 #[derive(
@@ -19,21 +19,11 @@ pub struct Position {
     pub index: u64,
 }
 
-/// The authenticated user of a request, as in etcd's `AuthInfo`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuthInfo {
-    /// User name.
-    pub user: String,
-    /// Revision of the auth store when the request was admitted.
-    pub auth_revision: u64,
-}
-
 /// A command: a change of the replicated state.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Command {
-    /// The user. Absent if authentication is disabled, and in commands that members propose
-    /// themselves.
-    pub auth: Option<AuthInfo>,
+    /// The sender. The command is refused unless the sender may make the change when it is applied.
+    pub identity: Identity,
     /// The change to make.
     pub request: Request,
 }
@@ -62,6 +52,8 @@ pub enum Request {
     Member(MemberChange),
     /// Sets the cluster version, such as `3.7.0`.
     ClusterVersion(String),
+    /// Changes users, roles or tokens. Version 0.1.0 cannot decode it.
+    Auth(AuthChange),
 }
 
 /// The remaining time of a lease. 0 seconds clears an earlier checkpoint.
@@ -164,7 +156,7 @@ pub struct Outcome {
 /// The encoding in the log and between members: bincode, with protobuf messages as byte strings.
 #[derive(Serialize, Deserialize)]
 struct EncodedCommand {
-    auth: Option<AuthInfo>,
+    identity: Identity,
     request: EncodedRequest,
 }
 
@@ -180,17 +172,21 @@ enum EncodedRequest {
     Alarm(Bytes),
     Member(MemberChange),
     ClusterVersion(String),
+    Auth(AuthChange),
 }
 
 /// Bytes of an encoded command beside its message, without a user: format version, variant and
 /// length.
 const ENCODING_OVERHEAD_BYTES: usize = 16;
 
+/// Bytes of an encoded user beside its name: the length of the name and the auth revision.
+const USER_OVERHEAD_BYTES: usize = 12;
+
 impl Command {
-    /// A command without an authenticated user.
+    /// A command of an anonymous sender.
     pub fn new(request: Request) -> Self {
         Self {
-            auth: None,
+            identity: Identity::Anonymous,
             request,
         }
     }
@@ -208,6 +204,7 @@ impl Command {
             | Request::LeaseCheckpoint(_)
             | Request::Alarm(_)
             | Request::Member(_)
+            | Request::Auth(_)
             | Request::ClusterVersion(_) => false,
         }
     }
@@ -226,6 +223,7 @@ impl Command {
             Request::Alarm(m) => EncodedRequest::Alarm(bytes(m.encode_to_vec())),
             Request::Member(change) => EncodedRequest::Member(change.clone()),
             Request::ClusterVersion(version) => EncodedRequest::ClusterVersion(version.clone()),
+            Request::Auth(change) => EncodedRequest::Auth(change.clone()),
         };
         let message_bytes = match &request {
             EncodedRequest::Put(m) | EncodedRequest::DeleteRange(m) | EncodedRequest::Txn(m) => {
@@ -234,15 +232,22 @@ impl Command {
             _ => 0,
         };
         let encoded = EncodedCommand {
-            auth: self.auth.clone(),
+            identity: self.identity.clone(),
             request,
         };
-        codec::encode_with_capacity(&encoded, message_bytes + ENCODING_OVERHEAD_BYTES)
+        let user_bytes = self
+            .identity
+            .user()
+            .map_or(0, |user| user.len() + USER_OVERHEAD_BYTES);
+        codec::encode_with_capacity(
+            &encoded,
+            message_bytes + user_bytes + ENCODING_OVERHEAD_BYTES,
+        )
     }
 
     /// Decodes a command from the log.
     pub fn decode(encoded: &Bytes) -> Result<Self, codec::DecodeError> {
-        let EncodedCommand { auth, request } = codec::decode(encoded)?;
+        let EncodedCommand { identity, request } = codec::decode(encoded)?;
         let request = match request {
             EncodedRequest::Put(m) => Request::Put(pb::PutRequest::decode(m)?),
             EncodedRequest::DeleteRange(m) => {
@@ -258,8 +263,9 @@ impl Command {
             EncodedRequest::Alarm(m) => Request::Alarm(pb::AlarmRequest::decode(m)?),
             EncodedRequest::Member(change) => Request::Member(change),
             EncodedRequest::ClusterVersion(version) => Request::ClusterVersion(version),
+            EncodedRequest::Auth(change) => Request::Auth(change),
         };
-        Ok(Self { auth, request })
+        Ok(Self { identity, request })
     }
 }
 
@@ -367,6 +373,106 @@ mod tests {
             assert_eq!(command.encode(), bytes, "{command:?}");
             let decoded = Command::decode(&Bytes::from_static(bytes)).unwrap();
             assert_eq!(decoded, command);
+        }
+    }
+
+    /// Every later version has to read these in logs.
+    #[test]
+    fn identities_and_changes_of_users_have_fixed_bytes() {
+        use AuthChange::*;
+        let login = || crate::AuthInfo {
+            user: "u".into(),
+            auth_revision: 7,
+        };
+        let identities: [(Identity, &[u8]); 4] = [
+            (Identity::Signed(login()), b"\x01\x01u\x07"),
+            (Identity::Session(login()), b"\x02\x01u\x07"),
+            (Identity::Certificate("u".into()), b"\x03\x01u"),
+            (Identity::Member, b"\x04"),
+        ];
+        for (identity, bytes) in identities {
+            let command = Command {
+                identity,
+                request: Request::Put(Default::default()),
+            };
+            assert_eq!(command.encode(), [b"\x01", bytes, b"\0\0"].concat());
+            assert_eq!(Command::decode(&command.encode()).unwrap(), command);
+        }
+        let (user, role) = (|| "u".to_owned(), || "r".to_owned());
+        let (key, end, hash) = (|| "a".into(), || "b".into(), || "h".into());
+        let id = crate::TokenId {
+            expires_at: 9,
+            digest: [8; 32],
+        };
+        let token = [&b"\x02\x09"[..], &[8; 32], b"\x01u\x07\x06"].concat();
+        let changes: [(AuthChange, &[u8]); 12] = [
+            (Enable, b"\0"),
+            (Disable, b"\x01"),
+            (
+                IssueToken {
+                    id,
+                    login: login(),
+                    now: 6,
+                },
+                &token,
+            ),
+            (
+                AddUser {
+                    user: user(),
+                    password_hash: Some(hash()),
+                },
+                b"\x03\x01u\x01\x01h",
+            ),
+            (DeleteUser { user: user() }, b"\x04\x01u"),
+            (
+                ChangePassword {
+                    user: user(),
+                    password_hash: hash(),
+                },
+                b"\x05\x01u\x01h",
+            ),
+            (
+                GrantRole {
+                    user: user(),
+                    role: role(),
+                },
+                b"\x06\x01u\x01r",
+            ),
+            (
+                RevokeRole {
+                    user: user(),
+                    role: role(),
+                },
+                b"\x07\x01u\x01r",
+            ),
+            (AddRole { role: role() }, b"\x08\x01r"),
+            (DeleteRole { role: role() }, b"\x09\x01r"),
+            (
+                GrantPermission {
+                    role: role(),
+                    perm_type: 1,
+                    key: key(),
+                    range_end: end(),
+                },
+                b"\x0a\x01r\x02\x01a\x01b",
+            ),
+            (
+                RevokePermission {
+                    role: role(),
+                    key: key(),
+                    range_end: end(),
+                },
+                b"\x0b\x01r\x01a\x01b",
+            ),
+        ];
+        for (change, bytes) in changes {
+            let command = Command::new(Request::Auth(change));
+            assert_eq!(
+                command.encode(),
+                [b"\x01\0\x0a", bytes].concat(),
+                "{command:?}"
+            );
+            assert_eq!(Command::decode(&command.encode()).unwrap(), command);
         }
     }
 

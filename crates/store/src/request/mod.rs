@@ -5,5 +5,5 @@ mod command;
 pub mod quota;
 
 pub use command::{
-    AuthInfo, Command, LeaseCheckpoint, Member, MemberChange, Outcome, Position, Request, Response,
+    Command, LeaseCheckpoint, Member, MemberChange, Outcome, Position, Request, Response,
 };

@@ -23,6 +23,7 @@ pub fn cost(request: &Request) -> u64 {
         | Request::LeaseCheckpoint(_)
         | Request::Alarm(_)
         | Request::Member(_)
+        | Request::Auth(_)
         | Request::ClusterVersion(_) => 0,
     }
 }

@@ -7,9 +7,10 @@ use catena_api::etcd::etcdserverpb as pb;
 
 use super::{Store, meta_bucket};
 use crate::{
-    Error, LeaseChange, LeaseCheckpoint, MemberChange, ReadError, Request, Response,
+    AuthChange, Command, Error, LeaseChange, LeaseCheckpoint, MemberChange, Operation, ReadError,
+    Request, Response,
     alarm::{self, AlarmChange},
-    backend::Bucket,
+    backend::{Bucket, Change},
     lease, member,
     mvcc::{Compaction, KeyChange, RecordStore, WriteTxn},
     watch::EventBatch,
@@ -29,11 +30,15 @@ pub(super) struct Effects {
 impl Store {
     pub(super) fn execute(
         &mut self,
-        request: &Request,
+        Command { identity, request }: &Command,
         records: &RecordStore,
         effects: &mut Effects,
     ) -> Result<Response, ReadError> {
         self.metadata.alarms.check(request)?;
+        let operation = Operation::Command(request);
+        self.metadata
+            .authorize(identity, operation)
+            .map_err(Error::Auth)?;
         match request {
             Request::Put(put) => self.write(records, effects, |write_txn| {
                 write_txn.check_put(put)?;
@@ -54,6 +59,7 @@ impl Store {
             Request::Alarm(alarm) => Ok(self.alarm(alarm)),
             Request::Member(change) => Ok(self.change_member(change)?),
             Request::ClusterVersion(version) => Ok(self.set_cluster_version(version)),
+            Request::Auth(change) => Ok(self.change_auth(change)?),
         }
     }
 
@@ -218,6 +224,16 @@ impl Store {
             | MemberChange::Update { .. }
             | MemberChange::Promote { .. }
             | MemberChange::Publish { .. } => {}
+        }
+        Ok(Response::Done)
+    }
+
+    fn change_auth(&mut self, change: &AuthChange) -> Result<Response, Error> {
+        for change in Arc::make_mut(&mut self.metadata.auth).apply(change)? {
+            match change {
+                Change::Put(bucket, key, value) => self.pending.put(bucket, (key, value)),
+                Change::Delete(bucket, key) => self.pending.delete(bucket, key),
+            }
         }
         Ok(Response::Done)
     }

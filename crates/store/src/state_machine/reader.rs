@@ -6,8 +6,8 @@ use catena_api::etcd::etcdserverpb as pb;
 
 use super::{SharedState, Snapshot};
 use crate::{
-    Fatal, LeaseFeed, LeaseView, Member, Members, Position, ReadError, WatchMemoryUsage,
-    WatchStream,
+    AuthError, AuthState, AuthVersion, Fatal, Identity, LeaseFeed, LeaseView, Member, Members,
+    Operation, Position, ReadError, WatchMemoryUsage, WatchStream,
     backend::{Bucket, Sizes, View, Visit},
     mvcc::{self, RangeCursor},
 };
@@ -93,6 +93,50 @@ impl Reader {
     pub fn alarms(&self) -> Vec<pb::AlarmMember> {
         let state = self.shared.load();
         state.metadata.alarms.list(pb::AlarmType::None as i32)
+    }
+
+    /// The users, roles and tokens.
+    pub fn auth(&self) -> Arc<AuthState> {
+        self.shared.with_metadata(|metadata| metadata.auth.clone())
+    }
+
+    /// [`AuthState::is_enabled`], without cloning the state.
+    pub fn is_auth_enabled(&self) -> bool {
+        self.shared
+            .with_metadata(|metadata| metadata.auth.is_enabled())
+    }
+
+    /// [`AuthState::is_used`], without cloning the state.
+    pub fn is_auth_used(&self) -> bool {
+        self.shared
+            .with_metadata(|metadata| metadata.auth.is_used())
+    }
+
+    /// The version of the permissions.
+    pub fn auth_version(&self) -> AuthVersion {
+        self.shared
+            .with_metadata(|metadata| metadata.auth.version())
+    }
+
+    /// Completes when the permissions have a version above `known`.
+    pub fn auth_changed(&self, known: AuthVersion) -> impl Future<Output = ()> + Send + use<> {
+        let shared = self.shared.clone();
+        async move {
+            let mut version = shared.auth_version.subscribe();
+            // The sender lives as long as `shared`.
+            version.wait_for(|version| *version > known).await.ok();
+        }
+    }
+
+    /// Checks whether `identity` may do `operation`. A reader must check again after it has read,
+    /// because it may have read data that was written after the permission was revoked.
+    pub fn authorize(
+        &self,
+        identity: &Identity,
+        operation: Operation<'_>,
+    ) -> Result<(), AuthError> {
+        self.shared
+            .with_metadata(|metadata| metadata.authorize(identity, operation))
     }
 
     /// Executes a range request. Returns the response without header, and the revision that was

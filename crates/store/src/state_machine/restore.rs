@@ -8,7 +8,7 @@ use super::{
     state::Metadata,
 };
 use crate::{
-    Fatal, Members,
+    AuthState, Fatal, Members,
     alarm::Alarms,
     backend::{Bucket, View, Visit},
     lease::{Attachments, Leases},
@@ -74,12 +74,25 @@ pub(crate) fn restore_from(view: &dyn View) -> Result<InMemoryState, Fatal> {
             alarms: Arc::new(alarms),
             cluster_version: cluster_version
                 .map(|version| String::from_utf8_lossy(&version).into()),
+            auth: Arc::new(restore_auth(view)?),
         },
         attachments,
         unfinished_compaction: is_unfinished
             .then(|| Compaction::new(meta.scheduled_compaction, meta.finished_compaction, false)),
         finished_compaction: meta.finished_compaction,
     })
+}
+
+fn restore_auth(view: &dyn View) -> Result<AuthState, Fatal> {
+    let mut auth = AuthState::default();
+    for_each_pair(view, Bucket::Auth, |key, value| auth.restore(key, value))?;
+    for_each_pair(view, Bucket::AuthRoles, |key, value| {
+        auth.restore_role(key, value)
+    })?;
+    for_each_pair(view, Bucket::AuthUsers, |key, value| {
+        auth.restore_user(key, value)
+    })?;
+    Ok(auth)
 }
 
 /// Calls `read` for all pairs of a bucket until it fails.

@@ -20,7 +20,7 @@ use super::{
     state::{Metadata, State},
 };
 use crate::{
-    Fatal, LeaseChange, Position, lease,
+    AuthVersion, Fatal, LeaseChange, Position, lease,
     mvcc::{EngineView, Layer, RecordStore},
     watch::{EventBatch, Hub},
 };
@@ -39,6 +39,7 @@ pub(crate) struct SharedState {
     pub(crate) applied: watch::Sender<Option<u64>>,
     /// Revision of the last compaction whose deletions are durable.
     pub(crate) compacted: watch::Sender<i64>,
+    pub(crate) auth_version: watch::Sender<AuthVersion>,
     pub(crate) lease_changes: broadcast::Sender<LeaseChange>,
     hashes: Mutex<VecDeque<KvHash>>,
     /// Bytes of changes that are applied and not frozen.
@@ -76,6 +77,7 @@ impl SharedState {
             hub: Mutex::new(Hub::new(metadata.revision, options)),
             applied: watch::Sender::new(metadata.applied.map(|position| position.index)),
             compacted: watch::Sender::new(compacted),
+            auth_version: watch::Sender::new(metadata.auth.version()),
             lease_changes: lease::change_channel(),
             hashes: Mutex::default(),
             pending_bytes: AtomicUsize::new(0),
@@ -94,6 +96,11 @@ impl SharedState {
     /// Applied position of the newest state. Does not clone the state.
     pub(crate) fn position(&self) -> Option<Position> {
         self.state.load().metadata.applied
+    }
+
+    /// Calls `read` with the metadata of the newest state. Does not clone the state.
+    pub(crate) fn with_metadata<T>(&self, read: impl FnOnce(&Metadata) -> T) -> T {
+        read(&self.state.load().metadata)
     }
 
     pub(crate) fn hub(&self) -> MutexGuard<'_, Hub> {
@@ -177,6 +184,7 @@ impl SharedState {
         self.hashes.lock().clear();
         self.compacted.send_replace(compacted);
         self.notify_applied(metadata);
+        self.notify_auth_changed(metadata);
         self.publish_lease_change(LeaseChange::Rescan);
         old
     }
@@ -192,6 +200,10 @@ impl SharedState {
         let applied = metadata.applied.map(|position| position.index);
         self.applied
             .send_if_modified(|last| std::mem::replace(last, applied) != applied);
+    }
+
+    pub(crate) fn notify_auth_changed(&self, metadata: &Metadata) {
+        self.auth_version.send_replace(metadata.auth.version());
     }
 
     /// Sends a change to all lease feeds.

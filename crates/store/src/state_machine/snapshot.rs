@@ -139,6 +139,9 @@ fn metadata_pairs(metadata: &Metadata) -> BTreeMap<(Bucket, Bytes), Bytes> {
     for (bucket, key, value) in metadata.members.records() {
         put(bucket, (key, value));
     }
+    for (bucket, key, value) in metadata.auth.records() {
+        put(bucket, (key, value));
+    }
     for key in metadata.alarms.records() {
         put(Bucket::Alarm, (key, Bytes::new()));
     }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    Members, Position,
+    AuthError, AuthState, Identity, Members, Operation, Position,
     alarm::Alarms,
+    auth,
     lease::Leases,
     mvcc::{KeyIndex, ReadView, RecordStore},
 };
@@ -25,6 +26,18 @@ pub(crate) struct Metadata {
     pub(crate) members: Arc<Members>,
     pub(crate) alarms: Arc<Alarms>,
     pub(crate) cluster_version: Option<Arc<str>>,
+    pub(crate) auth: Arc<AuthState>,
+}
+
+impl Metadata {
+    /// Checks whether `identity` may do `operation` in this state.
+    pub(crate) fn authorize(
+        &self,
+        identity: &Identity,
+        operation: Operation<'_>,
+    ) -> Result<(), AuthError> {
+        auth::authorize(&self.auth, &self.leases, identity, operation)
+    }
 }
 
 /// The state of the store at one point in time.

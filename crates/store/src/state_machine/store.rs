@@ -91,7 +91,7 @@ pub struct ReplacedState {
 
 impl Store {
     /// Opens a store on a storage engine and rebuilds the state in memory: key index, leases,
-    /// members and alarms.
+    /// members, alarms and users.
     pub fn open(backend: Arc<dyn Backend>, options: Options) -> Result<Self, Fatal> {
         let RestoredState { engine, memory } = Self::restore(backend)?;
         let metadata = memory.metadata.clone();
@@ -141,9 +141,10 @@ impl Store {
         }
         let (records, _) = self.shared.records();
         let mut effects = Effects::default();
+        let auth_version = self.metadata.auth.version();
         let mut outcomes = Vec::with_capacity(entry.commands.len());
         for command in &entry.commands {
-            let result = match self.execute(&command.request, &records, &mut effects) {
+            let result = match self.execute(command, &records, &mut effects) {
                 Ok(response) => Ok(response),
                 Err(ReadError::Refused(error)) => Err(error),
                 Err(ReadError::Fatal(fatal)) => return Err(fatal),
@@ -167,6 +168,9 @@ impl Store {
         let pending_bytes = &self.shared.pending_bytes;
         pending_bytes.store(self.pending.bytes, Ordering::Relaxed);
         self.shared.publish(&self.metadata, effects.event_batches);
+        if self.metadata.auth.version() != auth_version {
+            self.shared.notify_auth_changed(&self.metadata);
+        }
         for change in effects.lease_changes {
             self.shared.publish_lease_change(change);
         }

@@ -32,6 +32,7 @@ mod synced_watcher;
 
 pub(crate) use event::EventBatch;
 pub(crate) use hub::Hub;
+pub(crate) use stream::interval_of;
 
 pub use delivery::{Delivery, DeliveryKind};
 pub use hub::WatchMemoryUsage;

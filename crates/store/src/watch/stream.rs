@@ -16,7 +16,7 @@ use super::{
     queue::{EventIndexes, QueueItem, Ready, Scope, WatchQueue, WatcherId},
     synced_watcher::{EventFilters, SyncedWatcher},
 };
-use crate::{Fatal, mvcc::Interval, state_machine::SharedState};
+use crate::{AuthError, Fatal, Identity, Operation, mvcc::Interval, state_machine::SharedState};
 
 /// Maximum number of watches on one stream. Each takes a few hundred bytes, so millions of them on
 /// one connection must be impossible.
@@ -76,6 +76,17 @@ pub(super) enum Phase {
     Compacted,
 }
 
+/// The keys that a watch receives. An empty key stands for the lowest key.
+pub(crate) fn interval_of(request: &pb::WatchCreateRequest) -> Interval {
+    // The keys are copied, because they may share the memory of a whole network buffer, which
+    // would be kept as long as the watch.
+    let key = match request.key.is_empty() {
+        true => Bytes::from_static(b"\0"),
+        false => Bytes::copy_from_slice(&request.key),
+    };
+    Interval::new(&key, &Bytes::copy_from_slice(&request.range_end))
+}
+
 impl WatchStream {
     pub(crate) fn new(shared: Arc<SharedState>, queue_bytes: usize) -> Self {
         Self {
@@ -92,13 +103,7 @@ impl WatchStream {
     /// term are missing. It must be sent before anything that `poll` returns. If the watch is
     /// refused, the response has `created` and `canceled` set and the id -1.
     pub fn create(&mut self, request: &pb::WatchCreateRequest) -> pb::WatchResponse {
-        // The keys are copied, because they may share the memory of a whole network buffer, which
-        // would be kept as long as the watch.
-        let key = match request.key.is_empty() {
-            true => Bytes::from_static(b"\0"),
-            false => Bytes::copy_from_slice(&request.key),
-        };
-        let interval = Interval::new(&key, &Bytes::copy_from_slice(&request.range_end));
+        let interval = interval_of(request);
         let refusal = if request.start_revision < 0 {
             Some(NEGATIVE_START)
         } else if interval.is_empty() {
@@ -113,14 +118,7 @@ impl WatchStream {
             None
         };
         if let Some(reason) = refusal {
-            return pb::WatchResponse {
-                header: header(self.shared.hub().revision()),
-                watch_id: -1,
-                created: true,
-                canceled: true,
-                cancel_reason: reason.into(),
-                ..Default::default()
-            };
+            return self.refuse(reason.into());
         }
         let watch_id = self.choose_id(request.watch_id);
         let revision = self.add(watch_id, interval, request);
@@ -130,6 +128,33 @@ impl WatchStream {
             created: true,
             ..Default::default()
         }
+    }
+
+    /// The response to a request for a watch that is not created.
+    pub fn refuse(&self, cancel_reason: String) -> pb::WatchResponse {
+        pb::WatchResponse {
+            header: header(self.shared.hub().revision()),
+            watch_id: -1,
+            created: true,
+            canceled: true,
+            cancel_reason,
+            ..Default::default()
+        }
+    }
+
+    /// The ids of the watches that `identity` may not read now, with the reasons.
+    pub fn forbidden(&self, identity: &Identity) -> Vec<(i64, AuthError)> {
+        let state = self.shared.load();
+        let refusal = |(&watch_id, watch): (&i64, &Watch)| {
+            let range = pb::RangeRequest {
+                key: watch.interval.start.clone(),
+                range_end: watch.interval.range_end(),
+                ..Default::default()
+            };
+            let permitted = state.metadata.authorize(identity, Operation::Range(&range));
+            Some((watch_id, permitted.err()?))
+        };
+        self.watches.iter().filter_map(refusal).collect()
     }
 
     fn choose_id(&mut self, wanted: i64) -> i64 {

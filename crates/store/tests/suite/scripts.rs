@@ -27,6 +27,14 @@ macro_rules! scripts {
 scripts! {
     alarm_corrupt
     alarms
+    auth_identities
+    auth_keys
+    auth_leases
+    auth_restart
+    auth_roles
+    auth_tokens
+    auth_users
+    auth_watch
     compact
     compact_restart
     compact_revision_stays

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catena_store::{
-    Command, Entry, Error, FrozenBatch, Options, Outcome, Position, Reader, Request, Response,
-    Store,
+    Command, Entry, Error, FrozenBatch, Identity, Options, Outcome, Position, Reader, Request,
+    Response, Store,
 };
 
 use crate::memory_engine::MemoryEngine;
@@ -16,6 +16,8 @@ pub(crate) struct TestMember {
     pub(crate) options: Options,
     /// Index of the next log entry.
     pub(crate) next_index: u64,
+    /// The sender of the commands.
+    pub(crate) identity: Identity,
     frozen: Vec<FrozenBatch>,
 }
 
@@ -27,6 +29,7 @@ impl TestMember {
             backend,
             options,
             next_index: 0,
+            identity: Identity::Anonymous,
             frozen: Vec::new(),
         }
     }
@@ -45,7 +48,11 @@ impl TestMember {
             index: self.next_index,
         };
         self.next_index += 1;
-        let commands = requests.into_iter().map(Command::new).collect();
+        let command = |request| Command {
+            identity: self.identity.clone(),
+            request,
+        };
+        let commands = requests.into_iter().map(command).collect();
         let entry = Entry {
             position,
             membership,

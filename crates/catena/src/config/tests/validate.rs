@@ -127,7 +127,6 @@ fn the_first_wrong_setting_in_etcds_order_is_reported() {
 #[test]
 fn unsupported_flags_are_rejected_unless_default() {
     for (flags, named) in [
-        ("--auth-token=jwt,sign-method=RS256", "--auth-token"),
         ("--force-new-cluster", "--force-new-cluster"),
         ("--wal-dir=w", "--wal-dir"),
         ("--host-whitelist=example.com", "--host-whitelist"),

@@ -2,6 +2,8 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
+use catena_store::Operation;
+
 /// An RPC.
 #[derive(Debug)]
 pub(crate) struct Rpc {
@@ -15,6 +17,25 @@ pub(crate) struct Rpc {
     pub(crate) learner: LearnerPolicy,
     /// Whether it needs a write permit.
     pub(crate) write_limit: WriteLimit,
+    /// Who may call it while authentication is enabled. By default, only administrators may.
+    pub(crate) access: Access,
+}
+
+/// How an RPC is authorised.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Access {
+    /// Not at all: even an invalid token is ignored.
+    Open,
+    /// The caller needs the permission for this operation before the handler runs.
+    Needs(Operation<'static>),
+    /// The permissions depend on the request, so the handler authorises it.
+    ByRequest,
+}
+
+impl Rpc {
+    const fn access(self, access: Access) -> Self {
+        Self { access, ..self }
+    }
 }
 
 /// The gRPC services.
@@ -105,6 +126,7 @@ const fn rpc(service: Service, method: &'static str, kind: Kind, learner: Learne
         kind,
         learner,
         write_limit: WriteLimit::Unlimited,
+        access: Access::Needs(Operation::Administer),
     }
 }
 
@@ -123,29 +145,33 @@ const fn stream(service: Service, method: &'static str, kind: Kind) -> Rpc {
     rpc(service, method, kind, LearnerPolicy::Rejects)
 }
 
+const ANY_USER: Access = Access::Needs(Operation::Inspect);
+
+use Access::{ByRequest, Open};
 use Service::{Auth, Cluster, Election, Health, Kv, Lease, Lock, Maintenance, Watch};
 
 /// All RPCs.
 pub(crate) static RPCS: [Rpc; 51] = [
-    rpc(Kv, "Range", Kind::Unary, LearnerPolicy::Serializable),
-    stream(Kv, "RangeStream", Kind::ServerStream),
-    write(Kv, "Put"),
-    write(Kv, "DeleteRange"),
-    write(Kv, "Txn"),
+    rpc(Kv, "Range", Kind::Unary, LearnerPolicy::Serializable).access(ByRequest),
+    stream(Kv, "RangeStream", Kind::ServerStream).access(ByRequest),
+    write(Kv, "Put").access(ByRequest),
+    write(Kv, "DeleteRange").access(ByRequest),
+    write(Kv, "Txn").access(ByRequest),
     unary(Kv, "Compact"),
-    stream(Watch, "Watch", Kind::BidiStream),
-    write(Lease, "LeaseGrant"),
-    unary(Lease, "LeaseRevoke"),
-    stream(Lease, "LeaseKeepAlive", Kind::BidiStream),
-    unary(Lease, "LeaseTimeToLive"),
-    unary(Lease, "LeaseLeases"),
+    stream(Watch, "Watch", Kind::BidiStream).access(ByRequest),
+    write(Lease, "LeaseGrant").access(ByRequest),
+    unary(Lease, "LeaseRevoke").access(ByRequest),
+    stream(Lease, "LeaseKeepAlive", Kind::BidiStream).access(ByRequest),
+    unary(Lease, "LeaseTimeToLive").access(ByRequest),
+    unary(Lease, "LeaseLeases").access(ByRequest),
     unary(Cluster, "MemberAdd"),
     unary(Cluster, "MemberRemove"),
     unary(Cluster, "MemberUpdate"),
-    unary(Cluster, "MemberList"),
+    unary(Cluster, "MemberList").access(ANY_USER),
     unary(Cluster, "MemberPromote"),
-    unary(Maintenance, "Alarm"),
-    rpc(Maintenance, "Status", Kind::Unary, LearnerPolicy::Serves),
+    // Changing an alarm is a command, which the store permits to administrators only.
+    unary(Maintenance, "Alarm").access(ANY_USER),
+    rpc(Maintenance, "Status", Kind::Unary, LearnerPolicy::Serves).access(ANY_USER),
     unary(Maintenance, "Defragment"),
     unary(Maintenance, "Hash"),
     unary(Maintenance, "HashKV"),
@@ -159,30 +185,30 @@ pub(crate) static RPCS: [Rpc; 51] = [
     unary(Maintenance, "Downgrade"),
     unary(Auth, "AuthEnable"),
     unary(Auth, "AuthDisable"),
-    unary(Auth, "AuthStatus"),
-    unary(Auth, "Authenticate"),
+    unary(Auth, "AuthStatus").access(ByRequest),
+    unary(Auth, "Authenticate").access(Open),
     unary(Auth, "UserAdd"),
-    unary(Auth, "UserGet"),
+    unary(Auth, "UserGet").access(ByRequest),
     unary(Auth, "UserList"),
     unary(Auth, "UserDelete"),
     unary(Auth, "UserChangePassword"),
     unary(Auth, "UserGrantRole"),
     unary(Auth, "UserRevokeRole"),
     unary(Auth, "RoleAdd"),
-    unary(Auth, "RoleGet"),
+    unary(Auth, "RoleGet").access(ByRequest),
     unary(Auth, "RoleList"),
     unary(Auth, "RoleDelete"),
     unary(Auth, "RoleGrantPermission"),
     unary(Auth, "RoleRevokePermission"),
-    unary(Lock, "Lock"),
-    unary(Lock, "Unlock"),
-    unary(Election, "Campaign"),
-    unary(Election, "Proclaim"),
-    unary(Election, "Leader"),
-    stream(Election, "Observe", Kind::ServerStream),
-    unary(Election, "Resign"),
-    unary(Health, "Check"),
-    stream(Health, "Watch", Kind::ServerStream),
+    unary(Lock, "Lock").access(ByRequest),
+    unary(Lock, "Unlock").access(ByRequest),
+    unary(Election, "Campaign").access(ByRequest),
+    unary(Election, "Proclaim").access(ByRequest),
+    unary(Election, "Leader").access(ByRequest),
+    stream(Election, "Observe", Kind::ServerStream).access(ByRequest),
+    unary(Election, "Resign").access(ByRequest),
+    unary(Health, "Check").access(Open),
+    stream(Health, "Watch", Kind::ServerStream).access(Open),
 ];
 
 /// The index in [`RPCS`] of the RPC with this path, such as `/etcdserverpb.KV/Range`.

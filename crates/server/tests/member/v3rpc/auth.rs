@@ -1,9 +1,13 @@
-//! Service Auth: authentication is disabled, and cannot be enabled yet.
+//! Service Auth. The conformance suite compares its behaviour with that of etcd.
 
+use std::time::Duration;
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use catena_api::etcd::etcdserverpb as pb;
-use tonic::Code;
+use catena_server::{AuthConfig, AutoCompaction, Engine, ServerConfig};
+use tonic::{Code, Request, Status};
 
-use crate::fixture::{MemberFixture, assert_error};
+use crate::fixture::{MemberFixture, assert_error, get, put, with_timeout};
 
 #[tokio::test]
 async fn authentication_is_disabled() {
@@ -32,30 +36,93 @@ async fn authentication_is_disabled() {
     );
 }
 
+fn with_token<T>(token: &str, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request
+        .metadata_mut()
+        .insert("token", token.parse().unwrap());
+    request
+}
+
+/// Adds `root` with the hash of the password `secret`, enables authentication and logs in.
+async fn enable(fixture: &MemberFixture) -> Result<String, Status> {
+    let (mut auth, root) = (fixture.auth(), || "root".to_owned());
+    let hashed_password = BASE64_STANDARD.encode(bcrypt::hash("secret", 4).unwrap());
+    auth.user_add(pb::AuthUserAddRequest {
+        name: root(),
+        hashed_password,
+        ..Default::default()
+    })
+    .await?;
+    auth.user_grant_role(pb::AuthUserGrantRoleRequest {
+        user: root(),
+        role: root(),
+    })
+    .await?;
+    auth.auth_enable(pb::AuthEnableRequest {}).await?;
+    let login = pb::AuthenticateRequest {
+        name: root(),
+        password: "secret".into(),
+    };
+    Ok(auth.authenticate(login).await?.into_inner().token)
+}
+
 #[tokio::test]
-async fn all_other_calls_are_unimplemented() {
-    let fixture = MemberFixture::start().await;
-    let mut auth = fixture.auth();
-    const TEXT: &str = "authentication is not implemented yet";
-    macro_rules! refused {
-        ($($method:ident $request:ident),*) => {
-            $(assert_error(auth.$method(pb::$request::default()).await, Code::Unimplemented, TEXT);)*
-        };
-    }
-    refused!(
-        auth_enable AuthEnableRequest,
-        user_add AuthUserAddRequest,
-        user_get AuthUserGetRequest,
-        user_list AuthUserListRequest,
-        user_delete AuthUserDeleteRequest,
-        user_change_password AuthUserChangePasswordRequest,
-        user_grant_role AuthUserGrantRoleRequest,
-        user_revoke_role AuthUserRevokeRoleRequest,
-        role_add AuthRoleAddRequest,
-        role_get AuthRoleGetRequest,
-        role_list AuthRoleListRequest,
-        role_delete AuthRoleDeleteRequest,
-        role_grant_permission AuthRoleGrantPermissionRequest,
-        role_revoke_permission AuthRoleRevokePermissionRequest
+async fn users_and_recent_tokens_survive_a_restart() {
+    let on_disk = |config: &mut ServerConfig| config.engine = Engine::Redb;
+    let fixture = MemberFixture::start_with(on_disk).await;
+    let token = enable(&fixture).await.unwrap();
+    let fixture = MemberFixture::start_in(fixture.stop().await, on_disk).await;
+    let refused = fixture.kv().put(put("k", "v")).await;
+    assert_error(
+        refused,
+        Code::InvalidArgument,
+        "etcdserver: user name is empty",
     );
+    fixture
+        .kv()
+        .put(with_token(&token, put("k", "v")))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn member_without_tokens_refuses_every_login() {
+    let no_tokens =
+        |config: &mut ServerConfig| config.auth = AuthConfig::default().with_tokens("").unwrap();
+    let fixture = MemberFixture::start_with(no_tokens).await;
+    let text = "etcdserver: authentication failed, invalid user ID or password";
+    assert_error(enable(&fixture).await, Code::InvalidArgument, text);
+}
+
+#[tokio::test]
+async fn member_compacts_without_credentials() {
+    let periodic = Some(AutoCompaction::Periodic(Duration::from_secs(1)));
+    let fixture = MemberFixture::start_with(|config| config.auto_compaction = periodic).await;
+    let token = enable(&fixture).await.unwrap();
+    for value in ["1", "2"] {
+        fixture
+            .kv()
+            .put(with_token(&token, put("k", value)))
+            .await
+            .unwrap();
+    }
+    let old = || {
+        with_token(
+            &token,
+            pb::RangeRequest {
+                revision: 2,
+                ..get("k")
+            },
+        )
+    };
+    let refusal = with_timeout(async {
+        loop {
+            match fixture.kv().range(old()).await {
+                Ok(_) => tokio::time::sleep(Duration::from_millis(20)).await,
+                Err(refusal) => return refusal,
+            }
+        }
+    });
+    assert_eq!(refusal.await.code(), Code::OutOfRange);
 }

@@ -1,5 +1,6 @@
 //! The commands that the scripts in `tests/scripts` consist of.
 
+mod auth;
 mod cluster;
 mod engine;
 mod format;

@@ -76,6 +76,9 @@ impl goldenscript::Runner for Script {
             "member" | "alarm" | "version" | "membership" => {
                 self.run_cluster(&command.name, &mut args)
             }
+            "auth" | "user" | "role" | "token" | "as" | "may" => {
+                self.run_auth(&command.name, &mut args)
+            }
             _ => self.run_store(&command.name, &mut args),
         }?;
         args.reject_next()?;

@@ -1,0 +1,86 @@
+//! The credentials of a call.
+
+use catena_store::Identity;
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION};
+
+use crate::connection::ClientCertificate;
+
+static TOKEN: HeaderName = HeaderName::from_static("token");
+
+/// grpc-gateway sets this on the calls that it makes for HTTP clients.
+static GATEWAY_ACCEPT: HeaderName = HeaderName::from_static("grpcgateway-accept");
+
+/// The credentials of a call.
+#[derive(Clone)]
+pub(crate) enum Caller {
+    /// No credentials.
+    Anonymous,
+    /// A token that is not verified yet.
+    Token(HeaderValue),
+    /// An identity that needs no further proof.
+    Verified(Identity),
+}
+
+impl Caller {
+    /// The member itself, or a service in its process.
+    pub(crate) const MEMBER: Self = Self::Verified(Identity::Member);
+
+    /// The credentials of a request. As in etcd, a token takes precedence over a certificate.
+    pub(crate) fn new(headers: &HeaderMap, extensions: &Extensions) -> Self {
+        if let Some(token) = headers.get(&TOKEN).or_else(|| headers.get(&AUTHORIZATION)) {
+            return Self::Token(token.clone());
+        }
+        match extensions.get::<ClientCertificate>() {
+            // The certificate of a gateway does not identify the clients behind it.
+            Some(certificate) if !headers.contains_key(&GATEWAY_ACCEPT) => {
+                Self::Verified(Identity::Certificate(certificate.common_name.clone()))
+            }
+            _ => Self::Anonymous,
+        }
+    }
+
+    /// The credentials of a request to a service that tonic serves.
+    pub(crate) fn of<T>(request: &tonic::Request<T>) -> Self {
+        Self::new(request.metadata().as_ref(), request.extensions())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn caller(headers: &[(&'static str, &'static str)], common_name: Option<&str>) -> String {
+        let mut request = tonic::Request::new(());
+        for (name, value) in headers {
+            request.metadata_mut().insert(*name, value.parse().unwrap());
+        }
+        if let Some(common_name) = common_name.map(Into::into) {
+            request
+                .extensions_mut()
+                .insert(ClientCertificate { common_name });
+        }
+        match Caller::of(&request) {
+            Caller::Anonymous => "anonymous".to_owned(),
+            Caller::Token(token) => format!("token {}", token.to_str().unwrap()),
+            Caller::Verified(identity) => format!("user {}", identity.user().unwrap()),
+        }
+    }
+
+    #[test]
+    fn token_takes_precedence_over_the_certificate() {
+        assert_eq!(caller(&[], None), "anonymous");
+        assert_eq!(caller(&[], Some("root")), "user root");
+        assert_eq!(caller(&[("authorization", "a")], Some("root")), "token a");
+        assert_eq!(
+            caller(&[("authorization", "a"), ("token", "b")], None),
+            "token b"
+        );
+    }
+
+    /// CVE-2018-16886.
+    #[test]
+    fn gateway_does_not_lend_its_certificate() {
+        let gateway = [("grpcgateway-accept", "*/*")];
+        assert_eq!(caller(&gateway, Some("root")), "anonymous");
+    }
+}

@@ -1,0 +1,30 @@
+//! Simple tokens: random letters, a dot, and the time of expiry in seconds since the Unix epoch.
+//! etcd's tokens have the same form, with a log index as the number.
+
+use catena_store::TokenId;
+use rand::{Rng, distr::Alphabetic};
+
+use super::token_cache::digest;
+
+/// Number of letters; 256 bits of randomness.
+const LETTERS: usize = 45;
+
+/// Creates a token. The randomness is never that of the runtime, which is not secure.
+pub(super) fn generate(expires_at: u64) -> (String, TokenId) {
+    let letters = rand::rng().sample_iter(Alphabetic).take(LETTERS);
+    let token = format!(
+        "{}.{expires_at}",
+        letters.map(char::from).collect::<String>()
+    );
+    let digest = digest(token.as_bytes());
+    (token, TokenId { expires_at, digest })
+}
+
+/// The id under which the store knows the token, if it was issued.
+pub(super) fn id(token: &[u8]) -> Option<TokenId> {
+    let (_, expires_at) = str::from_utf8(token).ok()?.split_once('.')?;
+    Some(TokenId {
+        expires_at: expires_at.parse().ok()?,
+        digest: digest(token),
+    })
+}
