@@ -14,8 +14,16 @@ pub(crate) struct Difference {
 /// All differences.
 pub(crate) const TABLE: &[Difference] = &[
     Difference {
-        name: "auth",
-        reason: "authentication is not implemented yet: its calls are Unimplemented, so that an unprotected store does not look protected",
+        name: "watch-after-lost-right",
+        reason: "in etcd, a watch keeps receiving events after its user has lost the right to read them, or after authentication was enabled; Catena cancels the watch",
+    },
+    Difference {
+        name: "signed-token-after-new-password",
+        reason: "in etcd, a JWT of an administrator can manage the cluster until it expires, even after the password was changed; Catena refuses it",
+    },
+    Difference {
+        name: "refused-observer",
+        reason: "in etcd, Observe ends without a message if the caller may not read the election; Catena returns the reason",
     },
     Difference {
         name: "lost-candidate",

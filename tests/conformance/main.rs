@@ -41,7 +41,10 @@ fn main() -> ExitCode {
         cluster::CASES,
         maintenance::CASES,
         concurrency::CASES,
-        auth::CASES,
+        auth::management::CASES,
+        auth::permissions::CASES,
+        auth::tokens::CASES,
+        auth::snapshot::CASES,
         http::CASES,
     ];
     let mut suite = Suite::from_args();

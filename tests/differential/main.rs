@@ -4,6 +4,7 @@
 //! cargo test -p catena-tests --test differential    8,000 operations with a random seed
 //! … -- --ops 200000 --seed 7                        more operations, with a given seed
 //! … -- --ops 900 --seed 7 --only 3,17               only these operations
+//! … -- --auth --ops 50000 --seed 7                  users, roles and permissions instead of keys
 //! … -- --subject etcd                               compares etcd with itself, to validate the comparison
 //! … -- --subject etcd-3.5                           must find differences
 //! ```
@@ -11,6 +12,7 @@
 //! After a difference, the operations are reduced to the necessary ones and printed, with the
 //! command that repeats them.
 
+mod auth;
 mod expected_events;
 mod generate;
 mod instance;
@@ -27,12 +29,14 @@ use run::Difference;
 use tokio::runtime;
 
 const OPS: usize = 8_000;
+const AUTH_OPS: usize = 2_000;
 
 struct Settings {
     ops: usize,
     seed: u64,
     only: Option<Vec<usize>>,
     subject: Target,
+    auth: bool,
 }
 
 fn main() -> Result<ExitCode> {
@@ -43,6 +47,13 @@ fn main() -> Result<ExitCode> {
     let mut suite = Suite::from_args();
     suite.add("differential".to_owned(), || {
         run_comparison(&Settings::default())
+    });
+    suite.add("authentication".to_owned(), || {
+        run_comparison(&Settings {
+            ops: AUTH_OPS,
+            auth: true,
+            ..Settings::default()
+        })
     });
     Ok(suite.run())
 }
@@ -61,6 +72,9 @@ async fn compare(settings: &Settings) -> Result<()> {
         ops, seed, subject, ..
     } = *settings;
     let reference = Target::Etcd(Release::V37);
+    if settings.auth {
+        return auth::compare(reference, subject, seed, ops).await;
+    }
     println!("comparing {subject} with {reference}: {ops} operations, seed {seed}");
     let operations = generate::operations(seed, ops);
     let kept = settings.only.clone().unwrap_or_else(|| (0..ops).collect());
@@ -135,6 +149,7 @@ impl Default for Settings {
             seed: rand::random(),
             only: None,
             subject: Target::Catena,
+            auth: false,
         }
     }
 }
@@ -142,7 +157,7 @@ impl Default for Settings {
 impl Settings {
     /// Parses the arguments. Returns `None` if they are those of the test harness.
     fn read(args: impl Iterator<Item = String>) -> Result<Option<Self>> {
-        const OPTIONS: [&str; 4] = ["--ops", "--seed", "--only", "--subject"];
+        const OPTIONS: [&str; 5] = ["--auth", "--ops", "--seed", "--only", "--subject"];
         let args: Vec<_> = args.collect();
         if !args.iter().any(|arg| OPTIONS.contains(&arg.as_str())) {
             return Ok(None);
@@ -155,6 +170,7 @@ impl Settings {
                     .with_context(|| format!("{arg} requires a value"))
             };
             match arg.as_str() {
+                "--auth" => settings.auth = true,
                 "--ops" => settings.ops = value()?.parse()?,
                 "--seed" => settings.seed = value()?.parse()?,
                 "--only" => {

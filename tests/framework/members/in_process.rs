@@ -116,6 +116,11 @@ fn apply_flag(config: &mut ServerConfig, flag: &str, value: &str) -> Result<()> 
                 _ => InitialState::New,
             };
         }
+        "--auth-token" => config.auth = config.auth.clone().with_tokens(value)?,
+        "--auth-token-ttl" => config.auth = config.auth.clone().with_token_ttl_secs(value.parse()?),
+        "--bcrypt-cost" => config.auth = config.auth.clone().with_bcrypt_cost(value.parse()?)?,
+        // A member in the process of the test writes no log.
+        "--log-level" => {}
         "--max-txn-ops" => config.max_txn_ops = value.parse()?,
         "--quota-backend-bytes" => config.quota_bytes = value.parse()?,
         "--watch-progress-notify-interval" => {

@@ -1,0 +1,186 @@
+//! Random changes of users and roles, logins, and requests with the resulting tokens, on Catena and
+//! on etcd. Only the outcomes are compared: the other comparison covers the contents of responses.
+
+use anyhow::{Result, ensure};
+use catena_api::etcd::{authpb::Permission, etcdserverpb as pb};
+use framework::{Client, Cluster, Setup, Target, message, message::Op};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use tonic::{Request, Status};
+
+const USERS: [&str; 4] = ["root", "alice", "bob", "carol"];
+const ROLES: [&str; 4] = ["root", "r1", "r2", "r3"];
+const PASSWORDS: [&str; 2] = ["one", "two"];
+const KEYS: [&str; 7] = ["\0", "a", "a\0", "b", "bb", "c", "d"];
+const RANGE_ENDS: [&str; 8] = ["", "", "", "\0", "a\0", "b", "c", "d"];
+
+/// The ranges of permissions. No two begin at the same key, since etcd would then add a second
+/// permission for a range instead of changing its type.
+const GRANTS: [(&str, &str); 6] = [
+    ("\0", "a"),
+    ("a", ""),
+    ("a\0", "b"),
+    ("b", "c"),
+    ("c", "\0"),
+    ("d", "b"),
+];
+
+/// Runs the same operations on both stores. Fails at the first difference.
+pub(crate) async fn compare(
+    reference: Target,
+    subject: Target,
+    seed: u64,
+    ops: usize,
+) -> Result<()> {
+    println!(
+        "comparing the authentication of {subject} with {reference}: {ops} operations, seed {seed}"
+    );
+    let start = |target| Cluster::start(Setup::new(target, 1).flags(&["--bcrypt-cost=4"]));
+    let clusters = [start(reference).await?, start(subject).await?];
+    let mut expected = Session::new(clusters[0].client(0)?, seed);
+    let mut actual = Session::new(clusters[1].client(0)?, seed);
+    let mut history = Vec::new();
+    for _ in 0..ops {
+        let (expected, actual) = tokio::join!(expected.step(), actual.step());
+        let recent = || history[history.len().saturating_sub(30)..].join("\n");
+        ensure!(
+            expected == actual,
+            "{}\n{reference}: {expected}\n{subject}: {actual}",
+            recent()
+        );
+        history.push(expected);
+    }
+    let refusals = history
+        .iter()
+        .filter(|line| line.ends_with("permission denied"));
+    println!("no difference; {} operations were denied", refusals.count());
+    Ok(())
+}
+
+/// The clients of one store.
+struct Session {
+    client: Client,
+    random: StdRng,
+    /// The newest token of each user.
+    tokens: [Option<String>; USERS.len()],
+    /// The sender of the current operation, as an index of `tokens`.
+    sender: usize,
+}
+
+/// Calls an RPC as the current sender. Returns the request and the outcome as text. `$shown`
+/// selects the part of the response to compare.
+macro_rules! call {
+    ($session:ident, $service:ident.$method:ident($message:expr)) => {
+        call!($session, $service.$method($message), |_response| ())
+    };
+    ($session:ident, $service:ident.$method:ident($message:expr), |$response:ident| $shown:expr) => {{
+        let message = $message;
+        let text = format!("{}: {message:?}", USERS[$session.sender]);
+        let result = $session
+            .client
+            .$service()
+            .$method($session.request(message))
+            .await;
+        let shown = result.map(|response| {
+            let $response = response.into_inner();
+            format!("{:?}", $shown)
+        });
+        format!("{text} -> {}", shown.unwrap_or_else(describe))
+    }};
+}
+
+fn describe(status: Status) -> String {
+    format!("{:?} {}", status.code(), status.message())
+}
+
+impl Session {
+    fn new(client: Client, seed: u64) -> Self {
+        let random = StdRng::seed_from_u64(seed);
+        Self {
+            client,
+            random,
+            tokens: Default::default(),
+            sender: 0,
+        }
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        *choices.choose(&mut self.random).expect("there are choices")
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        let token = self.tokens[self.sender].as_ref();
+        if let Some(token) = token.and_then(|token| token.parse().ok()) {
+            request.metadata_mut().insert("token", token);
+        }
+        request
+    }
+
+    async fn step(&mut self) -> String {
+        self.sender = self.random.random_range(0..USERS.len());
+        match self.random.random_range(0..10) {
+            0..2 => self.login().await,
+            2..5 => {
+                // Most changes are made by root, so that they succeed.
+                self.sender = self.pick(&[0, 0, 0, self.sender]);
+                self.manage().await
+            }
+            _ => self.use_keys().await,
+        }
+    }
+
+    async fn login(&mut self) -> String {
+        let (name, password) = (USERS[self.sender].into(), self.pick(&PASSWORDS).into());
+        let request = pb::AuthenticateRequest { name, password };
+        call!(self, auth.authenticate(request), |response| self.tokens
+            [self.sender]
+            .replace(response.token)
+            .is_some())
+    }
+
+    #[rustfmt::skip]
+    async fn manage(&mut self) -> String {
+        let (name, role) = (self.pick(&USERS).to_owned(), self.pick(&ROLES).to_owned());
+        let (password, (key, range_end)) = (self.pick(&PASSWORDS).to_owned(), self.pick(&GRANTS));
+        let (key, range_end) = (key.into(), range_end.into());
+        let perm_type = self.random.random_range(0..3);
+        match self.random.random_range(0..48) {
+            0..3 => call!(self, auth.auth_enable(pb::AuthEnableRequest {})),
+            3 => call!(self, auth.auth_disable(pb::AuthDisableRequest {})),
+            4..6 => call!(self, auth.auth_status(pb::AuthStatusRequest {}), |status| (status.enabled, status.auth_revision)),
+            6..10 => call!(self, auth.user_add(pb::AuthUserAddRequest { name, password, ..Default::default() })),
+            10 => call!(self, auth.user_delete(pb::AuthUserDeleteRequest { name })),
+            11 => call!(self, auth.user_change_password(pb::AuthUserChangePasswordRequest { name, password, ..Default::default() })),
+            12..20 => call!(self, auth.user_grant_role(pb::AuthUserGrantRoleRequest { user: name, role })),
+            20..23 => call!(self, auth.user_revoke_role(pb::AuthUserRevokeRoleRequest { name, role })),
+            23..26 => call!(self, auth.user_revoke_role(pb::AuthUserRevokeRoleRequest { name, role: "root".to_owned() })),
+            26..28 => call!(self, auth.user_get(pb::AuthUserGetRequest { name }), |user| user.roles),
+            28..32 => call!(self, auth.role_add(pb::AuthRoleAddRequest { name: role })),
+            32 => call!(self, auth.role_delete(pb::AuthRoleDeleteRequest { role })),
+            33..36 => call!(self, auth.role_get(pb::AuthRoleGetRequest { role }), |role| role.perm),
+            36..39 => call!(self, auth.role_revoke_permission(pb::AuthRoleRevokePermissionRequest { role, key, range_end })),
+            _ => call!(self, auth.role_grant_permission(pb::AuthRoleGrantPermissionRequest { name: role, perm: Some(Permission { perm_type, key, range_end }) })),
+        }
+    }
+
+    #[rustfmt::skip]
+    async fn use_keys(&mut self) -> String {
+        let (id, prev_kv) = (self.pick(&[1, 2]), self.random.random_bool(0.3));
+        let put = pb::PutRequest { prev_kv, lease: self.pick(&[0, id]), ..message::put(self.pick(&KEYS), "v") };
+        let delete = pb::DeleteRangeRequest { prev_kv, ..message::delete(self.pick(&KEYS), self.pick(&RANGE_ENDS)) };
+        let range = message::range(self.pick(&KEYS), self.pick(&RANGE_ENDS));
+        let compare = message::exists(self.pick(&KEYS), true);
+        let nested = |operation| message::txn(vec![], vec![], vec![operation]).op();
+        match self.random.random_range(0..14) {
+            0..3 => call!(self, kv.range(range), |response| response.count),
+            3..6 => call!(self, kv.put(put)),
+            6 => call!(self, kv.delete_range(delete), |response| response.deleted),
+            7 => call!(self, kv.txn(message::txn(vec![compare], vec![put.op()], vec![nested(range.op())])), |response| response.succeeded),
+            8 => call!(self, kv.txn(message::txn(vec![], vec![nested(delete.op())], vec![]))),
+            9 | 10 => call!(self, lease.lease_grant(pb::LeaseGrantRequest { id, ttl: 86_400 })),
+            11 => call!(self, lease.lease_revoke(pb::LeaseRevokeRequest { id })),
+            12 => call!(self, lease.lease_time_to_live(pb::LeaseTimeToLiveRequest { id, keys: true }), |lease| lease.keys.len()),
+            _ => call!(self, lease.lease_leases(pb::LeaseLeasesRequest {}), |response| response.leases.len()),
+        }
+    }
+}
