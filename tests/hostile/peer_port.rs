@@ -238,10 +238,9 @@ async fn connection_flood_leaves_room_for_members(testbed: &Testbed) -> Result<(
     }
     testbed.wait_for_log("connection refused: too many").await?;
     let mut handshake_client = DoorClient::connect(testbed.member().peer_url()).await?;
-    let cluster = handshake_client
-        .discover(DiscoverRequest {})
-        .await?
-        .into_inner();
+    let mut request = tonic::Request::new(DiscoverRequest {});
+    request.metadata_mut().insert("catena-level", 1.into());
+    let cluster = handshake_client.discover(request).await?.into_inner();
     ensure!(cluster.members.len() == 3, "{cluster:?}");
     let client = testbed.client()?;
     for round in 0..20 {

@@ -111,7 +111,10 @@ pub use error::{
     CallError, LinearizableReadError, MemberError, MoveError, ProposeError, Remedy, StartError,
     StopCause,
 };
-pub use members::id;
+pub use members::{
+    id,
+    level::{ClusterLevel, Holdout, LEVEL, LevelError},
+};
 pub use node::{
     AppliedEntry, CUSTOM_METHOD_MIN, Config, ExpectedMember, Handler, Leadership, Node, Observer,
     PeerStatus, Role, Status, VoteRecord,

@@ -22,6 +22,7 @@
 //! | `write` | the path of a write: quota, validation, Raft proposal |
 //! | `auth` | credentials, tokens and passwords of clients |
 //! | `lease` | lease expiry, which only the leader decides |
+//! | `level` | refuses commands that older members cannot apply |
 //! | `compactor`, `defragment` | automatic compaction, and defragmentation |
 //! | `reclaim` | compaction and defragmentation near the quota |
 //! | `connection` | listeners, limits, TLS, client threads, HTTP/2 |
@@ -38,6 +39,7 @@ mod deprecated;
 mod error;
 mod http;
 mod lease;
+mod level;
 mod member;
 mod metrics;
 mod reclaim;

@@ -98,10 +98,10 @@ async fn directory_of_a_newer_version_is_refused(f: &mut Fixture<'_>) -> Result<
     let member = f.cluster.members[index].data_dir().join("member");
     let (identity, engine) = (member.join("identity"), member.join("snap/ENGINE"));
     // Byte 0 is the version of the encoding, byte 1 the format of the directory.
-    overwrite(&identity, 1, &[2])?;
-    let report = start_refused(f, index, &["member/identity", "has format 2"]).await?;
+    overwrite(&identity, 1, &[99])?;
+    let report = start_refused(f, index, &["member/identity", "has format 99"]).await?;
     run_advice(f, index, &report, None).await?;
-    overwrite(&identity, 1, &[1])?;
+    overwrite(&identity, 1, &[2])?;
     fs::write(&engine, "redb 2\n")?;
     let report = start_refused(f, index, &["snap/ENGINE", "has format 2"]).await?;
     run_advice(f, index, &report, None).await?;

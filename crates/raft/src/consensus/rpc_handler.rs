@@ -89,7 +89,7 @@ pub(crate) async fn handle_call<C: TypeConfig>(
             let result = answer.into_stream_result(prev, last);
             Ok(wire::encode_message(&AppendResponse::new(&result)))
         }
-        other => Err(NetError::Refused(format!("unknown method {other}"))),
+        other => Err(NetError::Refused(method::unknown_method_refusal(other))),
     }
 }
 

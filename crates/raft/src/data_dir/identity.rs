@@ -4,6 +4,9 @@
 //! other members remember it. A member that has lost its data has also lost the votes and entries
 //! that it had acknowledged. Its new directory has a new incarnation, so the others notice and
 //! refuse it under its old id.
+//!
+//! The *format* in the file rises with the [level](crate::LEVEL) of the cluster. So a version that
+//! does not support this level refuses the directory before it changes anything.
 
 use std::{io::ErrorKind, path::Path};
 
@@ -15,10 +18,13 @@ use super::{
     DataDirPaths, checks,
     small_file::{io, read_small, replace},
 };
-use crate::{Remedy, StartError};
+use crate::{LEVEL, Remedy, StartError};
 
-/// Version of the directory layout. Directories of newer versions are refused.
-const FORMAT: u32 = 1;
+/// The format of a directory in a cluster of level 0. Each level adds one.
+const FIRST_FORMAT: u32 = 1;
+
+/// The highest format that this version reads.
+const FORMAT: u32 = FIRST_FORMAT + LEVEL;
 
 /// The identity of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +55,30 @@ pub fn read(disk: &dyn Disk, data_dir: &Path) -> Result<Option<Identity>, StartE
     Ok(found)
 }
 
+/// Returns the level that the cluster of this directory is known to have reached.
+pub(crate) fn level(disk: &dyn Disk, data_dir: &Path) -> Result<u32, StartError> {
+    let record = load_record(disk, data_dir)?;
+    Ok(record.map_or(0, |record| record.format.saturating_sub(FIRST_FORMAT)))
+}
+
+/// Changes the level in the identity file, which must exist.
+pub(crate) fn set_level(disk: &dyn Disk, data_dir: &Path, level: u32) -> Result<(), StartError> {
+    let path = DataDirPaths::new(data_dir).identity();
+    let record = load_record(disk, data_dir)?;
+    let mut record = record.ok_or_else(|| io(&path, ErrorKind::NotFound.into()))?;
+    record.format = FIRST_FORMAT + level;
+    replace(disk, &path, &codec::encode(&record))
+}
+
 fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Option<Identity>, StartError> {
+    Ok(load_record(disk, data_dir)?.map(|record| Identity {
+        cluster_id: record.cluster_id,
+        member_id: record.member_id,
+        incarnation: record.incarnation,
+    }))
+}
+
+fn load_record(disk: &dyn Disk, data_dir: &Path) -> Result<Option<IdentityRecord>, StartError> {
     let path = DataDirPaths::new(data_dir).identity();
     if !disk.exists(&path) {
         return Ok(None);
@@ -74,11 +103,7 @@ fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Option<Identity>, StartError
         );
         return Err(refuse(what, Remedy::OtherVersion));
     }
-    Ok(Some(Identity {
-        cluster_id: record.cluster_id,
-        member_id: record.member_id,
-        incarnation: record.incarnation,
-    }))
+    Ok(Some(record))
 }
 
 /// Returns the identity in a data directory, or creates one. Refuses the directory of another
@@ -95,7 +120,7 @@ pub fn open(
             member_id,
             incarnation: runtime.random.next_u64(),
         };
-        write(runtime.disk.as_ref(), data_dir, &identity)?;
+        write(runtime.disk.as_ref(), data_dir, &identity, 0)?;
         return Ok(identity);
     };
     if (identity.cluster_id, identity.member_id) != (cluster_id, member_id) {
@@ -116,10 +141,11 @@ pub(crate) fn write(
     disk: &dyn Disk,
     data_dir: &Path,
     identity: &Identity,
+    level: u32,
 ) -> Result<(), StartError> {
     let paths = DataDirPaths::new(data_dir);
     let record = codec::encode(&IdentityRecord {
-        format: FORMAT,
+        format: FIRST_FORMAT + level,
         cluster_id: identity.cluster_id,
         member_id: identity.member_id,
         incarnation: identity.incarnation,
@@ -229,6 +255,18 @@ mod tests {
         );
     }
 
+    /// a333e81 and e09f6dc read the format from the second byte, and accept only 1.
+    #[test]
+    fn older_versions_can_read_the_file_until_the_level_rises() {
+        let dir = tempfile::tempdir().unwrap();
+        let identity = open(&Runtime::system(), dir.path(), 1, 2).unwrap();
+        let format = || std::fs::read(DataDirPaths::new(dir.path()).identity()).unwrap()[1];
+        assert_eq!((level(&SystemDisk, dir.path()).unwrap(), format()), (0, 1));
+        set_level(&SystemDisk, dir.path(), 1).unwrap();
+        assert_eq!((level(&SystemDisk, dir.path()).unwrap(), format()), (1, 2));
+        assert_eq!(read(&SystemDisk, dir.path()).unwrap(), Some(identity));
+    }
+
     #[test]
     fn new_data_directory_is_synced_with_its_parents() {
         let dir = tempfile::tempdir().unwrap();
@@ -275,7 +313,7 @@ mod tests {
         };
         std::fs::write(&path, codec::encode(&newer)).unwrap();
         assert!(
-            refusal(read(runtime.disk.as_ref(), dir.path())).contains("has format 2, this version")
+            refusal(read(runtime.disk.as_ref(), dir.path())).contains("has format 3, this version")
         );
         std::fs::write(&path, b"\x01").unwrap();
         assert!(refusal(read(runtime.disk.as_ref(), dir.path())).contains("damaged"));

@@ -28,7 +28,7 @@ use catena_wal::{Options, Record, Wal};
 
 use super::{DataDirPaths, identity, small_file};
 use crate::{
-    StartError,
+    LEVEL, StartError,
     runtime::blocking,
     types::{self, LogId, Peer, Vote},
     wire,
@@ -115,7 +115,13 @@ pub async fn restore(
         first.unwrap_or(restore.member_id),
     )
     .await?;
-    identity::open(runtime, &dir, restore.cluster_id, restore.member_id)?;
+    let identity = identity::Identity {
+        cluster_id: restore.cluster_id,
+        member_id: restore.member_id,
+        incarnation: runtime.random.next_u64(),
+    };
+    // The file may have users and roles, which an older version would ignore.
+    identity::write(runtime.disk.as_ref(), &dir, &identity, LEVEL)?;
     Ok(())
 }
 

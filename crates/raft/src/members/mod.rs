@@ -16,6 +16,7 @@
 
 mod change;
 pub mod id;
+pub(crate) mod level;
 mod plan;
 mod promotion;
 mod single_member;

@@ -6,7 +6,7 @@ use catena_store::backend::Engine;
 use catena_tls::TlsContext;
 
 use super::{NoopObserver, Observer};
-use crate::{StartError, data_dir::identity::Identity, transport::AddressBook};
+use crate::{ClusterLevel, StartError, data_dir::identity::Identity, transport::AddressBook};
 
 /// Default of [`Config::request_timeout`], as in etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -73,6 +73,8 @@ pub struct Config {
     pub addresses: AddressBook,
     /// For connections to peer URLs with TLS.
     pub tls: TlsContext,
+    /// The level of the cluster. The member updates it, the transport reads it.
+    pub level: ClusterLevel,
     /// Receives events, for metrics.
     pub observer: Arc<dyn Observer>,
 }
@@ -101,6 +103,7 @@ impl Config {
             wal: catena_wal::Options::default(),
             addresses: AddressBook::default(),
             tls: TlsContext::default(),
+            level: ClusterLevel::default(),
             observer: Arc::new(NoopObserver),
         }
     }

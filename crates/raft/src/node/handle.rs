@@ -9,9 +9,10 @@ use parking_lot::Mutex;
 
 use super::{Config, Leadership, Shared, Status, peer_service::PeerService, start};
 use crate::{
-    CallError, LinearizableReadError, MemberError, MoveError, ProposeError, StartError, StopCause,
+    CallError, LevelError, LinearizableReadError, MemberError, MoveError, ProposeError, StartError,
+    StopCause,
     leadership::transfer,
-    members::{self, id},
+    members::{self, id, level},
     proposals::{self, ProposalQueue},
     read_index::{self, ReadIndexQueue, ThreadReadQueue},
     types::{TokioTypeConfig, TypeConfig},
@@ -262,6 +263,34 @@ impl Node {
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
         self.inner.shared.call_leader(method, body, timeout).await
+    }
+
+    /// Calls a method of another member once. See [`Node::register_handler`] for the methods.
+    pub async fn call_member(
+        &self,
+        id: u64,
+        method: u32,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, NetError> {
+        let network = &self.inner.shared.network;
+        network.call(id, method, body, timeout).await
+    }
+
+    /// The level that the cluster is known to have reached; see [`crate::LEVEL`].
+    pub fn level(&self) -> u32 {
+        self.inner.shared.level.get()
+    }
+
+    /// Succeeds if all members, including learners, can apply the commands of `level`. Until that
+    /// has succeeded once on any member, all members must answer.
+    pub fn require_level(&self, level: u32) -> BoxFuture<'_, Result<(), LevelError>> {
+        Box::pin(level::require(&self.inner.shared, &self.inner.reads, level))
+    }
+
+    /// Records a level that another member has reported.
+    pub(crate) async fn adopt_level(&self, level: u32) -> Result<(), StartError> {
+        level::adopt(&self.inner.shared, level).await
     }
 
     /// Answers calls of `method` with `handler`. `method` must be at least [`CUSTOM_METHOD_MIN`].

@@ -38,6 +38,7 @@ impl Service for PeerService {
                 }
                 method::GET_VOTE => Ok(self.shared.applier.wal.vote().unwrap_or_default()),
                 method::MEMBERS => members::forwarded(&self.shared, &body).await,
+                method::LEVEL => members::level::answer(&self.shared, &body).await,
                 CUSTOM_METHOD_MIN.. => self.shared.call_handler(from, method, body).await,
                 _ => self.shared.consensus.answer(from, method, body).await,
             }

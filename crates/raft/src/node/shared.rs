@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashMap,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -16,7 +17,7 @@ use tokio::sync::Semaphore;
 
 use super::{Handler, Leadership, StopSignal};
 use crate::{
-    CallError, consensus::Consensus, data_dir::identity::Identity,
+    CallError, ClusterLevel, consensus::Consensus, data_dir::identity::Identity,
     leadership::transfer::TransferHook, runtime::timeout, storage::EntryApplier, wire::method,
 };
 
@@ -32,6 +33,8 @@ pub(crate) struct Settings {
 /// Shared by the tasks, the peer service and the handle of a member.
 pub(crate) struct Shared {
     pub(crate) identity: Identity,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) level: ClusterLevel,
     pub(crate) settings: Settings,
     pub(crate) runtime: Runtime,
     pub(crate) network: Arc<dyn Network>,
@@ -179,7 +182,7 @@ impl Shared {
         let handler = self.handlers.read().get(&method).cloned();
         match handler {
             Some(handler) => handler.call(from, body).await,
-            None => Err(NetError::Refused(format!("unknown method {method}"))),
+            None => Err(NetError::Refused(method::unknown_method_refusal(method))),
         }
     }
 

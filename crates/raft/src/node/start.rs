@@ -37,6 +37,8 @@ pub(crate) async fn start<C: TypeConfig>(
 ) -> Result<Inner, StartError> {
     let openraft_config = config.openraft()?;
     check_ownership(&runtime, &config)?;
+    let level = identity::level(runtime.disk.as_ref(), &config.data_dir)?;
+    config.level.set(level);
     let stop = StopSignal::new();
     let (applier, engine_requests) = open(&runtime, &config, stop.clone()).await?;
     if let Some(initial) = config.initial.as_deref().filter(|_| is_new(&applier)) {
@@ -101,6 +103,8 @@ pub(crate) async fn start<C: TypeConfig>(
     tasks.push(runtime.tasks.spawn("leadership", tracking));
     let shared = Arc::new(Shared {
         identity: config.identity,
+        data_dir: config.data_dir.clone(),
+        level: config.level.clone(),
         settings: settings(&config),
         runtime: runtime.clone(),
         network,

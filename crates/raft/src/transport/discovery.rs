@@ -76,7 +76,8 @@ async fn discover_at(
     timeout: Duration,
 ) -> Result<ClusterInfo, NetError> {
     let channel = dial(url, tls, timeout, |endpoint| endpoint).await?;
-    let answer = DoorClient::new(channel).discover(DiscoverRequest {}).await;
+    let request = super::level::announcing(DiscoverRequest {});
+    let answer = DoorClient::new(channel).discover(request).await;
     let answer = answer.map_err(|status| from_status(&status))?.into_inner();
     let initialized = answer.members.iter().filter(|member| member.met);
     let initialized = initialized.map(|member| member.id).collect();

@@ -10,7 +10,11 @@ use catena_store::Member;
 use tonic::{Request, Response, Status};
 
 use super::{
-    PROTOCOL_VERSION, incarnations::IncarnationCheck, network::TransportShared, sessions::Sessions,
+    PROTOCOL_VERSION,
+    incarnations::IncarnationCheck,
+    level::{self, PROTOCOL_VERSION_MAX},
+    network::TransportShared,
+    sessions::Sessions,
 };
 use crate::{Node, runtime::blocking, wire::method};
 
@@ -24,10 +28,10 @@ pub(super) struct HandshakeService {
 impl HandshakeService {
     fn check(&self, hello: &HelloRequest) -> Result<(), String> {
         let own = &self.shared.identity;
-        if hello.protocol_version != PROTOCOL_VERSION {
+        if !(PROTOCOL_VERSION..=PROTOCOL_VERSION_MAX).contains(&hello.protocol_version) {
             return Err(format!(
-                "protocol version mismatch: {:x} speaks {}, {:x} speaks {PROTOCOL_VERSION}; \
-                 upgrade the older one",
+                "protocol version mismatch: {:x} speaks {}, {:x} speaks \
+                 {PROTOCOL_VERSION_MAX}; upgrade the older one",
                 hello.from, hello.protocol_version, own.member_id
             ));
         }
@@ -91,6 +95,7 @@ impl Door for HandshakeService {
         &self,
         request: Request<HelloRequest>,
     ) -> Result<Response<HelloResponse>, Status> {
+        let outdated = level::refusal(&request, self.node.level());
         let hello = request.into_inner();
         let log_refusal = |status: &Status| {
             tracing::warn!(
@@ -105,6 +110,12 @@ impl Door for HandshakeService {
         self.check_incarnation(&hello)
             .await
             .inspect_err(log_refusal)?;
+        if let Some(text) = outdated {
+            return Err(Status::failed_precondition(text)).inspect_err(log_refusal);
+        }
+        let level = hello.protocol_version - PROTOCOL_VERSION;
+        let adopted = self.node.adopt_level(level).await;
+        adopted.map_err(|error| Status::unavailable(error.to_string()))?;
         let random = &self.shared.runtime.random;
         let session = format!("{:016x}{:016x}", random.next_u64(), random.next_u64());
         if !self.sessions.open(hello.from, session.clone()) {
@@ -122,8 +133,11 @@ impl Door for HandshakeService {
 
     async fn discover(
         &self,
-        _request: Request<DiscoverRequest>,
+        request: Request<DiscoverRequest>,
     ) -> Result<Response<DiscoverResponse>, Status> {
+        if let Some(text) = level::refusal(&request, self.node.level()) {
+            return Err(Status::failed_precondition(text));
+        }
         let members = self.node.reader().members();
         if members.present.is_empty() {
             return Err(Status::unavailable("the cluster is not bootstrapped yet"));

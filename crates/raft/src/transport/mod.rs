@@ -21,6 +21,7 @@ mod dial;
 mod discovery;
 mod handshake;
 mod incarnations;
+mod level;
 mod network;
 mod peer_connection;
 mod server;
@@ -33,7 +34,7 @@ pub use address_book::AddressBook;
 pub use discovery::{ClusterInfo, discover};
 pub use network::Transport;
 
-/// The version of the peer protocol.
+/// The version of the peer protocol in a cluster of level 0. Each level adds one.
 const PROTOCOL_VERSION: u32 = 1;
 
 /// Largest frame: the largest entry and its envelope.

@@ -13,7 +13,7 @@ use super::{
     peer_connection::{PeerConnection, TrafficClass},
 };
 use crate::{
-    Config, Observer, StartError,
+    ClusterLevel, Config, Observer, StartError,
     data_dir::{DataDirPaths, identity::Identity},
 };
 
@@ -29,6 +29,7 @@ pub(super) struct TransportShared {
     pub(super) identity: Identity,
     pub(super) addresses: AddressBook,
     pub(super) tls: TlsContext,
+    pub(super) level: ClusterLevel,
     pub(super) incarnations: Incarnations,
     pub(super) handshakes: HandshakeCounts,
     pub(super) observer: Arc<dyn Observer>,
@@ -60,6 +61,7 @@ impl Transport {
                 identity: config.identity,
                 addresses: config.addresses.clone(),
                 tls: config.tls.clone(),
+                level: config.level.clone(),
                 incarnations,
                 handshakes: HandshakeCounts::default(),
                 observer: config.observer.clone(),

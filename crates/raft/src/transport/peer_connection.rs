@@ -379,12 +379,13 @@ impl Inner {
         let channel = dial(url, &self.shared.tls, CONNECT_MAX, configure).await?;
         let own = self.shared.identity;
         let hello = HelloRequest {
-            protocol_version: PROTOCOL_VERSION,
+            protocol_version: PROTOCOL_VERSION + self.shared.level.get(),
             cluster_id: own.cluster_id,
             from: own.member_id,
             to: self.to,
             incarnation: own.incarnation,
         };
+        let hello = super::level::announcing(hello);
         let answer = DoorClient::new(channel.clone()).hello(hello).await;
         let answer = answer.map_err(|status| from_status(&status))?.into_inner();
         self.check_incarnation(answer.incarnation).await?;

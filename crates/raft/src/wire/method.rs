@@ -20,6 +20,11 @@ pub(crate) const READ_INDEX: u32 = 8;
 pub(crate) const MEMBERS: u32 = 9;
 /// Requests the current vote of a member.
 pub(crate) const GET_VOTE: u32 = 10;
+/// Exchanges the level of the cluster. Members of level 0 do not know this method.
+pub(crate) const LEVEL: u32 = 11;
+
+/// The beginning of the text with which all versions refuse a method that they do not have.
+const UNKNOWN_METHOD: &str = "unknown method";
 
 /// The beginning of the text that refuses a removed member. The member stops when it reads this.
 const REMOVED: &str = "member was removed from the cluster";
@@ -42,6 +47,16 @@ pub(crate) fn data_loss_refusal(id: u64) -> String {
         "{DATA_LOSS}: {id:x} had another data directory before, with votes and entries that it \
          has acknowledged; remove it with `etcdctl member remove {id:x}` and add it again"
     )
+}
+
+/// The text for a method that this member does not have.
+pub(crate) fn unknown_method_refusal(method: u32) -> String {
+    format!("{UNKNOWN_METHOD} {method}")
+}
+
+/// Whether a text says that its sender does not have the method.
+pub(crate) fn is_unknown_method_refusal(refusal: &str) -> bool {
+    refusal.starts_with(UNKNOWN_METHOD)
 }
 
 /// Whether a text says that the reader was removed.

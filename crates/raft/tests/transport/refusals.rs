@@ -54,7 +54,7 @@ async fn handshake_is_checked() {
     assert!(handshake(&cluster, good).await.is_ok());
 
     let wrong = HelloRequest {
-        protocol_version: 2,
+        protocol_version: 99,
         ..good
     };
     assert!(

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     MemberTls,
     config::ServerConfig,
-    connection,
+    connection, level,
     metrics::{MetricsObserver, ServerMetrics},
     reclaim,
     server::{Server, StartStage},
@@ -98,6 +98,7 @@ impl Member {
         let peers = listeners::addresses(&listeners.peers);
         let (reason_sender, reason) = watch::channel(None);
         background.push(server.spawn("watch-node", watch_node(server.clone(), reason_sender)));
+        background.push(server.spawn("level", level::raise(server.clone())));
         background.extend(listeners::serve_peers(&server, transport, &mut listeners));
         let client_tasks = listeners::serve_clients(&server, listeners, client_runtime);
         Self {
