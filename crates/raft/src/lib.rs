@@ -79,7 +79,7 @@
 //! ```
 //!
 //! - [`Node`] is the consensus part of a running member, [`Config`] its settings.
-//! - [`identity`], [`restore`] and [`log_contents`] read and create data directories.
+//! - [`identity`], [`restore`], [`wal_dir`] and [`log_contents`] read and create data directories.
 //! - [`transport`] carries messages between members over gRPC. Any other
 //!   [`catena_runtime::Network`] works too.
 //! - The code that implements the trait `consensus::Consensus` is generic over
@@ -106,7 +106,7 @@ pub mod transport;
 pub mod types;
 mod wire;
 
-pub use data_dir::{identity, restore};
+pub use data_dir::{identity, restore, wal_dir};
 pub use error::{
     CallError, LinearizableReadError, MemberError, MoveError, ProposeError, Remedy, StartError,
     StopCause,

@@ -59,13 +59,16 @@ pub(crate) fn check_log(disk: &dyn Disk, paths: &DataDirPaths) -> Result<(), Sta
     let has_engine = disk
         .list(&paths.snap())
         .is_ok_and(|names| !names.is_empty());
-    let has_log = disk
-        .list(&paths.wal())
-        .is_ok_and(|names| names.iter().any(|name| name.ends_with(SEGMENT)));
-    match has_engine && !has_log {
+    match has_engine && !has_log(disk, &paths.wal()) {
         true => Err(refuse(&paths.wal(), "the log is missing")),
         false => Ok(()),
     }
+}
+
+/// Whether the directory has segments of a log. Those of etcd have the same extension.
+pub(super) fn has_log(disk: &dyn Disk, dir: &Path) -> bool {
+    let names = disk.list(dir);
+    names.is_ok_and(|names| names.iter().any(|name| name.ends_with(SEGMENT)))
 }
 
 /// Refuses a log whose first entries or vote are missing, and an engine that lacks entries which

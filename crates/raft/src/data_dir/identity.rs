@@ -161,7 +161,7 @@ pub(crate) fn write(
 
 /// Makes the name of the data directory durable, and the names of its parents, which may also be
 /// new. Skips a parent that the member may not read, or whose file system cannot sync directories.
-fn sync_parents(disk: &dyn Disk, data_dir: &Path) -> Result<(), StartError> {
+pub(super) fn sync_parents(disk: &dyn Disk, data_dir: &Path) -> Result<(), StartError> {
     for parent in data_dir.ancestors().skip(1) {
         // The last parent of a relative path is the current directory.
         let parent = match parent.as_os_str().is_empty() {

@@ -5,12 +5,16 @@
 //! <data-dir>/member/wal/         the log
 //! <data-dir>/member/snap/        the engine with the applied state
 //! <data-dir>/member/peers        incarnations of the other members
+//! <data-dir>/member/wal-dir      the path of the log, if it is elsewhere
+//! <data-dir>/member/forced       `--force-new-cluster` has no effect at the next start
 //! ```
 
 pub(crate) mod checks;
+pub(crate) mod force_new_cluster;
 pub mod identity;
 mod paths;
 pub mod restore;
 pub(crate) mod small_file;
+pub mod wal_dir;
 
 pub(crate) use paths::DataDirPaths;

@@ -6,13 +6,27 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug)]
 pub(crate) struct DataDirPaths {
     member: PathBuf,
+    wal: PathBuf,
 }
 
 impl DataDirPaths {
     pub(crate) fn new(data_dir: &Path) -> Self {
         Self {
             member: data_dir.join("member"),
+            wal: data_dir.join("member/wal"),
         }
+    }
+
+    /// Moves the log to `wal_dir`, if that is set and is not the default directory.
+    pub(crate) fn with_wal_dir(mut self, wal_dir: Option<&Path>) -> Self {
+        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        if let Some(dir) = wal_dir
+            .map(absolute)
+            .filter(|dir| *dir != absolute(&self.wal))
+        {
+            self.wal = dir;
+        }
+        self
     }
 
     pub(crate) fn member(&self) -> &Path {
@@ -24,7 +38,15 @@ impl DataDirPaths {
     }
 
     pub(crate) fn wal(&self) -> PathBuf {
-        self.member.join("wal")
+        self.wal.clone()
+    }
+
+    pub(crate) fn wal_dir_record(&self) -> PathBuf {
+        self.member.join("wal-dir")
+    }
+
+    pub(crate) fn forced(&self) -> PathBuf {
+        self.member.join("forced")
     }
 
     pub(crate) fn snap(&self) -> PathBuf {

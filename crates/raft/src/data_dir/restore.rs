@@ -26,7 +26,7 @@ use catena_store::{
 };
 use catena_wal::{Options, Record, Wal};
 
-use super::{DataDirPaths, identity, small_file};
+use super::{DataDirPaths, force_new_cluster, identity, small_file, wal_dir};
 use crate::{
     LEVEL, StartError,
     runtime::blocking,
@@ -42,6 +42,8 @@ const TERM: u64 = 1;
 pub struct Restore {
     /// The data directory, which must be absent or empty.
     pub data_dir: PathBuf,
+    /// The directory for the log, if not the default. It must not have a log.
+    pub wal_dir: Option<PathBuf>,
     /// The engine for the applied state.
     pub engine: Engine,
     /// The id of the new cluster.
@@ -94,7 +96,11 @@ pub async fn restore(
     {
         return Err(RestoreError::Members);
     }
-    let paths = DataDirPaths::new(&dir);
+    let (disk, log_dir) = (runtime.disk.as_ref(), restore.wal_dir.as_deref());
+    if let Some(log_dir) = log_dir {
+        wal_dir::check_unused(disk, log_dir)?;
+    }
+    let paths = DataDirPaths::new(&dir).with_wal_dir(log_dir);
     let position = Position {
         term: TERM,
         index: restore.members.len() as u64,
@@ -107,6 +113,14 @@ pub async fn restore(
         revision_bump: restore.revision_bump,
     };
     let first = new_cluster.members.iter().map(|member| member.id).min();
+    let identity = identity::Identity {
+        cluster_id: restore.cluster_id,
+        member_id: restore.member_id,
+        incarnation: runtime.random.next_u64(),
+    };
+    disk.create_dir_all(paths.member())
+        .map_err(|error| small_file::io(paths.member(), error))?;
+    wal_dir::claim(disk, &dir, log_dir, &identity)?;
     import_file(runtime, restore.engine, &paths, file, new_cluster).await?;
     write_log(
         runtime,
@@ -115,13 +129,10 @@ pub async fn restore(
         first.unwrap_or(restore.member_id),
     )
     .await?;
-    let identity = identity::Identity {
-        cluster_id: restore.cluster_id,
-        member_id: restore.member_id,
-        incarnation: runtime.random.next_u64(),
-    };
+    // A flag that is left from an earlier recovery must not remove the new members.
+    force_new_cluster::disarm(disk, &paths)?;
     // The file may have users and roles, which an older version would ignore.
-    identity::write(runtime.disk.as_ref(), &dir, &identity, LEVEL)?;
+    identity::write(disk, &dir, &identity, LEVEL)?;
     Ok(())
 }
 

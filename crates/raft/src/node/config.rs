@@ -28,6 +28,12 @@ pub struct ExpectedMember {
 pub struct Config {
     /// The data directory. This crate uses the directory `member` in it.
     pub data_dir: PathBuf,
+    /// The directory of the log, if not the default. The caller checks it with
+    /// [`crate::wal_dir::claim`].
+    pub wal_dir: Option<PathBuf>,
+    /// Whether all other members are removed at the start. Of several starts in a row with this
+    /// setting, only the first removes members.
+    pub force_new_cluster: bool,
     /// The identity that the data directory contains; see [`crate::identity`].
     pub identity: Identity,
     /// Compared with the data directory, if set.
@@ -84,6 +90,8 @@ impl Config {
     pub fn new(data_dir: impl Into<PathBuf>, identity: Identity) -> Self {
         Self {
             data_dir: data_dir.into(),
+            wal_dir: None,
+            force_new_cluster: false,
             identity,
             expected: None,
             initial: None,

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     Remedy, StartError,
     consensus::{Consensus, OpenraftAdapter},
-    data_dir::{DataDirPaths, checks, identity},
+    data_dir::{DataDirPaths, checks, force_new_cluster, identity},
     log_retention::{LogBounds, LogMeter},
     proposals::ProposalQueue,
     read_index::ReadIndexQueue,
@@ -161,7 +161,7 @@ async fn open(
     config: &Config,
     stop: StopSignal,
 ) -> Result<(Arc<EntryApplier>, mpsc::Receiver<EngineRequest>), StartError> {
-    let paths = DataDirPaths::new(&config.data_dir);
+    let paths = DataDirPaths::new(&config.data_dir).with_wal_dir(config.wal_dir.as_deref());
     checks::check_log(runtime.disk.as_ref(), &paths)?;
     let (wal, recovered) = {
         let (runtime_of_wal, dir) = (runtime.clone(), paths.wal());
@@ -190,6 +190,11 @@ async fn open(
         let members = store.reader().members();
         checks::check_owner(&paths, &config.identity, &members.present, expected)?;
     }
+    let own = config.identity.member_id;
+    match config.force_new_cluster {
+        true => force_new_cluster::force(runtime, &paths, own, &wal, &store).await?,
+        false => force_new_cluster::arm(runtime.disk.as_ref(), &paths)?,
+    }
     let bounds = LogBounds {
         proposals_max: config.log_proposals_max,
         bytes_max: config.log_bytes_max,
@@ -202,7 +207,7 @@ async fn open(
         wal,
         store,
         stop,
-        member_id: config.identity.member_id,
+        member_id: own,
         addresses: config.addresses.clone(),
         meter: LogMeter::new(bounds, applied_entries),
         engine: config.engine,

@@ -58,6 +58,7 @@ impl Cluster {
             let dir = tempfile::tempdir().unwrap();
             let restore = Restore {
                 data_dir: dir.path().to_owned(),
+                wal_dir: None,
                 engine: Engine::Redb,
                 cluster_id: cluster.cluster_id,
                 member_id: id,

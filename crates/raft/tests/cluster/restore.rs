@@ -48,6 +48,7 @@ async fn a_restored_cluster_has_the_data_and_goes_on() {
 
     let taken = Restore {
         data_dir: dir.path().to_owned(),
+        wal_dir: None,
         engine: Engine::Redb,
         cluster_id: 1,
         member_id: 1,
