@@ -194,6 +194,15 @@ async fn claimed_lengths_and_endless_bodies_are_not_buffered(testbed: &Testbed) 
     Ok(())
 }
 
+/// A request of a member that is not too old for the cluster.
+fn with_level<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request
+        .metadata_mut()
+        .insert("catena-level", u32::MAX.into());
+    request
+}
+
 /// Thousands of handshakes with invented member ids.
 async fn handshake_flood_is_refused(testbed: &Testbed) -> Result<()> {
     let hello = handshake(testbed).await?;
@@ -204,7 +213,7 @@ async fn handshake_flood_is_refused(testbed: &Testbed) -> Result<()> {
             from: from + 1,
             ..hello
         };
-        refused += u32::from(handshake_client.hello(hello).await.is_err());
+        refused += u32::from(handshake_client.hello(with_level(hello)).await.is_err());
     }
     ensure!(refused > 1000, "{refused} refused");
     testbed
@@ -238,8 +247,7 @@ async fn connection_flood_leaves_room_for_members(testbed: &Testbed) -> Result<(
     }
     testbed.wait_for_log("connection refused: too many").await?;
     let mut handshake_client = DoorClient::connect(testbed.member().peer_url()).await?;
-    let mut request = tonic::Request::new(DiscoverRequest {});
-    request.metadata_mut().insert("catena-level", 1.into());
+    let request = with_level(DiscoverRequest {});
     let cluster = handshake_client.discover(request).await?.into_inner();
     ensure!(cluster.members.len() == 3, "{cluster:?}");
     let client = testbed.client()?;

@@ -13,7 +13,7 @@
 //! | `up`, `dev`, `local` | a local cluster of several processes; everything in one process |
 //! | `register` | `catena register`: keeps a program in another language registered |
 //! | `new` | `catena new`: creates the package of a service |
-//! | `ctl`, `doctor`, `snapshot`, `man` | tools |
+//! | `ctl`, `doctor`, `rebuild`, `snapshot`, `man` | tools |
 //! | `config` | the settings of a member: etcd's flags, variables and configuration file |
 //! | `shutdown`, `notify` | requests to stop; notifications to systemd |
 //!
@@ -31,6 +31,7 @@ mod man;
 mod modules;
 mod new;
 mod notify;
+mod rebuild;
 mod register;
 mod remote_store;
 mod run;
@@ -119,6 +120,12 @@ enum Command {
     Man(man::Options),
     /// Create a member's data directory from a snapshot file
     Restore(snapshot::RestoreOptions),
+    /// Replace a corrupt member by an empty one that receives the data from the other members
+    ///
+    /// Run it on the machine of the member, which may be running. It removes the member from the
+    /// cluster, adds it again, clears its alarm CORRUPT, and moves its files aside. Then start the
+    /// member with the same flags as before. After a failure, the same command continues the work.
+    Rebuild(rebuild::RebuildOptions),
     /// Print the version
     Version,
 }
@@ -191,6 +198,7 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
         }
         Command::Man(options) => man::main(&options),
         Command::Restore(options) => snapshot::main(&options),
+        Command::Rebuild(options) => rebuild::run(&options),
         Command::Version => {
             print(&format!("catena {}", version::catena_version()));
             Ok(ExitCode::SUCCESS)

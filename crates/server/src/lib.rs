@@ -22,6 +22,7 @@
 //! | `write` | the path of a write: quota, validation, Raft proposal |
 //! | `auth` | credentials, tokens and passwords of clients |
 //! | `lease` | lease expiry, which only the leader decides |
+//! | `corruption` | compares the data of the members |
 //! | `level` | refuses commands that older members cannot apply |
 //! | `compactor`, `defragment` | automatic compaction, and defragmentation |
 //! | `reclaim` | compaction and defragmentation near the quota |
@@ -34,6 +35,7 @@ mod auth;
 mod compactor;
 mod config;
 mod connection;
+mod corruption;
 mod defragment;
 mod deprecated;
 mod error;
@@ -43,6 +45,7 @@ mod level;
 mod member;
 mod metrics;
 mod reclaim;
+mod recovery_config;
 mod server;
 mod v3rpc;
 mod write;
@@ -61,4 +64,5 @@ pub use connection::{MemberTls, TlsUrls, raise_descriptor_limit};
 #[allow(deprecated, reason = "old names still compile")]
 pub use deprecated::Indoor;
 pub use member::{Member, MemberCore, StartError, StopReason};
+pub use recovery_config::RecoveryConfig;
 pub use server::{CLUSTER_VERSION, ETCD_VERSION};

@@ -83,7 +83,6 @@ const fn old_bool_flag(name: &'static str, support: Support) -> Flag {
 
 const NO_DISCOVERY: Support =
     Unsupported("there is no discovery service; use --initial-cluster or --discovery-srv");
-const NO_CHECKS: Support = Unsupported("corruption checks between members are not implemented yet");
 const NO_OWN_CLIENT: Support = NoEffect("a member does not connect to its own client port");
 const NO_TRACING: Support = NoEffect("exporting traces is not implemented yet");
 const BBOLT_NO_EFFECT: Support = NoEffect("the storage engine is not bbolt");
@@ -94,7 +93,7 @@ pub(crate) static TOPICS: &[Topic] = &[
     Topic { title: "Member", flags: &[
         flag("name", Text, "default", Full, "Human-readable name of this member."),
         flag("data-dir", Text, "", Full, "Path of the data directory; if empty, ${name}.etcd."),
-        flag("wal-dir", Text, "", Unsupported("the write-ahead log is always in the data directory"), "Separate directory for the write-ahead log."),
+        flag("wal-dir", Text, "", Full, "Separate directory for the write-ahead log."),
         flag("storage-engine", OneOf(&["redb", "sled"]), "redb", Full, "Storage engine for the applied state: redb or sled."),
         flag("snapshot-count", Uint, "10000", Full, "Number of committed proposals after which the write-ahead log is purged; 0 means 10000."),
         flag("snapshot-catchup-entries", Uint, "5000", Full, "Number of proposals to keep for slow followers when the write-ahead log is purged; 0 means 5000."),
@@ -203,15 +202,15 @@ pub(crate) static TOPICS: &[Topic] = &[
         flag("distributed-tracing-sampling-rate", Int, "0", NO_TRACING, "Number of traces to export per million requests."),
     ]},
     Topic { title: "Checks and compaction", flags: &[
-        flag("corrupt-check-time", Duration, "0s", NO_CHECKS, "Time between corruption checks."),
-        flag("compact-hash-check-time", Duration, "1m", NoEffect("corruption checks between members are not implemented yet"), "Time between checks of compaction hashes."),
+        flag("corrupt-check-time", Duration, "0s", Full, "Time between two comparisons of the data of all members; 0 disables them."),
+        flag("compact-hash-check-time", Duration, "1m", Full, "Time between checks of compaction hashes, with the feature gate CompactHashCheck."),
         flag("compaction-batch-limit", Int, "1000", Full, "Maximum number of revisions that a compaction deletes in one batch."),
         flag("compaction-sleep-interval", Duration, "10ms", Full, "Pause between the batches of a compaction."),
         flag("watch-progress-notify-interval", Duration, "10m", Full, "Time between progress notifications to an idle watcher."),
         flag("downgrade-check-time", Duration, "5s", NoEffect("there are no downgrades"), "Time between checks whether a downgrade is in progress."),
     ]},
     Topic { title: "Unsafe", flags: &[
-        flag("force-new-cluster", Bool, "false", Unsupported("not implemented; use `catena restore` to create a cluster from a snapshot"), "Start a new one-member cluster with the data of this member."),
+        flag("force-new-cluster", Bool, "false", Full, "Start a new one-member cluster with the data of this member; acts only at the first of several starts with this flag."),
         flag("unsafe-no-fsync", Bool, "false", NoEffect("acknowledged writes are always synced"), "Do not sync writes to disk."),
     ]},
     Topic { title: "Other", flags: &[

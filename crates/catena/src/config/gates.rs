@@ -32,21 +32,13 @@ const fn gate(name: &'static str, alpha: bool, support: Support) -> Gate {
 
 /// All gates, in the order of etcd's help.
 pub(crate) static GATES: [Gate; 9] = [
-    gate(
-        "CompactHashCheck",
-        ALPHA,
-        Support::Unsupported("corruption checks are not implemented yet"),
-    ),
+    gate("CompactHashCheck", ALPHA, Support::Full),
     gate(
         "FastLeaseKeepAlive",
         BETA,
         Support::NoEffect("lease keepalives never wait for other requests"),
     ),
-    gate(
-        "InitialCorruptCheck",
-        ALPHA,
-        Support::Unsupported("corruption checks are not implemented yet"),
-    ),
+    gate("InitialCorruptCheck", ALPHA, Support::Full),
     gate(
         "LeaseCheckpoint",
         ALPHA,

@@ -2,13 +2,15 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use catena_server::{AutoCompaction, InitialState, MetricsDetail, ServerConfig, Url};
+use catena_server::{
+    AutoCompaction, InitialState, MetricsDetail, RecoveryConfig, ServerConfig, Url,
+};
 use catena_store::backend::Engine;
 use catena_telemetry::log::{Format, LogConfig, Output};
 use catena_text::MemberUrl;
 use tracing::Level;
 
-use super::{TlsFlags, auth, flags, log_outputs, notice::Notice, syntax, validate, values::FlagValues};
+use super::{TlsFlags, auth, flags, gates, log_outputs, notice::Notice, syntax, validate, values::FlagValues};
 use crate::server::{MemberOutputs, SrvDiscovery};
 
 /// All settings of `catena server`.
@@ -16,6 +18,7 @@ use crate::server::{MemberOutputs, SrvDiscovery};
 pub(crate) struct ServerSettings {
     pub(crate) server: ServerConfig,
     pub(crate) tls: TlsFlags,
+    pub(crate) recovery: RecoveryConfig,
     /// `--bootstrap-defrag-threshold-megabytes` in bytes: the member defragments its store at start
     /// if so many bytes are unused; 0 = never.
     pub(crate) defragment_above: u64,
@@ -37,6 +40,7 @@ pub(crate) fn settings(mut values: FlagValues) -> Result<ServerSettings, String>
     let log = log(&values, outputs)?;
     let megabytes = values.uint("bootstrap-defrag-threshold-megabytes");
     Ok(ServerSettings {
+        recovery: recovery(&values, &server),
         server,
         tls: TlsFlags::read(&values)?,
         defragment_above: megabytes.saturating_mul(1 << 20),
@@ -99,6 +103,22 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
     };
     config.auth = auth::settings(values, notices)?;
     Ok(config)
+}
+
+fn recovery(values: &FlagValues, server: &ServerConfig) -> RecoveryConfig {
+    let gates = gates::states(values);
+    let interval = |flag| Some(values.duration(flag)).filter(|interval| !interval.is_zero());
+    let mut config = RecoveryConfig::default();
+    config.wal_dir = Some(values.text("wal-dir"))
+        .filter(|dir| !dir.is_empty())
+        .map(PathBuf::from);
+    config.force_new_cluster = values.bool("force-new-cluster");
+    config.initial_check = gates["InitialCorruptCheck"];
+    config.periodic_check = interval("corrupt-check-time");
+    config.compaction_check =
+        interval("compact-hash-check-time").filter(|_| gates["CompactHashCheck"]);
+    config.rebuild_command = Some(crate::rebuild::command_line(&server.data_dir));
+    config
 }
 
 /// The peer URLs of a member that joins a running cluster. It was added with these URLs, so as in

@@ -48,7 +48,7 @@ pub(crate) struct RestoreOptions {
     #[arg(long)]
     data_dir: Option<PathBuf>,
 
-    /// Not supported: the write-ahead log is always in the data directory
+    /// Separate directory for the write-ahead log; start the member with the same --wal-dir
     #[arg(long)]
     wal_dir: Option<PathBuf>,
 
@@ -84,11 +84,6 @@ pub(super) async fn run(options: &RestoreOptions) -> Result<()> {
     if (options.bump_revision > 0) != options.mark_compacted {
         // etcdutl's text, which calls the flag --revision-bump.
         return Err(BadArguments("--mark-compacted required if --revision-bump > 0").into());
-    }
-    if options.wal_dir.is_some() {
-        return Err(anyhow!(
-            "--wal-dir is not supported: the write-ahead log is always in the data directory"
-        ));
     }
     let data_dir = options.data_dir.clone();
     let data_dir = data_dir.unwrap_or_else(|| PathBuf::from(format!("{}.etcd", options.name)));
@@ -141,6 +136,10 @@ fn target(options: &RestoreOptions, data_dir: PathBuf) -> Result<Restore, String
     let own = members.iter().find(|member| member.name == options.name);
     Ok(Restore {
         data_dir,
+        wal_dir: options
+            .wal_dir
+            .clone()
+            .filter(|dir| !dir.as_os_str().is_empty()),
         engine: Engine::from_name(&options.storage_engine).unwrap_or_default(),
         cluster_id: id::cluster_id(&ids),
         member_id: own.map_or(0, |member| member.id),

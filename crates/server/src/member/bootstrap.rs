@@ -1,12 +1,12 @@
 //! Bootstrap: determines the identity of a member. It is read from the data directory, computed
 //! from `--initial-cluster` in a new cluster, or requested from the members of a running cluster.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use catena_raft::{
     id,
     identity::{self, Identity},
-    transport,
+    transport, wal_dir,
 };
 use catena_runtime::Runtime;
 use catena_store::Member;
@@ -25,8 +25,27 @@ pub(crate) struct Bootstrap {
     pub(crate) initial_members: Option<Vec<Member>>,
 }
 
+/// Determines the identity of this member, creates the data directory if there is none, and checks
+/// that the log directory belongs to it.
+pub(crate) async fn open_directories(
+    config: &ServerConfig,
+    tls: &TlsContext,
+    log_dir: Option<&Path>,
+    runtime: &Runtime,
+) -> Result<Bootstrap, StartError> {
+    let disk = runtime.disk.as_ref();
+    if let Some(log_dir) = log_dir
+        && identity::read(disk, &config.data_dir)?.is_none()
+    {
+        wal_dir::check_unused(disk, log_dir)?;
+    }
+    let bootstrapped = bootstrap(config, tls, runtime).await?;
+    wal_dir::claim(disk, &config.data_dir, log_dir, &bootstrapped.identity)?;
+    Ok(bootstrapped)
+}
+
 /// Determines the identity of this member, and creates the data directory if there is none.
-pub(crate) async fn bootstrap(
+async fn bootstrap(
     config: &ServerConfig,
     tls: &TlsContext,
     runtime: &Runtime,

@@ -15,9 +15,9 @@ use super::{
     listeners::{self, Listeners},
 };
 use crate::{
-    MemberTls,
+    MemberTls, RecoveryConfig,
     config::ServerConfig,
-    connection, level,
+    connection, corruption, level,
     metrics::{MetricsObserver, ServerMetrics},
     reclaim,
     server::{Server, StartStage},
@@ -49,21 +49,23 @@ impl Member {
         config: ServerConfig,
         runtime: Runtime,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Self::start_with_tls(config, MemberTls::default(), runtime)
+        Self::start_with(config, MemberTls::default(), RecoveryConfig::default(), runtime)
     }
 
-    /// Like [`Member::start`], for a member that uses TLS.
-    pub fn start_with_tls(
+    /// Like [`Member::start`], with further settings.
+    pub fn start_with(
         config: ServerConfig,
         tls: MemberTls,
+        recovery: RecoveryConfig,
         runtime: Runtime,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(Self::start_member(config, tls, runtime))
+        Box::pin(Self::start_member(config, tls, recovery, runtime))
     }
 
     async fn start_member(
         config: ServerConfig,
         tls: MemberTls,
+        recovery: RecoveryConfig,
         runtime: Runtime,
     ) -> Result<Self, StartError> {
         connection::raise_descriptor_limit();
@@ -74,14 +76,20 @@ impl Member {
         let consensus = ConsensusRuntime::start();
         let member_runtime = consensus.with_tasks(&runtime);
         let (node, transport) =
-            start_node(&config, &tls, &consensus, &member_runtime, &metrics).await?;
+            start_node(&config, &tls, &recovery, &consensus, &member_runtime, &metrics).await?;
         metrics
             .set_member_id(node.member_id())
             .map_err(StartError::metrics)?;
         let server = Arc::new(Server::new(config, member_runtime, node, metrics));
-        Ok(Self::serve(
-            server, listeners, &transport, &runtime, consensus,
-        ))
+        if let Err(error) = corruption::initial_check(&server, &recovery).await {
+            server.node.shutdown().await;
+            consensus.stop().await;
+            return Err(error.into());
+        }
+        let checks = corruption::spawn(&server, &recovery);
+        let mut member = Self::serve(server, listeners, &transport, &runtime, consensus);
+        member.background.extend(checks);
+        Ok(member)
     }
 
     /// Starts the background tasks, and serves peers and clients.
@@ -202,12 +210,16 @@ impl Member {
 async fn start_node(
     config: &ServerConfig,
     tls: &MemberTls,
+    recovery: &RecoveryConfig,
     consensus: &ConsensusRuntime,
     runtime: &Runtime,
     metrics: &ServerMetrics,
 ) -> Result<(Node, Arc<Transport>), StartError> {
-    let bootstrapped = bootstrap::bootstrap(config, &tls.peer, runtime).await?;
+    let bootstrapped =
+        bootstrap::open_directories(config, &tls.peer, recovery.wal_dir.as_deref(), runtime).await?;
     let mut raft = Config::new(&config.data_dir, bootstrapped.identity);
+    raft.wal_dir.clone_from(&recovery.wal_dir);
+    raft.force_new_cluster = recovery.force_new_cluster;
     raft.initial = bootstrapped.initial_members;
     raft.expected = Some(expected(config));
     raft.engine = config.engine;

@@ -127,25 +127,10 @@ fn the_first_wrong_setting_in_etcds_order_is_reported() {
 #[test]
 fn unsupported_flags_are_rejected_unless_default() {
     for (flags, named) in [
-        ("--force-new-cluster", "--force-new-cluster"),
-        ("--wal-dir=w", "--wal-dir"),
         ("--host-whitelist=example.com", "--host-whitelist"),
         ("--discovery=http://x/y", "--discovery"),
         ("--proxy=on", "--proxy"),
-        ("--corrupt-check-time=1h", "--corrupt-check-time"),
-        (
-            "--experimental-corrupt-check-time=1h",
-            "--experimental-corrupt-check-time",
-        ),
-        (
-            "--feature-gates=InitialCorruptCheck=true",
-            "InitialCorruptCheck",
-        ),
-        (
-            "--experimental-initial-corrupt-check",
-            "InitialCorruptCheck",
-        ),
-        ("--feature-gates=AllAlpha=true", "CompactHashCheck"),
+        ("--feature-gates=AllAlpha=true", "SetMemberLocalAddr"),
     ] {
         let error = check(flags).unwrap_err();
         assert!(

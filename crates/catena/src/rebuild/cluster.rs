@@ -1,0 +1,170 @@
+//! The requests to the other members.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use catena_api::{
+    errors,
+    etcd::etcdserverpb::{
+        self as pb, alarm_request::AlarmAction, cluster_client::ClusterClient,
+        maintenance_client::MaintenanceClient,
+    },
+};
+use catena_client::{Error, Remote, Retry};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+/// How long a change of the members is repeated. The removal of the leader causes an election.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Pause between two attempts.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// What the new member takes over from the old one.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Seat {
+    pub(super) peer_urls: Vec<String>,
+    pub(super) is_learner: bool,
+}
+
+/// The cluster of the member.
+pub(super) struct Cluster {
+    store: Remote,
+    id: u64,
+}
+
+impl Cluster {
+    pub(super) fn new(store: Remote, id: u64) -> Self {
+        Self { store, id }
+    }
+
+    /// Lists the members. Fails without a quorum, and if the endpoints belong to another cluster.
+    pub(super) async fn members(&self) -> Result<Vec<pb::Member>> {
+        let request = pb::MemberListRequest { linearizable: true };
+        let listed = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                ClusterClient::new(channel).member_list(request).await
+            });
+        let listed = listed
+            .await
+            .context("cannot list the members, a majority of which must run")?;
+        let found = listed.header.unwrap_or_default().cluster_id;
+        ensure!(
+            found == self.id,
+            "the endpoints belong to cluster {found:x}, the data directory to cluster {:x}",
+            self.id
+        );
+        Ok(listed.members)
+    }
+
+    /// Fails if the leader, which sends the data, is another corrupt member.
+    pub(super) async fn check_leader(&self, own: u64) -> Result<()> {
+        let request = pb::StatusRequest {};
+        let status = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                MaintenanceClient::new(channel).status(request).await
+            });
+        let leader = status.await.context("cannot find the leader")?.leader;
+        ensure!(
+            [own, 0].contains(&leader) || !self.alarm(AlarmAction::Get, 0).await?.contains(&leader),
+            "the leader {leader:x} has the alarm CORRUPT, and would send its data: choose another \
+             leader with `etcdctl move-leader`, or rebuild that member first"
+        );
+        Ok(())
+    }
+
+    /// Removes a member, unless it is removed already.
+    pub(super) async fn remove(&self, id: u64) -> Result<()> {
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
+        while self.members().await?.iter().any(|member| member.id == id) {
+            let request = pb::MemberRemoveRequest { id };
+            let removed =
+                self.store
+                    .call(Retry::IfUnsent, request, |channel, request| async move {
+                        ClusterClient::new(channel).member_remove(request).await
+                    });
+            if let Err(error) = removed.await {
+                let paused = pause_or_fail(error, deadline).await;
+                paused.context("cannot remove the member")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a member, unless it is added already. Returns its id.
+    pub(super) async fn add(&self, seat: &Seat) -> Result<u64> {
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
+        let mut peer_urls = seat.peer_urls.clone();
+        peer_urls.sort_unstable();
+        loop {
+            let members = self.members().await?;
+            if let Some(added) = members.iter().find(|member| member.peer_urls == peer_urls) {
+                ensure!(
+                    added.name.is_empty(),
+                    "the peer URLs of this member now belong to the member {}",
+                    added.name
+                );
+                return Ok(added.id);
+            }
+            let request = pb::MemberAddRequest {
+                peer_urls: peer_urls.clone(),
+                is_learner: seat.is_learner,
+            };
+            let added = self
+                .store
+                .call(Retry::IfUnsent, request, |channel, request| async move {
+                    ClusterClient::new(channel).member_add(request).await
+                });
+            match added.await {
+                Ok(added) => return Ok(added.member.context("the response has no member")?.id),
+                Err(error) => {
+                    let paused = pause_or_fail(error, deadline).await;
+                    paused.context("cannot add the member")?;
+                }
+            }
+        }
+    }
+
+    /// Clears the alarms CORRUPT of removed members. Returns the member ids of the other alarms.
+    pub(super) async fn clear_alarms_of_removed(&self) -> Result<Vec<u64>> {
+        let members = self.members().await?;
+        let alarms = self.alarm(AlarmAction::Get, 0).await?;
+        // The id 0 says that the corrupt member is unknown.
+        let stays = |id: &u64| *id == 0 || members.iter().any(|member| member.id == *id);
+        let (remaining, outdated): (Vec<u64>, Vec<u64>) = alarms.into_iter().partition(stays);
+        for id in outdated {
+            self.alarm(AlarmAction::Deactivate, id).await?;
+        }
+        Ok(remaining)
+    }
+
+    /// Lists or clears alarms of the type CORRUPT. Returns their member ids.
+    async fn alarm(&self, action: AlarmAction, member_id: u64) -> Result<Vec<u64>> {
+        let request = pb::AlarmRequest {
+            action: action.into(),
+            member_id,
+            alarm: pb::AlarmType::Corrupt.into(),
+        };
+        let answer = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                MaintenanceClient::new(channel).alarm(request).await
+            });
+        let alarms = answer.await.context("cannot access the alarms")?.alarms;
+        Ok(alarms.iter().map(|alarm| alarm.member_id).collect())
+    }
+}
+
+/// Pauses after an error that may pass before the deadline. Returns all other errors.
+async fn pause_or_fail(error: Error, deadline: Instant) -> Result<(), Error> {
+    // A new id depends on the current second, so it can equal the id that was just removed.
+    let passing = [errors::UNHEALTHY, errors::MEMBER_NOT_FOUND];
+    let may_pass = error.is_transient() || passing.iter().any(|passing| error.is(*passing));
+    if !may_pass || Instant::now() >= deadline {
+        return Err(error);
+    }
+    sleep(RETRY_PAUSE).await;
+    Ok(())
+}

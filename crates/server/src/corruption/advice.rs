@@ -1,0 +1,69 @@
+//! What the operator can do about corruption. Commands are in backquotes.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_api::etcd::etcdserverpb as pb;
+use catena_store::Members;
+
+use crate::server::Server;
+
+/// How often a member looks whether it has the alarm.
+const ALARM_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) const UNDECIDED: &str = "no majority agrees, so the corrupt member is unknown: start \
+    all members, so that the next check can decide; if all of them run, restore a snapshot";
+
+pub(super) const UNDECIDED_AT_START: &str = "no majority agrees, so the corrupt member is \
+    unknown: start the other members first; if that is impossible, start this member without the \
+    feature gate InitialCorruptCheck, or restore a snapshot";
+
+/// The alarm CORRUPT of a member.
+pub(super) fn alarm_of(member_id: u64) -> pb::AlarmMember {
+    let alarm = pb::AlarmType::Corrupt.into();
+    pb::AlarmMember { member_id, alarm }
+}
+
+/// For a member that has found others to be corrupt.
+pub(super) fn see_logs_of(ids: &[u64], members: &Members) -> String {
+    let corrupt = ids.iter().filter_map(|id| members.present.get(id));
+    let names = corrupt.map(|member| format!("{} ({:x})", member.name, member.id));
+    format!(
+        "rebuild {}; a member with the alarm CORRUPT logs the command for that",
+        names.collect::<Vec<_>>().join(" and ")
+    )
+}
+
+/// For a member that is corrupt itself. `command` lacks the endpoints.
+pub(super) fn rebuild(server: &Server, command: Option<&str>) -> String {
+    let members = server.reader.members();
+    let others = members.present.values();
+    let others = others.filter(|member| member.id != server.node.member_id() && !member.is_learner);
+    let urls = others.flat_map(|member| &member.client_urls);
+    let endpoints: Vec<&str> = urls.map(String::as_str).collect();
+    match command {
+        _ if endpoints.is_empty() => "there is no other member: restore a snapshot".to_owned(),
+        Some(command) => format!(
+            "run `{command} --endpoints {}` on this machine, then start this member as before",
+            endpoints.join(",")
+        ),
+        None => "remove this member, add it again, and start it without its data".to_owned(),
+    }
+}
+
+/// Logs the advice whenever this member gets the alarm, and when it starts with the alarm.
+pub(super) async fn log_when_alarmed(server: Arc<Server>, command: Option<String>) {
+    let own = alarm_of(server.node.member_id());
+    let mut was_alarmed = false;
+    loop {
+        let is_alarmed = server.reader.alarms().contains(&own);
+        if is_alarmed && !was_alarmed {
+            tracing::error!(
+                error = "the data of this member differs from that of the others",
+                next = rebuild(&server, command.as_deref()),
+                "this member has the alarm CORRUPT"
+            );
+        }
+        was_alarmed = is_alarmed;
+        server.runtime.clock.sleep(ALARM_INTERVAL).await;
+    }
+}
