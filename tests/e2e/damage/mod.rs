@@ -6,7 +6,10 @@
 //! member is ready, all have the same hash, and every acknowledged write is present.
 
 mod advice;
+pub(crate) mod corruption;
 pub(crate) mod directory;
 pub(crate) mod files;
+pub(crate) mod log_directory;
+pub(crate) mod lost_quorum;
 mod recovery;
 mod tmpfs;

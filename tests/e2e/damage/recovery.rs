@@ -4,7 +4,7 @@
 use std::{path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
-use framework::wait_until;
+use framework::{Client, wait_until};
 
 use super::advice::{Report, exit_report, run_advice};
 use crate::fixture::Fixture;
@@ -16,11 +16,23 @@ pub(crate) const KEYS: usize = 60;
 /// Time limit for a member to exit.
 pub(crate) const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Writes a key. A write can fail while the members elect a leader.
+pub(crate) async fn put_with_retry(client: &Client, key: &str, value: &str) -> Result<()> {
+    let put = async || {
+        client
+            .put(key.to_owned(), value.to_owned())
+            .await
+            .ok()
+            .map(drop)
+    };
+    wait_until("the member accepts writes", RECOVERY_TIMEOUT, put).await
+}
+
 /// Writes the keys and kills one follower, which the caller then damages; returns its index.
 pub(crate) async fn kill_follower(f: &mut Fixture<'_>) -> Result<usize> {
     let client = f.cluster.client(0)?;
     for n in 0..KEYS {
-        client.put(format!("k{n}"), "v").await?;
+        put_with_retry(&client, &format!("k{n}"), "v").await?;
     }
     f.cluster.hashes().await?;
     let members = f.cluster.members.len();
@@ -39,14 +51,7 @@ pub(crate) async fn check_recovered(f: &mut Fixture<'_>) -> Result<()> {
         let client = f.cluster.client(index)?;
         let found = client.get_prefix("k").await?.count;
         ensure!(found == KEYS as i64, "{found} keys on member {index}");
-        // A write can fail while the members elect a leader.
-        let accepts_writes = async || client.put("after", "v").await.ok();
-        wait_until(
-            "the member accepts writes",
-            RECOVERY_TIMEOUT,
-            accepts_writes,
-        )
-        .await?;
+        put_with_retry(&client, "after", "v").await?;
     }
     let hashes = f.cluster.hashes().await?;
     let equal = hashes.windows(2).all(|pair| pair[0].hash == pair[1].hash);

@@ -5,6 +5,7 @@
 mod cluster;
 mod delayed_answers;
 mod failover;
+mod level;
 mod membership;
 mod network;
 mod restore;

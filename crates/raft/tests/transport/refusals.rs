@@ -9,8 +9,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use catena_api::peer::{Frame, HelloRequest, door_client::DoorClient, peer_client::PeerClient};
-use catena_raft::{Config, StopCause, identity, transport::Transport};
+use catena_api::peer::{
+    DiscoverRequest, Frame, HelloRequest, door_client::DoorClient, peer_client::PeerClient,
+};
+use catena_raft::{Config, LEVEL, StopCause, identity, transport::Transport};
 use catena_runtime::{BoxFuture, NetError, Network, Runtime, SystemTasks, Task, Tasks};
 use tokio::net::TcpListener;
 use tonic::{Code, Request, Status, transport::Channel};
@@ -95,6 +97,28 @@ async fn handshake_is_checked() {
         text.contains(&format!("etcdctl member remove {:x}", good.from)),
         "{text}"
     );
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn older_version_is_refused_once_the_cluster_has_a_level() {
+    let cluster = TestCluster::new(2).await;
+    // These requests are those of e09f6dc, which announces no level.
+    let old = valid_handshake(&cluster);
+    assert!(handshake(&cluster, old).await.is_ok());
+    let node = &cluster.running[0].node;
+    let began = Instant::now();
+    while let Err(error) = node.require_level(LEVEL).await {
+        assert!(began.elapsed() < WAIT_MAX, "{error}");
+    }
+    let text = refusal(&cluster, old).await;
+    assert!(
+        text.contains("the cluster was upgraded to level 1"),
+        "{text}"
+    );
+    let mut door = DoorClient::new(channel(&cluster).await);
+    let joining = door.discover(DiscoverRequest {}).await.unwrap_err();
+    assert_eq!(joining.message(), text);
     cluster.stop().await;
 }
 
