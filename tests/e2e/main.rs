@@ -64,6 +64,10 @@ const CASES: &[(&[Case], &[Etcdctl])] = &[
     (services::sealed_config::CASES, LATEST),
     (damage::files::CASES, LATEST),
     (damage::directory::CASES, LATEST),
+    (damage::corruption::CASES, &[Etcdctl::Catena]),
+    (damage::log_directory::CASES, &[Etcdctl::Catena]),
+    (damage::lost_quorum::CASES, &[Etcdctl::Catena]),
+    (cluster::upgrade::CASES, &[Etcdctl::Catena]),
     (etcdctl::operations::CASES, EVERY),
     (
         etcdctl::operations::SAME_VERSION,

@@ -10,6 +10,7 @@
 //! cargo test -p catena-tests --test robustness -- --runs 300       random runs
 //! … -- --runs 10 --target etcd-3.5.1 --fault powercut-slow-fsync --members 1
 //! … -- --runs 1 --fault kill-leader --seed 7 --keep DIR       stores the logs of failed runs
+//! … -- --fault upgrade                                         builds the previous release first
 //! ```
 //!
 //! - [`plan`]: which faults each run injects; [`run`]: executes a run; [`summary`]: the table of

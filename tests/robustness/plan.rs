@@ -96,6 +96,7 @@ fn draw(random: &mut StdRng, members: usize, is_catena: bool) -> Vec<Fault> {
     let fitting: Vec<_> = fault::all()
         .into_iter()
         .filter(|fault| fault.fits(members, is_catena) && !fault.loses_writes)
+        .filter(|fault| fault.first_program.is_none())
         .collect();
     let first = *fitting
         .choose(random)

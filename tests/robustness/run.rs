@@ -150,8 +150,16 @@ async fn interruption() -> Error {
 }
 
 async fn execute(plan: &Plan, keep: Option<&Path>) -> Result<Report> {
-    let mut testbed =
-        Testbed::start(plan.target, plan.members, plan.isolation(), plan.seed).await?;
+    let program = plan.faults.iter().find_map(|fault| fault.first_program);
+    let program = program.map(|build| build()).transpose()?;
+    let mut testbed = Testbed::start(
+        plan.target,
+        program,
+        plan.members,
+        plan.isolation(),
+        plan.seed,
+    )
+    .await?;
     let ended = timeout(RUN_TIMEOUT, inject_faults(plan, &mut testbed)).await;
     let ended = ended
         .context("the run exceeded its time limit")

@@ -1,6 +1,6 @@
 //! A cluster under load with its disks and its network, and the record of the injected faults.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use checker::{
@@ -83,9 +83,10 @@ pub(crate) struct Testbed {
 }
 
 impl Testbed {
-    /// Starts the cluster and its load.
+    /// Starts the cluster and its load. `program` replaces that of the target.
     pub(crate) async fn start(
         target: Target,
+        program: Option<PathBuf>,
         members: usize,
         isolation: Isolation,
         seed: u64,
@@ -115,7 +116,7 @@ impl Testbed {
             launcher: net
                 .as_ref()
                 .map_or(Vec::new(), |net| net.launcher(&Network::host_of(index))),
-            program: None,
+            program: program.clone(),
         });
         let setup = Setup::new(target, members)
             .flags(&FLAGS)

@@ -4,3 +4,4 @@ pub(crate) mod failure;
 pub(crate) mod kill;
 pub(crate) mod membership;
 pub(crate) mod snapshot;
+pub(crate) mod upgrade;

@@ -95,6 +95,11 @@ impl Member {
         self.placement.launcher = launcher;
     }
 
+    /// Sets the program of the next start; `None` is the target's own.
+    pub fn set_program(&mut self, program: Option<PathBuf>) {
+        self.placement.program = program;
+    }
+
     fn host(&self) -> &str {
         self.placement.host.as_deref().unwrap_or("127.0.0.1")
     }

@@ -1,5 +1,7 @@
 //! The definition of a fault.
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use futures_util::future::LocalBoxFuture;
 
@@ -23,6 +25,9 @@ pub(crate) struct Fault {
     pub(crate) replaces_members: bool,
     /// Whether acknowledged writes must be lost. This proves that the checker detects it.
     pub(crate) loses_writes: bool,
+    /// Returns the program that the members start with, if not that of the target. Such a fault
+    /// runs only if it is selected by name.
+    pub(crate) first_program: Option<fn() -> Result<PathBuf>>,
     /// Injects the fault.
     pub(crate) inject: Inject,
 }
@@ -37,6 +42,7 @@ macro_rules! fault {
             catena_only: false,
             replaces_members: false,
             loses_writes: false,
+            first_program: None,
             inject: |testbed| Box::pin($function(testbed)),
         }
     };
@@ -65,6 +71,12 @@ impl Fault {
     /// The fault loses acknowledged writes.
     pub(super) const fn loses_writes(mut self) -> Self {
         self.loses_writes = true;
+        self
+    }
+
+    /// The members start with another program.
+    pub(super) const fn starts_from(mut self, program: fn() -> Result<PathBuf>) -> Self {
+        self.first_program = Some(program);
         self
     }
 

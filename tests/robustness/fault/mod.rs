@@ -12,6 +12,7 @@
 //! | `clock` | jumps of the wall clock |
 //! | `maintenance` | defragmentation, compaction, transfer of leadership |
 //! | `membership` | members that join, leave, are replaced, or need a snapshot after a pause |
+//! | `upgrade` | members of the previous release that are upgraded one by one |
 
 mod clock;
 mod corruption;
@@ -24,6 +25,7 @@ mod membership;
 mod network;
 mod pause;
 mod power;
+mod upgrade;
 
 use definition::fault;
 
@@ -42,6 +44,7 @@ pub(crate) fn all() -> Vec<Fault> {
         clock::FAULTS,
         maintenance::FAULTS,
         membership::FAULTS,
+        upgrade::FAULTS,
     ];
     chapters.concat()
 }
