@@ -17,7 +17,7 @@ async fn data_of_earlier_releases_opens_whole(f: &mut Fixture<'_>) -> Result<()>
     let archives: Vec<_> = fs::read_dir(fixtures)?.collect::<Result<_, _>>()?;
     ensure!(!archives.is_empty());
     for archive in archives {
-        let unpacked = tempfile::tempdir_in(f.cluster.members[0].data_dir().join(".."))?;
+        let unpacked = tempfile::tempdir()?;
         let args = [
             Path::new("-xzf"),
             &archive.path(),

@@ -138,7 +138,7 @@ async fn wait_for_alarm(f: &Fixture<'_>) -> Result<Report> {
     .await?;
     wait_until("the advice", TIMEOUT, async || {
         let report = Report::parse(&f.cluster.members[0].log()).ok();
-        report.filter(|report| report.next.contains("catena rebuild"))
+        report.filter(|report| report.next.contains("--endpoints http"))
     })
     .await
 }
@@ -195,7 +195,10 @@ async fn corrupt_member_does_not_start_and_is_rebuilt_as_advised(
     f: &mut Fixture<'_>,
 ) -> Result<()> {
     corrupt_first_member(f, &[]).await?;
+    // The member learns the client URLs of the others, which its advice contains.
+    f.cluster.start_all().await?;
     let member = &mut f.cluster.members[0];
+    member.stop()?;
     member.add_flag(INITIAL);
     // On a busy machine, the others may answer too late, and the check passes.
     let error = wait_until("the start fails", TIMEOUT, async || {

@@ -1,6 +1,9 @@
 //! A log outside the data directory: `--wal-dir`.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Result, ensure};
 
@@ -35,14 +38,11 @@ async fn moved_log_is_used_and_other_log_directories_are_refused(
     let member = &mut f.cluster.members[index];
     member.kill()?;
     for (dir, expected) in [
-        (Path::new(""), "the log is missing, it was last in"),
-        (
-            &data_dir.with_file_name("not-mounted"),
-            "the log is missing",
-        ),
-        (&foreign, "the log belongs to member"),
+        (PathBuf::new(), "the log is missing, it was last in"),
+        (data_dir.with_file_name("not-mounted"), "the log is missing"),
+        (foreign, "the log belongs to member"),
     ] {
-        member.add_flag(&flag(dir));
+        member.add_flag(&flag(&dir));
         member.start()?;
         ensure!(member.wait_exit().await?.code() == Some(1));
         let log = member.log();

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use catena_api::etcd::etcdserverpb as pb;
-use catena_store::Members;
+use catena_store::{Member, Members};
 
 use crate::server::Server;
 
@@ -36,34 +36,40 @@ pub(super) fn see_logs_of(ids: &[u64], members: &Members) -> String {
 /// For a member that is corrupt itself. `command` lacks the endpoints.
 pub(super) fn rebuild(server: &Server, command: Option<&str>) -> String {
     let members = server.reader.members();
-    let others = members.present.values();
-    let others = others.filter(|member| member.id != server.node.member_id() && !member.is_learner);
-    let urls = others.flat_map(|member| &member.client_urls);
-    let endpoints: Vec<&str> = urls.map(String::as_str).collect();
+    let is_other = |member: &&Member| member.id != server.node.member_id() && !member.is_learner;
+    let others: Vec<&Member> = members.present.values().filter(is_other).collect();
+    let urls = others.iter().flat_map(|member| &member.client_urls);
+    let urls: Vec<&str> = urls.map(String::as_str).collect();
+    // A restored member learns the client URLs of the others only when it follows a leader.
+    let (endpoints, explanation) = match urls.is_empty() {
+        true => ("URLS".to_owned(), ", with the client URLs of the others"),
+        false => (urls.join(","), ""),
+    };
     match command {
-        _ if endpoints.is_empty() => "there is no other member: restore a snapshot".to_owned(),
+        _ if others.is_empty() => "there is no other member: restore a snapshot".to_owned(),
         Some(command) => format!(
-            "run `{command} --endpoints {}` on this machine, then start this member as before",
-            endpoints.join(",")
+            "run `{command} --endpoints {endpoints}` on this machine{explanation}, then start this \
+             member as before"
         ),
         None => "remove this member, add it again, and start it without its data".to_owned(),
     }
 }
 
-/// Logs the advice whenever this member gets the alarm, and when it starts with the alarm.
+/// Logs the advice when this member gets the alarm or starts with it, and when the advice changes.
 pub(super) async fn log_when_alarmed(server: Arc<Server>, command: Option<String>) {
     let own = alarm_of(server.node.member_id());
-    let mut was_alarmed = false;
+    let mut logged = None;
     loop {
         let is_alarmed = server.reader.alarms().contains(&own);
-        if is_alarmed && !was_alarmed {
+        let next = is_alarmed.then(|| rebuild(&server, command.as_deref()));
+        if is_alarmed && next != logged {
             tracing::error!(
                 error = "the data of this member differs from that of the others",
-                next = rebuild(&server, command.as_deref()),
+                next,
                 "this member has the alarm CORRUPT"
             );
         }
-        was_alarmed = is_alarmed;
+        logged = next;
         server.runtime.clock.sleep(ALARM_INTERVAL).await;
     }
 }
