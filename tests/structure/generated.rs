@@ -41,7 +41,7 @@ fn compile(folders: &[&str]) -> Compiler {
     compiler
 }
 
-/// The generated files by name.
+/// The generated files, by their path from `crates/api/src/generated`.
 fn generate() -> BTreeMap<String, Vec<u8>> {
     let descriptors = compile(&["catena", "etcd", "example", "raft"]).file_descriptor_set();
     let out = tempfile::tempdir().unwrap();
@@ -58,6 +58,10 @@ fn generate() -> BTreeMap<String, Vec<u8>> {
             service_descriptors(&compile(&["catena", "example"])),
         ),
         ("services.rs".to_owned(), service_modules().into_bytes()),
+        (
+            "../../../json-gateway/src/etcd.bin".to_owned(),
+            etcd_descriptors(),
+        ),
     ]);
     for entry in fs::read_dir(out.path()).unwrap() {
         let path = entry.unwrap().path();
@@ -86,6 +90,15 @@ fn service_descriptors(compiler: &Compiler) -> Vec<u8> {
         prost::encoding::bytes::encode(1, &encoded, &mut set);
     }
     set
+}
+
+/// An encoded `FileDescriptorSet` with etcd's API, without comments.
+fn etcd_descriptors() -> Vec<u8> {
+    let mut set = compile(&["etcd"]).file_descriptor_set();
+    for file in &mut set.file {
+        file.source_code_info = None;
+    }
+    set.encode_to_vec()
 }
 
 /// A Rust module for each package in `proto/catena/`.

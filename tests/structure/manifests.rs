@@ -18,6 +18,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("redis", &[]),
     ("text", &[]),
     ("tls", &[]),
+    ("json-gateway", &["api"]),
     ("store", &["api", "runtime"]),
     ("client", &["api", "tls"]),
     ("etcdctl", &["client", "api", "text"]),
@@ -37,6 +38,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "server",
         &[
             "raft",
+            "json-gateway",
             "client",
             "store",
             "api",
@@ -217,12 +219,13 @@ fn packages_are_named_after_their_folder() {
 /// Crates that define features, and dependencies with features of their own. These features are
 /// parts of the program that a first build does not need and the tests enable, the fuzzers, and
 /// features that programs of users must not get.
-const WITH_FEATURES: [(&str, &str); 16] = [
+const WITH_FEATURES: [(&str, &str); 17] = [
     ("app", "tokio"),
     ("catena", "[features]"),
     ("catena", "tracing"),
     ("data", "[features]"),
     ("gateway", "tokio"),
+    ("json-gateway", "tokio"),
     ("middleware", "tokio"),
     ("redis", "[features]"),
     ("redis", "redis"),

@@ -1,0 +1,35 @@
+//! What the gateway needs from the member.
+
+use bytes::Bytes;
+use futures_util::{future::BoxFuture, stream::BoxStream};
+use http::{Request, Response};
+use tonic::{Status, body::Body};
+
+/// The bytes of a request or a response, in chunks of any size.
+pub type ByteStream = BoxStream<'static, Result<Bytes, Status>>;
+
+/// A part of a memory limit of the member, released when dropped. A call sets its size in bytes,
+/// and fails if that exceeds the limit.
+pub type Reservation = Box<dyn FnMut(usize) -> Result<(), Status> + Send>;
+
+/// The gRPC services of a member.
+pub trait Backend: Send + Sync {
+    /// Makes a gRPC call. Both bodies consist of length-prefixed messages. Dropping the future or
+    /// the response cancels the call.
+    fn call(&self, request: Request<ByteStream>) -> BoxFuture<'static, Response<Body>>;
+
+    /// An empty reservation for a request that is being received.
+    fn reserve_for_request(&self) -> Reservation;
+
+    /// An empty reservation for a large response that the client has not read yet.
+    fn reserve_for_response(&self) -> Reservation;
+}
+
+/// The limits that follow from the member's settings.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Size limit of one request message as JSON.
+    pub json_bytes_max: usize,
+    /// Number of calls that may be open at a time. Further calls wait.
+    pub calls_max: usize,
+}

@@ -1,0 +1,150 @@
+//! One gRPC call, whose response is read as JSON.
+
+use std::{future::ready, sync::Arc};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt, stream};
+use http::{HeaderMap, Method, Request, Response, Version};
+use http_body_util::BodyStream;
+use prost_reflect::MethodDescriptor;
+use tokio::time::{Instant, timeout_at};
+use tonic::{Code, Status, body::Body};
+
+use crate::{
+    ByteStream, Gateway, error,
+    json_writer::{JsonWriter, Progress},
+    metadata,
+    request::RequestReader,
+};
+
+/// How the client is connected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Transport {
+    Http,
+    /// The request does not end before the response.
+    WebSocket,
+}
+
+/// A part of the response.
+pub(crate) struct Piece {
+    pub(crate) json: String,
+    /// Whether it is the last piece of a message.
+    pub(crate) ends_message: bool,
+}
+
+/// An open call. Dropping it cancels the call.
+pub(crate) struct Call {
+    response: ByteStream,
+    writer: JsonWriter,
+    deadline: Option<Instant>,
+    is_stream: bool,
+}
+
+impl Call {
+    /// Reads the request, unless it is a stream. The service is called by the first [`Call::next`].
+    pub(crate) async fn prepare(
+        gateway: &Arc<Gateway>,
+        rpc: &MethodDescriptor,
+        headers: &HeaderMap,
+        body: ByteStream,
+        transport: Transport,
+    ) -> Result<Self, Status> {
+        let deadline = metadata::timeout(headers)?.map(|timeout| Instant::now() + timeout);
+        let reservation = gateway.backend.reserve_for_request();
+        let reader = RequestReader::new(body, rpc.input(), gateway.json_bytes_max, reservation);
+        let messages = match rpc.is_client_streaming() {
+            true => reader.into_stream(),
+            false => reader.into_single(transport == Transport::Http).await?,
+        };
+        // A new request has no extensions, so the services do not see the client's certificate.
+        let mut request = Request::builder()
+            .method(Method::POST)
+            .version(Version::HTTP_2)
+            .uri(format!(
+                "/{}/{}",
+                rpc.parent_service().full_name(),
+                rpc.name()
+            ))
+            .body(messages)
+            .expect("names of services and methods are valid in a path");
+        *request.headers_mut() = metadata::of_request(headers);
+        let gateway = gateway.clone();
+        let response = async move {
+            let permit = gateway.call_permits.clone().acquire_owned().await;
+            let response = gateway.backend.call(request).await;
+            response_bytes(response).inspect(move |_| {
+                let _held = &permit;
+            })
+        };
+        Ok(Self {
+            response: response.flatten_stream().boxed(),
+            writer: JsonWriter::new(rpc.output()),
+            deadline,
+            is_stream: rpc.is_server_streaming(),
+        })
+    }
+
+    /// Whether the response is a stream of messages.
+    pub(crate) fn is_stream(&self) -> bool {
+        self.is_stream
+    }
+
+    /// Whether some, but not all pieces of a message have been returned.
+    pub(crate) fn is_within_message(&self) -> bool {
+        self.writer.is_within_message()
+    }
+
+    /// The next piece; `None` when the call has succeeded. This is not cancel-safe.
+    pub(crate) async fn next(&mut self) -> Result<Option<Piece>, Status> {
+        let mut json = String::new();
+        if self.is_stream && !self.is_within_message() {
+            json.push_str("{\"result\":");
+        }
+        loop {
+            let progress = self.writer.write(&mut json)?;
+            if progress != Progress::NeedsInput {
+                let ends_message = progress == Progress::MessageEnd;
+                if ends_message && self.is_stream {
+                    json.push_str("}\n");
+                }
+                return Ok(Some(Piece { json, ends_message }));
+            }
+            match self.next_chunk().await? {
+                Some(chunk) => self.writer.push(chunk),
+                None if self.is_within_message() => {
+                    return Err(Status::internal("the response is incomplete"));
+                }
+                None => return Ok(None),
+            }
+        }
+    }
+
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Status> {
+        let chunk = match self.deadline {
+            // A response that is always ready would never time out.
+            Some(deadline) if deadline <= Instant::now() => return Err(error::deadline_exceeded()),
+            Some(deadline) => timeout_at(deadline, self.response.next()).await,
+            None => Ok(self.response.next().await),
+        };
+        chunk.map_err(|_| error::deadline_exceeded())?.transpose()
+    }
+}
+
+/// The data of a gRPC response. A status other than OK, in headers or trailers, becomes an error.
+fn response_bytes(response: Response<Body>) -> ByteStream {
+    if let Some(status) = failure(response.headers()) {
+        return stream::once(ready(Err(status))).boxed();
+    }
+    let chunks = BodyStream::new(response.into_body()).map(|frame| match frame?.into_data() {
+        Ok(data) => Ok(data),
+        Err(frame) => match frame.trailers_ref().and_then(failure) {
+            Some(status) => Err(status),
+            None => Ok(Bytes::new()),
+        },
+    });
+    chunks.boxed()
+}
+
+fn failure(headers: &HeaderMap) -> Option<Status> {
+    Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
+}
