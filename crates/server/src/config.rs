@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use catena_store::backend::Engine;
 
-use crate::{AuthConfig, Url};
+use crate::{AuthConfig, HttpConfig, Url};
 
 /// As in etcd, the largest gRPC message that is received is this much larger than
 /// `max_request_bytes`.
@@ -30,6 +30,10 @@ pub struct ServerConfig {
     pub listen_client: Vec<Url>,
     /// `--listen-client-http-urls`: only HTTP.
     pub listen_client_http: Vec<Url>,
+    /// The JSON gateway, CORS and the Host check.
+    pub http: HttpConfig,
+    /// `--socket-reuse-port`: other processes of the same user may listen on the same ports.
+    pub reuse_port: bool,
     /// `--listen-metrics-urls`: only /metrics, /health, /livez and /readyz.
     pub listen_metrics: Vec<Url>,
     /// `--listen-peer-urls`.
@@ -134,6 +138,8 @@ impl ServerConfig {
             data_dir: data_dir.into(),
             listen_client: vec![Url::http("localhost", 2379)],
             listen_client_http: Vec::new(),
+            http: HttpConfig::default(),
+            reuse_port: false,
             listen_metrics: Vec::new(),
             listen_peer: vec![Url::http("localhost", 2380)],
             advertise_client: vec!["http://localhost:2379".to_owned()],

@@ -10,7 +10,7 @@
 //! ```text
 //! connection ─┬─ HTTP/2 ─► v3rpc (etcd's gRPC services) ───────────┐
 //!             │                                                    ▼
-//!             └─ HTTP/1 ─► http (health, metrics, version) ────► Server ─┬─ writes ─► raft::Node
+//!             └─ HTTP/1 ─► http (JSON, health, metrics) ───────► Server ─┬─ writes ─► raft::Node
 //!                                                                  ▲     └─ reads ──► store::Reader
 //!             lease, compactor, member::publish (background) ──────┘
 //! ```
@@ -50,6 +50,7 @@ mod server;
 mod v3rpc;
 mod write;
 
+pub use self::http::HttpConfig;
 pub use auth::{AuthConfig, AuthConfigError};
 pub use catena_raft::Remedy;
 pub use catena_runtime::Runtime;

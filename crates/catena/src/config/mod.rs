@@ -18,6 +18,7 @@ mod config_file;
 mod config_file_reader;
 pub(crate) mod flags;
 mod gates;
+mod http;
 mod load;
 mod log_outputs;
 mod notice;

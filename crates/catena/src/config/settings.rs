@@ -63,6 +63,8 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
     config.listen_client = values.sockets("listen-client-urls", false);
     config.listen_client_http = values.sockets("listen-client-http-urls", false);
     config.listen_metrics = values.sockets("listen-metrics-urls", false);
+    config.http = super::http::settings(values)?;
+    config.reuse_port = values.bool("socket-reuse-port");
     config.advertise_peer = advertised.peer;
     config.advertise_client = advertised.client;
     config.initial_cluster = syntax::parse_initial_cluster(&advertised.cluster);
@@ -335,6 +337,7 @@ mod tests {
     fn every_setting_of_the_member_can_be_set() {
         let flags = "--name=a --data-dir=d --listen-peer-urls=http://127.0.0.1:1 \
             --listen-client-urls=http://127.0.0.1:2 --listen-client-http-urls=http://127.0.0.1:3 \
+            --enable-grpc-gateway=false --cors=https://o --host-whitelist=h --socket-reuse-port \
             --listen-metrics-urls=http://127.0.0.1:4 --initial-advertise-peer-urls=http://p:1 \
             --advertise-client-urls=http://c:2 --initial-cluster=a=http://p:1,b=http://q:1 \
             --initial-cluster-state=existing --initial-cluster-token=t --snapshot-count=12 --snapshot-catchup-entries=13 \
@@ -347,11 +350,17 @@ mod tests {
             --storage-engine=sled";
         let flags: Vec<&str> = flags.split_whitespace().collect();
         let url = |port| vec![Url::http("127.0.0.1", port)];
+        let mut http = catena_server::HttpConfig::default();
+        http.json_gateway = false;
+        http.allowed_origins = vec!["https://o".to_owned()];
+        http.allowed_hosts = vec!["h".to_owned()];
         let expected = ServerConfig {
             name: "a".to_owned(),
             data_dir: "d".into(),
             listen_client: url(2),
             listen_client_http: url(3),
+            http,
+            reuse_port: true,
             listen_metrics: url(4),
             listen_peer: url(1),
             advertise_client: vec!["http://c:2".to_owned()],

@@ -102,11 +102,11 @@ impl Connection {
 
 impl Listener {
     /// Binds a URL. Port 0 binds any free port.
-    pub(crate) async fn bind(url: &Url) -> io::Result<Self> {
+    pub(crate) async fn bind(url: &Url, reuse_port: bool) -> io::Result<Self> {
         match url {
             Url::Http { host, port } => {
                 let host = if host.is_empty() { "0.0.0.0" } else { host };
-                let listener = bind_tcp(host, *port).await?;
+                let listener = bind_tcp(host, *port, reuse_port).await?;
                 let address = listener.local_addr()?;
                 Ok(Self::Tcp(listener, address))
             }
@@ -201,7 +201,7 @@ async fn is_abandoned_socket(path: &Path) -> bool {
 }
 
 /// Binds the preferred address of `host`. Unlike `TcpListener::bind`, this sets the backlog.
-async fn bind_tcp(host: &str, port: u16) -> io::Result<TcpListener> {
+async fn bind_tcp(host: &str, port: u16, reuse_port: bool) -> io::Result<TcpListener> {
     let addresses = tokio::net::lookup_host((host, port)).await?;
     let address =
         preferred_address(addresses).ok_or_else(|| io::Error::other("the host has no address"))?;
@@ -210,6 +210,7 @@ async fn bind_tcp(host: &str, port: u16) -> io::Result<TcpListener> {
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
     socket.set_reuseaddr(true)?;
+    socket.set_reuseport(reuse_port)?;
     // Accepted connections inherit this.
     let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE);
     SockRef::from(&socket).set_tcp_keepalive(&keepalive.with_interval(TCP_KEEPALIVE))?;
@@ -244,7 +245,7 @@ mod tests {
 
     #[tokio::test]
     async fn accepted_connections_are_probed() {
-        let listener = bind_tcp("127.0.0.1", 0).await.unwrap();
+        let listener = bind_tcp("127.0.0.1", 0, false).await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap());
         let (client, accepted) = tokio::join!(client, listener.accept());
         let (_client, (stream, _)) = (client.unwrap(), accepted.unwrap());
@@ -261,7 +262,7 @@ mod tests {
         let url = Url::Unix {
             path: path.display().to_string(),
         };
-        assert!(Listener::bind(&url).await.is_err());
+        assert!(Listener::bind(&url, false).await.is_err());
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "kept");
     }
 }

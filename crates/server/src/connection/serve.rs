@@ -142,7 +142,13 @@ impl PortHandlers {
                         http2::send_response(response, stream).await;
                     }
                 }
-                None => http2::send_response(Box::pin(self.route(request)).await, stream).await,
+                None => {
+                    let mut response = Box::pin(self.route(request));
+                    let response = http2::response_or_reset(response.as_mut(), &mut stream).await;
+                    if let Some(response) = response {
+                        http2::send_response(response, stream).await;
+                    }
+                }
             }
         }
     }
@@ -291,7 +297,8 @@ async fn serve_http1(
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
-        .serve_connection(TokioIo::new(stream), route);
+        .serve_connection(TokioIo::new(stream), route)
+        .with_upgrades();
     tokio::select! {
         ended = &mut connection => return ended,
         () = stopping.cancelled() => Pin::new(&mut connection).graceful_shutdown(),

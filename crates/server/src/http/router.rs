@@ -1,5 +1,4 @@
-//! Routes of the HTTP endpoints. Any other path is answered with 404. The JSON gateway is not
-//! implemented yet.
+//! Routes of the HTTP endpoints. Any other path is answered with 404.
 
 use std::sync::Arc;
 
@@ -7,27 +6,38 @@ use axum::{
     Json, Router,
     extract::{RawQuery, State},
     http::{HeaderValue, Method, StatusCode, header},
+    middleware,
     response::{IntoResponse, Response},
     routing::any,
 };
 use catena_telemetry::metrics::CONTENT_TYPE;
+use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 
 use super::{
-    health,
+    access, gateway, health,
     probes::{self, LIVEZ, READYZ},
 };
-use crate::server::{CLUSTER_VERSION, ETCD_VERSION, Server};
+use crate::{
+    server::{CLUSTER_VERSION, ETCD_VERSION, Server},
+    v3rpc::Services,
+};
 
 /// The endpoints of a client URL.
-pub(crate) fn client_routes(server: &Arc<Server>) -> Router {
+pub(crate) fn client_routes(server: &Arc<Server>, services: &Services) -> Router {
     metrics_routes(server)
         .merge(
             Router::new()
                 .route("/version", any(version))
+                .route("/debug/vars", any(variables))
                 .with_state(server.clone()),
         )
+        .merge(gateway::routes(server, services))
         .fallback(async || not_found())
+        .layer(middleware::from_fn_with_state(
+            server.config.clone(),
+            access::control,
+        ))
 }
 
 /// The endpoints of a metrics URL. A client URL has them too.
@@ -68,6 +78,13 @@ async fn version(method: Method, State(server): State<Arc<Server>>) -> Response 
         storage: CLUSTER_VERSION,
     })
     .into_response()
+}
+
+/// The variable of etcd's `/debug/vars` that does not describe Go's runtime. The command line is left
+/// out, since it may contain passwords.
+async fn variables() -> Response {
+    let limit = getrlimit(Resource::Nofile).current;
+    Json(serde_json::json!({ "file_descriptor_limit": limit })).into_response()
 }
 
 /// The response of Go's `http.Error` to a method other than GET.

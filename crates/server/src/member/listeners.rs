@@ -29,12 +29,13 @@ pub(super) struct Listeners {
 impl Listeners {
     pub(super) async fn bind(config: &ServerConfig, tls: &MemberTls) -> Result<Self, StartError> {
         let (urls, client) = (&tls.urls, &tls.client);
+        let reuse_port = config.reuse_port;
         let http_only = &config.listen_client_http;
         Ok(Self {
-            clients: bind_all(&config.listen_client, &urls.listen_client, client).await?,
-            http_only: bind_all(http_only, &urls.listen_client_http, client).await?,
-            metrics: bind_all(&config.listen_metrics, &urls.listen_metrics, client).await?,
-            peers: bind_all(&config.listen_peer, &urls.listen_peer, &tls.peer).await?,
+            clients: bind_all(&config.listen_client, &urls.listen_client, client, reuse_port).await?,
+            http_only: bind_all(http_only, &urls.listen_client_http, client, reuse_port).await?,
+            metrics: bind_all(&config.listen_metrics, &urls.listen_metrics, client, reuse_port).await?,
+            peers: bind_all(&config.listen_peer, &urls.listen_peer, &tls.peer, reuse_port).await?,
             checks_peer_address: !tls.skips_peer_address_check,
         })
     }
@@ -46,6 +47,7 @@ async fn bind_all(
     plain: &[Url],
     secure: &[Url],
     tls: &TlsContext,
+    reuse_port: bool,
 ) -> Result<Vec<Port>, StartError> {
     let only_secure = secure.iter().filter(|url| !plain.contains(url));
     let mut ports = Vec::new();
@@ -64,7 +66,7 @@ async fn bind_all(
             (true, false) => Security::Tls(tls.clone()),
             (true, true) => Security::Both(tls.clone()),
         };
-        let listener = Listener::bind(url).await.map_err(cannot_listen)?;
+        let listener = Listener::bind(url, reuse_port).await.map_err(cannot_listen)?;
         ports.push(Port { listener, security });
     }
     Ok(ports)
@@ -99,13 +101,13 @@ pub(super) fn serve_clients(
         http: if is_http_separate {
             axum::Router::new()
         } else {
-            http::client_routes(server)
+            http::client_routes(server, &services)
         },
-        grpc: Some(services),
+        grpc: Some(services.clone()),
     };
     let http_only = PortHandlers {
         grpc: None,
-        http: http::client_routes(server),
+        http: http::client_routes(server, &services),
     };
     let metrics = PortHandlers {
         grpc: None,

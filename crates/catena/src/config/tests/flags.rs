@@ -72,6 +72,7 @@ fn every_supported_flag_is_read() {
         include_str!("../validate.rs"),
         include_str!("../auth.rs"),
         include_str!("../gates.rs"),
+        include_str!("../http.rs"),
         include_str!("../log_outputs.rs"),
         include_str!("../parse.rs"),
     ]

@@ -127,7 +127,6 @@ fn the_first_wrong_setting_in_etcds_order_is_reported() {
 #[test]
 fn unsupported_flags_are_rejected_unless_default() {
     for (flags, named) in [
-        ("--host-whitelist=example.com", "--host-whitelist"),
         ("--discovery=http://x/y", "--discovery"),
         ("--proxy=on", "--proxy"),
         ("--feature-gates=AllAlpha=true", "SetMemberLocalAddr"),

@@ -6,12 +6,22 @@ use std::{
 };
 
 use bytes::Bytes;
+use catena_json_gateway::ByteStream;
 use h2::{Reason, RecvStream};
 use hyper::body::{Body, Frame};
+use tonic::Status;
+
+/// The body of a request.
+pub(crate) enum Incoming {
+    /// From a client's connection.
+    Remote(StreamData),
+    /// From the JSON gateway.
+    Local(ByteStream),
+}
 
 /// The data that a client sends on one stream. Flow control capacity is released as soon as data is
 /// read.
-pub(crate) struct Incoming {
+pub(crate) struct StreamData {
     stream: RecvStream,
     /// Only trailers may follow.
     has_data_ended: bool,
@@ -19,14 +29,35 @@ pub(crate) struct Incoming {
 
 impl Incoming {
     pub(super) fn new(stream: RecvStream) -> Self {
-        Self {
+        Self::Remote(StreamData {
             stream,
             has_data_ended: false,
-        }
+        })
     }
 }
 
 impl Body for Incoming {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        match self.get_mut() {
+            Self::Remote(data) => Pin::new(data)
+                .poll_frame(cx)
+                .map_err(|error| Status::from_error(Box::new(error))),
+            Self::Local(messages) => messages.as_mut().poll_next(cx).map_ok(Frame::data),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        matches!(self, Self::Remote(data) if data.is_end_stream())
+    }
+}
+
+impl Body for StreamData {
     type Data = Bytes;
     type Error = h2::Error;
 

@@ -292,7 +292,7 @@ impl Body for MeteredRequest {
             return Poll::Ready(Some(Err(errors::DEADLINE_EXCEEDED.into())));
         };
         Poll::Ready(frame.map(|frame| {
-            let frame = frame.map_err(|error| Status::from_error(Box::new(error)))?;
+            let frame = frame?;
             if let Some(data) = frame.data_ref() {
                 this.count(data)?;
             }
