@@ -70,12 +70,9 @@ impl Server {
             // The store then refuses the command, and the member proposes it again with them.
             let copy =
                 (may_repeat && identity == Identity::Anonymous).then(|| Box::new(request.clone()));
-            let _pending = self.metrics.pending_proposal();
+            let pending = self.metrics.pending_proposal();
             let proposed = self.node.propose(Command { identity, request }).await;
-            let outcome = proposed.map_err(|error| {
-                self.metrics.proposals_failed.inc();
-                to_status(error)
-            })?;
+            let outcome = proposed.inspect(|_| pending.succeed()).map_err(to_status)?;
             match (copy, &outcome.result) {
                 (Some(copy), Err(Error::Auth(AuthError::UserEmpty))) => request = *copy,
                 _ => return Ok(outcome),

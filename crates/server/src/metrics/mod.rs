@@ -8,6 +8,7 @@ mod gauge_guard;
 mod mvcc;
 mod observer;
 mod peers;
+mod pending_proposal;
 mod rpc;
 mod server;
 mod state;

@@ -20,7 +20,7 @@ pub(crate) struct ServerMetrics {
     pub(super) registry: Registry,
     pub(crate) rpc: RpcMetrics,
     pub(crate) leader_changes: IntCounter,
-    pub(crate) proposals_failed: IntCounter,
+    pub(super) proposals_failed: IntCounter,
     pub(crate) read_indexes_failed: IntCounter,
     pub(crate) health_successes: IntCounter,
     pub(crate) health_failures: IntCounter,
@@ -37,7 +37,7 @@ pub(crate) struct ServerMetrics {
     healthchecks: IntCounterVec,
     defragment_duration: Histogram,
     defragments: IntGauge,
-    proposals_pending: IntGauge,
+    pub(super) proposals_pending: IntGauge,
     pub(super) state: StateMetrics,
     pub(crate) mvcc: MvccMetrics,
     pub(crate) disk: DiskMetrics,
@@ -165,13 +165,6 @@ impl ServerMetrics {
         )?;
         id.with_label_values(&[format!("{member_id:x}")]).set(1);
         Ok(())
-    }
-
-    /// Counts a pending proposal until the returned guard is dropped.
-    pub(crate) fn pending_proposal(&self) -> GaugeGuard {
-        let mut guard = GaugeGuard::new(self.proposals_pending.clone());
-        guard.set(1);
-        guard
     }
 
     /// Measures a defragmentation until the returned guards are dropped.
