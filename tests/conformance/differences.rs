@@ -29,4 +29,12 @@ pub(crate) const TABLE: &[Difference] = &[
         name: "lost-candidate",
         reason: "in etcd, Campaign succeeds even if the lease of the candidate has expired while it was waiting, so there can be two leaders; Catena returns \"election: not leader\"",
     },
+    Difference {
+        name: "foreign-origin",
+        reason: "etcd executes JSON requests of web pages that are not in --cors, so any page can write; Catena answers them with status 403",
+    },
+    Difference {
+        name: "invalid-json-in-stream",
+        reason: "etcd ignores an invalid JSON message of a stream, and all later ones; Catena ends the stream with InvalidArgument, so that the client learns of its mistake",
+    },
 ];

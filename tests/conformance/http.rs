@@ -24,6 +24,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(single_checks_have_their_own_path),
     case!(corruption_fails_readyz_only),
     case!(version_is_json),
+    case!(debug_variables_have_the_descriptor_limit).members(1),
     case!(metrics_have_the_names_that_alerts_need),
     case!(unknown_paths_are_not_found),
     case!(grpc_health_serves),
@@ -187,6 +188,12 @@ async fn version_is_json(s: &Session<'_>) -> Result<()> {
         let value = body[field].as_str().unwrap_or_default();
         ensure!(value.starts_with(starts), "{field}: {}", answer.body);
     }
+    Ok(())
+}
+
+async fn debug_variables_have_the_descriptor_limit(s: &Session<'_>) -> Result<()> {
+    let body: Value = serde_json::from_str(&ask(s, "/debug/vars").await?.body)?;
+    ensure!(body["file_descriptor_limit"].as_u64() > Some(0));
     Ok(())
 }
 

@@ -10,9 +10,11 @@ mod cluster;
 mod concurrency;
 mod differences;
 mod http;
+mod json_gateway;
 mod kv;
 mod lease;
 mod maintenance;
+mod metrics;
 mod session;
 mod watch;
 
@@ -46,6 +48,10 @@ fn main() -> ExitCode {
         auth::tokens::CASES,
         auth::snapshot::CASES,
         http::CASES,
+        json_gateway::unary::CASES,
+        json_gateway::streams::CASES,
+        json_gateway::access::CASES,
+        metrics::CASES,
     ];
     let mut suite = Suite::from_args();
     for cases in chapters {

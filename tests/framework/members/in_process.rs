@@ -121,6 +121,13 @@ fn apply_flag(config: &mut ServerConfig, flag: &str, value: &str) -> Result<()> 
         "--bcrypt-cost" => config.auth = config.auth.clone().with_bcrypt_cost(value.parse()?)?,
         // A member in the process of the test writes no log.
         "--log-level" => {}
+        "--cors" => config.http.allowed_origins = value.split(',').map(Into::into).collect(),
+        "--enable-grpc-gateway" => config.http.json_gateway = value.parse()?,
+        "--host-whitelist" => {
+            config.http.allowed_hosts = value.split(',').map(Into::into).collect()
+        }
+        "--listen-client-http-urls" => config.listen_client_http = vec![value.parse()?],
+        "--socket-reuse-port" => config.reuse_port = value.parse()?,
         "--max-txn-ops" => config.max_txn_ops = value.parse()?,
         "--quota-backend-bytes" => config.quota_bytes = value.parse()?,
         "--watch-progress-notify-interval" => {
