@@ -30,5 +30,5 @@ pub use go::{RegistryLibrary, grpc_gateway, grpcurl};
 pub use install::{MissingProgram, install_once, peers_dir, run_install_command, target_dir};
 pub(crate) use install::{install_time, installing};
 pub use nginx::Nginx;
-pub use python::python;
+pub use python::{python, python_packages};
 pub use tool::{RunningTool, Tool, ToolOutput};

@@ -1,6 +1,6 @@
 //! Test programs in Python.
 
-use std::process::Command;
+use std::{path::PathBuf, process::Command};
 
 use super::{
     Tool,
@@ -10,6 +10,15 @@ use super::{
 /// Returns a program of `tests/peers/python` with these PyPI packages (`name==release`, separated by
 /// spaces) on its path, installing them if necessary. Their dependencies must be listed too.
 pub fn python(program: &str, packages: &str) -> Result<Tool, MissingProgram> {
+    let path = peers_dir().join("python").join(program);
+    let packages = python_packages(packages)?.display().to_string();
+    Ok(Tool::new("python3".into())
+        .env("PYTHONPATH", &packages)
+        .leading_arg(&path.display().to_string()))
+}
+
+/// Returns the folder with these packages, for `PYTHONPATH`; see [`python`].
+pub fn python_packages(packages: &str) -> Result<PathBuf, MissingProgram> {
     let first = packages.split(' ').next().unwrap_or_default();
     // Hypothesis examines the sources of all modules that are not below `site-packages`.
     let name = format!("site-packages/{}", first.replace("==", "-"));
@@ -24,9 +33,5 @@ pub fn python(program: &str, packages: &str) -> Result<Tool, MissingProgram> {
     });
     let dir =
         fetched.map_err(|error| MissingProgram::new(&format!("{packages} of PyPI"), error))?;
-    let path = peers_dir().join("python").join(program);
-    let packages = dir.join("packages").display().to_string();
-    Ok(Tool::new("python3".into())
-        .env("PYTHONPATH", &packages)
-        .leading_arg(&path.display().to_string()))
+    Ok(dir.join("packages"))
 }
