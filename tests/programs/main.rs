@@ -41,6 +41,7 @@ const CASES: &[Case] = &[
 
 const STORES: &[(Target, Security)] = &[
     (Target::Catena, Security::Plain),
+    (Target::Catena, Security::Secure),
     (Target::Etcd(Release::V37), Security::Plain),
     (Target::Etcd(Release::V37), Security::Secure),
 ];

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use catena_store::backend::Engine;
 
-use crate::{AuthConfig, HttpConfig, Url};
+use crate::Url;
 
 /// As in etcd, the largest gRPC message that is received is this much larger than
 /// `max_request_bytes`.
@@ -30,10 +30,6 @@ pub struct ServerConfig {
     pub listen_client: Vec<Url>,
     /// `--listen-client-http-urls`: only HTTP.
     pub listen_client_http: Vec<Url>,
-    /// The JSON gateway, CORS and the Host check.
-    pub http: HttpConfig,
-    /// `--socket-reuse-port`: other processes of the same user may listen on the same ports.
-    pub reuse_port: bool,
     /// `--listen-metrics-urls`: only /metrics, /health, /livez and /readyz.
     pub listen_metrics: Vec<Url>,
     /// `--listen-peer-urls`.
@@ -94,8 +90,6 @@ pub struct ServerConfig {
     pub metrics: MetricsDetail,
     /// The storage engine.
     pub engine: Engine,
-    /// `--auth-token`, `--auth-token-ttl` and `--bcrypt-cost`.
-    pub auth: AuthConfig,
 }
 
 /// Whether this member starts a new cluster or joins an existing one.
@@ -138,8 +132,6 @@ impl ServerConfig {
             data_dir: data_dir.into(),
             listen_client: vec![Url::http("localhost", 2379)],
             listen_client_http: Vec::new(),
-            http: HttpConfig::default(),
-            reuse_port: false,
             listen_metrics: Vec::new(),
             listen_peer: vec![Url::http("localhost", 2380)],
             advertise_client: vec!["http://localhost:2379".to_owned()],
@@ -166,7 +158,6 @@ impl ServerConfig {
             warning_unary_duration: Duration::from_millis(300),
             metrics: MetricsDetail::Basic,
             engine: Engine::default(),
-            auth: AuthConfig::default(),
         }
     }
 

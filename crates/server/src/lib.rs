@@ -1,6 +1,7 @@
 //! An etcd-compatible member: etcd's gRPC services and HTTP endpoints over a replicated store.
 //!
-//! - [`ServerConfig`] holds the settings of a member. The binary fills it from etcd's flags.
+//! - [`ServerConfig`] and [`MemberOptions`] hold the settings of a member. The binary fills them from
+//!   etcd's flags.
 //! - [`Member`] is a running member: [`Member::start`], [`Member::ready`], [`Member::stop`].
 //!   [`Member::kv`] gives in-process access through the same trait [`Kv`](catena_client::Kv) that
 //!   remote clients use.
@@ -43,6 +44,7 @@ mod http;
 mod lease;
 mod level;
 mod member;
+mod member_options;
 mod metrics;
 mod reclaim;
 mod recovery_config;
@@ -64,6 +66,7 @@ pub use connection::{MemberTls, TlsUrls, raise_descriptor_limit};
 #[doc(hidden)]
 #[allow(deprecated, reason = "old names still compile")]
 pub use deprecated::Indoor;
+pub use member_options::MemberOptions;
 pub use member::{Member, MemberCore, StartError, StopReason};
 pub use recovery_config::RecoveryConfig;
 pub use server::{CLUSTER_VERSION, ETCD_VERSION};

@@ -2,8 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-/// Settings of a member beside [`ServerConfig`](crate::ServerConfig), for
-/// [`Member::start_with`](crate::Member::start_with). By default, as in etcd, all are off.
+/// The settings for detecting and repairing damage. By default, as in etcd, all are off.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecoveryConfig {

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::{
+    MemberOptions,
     auth::{PasswordHasher, TokenCache},
     config::ServerConfig,
     connection,
@@ -65,6 +66,7 @@ pub(crate) enum StartStage {
 /// The parts of a member that handlers use, shared behind one `Arc`.
 pub(crate) struct Server {
     pub(crate) config: Arc<ServerConfig>,
+    pub(crate) options: MemberOptions,
     pub(crate) runtime: Runtime,
     pub(crate) node: Node,
     pub(crate) reader: Reader,
@@ -91,6 +93,7 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new(
         config: ServerConfig,
+        options: MemberOptions,
         runtime: Runtime,
         node: Node,
         metrics: ServerMetrics,
@@ -109,6 +112,7 @@ impl Server {
             leader_losses: watch::Sender::new(0),
             stage: watch::Sender::new(StartStage::Starting),
             config: Arc::new(config),
+            options,
             runtime,
             node,
             reader,

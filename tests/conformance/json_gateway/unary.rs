@@ -144,10 +144,6 @@ async fn large_values_pass_up_to_the_request_limit(s: &Session<'_>) -> Result<()
 
 async fn token_in_the_authorization_header_names_the_user(s: &Session<'_>) -> Result<()> {
     let root = json!({"name": "root", "password": "secret"});
-    if s.differs("auth") {
-        ensure!(post(s, "auth/user/add", &root).await?.status == 501);
-        return Ok(());
-    }
     call(s, "auth/user/add", &root).await?;
     call(s, "auth/role/add", json!({"name": "root"})).await?;
     call(

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, thread, time::Duration};
 use anyhow::{Context, Result, bail};
 use catena_client::Kv;
 use catena_runtime::Runtime;
-use catena_server::{InitialState, ServerConfig, Url};
+use catena_server::{InitialState, MemberOptions, ServerConfig, Url};
 use tokio::runtime;
 
 /// Tasks that have not ended after this time are abandoned.
@@ -37,9 +37,10 @@ impl InProcess {
         config.advertise_client = vec![url(ports.0).to_string()];
         config.listen_peer = vec![url(ports.1)];
         config.advertise_peer = vec![url(ports.1).to_string()];
+        let mut options = MemberOptions::default();
         for flag in split_flags(flags) {
             let (flag, value) = flag?;
-            apply_flag(&mut config, flag, value)?;
+            apply_flag(&mut config, &mut options, flag, value)?;
         }
         // On a thread of its own: the caller may be in a runtime, where another one can neither
         // block nor be dropped.
@@ -49,7 +50,7 @@ impl InProcess {
                 .enable_all()
                 .build()?;
             let member =
-                runtime.block_on(catena_server::Member::start(config, Runtime::system()))?;
+                runtime.block_on(catena_server::Member::start_with(config, options, Runtime::system()))?;
             anyhow::Ok(Self { runtime, member })
         });
         started
@@ -102,7 +103,7 @@ fn split_flags(flags: &[String]) -> impl Iterator<Item = Result<(&str, &str)>> {
 }
 
 /// Applies a flag; only those that suites use are supported.
-fn apply_flag(config: &mut ServerConfig, flag: &str, value: &str) -> Result<()> {
+fn apply_flag(config: &mut ServerConfig, options: &mut MemberOptions, flag: &str, value: &str) -> Result<()> {
     match flag {
         "--initial-cluster" => {
             let members = value.split(',').filter_map(|member| member.split_once('='));
@@ -116,18 +117,18 @@ fn apply_flag(config: &mut ServerConfig, flag: &str, value: &str) -> Result<()> 
                 _ => InitialState::New,
             };
         }
-        "--auth-token" => config.auth = config.auth.clone().with_tokens(value)?,
-        "--auth-token-ttl" => config.auth = config.auth.clone().with_token_ttl_secs(value.parse()?),
-        "--bcrypt-cost" => config.auth = config.auth.clone().with_bcrypt_cost(value.parse()?)?,
+        "--auth-token" => options.auth = options.auth.clone().with_tokens(value)?,
+        "--auth-token-ttl" => options.auth = options.auth.clone().with_token_ttl_secs(value.parse()?),
+        "--bcrypt-cost" => options.auth = options.auth.clone().with_bcrypt_cost(value.parse()?)?,
         // A member in the process of the test writes no log.
         "--log-level" => {}
-        "--cors" => config.http.allowed_origins = value.split(',').map(Into::into).collect(),
-        "--enable-grpc-gateway" => config.http.json_gateway = value.parse()?,
+        "--cors" => options.http.allowed_origins = value.split(',').map(Into::into).collect(),
+        "--enable-grpc-gateway" => options.http.json_gateway = value.parse()?,
         "--host-whitelist" => {
-            config.http.allowed_hosts = value.split(',').map(Into::into).collect()
+            options.http.allowed_hosts = value.split(',').map(Into::into).collect()
         }
         "--listen-client-http-urls" => config.listen_client_http = vec![value.parse()?],
-        "--socket-reuse-port" => config.reuse_port = value.parse()?,
+        "--socket-reuse-port" => options.reuse_port = value.parse()?,
         "--max-txn-ops" => config.max_txn_ops = value.parse()?,
         "--quota-backend-bytes" => config.quota_bytes = value.parse()?,
         "--watch-progress-notify-interval" => {

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use catena_server::{
-    AutoCompaction, InitialState, MetricsDetail, RecoveryConfig, ServerConfig, Url,
+    AutoCompaction, InitialState, MetricsDetail, MemberOptions, RecoveryConfig, ServerConfig, Url,
 };
 use catena_store::backend::Engine;
 use catena_telemetry::log::{Format, LogConfig, Output};
@@ -18,7 +18,8 @@ use crate::server::{MemberOutputs, SrvDiscovery};
 pub(crate) struct ServerSettings {
     pub(crate) server: ServerConfig,
     pub(crate) tls: TlsFlags,
-    pub(crate) recovery: RecoveryConfig,
+    /// Without its TLS settings, which `tls` provides at the start.
+    pub(crate) options: MemberOptions,
     /// `--bootstrap-defrag-threshold-megabytes` in bytes: the member defragments its store at start
     /// if so many bytes are unused; 0 = never.
     pub(crate) defragment_above: u64,
@@ -40,7 +41,7 @@ pub(crate) fn settings(mut values: FlagValues) -> Result<ServerSettings, String>
     let log = log(&values, outputs)?;
     let megabytes = values.uint("bootstrap-defrag-threshold-megabytes");
     Ok(ServerSettings {
-        recovery: recovery(&values, &server),
+        options: options(&values, &server, &mut notices)?,
         server,
         tls: TlsFlags::read(&values)?,
         defragment_above: megabytes.saturating_mul(1 << 20),
@@ -63,8 +64,6 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
     config.listen_client = values.sockets("listen-client-urls", false);
     config.listen_client_http = values.sockets("listen-client-http-urls", false);
     config.listen_metrics = values.sockets("listen-metrics-urls", false);
-    config.http = super::http::settings(values)?;
-    config.reuse_port = values.bool("socket-reuse-port");
     config.advertise_peer = advertised.peer;
     config.advertise_client = advertised.client;
     config.initial_cluster = syntax::parse_initial_cluster(&advertised.cluster);
@@ -103,8 +102,16 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
         "sled" => Engine::Sled,
         _ => Engine::Redb,
     };
-    config.auth = auth::settings(values, notices)?;
     Ok(config)
+}
+
+fn options(values: &FlagValues, server: &ServerConfig, notices: &mut Vec<Notice>) -> Result<MemberOptions, String> {
+    let mut options = MemberOptions::default();
+    options.auth = auth::settings(values, notices)?;
+    options.http = super::http::settings(values)?;
+    options.reuse_port = values.bool("socket-reuse-port");
+    options.recovery = recovery(values, server);
+    Ok(options)
 }
 
 fn recovery(values: &FlagValues, server: &ServerConfig) -> RecoveryConfig {

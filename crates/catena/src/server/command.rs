@@ -183,8 +183,9 @@ pub(crate) async fn start(settings: ServerSettings) -> Result<Member, StartFailu
         }
     }
     settings.tls.log(&config);
-    let tls = settings.tls.open(&config.data_dir)?;
-    let started = Member::start_with(config, tls, settings.recovery, runtime).await;
+    let mut options = settings.options;
+    options.tls = settings.tls.open(&config.data_dir)?;
+    let started = Member::start_with(config, options, runtime).await;
     let mut member = started.map_err(|error| StartFailure {
         cause: error.to_string(),
         remedy: error.remedy(),

@@ -79,11 +79,11 @@ impl Server {
         if let Some(identity) = self.tokens.get(&digest, now) {
             return Some(identity);
         }
-        let (identity, lifetime) = match &self.config.auth.tokens {
+        let (identity, lifetime) = match &self.options.auth.tokens {
             TokenKind::Simple => {
                 let id = simple_token::id(token).filter(|id| id.expires_at >= clock.unix_secs())?;
                 let login = self.reader.auth().token(&id)?;
-                (Identity::Session(login), self.config.auth.token_ttl)
+                (Identity::Session(login), self.options.auth.token_ttl)
             }
             TokenKind::Jwt(jwt) => {
                 let (login, lifetime) = jwt.verify(token, clock.unix_secs())?;

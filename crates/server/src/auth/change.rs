@@ -7,6 +7,10 @@ use tonic::Status;
 use super::Caller;
 use crate::server::Server;
 
+/// The level from which members can decode a change. Other commands carry an identity only after a
+/// change has been applied.
+const AUTH_LEVEL: u32 = 1;
+
 impl Server {
     /// Replicates a change. Returns the header of the response.
     pub(crate) async fn change_auth(
@@ -14,14 +18,8 @@ impl Server {
         caller: &Caller,
         change: AuthChange,
     ) -> Result<pb::ResponseHeader, Status> {
-        self.require_auth_support().await?;
+        Box::pin(self.require_level(AUTH_LEVEL)).await?;
         let (_, header) = Box::pin(self.write(caller, Request::Auth(change))).await?;
         Ok(header)
-    }
-
-    /// Precedes every command that version 0.1.0 cannot decode. Other commands carry an identity
-    /// only after such a command has been applied.
-    async fn require_auth_support(&self) -> Result<(), Status> {
-        Ok(())
     }
 }

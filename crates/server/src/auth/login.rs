@@ -12,7 +12,7 @@ impl Server {
     /// Returns a token for the user, if the password is right.
     pub(crate) async fn login(&self, user: &str, password: String) -> Result<String, Status> {
         let login = self.check_password(user, password).await?;
-        match &self.config.auth.tokens {
+        match &self.options.auth.tokens {
             TokenKind::Simple => self.issue_simple_token(login).await,
             TokenKind::Jwt(jwt) => jwt.sign(&login, self.runtime.clock.unix_secs()),
             TokenKind::None => Err(errors::AUTH_FAILED.into()),
@@ -45,7 +45,7 @@ impl Server {
     }
 
     async fn issue_simple_token(&self, login: AuthInfo) -> Result<String, Status> {
-        let (clock, ttl) = (&self.runtime.clock, self.config.auth.token_ttl);
+        let (clock, ttl) = (&self.runtime.clock, self.options.auth.token_ttl);
         let now = clock.unix_secs();
         let (token, id) = simple_token::generate(now.saturating_add(ttl.as_secs()));
         let identity = Identity::Session(login.clone());

@@ -41,7 +41,7 @@ impl Server {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(errors::PASSWORD_TOO_LONG.into());
         }
-        let cost = self.config.auth.bcrypt_cost;
+        let cost = self.options.auth.bcrypt_cost;
         let hashed = self
             .run_bcrypt(Box::new(move || hash(&password, cost)))
             .await?;
@@ -55,7 +55,7 @@ impl Server {
         password: String,
         known: Bytes,
     ) -> Result<bool, Status> {
-        let cost = self.config.auth.bcrypt_cost;
+        let cost = self.options.auth.bcrypt_cost;
         let verify = move || match bcrypt::verify(&password, &String::from_utf8_lossy(&known)) {
             Ok(is_right) => is_right.then_some(known),
             Err(_) => std::hint::black_box(hash(&password, cost)).and(None),

@@ -13,18 +13,18 @@ use axum::{
 };
 
 use super::router::plain_text;
-use crate::config::ServerConfig;
+use crate::{HttpConfig, connection::OverTls};
 
 /// Checks a request, and adds the CORS headers to its response.
 pub(super) async fn control(
-    State(config): State<Arc<ServerConfig>>,
+    State(config): State<Arc<HttpConfig>>,
     request: Request,
     next: Next,
 ) -> Response {
-    let config = &config.http;
     let authority = authority(&request);
     let host = host_name(authority);
-    if !is_listed(&config.allowed_hosts, host) {
+    let is_over_tls = request.extensions().get::<OverTls>().is_some();
+    if !is_over_tls && !is_listed(&config.allowed_hosts, host) {
         tracing::warn!(
             host,
             "rejecting HTTP request to prevent DNS rebinding attacks"

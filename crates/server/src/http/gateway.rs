@@ -19,7 +19,7 @@ use crate::{
 /// The paths of the gateway; none if it is switched off.
 pub(super) fn routes(server: &Arc<Server>, services: &Services) -> Router {
     let config = &server.config;
-    if !config.http.json_gateway {
+    if !server.options.http.json_gateway {
         return Router::new();
     }
     let limits = Limits {

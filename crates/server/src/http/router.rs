@@ -35,7 +35,7 @@ pub(crate) fn client_routes(server: &Arc<Server>, services: &Services) -> Router
         .merge(gateway::routes(server, services))
         .fallback(async || not_found())
         .layer(middleware::from_fn_with_state(
-            server.config.clone(),
+            Arc::new(server.options.http.clone()),
             access::control,
         ))
 }

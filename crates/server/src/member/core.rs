@@ -12,6 +12,7 @@ use catena_runtime::{Runtime, Task};
 
 use super::{StartError, embedded_kv::EmbeddedKv, publish};
 use crate::{
+    MemberOptions,
     compactor,
     config::ServerConfig,
     lease::{expiry, leader_calls},
@@ -35,7 +36,8 @@ impl MemberCore {
             .set_member_id(node.member_id())
             .map_err(StartError::metrics)?;
         let client_urls = config.advertise_client.clone();
-        let server = Arc::new(Server::new(config, runtime, node, metrics));
+        let options = MemberOptions::default();
+let server = Arc::new(Server::new(config, options, runtime, node, metrics));
         Ok(Self::start(server, client_urls))
     }
 

@@ -15,7 +15,7 @@ use super::{
     listeners::{self, Listeners},
 };
 use crate::{
-    MemberTls, RecoveryConfig,
+    MemberOptions,
     config::ServerConfig,
     connection, corruption, level,
     metrics::{MetricsObserver, ServerMetrics},
@@ -49,44 +49,42 @@ impl Member {
         config: ServerConfig,
         runtime: Runtime,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Self::start_with(config, MemberTls::default(), RecoveryConfig::default(), runtime)
+        Self::start_with(config, MemberOptions::default(), runtime)
     }
 
     /// Like [`Member::start`], with further settings.
     pub fn start_with(
         config: ServerConfig,
-        tls: MemberTls,
-        recovery: RecoveryConfig,
+        options: MemberOptions,
         runtime: Runtime,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(Self::start_member(config, tls, recovery, runtime))
+        Box::pin(Self::start_member(config, options, runtime))
     }
 
     async fn start_member(
         config: ServerConfig,
-        tls: MemberTls,
-        recovery: RecoveryConfig,
+        options: MemberOptions,
         runtime: Runtime,
     ) -> Result<Self, StartError> {
         connection::raise_descriptor_limit();
         let existing = identity::read(runtime.disk.as_ref(), &config.data_dir)?;
-        log_config(&config, &tls.urls, existing.is_some());
-        let listeners = Listeners::bind(&config, &tls).await?;
+        log_config(&config, &options.tls.urls, existing.is_some());
+        let listeners = Listeners::bind(&config, &options).await?;
         let metrics = ServerMetrics::register(&config).map_err(StartError::metrics)?;
         let consensus = ConsensusRuntime::start();
         let member_runtime = consensus.with_tasks(&runtime);
         let (node, transport) =
-            start_node(&config, &tls, &recovery, &consensus, &member_runtime, &metrics).await?;
+            start_node(&config, &options, &consensus, &member_runtime, &metrics).await?;
         metrics
             .set_member_id(node.member_id())
             .map_err(StartError::metrics)?;
-        let server = Arc::new(Server::new(config, member_runtime, node, metrics));
-        if let Err(error) = corruption::initial_check(&server, &recovery).await {
+        let server = Arc::new(Server::new(config, options, member_runtime, node, metrics));
+        if let Err(error) = corruption::initial_check(&server, &server.options.recovery).await {
             server.node.shutdown().await;
             consensus.stop().await;
             return Err(error.into());
         }
-        let checks = corruption::spawn(&server, &recovery);
+        let checks = corruption::spawn(&server, &server.options.recovery);
         let mut member = Self::serve(server, listeners, &transport, &runtime, consensus);
         member.background.extend(checks);
         Ok(member)
@@ -209,8 +207,7 @@ impl Member {
 
 async fn start_node(
     config: &ServerConfig,
-    tls: &MemberTls,
-    recovery: &RecoveryConfig,
+    MemberOptions { tls, recovery, .. }: &MemberOptions,
     consensus: &ConsensusRuntime,
     runtime: &Runtime,
     metrics: &ServerMetrics,

@@ -9,7 +9,7 @@ use catena_tls::TlsContext;
 
 use super::StartError;
 use crate::{
-    MemberTls, Url,
+    MemberOptions, Url,
     config::ServerConfig,
     connection::{self, ClientThreads, ConnectionLimit, Listener, Port, PortHandlers, Security},
     http,
@@ -27,9 +27,9 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    pub(super) async fn bind(config: &ServerConfig, tls: &MemberTls) -> Result<Self, StartError> {
+    pub(super) async fn bind(config: &ServerConfig, options: &MemberOptions) -> Result<Self, StartError> {
+        let (tls, reuse_port) = (&options.tls, options.reuse_port);
         let (urls, client) = (&tls.urls, &tls.client);
-        let reuse_port = config.reuse_port;
         let http_only = &config.listen_client_http;
         Ok(Self {
             clients: bind_all(&config.listen_client, &urls.listen_client, client, reuse_port).await?,

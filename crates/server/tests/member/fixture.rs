@@ -13,7 +13,7 @@ use catena_api::etcd::{
     lockpb::lock_client::LockClient,
 };
 use catena_runtime::Runtime;
-use catena_server::{Member, ServerConfig, Url};
+use catena_server::{Member, MemberOptions, ServerConfig, Url};
 use catena_store::backend::Engine;
 use tempfile::TempDir;
 use tonic::{Code, Status, transport::Channel};
@@ -51,7 +51,18 @@ impl MemberFixture {
     pub(crate) async fn start_in(dir: TempDir, adjust: impl FnOnce(&mut ServerConfig)) -> Self {
         let mut config = config(&dir);
         adjust(&mut config);
-        let member = Member::start(config, Runtime::system()).await.unwrap();
+        Self::launch(dir, config, MemberOptions::default()).await
+    }
+
+    pub(crate) async fn start_with_options(options: MemberOptions) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let config = config(&dir);
+        Self::launch(dir, config, options).await
+    }
+
+    async fn launch(dir: TempDir, config: ServerConfig, options: MemberOptions) -> Self {
+        let member = Member::start_with(config, options, Runtime::system());
+        let member = member.await.unwrap();
         with_timeout(member.ready()).await;
         let channel = connect(&member).await;
         Self {

@@ -4,7 +4,7 @@ use catena_tls::TlsContext;
 
 use crate::Url;
 
-/// The TLS settings of a member, for [`Member::start_with_tls`](crate::Member::start_with_tls). With
+/// The TLS settings of a member, for [`MemberOptions`](crate::MemberOptions). With
 /// the default, no port uses TLS.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use catena_api::etcd::etcdserverpb as pb;
-use catena_server::{AuthConfig, AutoCompaction, Engine, ServerConfig};
+use catena_server::{AuthConfig, AutoCompaction, Engine, MemberOptions};
 use tonic::{Code, Request, Status};
 
 use crate::fixture::{MemberFixture, assert_error, get, put, with_timeout};
@@ -88,9 +88,9 @@ async fn users_and_recent_tokens_survive_a_restart() {
 
 #[tokio::test]
 async fn member_without_tokens_refuses_every_login() {
-    let no_tokens =
-        |config: &mut ServerConfig| config.auth = AuthConfig::default().with_tokens("").unwrap();
-    let fixture = MemberFixture::start_with(no_tokens).await;
+    let mut options = MemberOptions::default();
+    options.auth = AuthConfig::default().with_tokens("").unwrap();
+    let fixture = MemberFixture::start_with_options(options).await;
     let text = "etcdserver: authentication failed, invalid user ID or password";
     assert_error(enable(&fixture).await, Code::InvalidArgument, text);
 }
