@@ -31,7 +31,7 @@ pub(crate) const TABLE: &[Difference] = &[
     },
     Difference {
         name: "foreign-origin",
-        reason: "etcd executes JSON requests of web pages that are not in --cors, so any page can write; Catena answers them with status 403",
+        reason: "etcd executes JSON requests of all web pages, whatever --cors says, so any page can write; Catena answers with status 403 unless --cors is given and allows the page",
     },
     Difference {
         name: "invalid-json-in-stream",

@@ -66,7 +66,7 @@ pub use connection::{MemberTls, TlsUrls, raise_descriptor_limit};
 #[doc(hidden)]
 #[allow(deprecated, reason = "old names still compile")]
 pub use deprecated::Indoor;
-pub use member_options::MemberOptions;
 pub use member::{Member, MemberCore, StartError, StopReason};
+pub use member_options::MemberOptions;
 pub use recovery_config::RecoveryConfig;
 pub use server::{CLUSTER_VERSION, ETCD_VERSION};

@@ -8,7 +8,7 @@ use super::client::{address, post, send};
 use crate::session::{Case, Session, case};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(all_origins_are_allowed_by_default).members(1),
+    case!(pages_get_cors_headers_by_default).members(1),
     case!(only_listed_hosts_and_origins_are_allowed)
         .members(1)
         .fresh(&[
@@ -26,11 +26,22 @@ pub(crate) const CASES: &[Case] = &[
 
 const ALLOW_ORIGIN: &str = "access-control-allow-origin";
 
-async fn all_origins_are_allowed_by_default(s: &Session<'_>) -> Result<()> {
+async fn pages_get_cors_headers_by_default(s: &Session<'_>) -> Result<()> {
+    let foreign = if s.differs("foreign-origin") {
+        403
+    } else {
+        400
+    };
+    let rebound = Request::post("/v3/kv/put")
+        .header("origin", "http://b.example")
+        .header("host", "b.example");
+    ensure!(send(&address(s), rebound, "").await?.status == foreign);
+    let own = Request::post("/v3/kv/put").header("origin", format!("http://{}", address(s)));
+    ensure!(send(&address(s), own, "").await?.status == 400);
     for (method, path, status) in [
         ("OPTIONS", "/v3/kv/put", 200),
         ("OPTIONS", "/nothing", 200),
-        ("POST", "/v3/kv/put", 400),
+        ("POST", "/v3/kv/put", foreign),
         ("GET", "/version", 200),
     ] {
         let request = Request::builder().method(method).uri(path);

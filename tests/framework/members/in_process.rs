@@ -49,8 +49,11 @@ impl InProcess {
                 .worker_threads(2)
                 .enable_all()
                 .build()?;
-            let member =
-                runtime.block_on(catena_server::Member::start_with(config, options, Runtime::system()))?;
+            let member = runtime.block_on(catena_server::Member::start_with(
+                config,
+                options,
+                Runtime::system(),
+            ))?;
             anyhow::Ok(Self { runtime, member })
         });
         started
@@ -103,7 +106,12 @@ fn split_flags(flags: &[String]) -> impl Iterator<Item = Result<(&str, &str)>> {
 }
 
 /// Applies a flag; only those that suites use are supported.
-fn apply_flag(config: &mut ServerConfig, options: &mut MemberOptions, flag: &str, value: &str) -> Result<()> {
+fn apply_flag(
+    config: &mut ServerConfig,
+    options: &mut MemberOptions,
+    flag: &str,
+    value: &str,
+) -> Result<()> {
     match flag {
         "--initial-cluster" => {
             let members = value.split(',').filter_map(|member| member.split_once('='));
@@ -118,7 +126,9 @@ fn apply_flag(config: &mut ServerConfig, options: &mut MemberOptions, flag: &str
             };
         }
         "--auth-token" => options.auth = options.auth.clone().with_tokens(value)?,
-        "--auth-token-ttl" => options.auth = options.auth.clone().with_token_ttl_secs(value.parse()?),
+        "--auth-token-ttl" => {
+            options.auth = options.auth.clone().with_token_ttl_secs(value.parse()?)
+        }
         "--bcrypt-cost" => options.auth = options.auth.clone().with_bcrypt_cost(value.parse()?)?,
         // A member in the process of the test writes no log.
         "--log-level" => {}

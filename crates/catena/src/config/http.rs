@@ -11,6 +11,7 @@ pub(super) fn settings(values: &FlagValues) -> Result<HttpConfig, String> {
     config.allowed_origins = allow_list(values.text("cors"), origin).map_err(|entry| {
         format!("invalid origin {entry:?} in --cors: expected * or scheme://host[:port]")
     })?;
+    config.allows_any_page = values.is_set("cors") && values.text("cors").contains('*');
     config.allowed_hosts = allow_list(values.text("host-whitelist"), host)
         .map_err(|entry| format!("invalid host {entry:?} in --host-whitelist: expected * or a name or address without a port"))?;
     Ok(config)

@@ -3,14 +3,16 @@
 use std::{path::PathBuf, time::Duration};
 
 use catena_server::{
-    AutoCompaction, InitialState, MetricsDetail, MemberOptions, RecoveryConfig, ServerConfig, Url,
+    AutoCompaction, InitialState, MemberOptions, MetricsDetail, RecoveryConfig, ServerConfig, Url,
 };
 use catena_store::backend::Engine;
 use catena_telemetry::log::{Format, LogConfig, Output};
 use catena_text::MemberUrl;
 use tracing::Level;
 
-use super::{TlsFlags, auth, flags, gates, log_outputs, notice::Notice, syntax, validate, values::FlagValues};
+use super::{
+    TlsFlags, auth, flags, gates, log_outputs, notice::Notice, syntax, validate, values::FlagValues,
+};
 use crate::server::{MemberOutputs, SrvDiscovery};
 
 /// All settings of `catena server`.
@@ -105,7 +107,11 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
     Ok(config)
 }
 
-fn options(values: &FlagValues, server: &ServerConfig, notices: &mut Vec<Notice>) -> Result<MemberOptions, String> {
+fn options(
+    values: &FlagValues,
+    server: &ServerConfig,
+    notices: &mut Vec<Notice>,
+) -> Result<MemberOptions, String> {
     let mut options = MemberOptions::default();
     options.auth = auth::settings(values, notices)?;
     options.http = super::http::settings(values)?;

@@ -3,7 +3,7 @@
 //! The Host check prevents DNS rebinding, in which a page points its own domain at the address of a
 //! member. With TLS, the certificate of the member already prevents that.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use axum::{
     extract::{Request, State},
@@ -42,8 +42,17 @@ pub(super) async fn control(
     };
     // CORS only hides responses. Browsers still send a POST with plain text and open a WebSocket
     // for any page, so etcd's behaviour would let every page write.
-    let is_foreign = allowed_origin.is_none()
-        && origin.is_some_and(|origin| !is_same_origin(text(origin), authority));
+    let is_allowed = match config.allowed_origins.is_empty() {
+        true => config.allows_any_page,
+        false => allowed_origin.is_some(),
+    };
+    // After DNS rebinding, a page has the same origin as the member. That needs a domain name.
+    let is_own_host = is_over_tls
+        || !config.allowed_hosts.is_empty()
+        || host == "localhost"
+        || host.parse::<IpAddr>().is_ok();
+    let is_foreign = !is_allowed
+        && origin.is_some_and(|origin| !(is_own_host && is_same_origin(text(origin), authority)));
     let mut response = match request.method() {
         &Method::OPTIONS => StatusCode::OK.into_response(),
         _ if is_foreign && request.uri().path().starts_with("/v3") => {

@@ -1,6 +1,6 @@
 //! The settings of the HTTP endpoints.
 
-/// The settings of the HTTP endpoints on client URLs. The default is etcd's.
+/// The settings of the HTTP endpoints on client URLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HttpConfig {
@@ -9,6 +9,9 @@ pub struct HttpConfig {
     /// `--cors`: the origins of the web pages that may read responses, such as
     /// `https://example.com`; empty = all.
     pub allowed_origins: Vec<String>,
+    /// Whether all web pages may use the JSON gateway if `allowed_origins` is empty. They may in etcd,
+    /// so any page can write to a store on localhost. Here that needs an explicit `--cors '*'`.
+    pub allows_any_page: bool,
     /// `--host-whitelist`: the names, without ports, that requests without TLS may have in their
     /// Host header; empty = all.
     pub allowed_hosts: Vec<String>,
@@ -19,6 +22,7 @@ impl Default for HttpConfig {
         Self {
             json_gateway: true,
             allowed_origins: Vec::new(),
+            allows_any_page: false,
             allowed_hosts: Vec::new(),
         }
     }

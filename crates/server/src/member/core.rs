@@ -12,8 +12,7 @@ use catena_runtime::{Runtime, Task};
 
 use super::{StartError, embedded_kv::EmbeddedKv, publish};
 use crate::{
-    MemberOptions,
-    compactor,
+    MemberOptions, compactor,
     config::ServerConfig,
     lease::{expiry, leader_calls},
     metrics::ServerMetrics,
@@ -37,7 +36,7 @@ impl MemberCore {
             .map_err(StartError::metrics)?;
         let client_urls = config.advertise_client.clone();
         let options = MemberOptions::default();
-let server = Arc::new(Server::new(config, options, runtime, node, metrics));
+        let server = Arc::new(Server::new(config, options, runtime, node, metrics));
         Ok(Self::start(server, client_urls))
     }
 

@@ -213,7 +213,8 @@ async fn start_node(
     metrics: &ServerMetrics,
 ) -> Result<(Node, Arc<Transport>), StartError> {
     let bootstrapped =
-        bootstrap::open_directories(config, &tls.peer, recovery.wal_dir.as_deref(), runtime).await?;
+        bootstrap::open_directories(config, &tls.peer, recovery.wal_dir.as_deref(), runtime)
+            .await?;
     let mut raft = Config::new(&config.data_dir, bootstrapped.identity);
     raft.wal_dir.clone_from(&recovery.wal_dir);
     raft.force_new_cluster = recovery.force_new_cluster;

@@ -27,15 +27,36 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    pub(super) async fn bind(config: &ServerConfig, options: &MemberOptions) -> Result<Self, StartError> {
+    pub(super) async fn bind(
+        config: &ServerConfig,
+        options: &MemberOptions,
+    ) -> Result<Self, StartError> {
         let (tls, reuse_port) = (&options.tls, options.reuse_port);
         let (urls, client) = (&tls.urls, &tls.client);
         let http_only = &config.listen_client_http;
         Ok(Self {
-            clients: bind_all(&config.listen_client, &urls.listen_client, client, reuse_port).await?,
+            clients: bind_all(
+                &config.listen_client,
+                &urls.listen_client,
+                client,
+                reuse_port,
+            )
+            .await?,
             http_only: bind_all(http_only, &urls.listen_client_http, client, reuse_port).await?,
-            metrics: bind_all(&config.listen_metrics, &urls.listen_metrics, client, reuse_port).await?,
-            peers: bind_all(&config.listen_peer, &urls.listen_peer, &tls.peer, reuse_port).await?,
+            metrics: bind_all(
+                &config.listen_metrics,
+                &urls.listen_metrics,
+                client,
+                reuse_port,
+            )
+            .await?,
+            peers: bind_all(
+                &config.listen_peer,
+                &urls.listen_peer,
+                &tls.peer,
+                reuse_port,
+            )
+            .await?,
             checks_peer_address: !tls.skips_peer_address_check,
         })
     }
@@ -66,7 +87,9 @@ async fn bind_all(
             (true, false) => Security::Tls(tls.clone()),
             (true, true) => Security::Both(tls.clone()),
         };
-        let listener = Listener::bind(url, reuse_port).await.map_err(cannot_listen)?;
+        let listener = Listener::bind(url, reuse_port)
+            .await
+            .map_err(cannot_listen)?;
         ports.push(Port { listener, security });
     }
     Ok(ports)
