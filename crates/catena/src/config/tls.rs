@@ -194,6 +194,16 @@ impl TlsFlags {
         self.client.has_certificate() || self.peer.has_certificate()
     }
 
+    /// Whether clients that use TLS need a certificate.
+    pub(crate) fn verifies_clients(&self) -> bool {
+        self.client.settings.verifies_clients
+    }
+
+    /// Whether members that use TLS need a certificate.
+    pub(crate) fn verifies_peers(&self) -> bool {
+        self.peer.settings.verifies_clients
+    }
+
     /// Logs the settings, and warns about those that protect less than they seem to.
     pub(crate) fn log(&self, config: &ServerConfig) {
         self.peer.log(&config.listen_peer);

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use catena_app::module::{Finding, ModuleSettings, Severity};
 
-use super::{machine, quota, store};
+use super::{access, machine, quota, store};
 use crate::run::{
     self, RunOptions,
     settings::{RunSettings, StoreSettings},
@@ -34,6 +34,9 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
     );
     findings.extend(machine::ports(&settings, options.services_or_file.is_empty()).await);
     findings.extend(machine::member_tls(&settings));
+    if let StoreSettings::Embedded(member) = &settings.store {
+        findings.extend(access::of_member(member));
+    }
     findings.push(machine::files());
     let has_member = matches!(settings.store, StoreSettings::Embedded(_));
     let dirs = machine::data_directories(&settings);
@@ -47,6 +50,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
         findings.extend(found);
         if answers {
             findings.extend(quota::check(store).await);
+            findings.extend(access::of_remote(store).await);
         }
     }
     for module in &settings.services {

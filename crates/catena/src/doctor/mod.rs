@@ -5,6 +5,7 @@
 //! about it. No check changes anything, apart from a temporary file that is written to measure the
 //! disk.
 
+mod access;
 mod command;
 mod http;
 mod machine;

@@ -169,6 +169,7 @@ async fn close_stopped(member: Member, reason: StopReason) -> StopReason {
 /// Starts the member. If its data directory is new, etcd's checks of the initial cluster come
 /// first.
 pub(crate) async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
+    let open_ports = super::open_ports::OpenPorts::of(&settings);
     let config = settings.server;
     let runtime = Runtime::system();
     let data_dir = config.data_dir.display();
@@ -190,6 +191,7 @@ pub(crate) async fn start(settings: ServerSettings) -> Result<Member, StartFailu
         cause: error.to_string(),
         remedy: error.remedy(),
     })?;
+    open_ports.warn(&mut member);
     if settings.defragment_above > 0 {
         member.defragment_above(settings.defragment_above);
     }

@@ -6,6 +6,7 @@ mod discovery;
 mod help;
 mod initial_cluster;
 mod log;
+pub(crate) mod open_ports;
 
 pub(crate) use advice::{REJOIN_ADVICE, advice_for, shell_quoted};
 pub(crate) use command::{failure_message, main, start};

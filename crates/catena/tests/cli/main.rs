@@ -15,6 +15,7 @@ mod head_limits;
 mod local;
 mod log_rotation;
 mod member;
+mod open_ports;
 mod package;
 mod signals;
 mod snapshot;

@@ -182,6 +182,19 @@ impl Member {
         self.background.push(self.server.spawn("reclaim", run));
     }
 
+    /// Calls `report` when the member is ready, unless authentication is enabled at that time.
+    #[doc(hidden)]
+    pub fn if_unauthenticated(&mut self, report: Box<dyn FnOnce() + Send>) {
+        let server = self.server.clone();
+        let check = async move {
+            server.reached(StartStage::Ready).await;
+            if !server.reader.is_auth_enabled() {
+                report();
+            }
+        };
+        self.background.push(self.server.spawn("check-auth", check));
+    }
+
     /// Stops cleanly: transfers leadership, waits for open requests, closes the log and the store.
     pub async fn stop(self) {
         let Self {

@@ -1,0 +1,20 @@
+//! [`MemberOptions`]: the settings of a member beside [`ServerConfig`](crate::ServerConfig).
+
+use crate::{AuthConfig, HttpConfig, MemberTls, RecoveryConfig};
+
+/// Settings for [`Member::start_with`](crate::Member::start_with). New settings go here, because a new
+/// field of [`ServerConfig`](crate::ServerConfig) would break programs that name all its fields.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct MemberOptions {
+    /// Certificates, and the URLs that use TLS.
+    pub tls: MemberTls,
+    /// `--auth-token`, `--auth-token-ttl` and `--bcrypt-cost`.
+    pub auth: AuthConfig,
+    /// The JSON gateway, CORS and the Host check.
+    pub http: HttpConfig,
+    /// `--socket-reuse-port`: other processes of the same user may listen on the same ports.
+    pub reuse_port: bool,
+    /// Corruption checks, the log directory, and `--force-new-cluster`.
+    pub recovery: RecoveryConfig,
+}
