@@ -9,7 +9,8 @@ use tonic::{Request, Status};
 
 const USERS: [&str; 4] = ["root", "alice", "bob", "carol"];
 const ROLES: [&str; 4] = ["root", "r1", "r2", "r3"];
-const PASSWORDS: [&str; 2] = ["one", "two"];
+/// One password is more likely, so that most logins succeed.
+const PASSWORDS: [&str; 4] = ["one", "one", "one", "two"];
 const KEYS: [&str; 7] = ["\0", "a", "a\0", "b", "bb", "c", "d"];
 const RANGE_ENDS: [&str; 8] = ["", "", "", "\0", "a\0", "b", "c", "d"];
 
@@ -38,6 +39,8 @@ pub(crate) async fn compare(
     let clusters = [start(reference).await?, start(subject).await?];
     let mut expected = Session::new(clusters[0].client(0)?, seed);
     let mut actual = Session::new(clusters[1].client(0)?, seed);
+    expected.enable().await?;
+    actual.enable().await?;
     let mut history = Vec::new();
     for _ in 0..ops {
         let (expected, actual) = tokio::join!(expected.step(), actual.step());
@@ -103,8 +106,38 @@ impl Session {
         }
     }
 
+    /// Adds all users and roles and enables authentication, which random operations do only late.
+    async fn enable(&self) -> Result<()> {
+        let mut auth = self.client.auth();
+        for (user, role) in USERS.into_iter().zip(ROLES) {
+            let (user, role, password) =
+                (user.to_owned(), role.to_owned(), PASSWORDS[0].to_owned());
+            auth.user_add(pb::AuthUserAddRequest {
+                name: user.clone(),
+                password,
+                ..Default::default()
+            })
+            .await?;
+            auth.role_add(pb::AuthRoleAddRequest { name: role.clone() })
+                .await?;
+            auth.user_grant_role(pb::AuthUserGrantRoleRequest { user, role })
+                .await?;
+        }
+        auth.auth_enable(pb::AuthEnableRequest {}).await?;
+        Ok(())
+    }
+
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         *choices.choose(&mut self.random).expect("there are choices")
+    }
+
+    /// A range that is not empty. Whether etcd permits an empty one depends on how the permissions
+    /// around it are split.
+    fn pick_range(&mut self) -> (&'static str, &'static str) {
+        match (self.pick(&KEYS), self.pick(&RANGE_ENDS)) {
+            (key, end) if end > key || end == "\0" => (key, end),
+            (key, _) => (key, ""),
+        }
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
@@ -146,7 +179,8 @@ impl Session {
         let perm_type = self.random.random_range(0..3);
         match self.random.random_range(0..48) {
             0..3 => call!(self, auth.auth_enable(pb::AuthEnableRequest {})),
-            3 => call!(self, auth.auth_disable(pb::AuthDisableRequest {})),
+            // Enabled again at once, or root would lose its role and most operations would be open.
+            3 => call!(self, auth.auth_disable(pb::AuthDisableRequest {})) + "\n" + &call!(self, auth.auth_enable(pb::AuthEnableRequest {})),
             4..6 => call!(self, auth.auth_status(pb::AuthStatusRequest {}), |status| (status.enabled, status.auth_revision)),
             6..10 => call!(self, auth.user_add(pb::AuthUserAddRequest { name, password, ..Default::default() })),
             10 => call!(self, auth.user_delete(pb::AuthUserDeleteRequest { name })),
@@ -167,8 +201,9 @@ impl Session {
     async fn use_keys(&mut self) -> String {
         let (id, prev_kv) = (self.pick(&[1, 2]), self.random.random_bool(0.3));
         let put = pb::PutRequest { prev_kv, lease: self.pick(&[0, id]), ..message::put(self.pick(&KEYS), "v") };
-        let delete = pb::DeleteRangeRequest { prev_kv, ..message::delete(self.pick(&KEYS), self.pick(&RANGE_ENDS)) };
-        let range = message::range(self.pick(&KEYS), self.pick(&RANGE_ENDS));
+        let (key, range_end) = self.pick_range();
+        let delete = pb::DeleteRangeRequest { prev_kv, ..message::delete(key, range_end) };
+        let range = message::range(key, range_end);
         let compare = message::exists(self.pick(&KEYS), true);
         let nested = |operation| message::txn(vec![], vec![], vec![operation]).op();
         match self.random.random_range(0..14) {

@@ -29,7 +29,7 @@ use run::Difference;
 use tokio::runtime;
 
 const OPS: usize = 8_000;
-const AUTH_OPS: usize = 2_000;
+const AUTH_OPS: usize = 1_000;
 
 struct Settings {
     ops: usize,

@@ -129,6 +129,7 @@ fn add_kubeadm_flags(member: &mut Member, pki: &str, initial_cluster: &str, metr
         format!("--advertise-client-urls={client}").as_str(),
         &format!("--cert-file={pki}/etcd/server.crt"),
         "--client-cert-auth=true",
+        "--feature-gates=InitialCorruptCheck=true",
         &format!("--initial-advertise-peer-urls={peer}"),
         &format!("--initial-cluster={initial_cluster}"),
         &format!("--key-file={pki}/etcd/server.key"),

@@ -26,7 +26,7 @@ pub(super) const JWT: &[&str] = &[
 macro_rules! call {
     ($user:expr, $service:ident.$method:ident { $($field:ident: $value:expr),* $(,)? } as $request:ty) => {{
         type Message = $request;
-        #[allow(clippy::needless_update, reason = "some calls give all fields")]
+        #[allow(clippy::needless_update, clippy::redundant_field_names, reason = "the form fits all calls")]
         let message = Message { $($field: $value,)* ..Default::default() };
         call!($user, $service.$method(message))
     }};

@@ -208,6 +208,10 @@ async fn unix_socket_uses_tls(store: &mut Store) -> Result<()> {
     Ok(())
 }
 
+#[expect(
+    clippy::needless_pass_by_ref_mut,
+    reason = "all cases have one signature"
+)]
 async fn embedded_member_serves_services_and_the_doctor(store: &mut Store) -> Result<()> {
     let catena = Tool::new(Target::Catena.program()?);
     let (member, url) = (&store.cluster.members[0], store.url(0));

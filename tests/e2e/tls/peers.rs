@@ -15,7 +15,7 @@ use crate::fixture::Etcdctl;
 pub(super) const CASES: &[Case] = &[
     case!(running_cluster_moves_to_tls_one_member_at_a_time).members(3),
     case!(cluster_outlives_its_leader).members(3),
-    case!(member_joins_and_receives_a_snapshot),
+    case!(member_joins_and_catches_up),
     case!(certificate_must_name_the_address_of_a_member).members(2),
     case!(generated_certificates_encrypt_all_ports).members(3),
 ];
@@ -125,7 +125,7 @@ async fn cluster_outlives_its_leader(store: &mut Store) -> Result<()> {
     Ok(())
 }
 
-async fn member_joins_and_receives_a_snapshot(store: &mut Store) -> Result<()> {
+async fn member_joins_and_catches_up(store: &mut Store) -> Result<()> {
     store.secure();
     store.add_flags(&["--snapshot-count=5", "--snapshot-catchup-entries=1"]);
     store.start().await?;

@@ -372,8 +372,6 @@ mod tests {
             data_dir: "d".into(),
             listen_client: url(2),
             listen_client_http: url(3),
-            http,
-            reuse_port: true,
             listen_metrics: url(4),
             listen_peer: url(1),
             advertise_client: vec!["http://c:2".to_owned()],
@@ -401,9 +399,11 @@ mod tests {
             warning_unary_duration: Duration::from_secs(4),
             metrics: MetricsDetail::Extensive,
             engine: Engine::Sled,
-            auth: Default::default(),
         };
-        assert_eq!(read(&flags).server, expected);
+        let settings = read(&flags);
+        assert_eq!(settings.server, expected);
+        assert_eq!(settings.options.http, http);
+        assert!(settings.options.reuse_port);
     }
 
     #[test]

@@ -183,9 +183,10 @@ pub(crate) async fn start(settings: ServerSettings) -> Result<Member, StartFailu
             info!(%data_dir, dir_type = "empty", "Initialize and start etcd server");
         }
     }
-    settings.tls.log(&config);
     let mut options = settings.options;
     options.tls = settings.tls.open(&config.data_dir)?;
+    // Only now is it certain that the settings have paths, and not the text of a key.
+    settings.tls.log(&config);
     let started = Member::start_with(config, options, runtime).await;
     let mut member = started.map_err(|error| StartFailure {
         cause: error.to_string(),

@@ -145,9 +145,9 @@ fn unsupported_flags_are_rejected_unless_default() {
 
 #[test]
 fn all_unsupported_flags_are_reported_at_once() {
-    let error = check("--proxy=on --socket-reuse-port").unwrap_err();
+    let error = check("--proxy=on --discovery=http://x/y").unwrap_err();
     assert!(
-        error.contains("--proxy") && error.contains("--socket-reuse-port"),
+        error.contains("--proxy") && error.contains("--discovery"),
         "{error}"
     );
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use catena_api::etcd::etcdserverpb as pb;
-use catena_server::{AuthConfig, AutoCompaction, Engine, MemberOptions};
+use catena_server::{AuthConfig, AutoCompaction, Engine, MemberOptions, ServerConfig};
 use tonic::{Code, Request, Status};
 
 use crate::fixture::{MemberFixture, assert_error, get, put, with_timeout};
