@@ -4,6 +4,7 @@ mod authority;
 mod clients;
 mod peers;
 mod store;
+mod users;
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(400);
 type Case = framework::Case<for<'a> fn(&'a mut Store) -> LocalBoxFuture<'a, Result<()>>>;
 
 pub(crate) fn add_cases(suite: &mut Suite) {
-    for case in [clients::CASES, peers::CASES].concat() {
+    for case in [clients::CASES, peers::CASES, users::CASES].concat() {
         let members = case.members.unwrap_or(1);
         suite.add(format!("catena_x{members}::{}", case.name()), move || {
             let mut store = Store::prepare(members)?;

@@ -10,6 +10,7 @@ pub(super) fn settings(
     notices: &mut Vec<Notice>,
 ) -> Result<AuthConfig, String> {
     let config = AuthConfig::default()
+        .with_certificate_users(values.bool("client-cert-auth"))
         .with_token_ttl_secs(values.uint("auth-token-ttl"))
         .with_tokens(values.text("auth-token"))
         .map_err(|error| format!("invalid --auth-token: {error}"))?;

@@ -57,6 +57,11 @@ impl Server {
     /// commands.
     pub(crate) fn identify(&self, caller: &Caller) -> Result<Identity, AuthError> {
         match caller {
+            Caller::Verified(Identity::Certificate(_))
+                if !self.options.auth.has_certificate_users =>
+            {
+                Ok(Identity::Anonymous)
+            }
             Caller::Verified(identity) if self.reader.is_auth_used() => Ok(identity.clone()),
             Caller::Token(token) if self.reader.is_auth_enabled() => self
                 .verify_token(token.as_bytes())

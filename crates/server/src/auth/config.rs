@@ -15,6 +15,7 @@ pub struct AuthConfig {
     /// A simple token expires when it has not been used for this long.
     pub(super) token_ttl: Duration,
     pub(super) bcrypt_cost: u32,
+    pub(super) has_certificate_users: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -36,6 +37,7 @@ impl Default for AuthConfig {
             tokens: TokenKind::Simple,
             token_ttl: DEFAULT_TOKEN_TTL,
             bcrypt_cost: DEFAULT_BCRYPT_COST,
+            has_certificate_users: false,
         }
     }
 }
@@ -65,6 +67,13 @@ impl AuthConfig {
             0 => DEFAULT_TOKEN_TTL,
             secs => Duration::from_secs(secs),
         };
+        self
+    }
+
+    /// `--client-cert-auth`: whether the common name of a verified certificate is a user.
+    #[must_use]
+    pub fn with_certificate_users(mut self, is_on: bool) -> Self {
+        self.has_certificate_users = is_on;
         self
     }
 
