@@ -11,6 +11,7 @@
 //! | `modules` | the list of built-in services |
 //! | `run` | `catena run`: the services; `catena config explain`; `catena routes` |
 //! | `up`, `dev`, `local` | a local cluster of several processes; everything in one process |
+//! | `cluster` | `catena cluster`: the files of a secure cluster on several machines |
 //! | `register` | `catena register`: keeps a program in another language registered |
 //! | `new` | `catena new`: creates the package of a service |
 //! | `ctl`, `doctor`, `rebuild`, `snapshot`, `man` | tools |
@@ -20,6 +21,7 @@
 //! This crate is a library only so that the parsing of settings can be fuzzed (`tests/fuzz`), and
 //! so that a test can add a service.
 
+mod cluster;
 mod config;
 mod ctl;
 mod dev;
@@ -70,6 +72,9 @@ enum Command {
     Server,
     /// Start a local cluster: three members, each with all services
     Up(up::UpOptions),
+    /// Set up a cluster of several machines, with TLS and authentication on every port
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
     /// Start a store and all services in one process, with temporary data
     Dev(dev::Options),
     /// Run built-in services, such as the gateway
@@ -176,6 +181,7 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
     {
         Command::Server | Command::Etcdctl(_) => unreachable!("`main` handles this command"),
         Command::Up(options) => up::main(options),
+        Command::Cluster(command) => cluster::main(&command),
         Command::Dev(options) => dev::main(&options),
         Command::Run(options) => run::main(&options),
         Command::Register(options) => {

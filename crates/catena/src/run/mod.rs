@@ -17,6 +17,7 @@ pub(crate) mod report;
 pub(crate) mod routes;
 pub(crate) mod settings;
 mod store;
+mod store_auth;
 
 pub(crate) use command::{EXAMPLES, main, read_values, serve};
 pub(crate) use process::Process;

@@ -10,7 +10,7 @@ use catena_app::{
 use catena_telemetry::log::LevelControl;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{settings::RunSettings, store::Store};
+use super::{settings::RunSettings, store::Store, store_auth};
 use crate::modules;
 
 /// Interval between checks whether the store answers.
@@ -23,6 +23,7 @@ pub(crate) struct Process {
     /// The services, in the order of their start, with their URLs.
     pub(crate) urls: Vec<(&'static dyn Module, String)>,
     pub(super) _store_watcher: AbortOnDropHandle<()>,
+    _store_auth: Option<AbortOnDropHandle<()>>,
 }
 
 impl Process {
@@ -39,6 +40,7 @@ impl Process {
             }
         };
         let watcher = watch_store(app.registry(), store.address(), store.is_embedded());
+        let enable_auth = |port| AbortOnDropHandle::new(tokio::spawn(store_auth::enable(port)));
         let mut process = Self {
             store,
             services: Host::new(
@@ -50,6 +52,7 @@ impl Process {
             ),
             urls: Vec::new(),
             _store_watcher: AbortOnDropHandle::new(tokio::spawn(watcher)),
+            _store_auth: settings.own_port.map(enable_auth),
         };
         for module in settings.services {
             match process.services.start(module).await {

@@ -24,6 +24,9 @@ const SERVICES: Key = Key::new("services", "NAMES", "Services to run, separated 
 const REGISTRY: Key = Key::new("registry", "STORE", "Store to register in; etcd: the cluster at --endpoints, which can be Catena or etcd; embedded: a store member in this process, configured by the flags of `catena server`")
     .default("etcd").parse(|text| parse::one_of(text, &["embedded", "etcd"]));
 
+#[rustfmt::skip]
+pub(super) const ENABLE_STORE_AUTH: Key = Key::boolean("enable-store-auth", "Enable authentication of the store at each start, with a certificate for the name root as its administrator; for an embedded member with --client-cert-auth, whose own certificate is also valid for clients");
+
 /// Arguments of `catena run`.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(crate) struct RunOptions {
@@ -53,6 +56,7 @@ pub(crate) fn all_settings() -> Values {
     values.declare("", "Instance", SERVICES);
     defaults().declare_process(&mut values);
     values.declare("", "Store", REGISTRY);
+    values.declare("", "Store", ENABLE_STORE_AUTH);
     for module in modules::all() {
         module::declare(*module, &mut values);
     }

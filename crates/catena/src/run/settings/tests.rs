@@ -213,3 +213,23 @@ fn other_spellings_are_the_same_value() {
         values.settings().unwrap();
     }
 }
+
+#[test]
+fn store_auth_is_enabled_only_if_root_can_use_a_certificate() {
+    let tls = "--registry embedded --cert-file a.pem --key-file a.key --trusted-ca-file ca.pem \
+               --listen-client-urls https://127.0.0.1:1 --advertise-client-urls https://127.0.0.1:1";
+    let settings = |flags: &str| {
+        let values = read(&format!("user {flags}"), "enable-store-auth = true", &[]);
+        values.unwrap().settings()
+    };
+    for (flags, missing) in [
+        ("", "--registry embedded"),
+        ("--registry embedded", "https"),
+        (tls, "--client-cert-auth"),
+    ] {
+        let error = settings(flags).err().unwrap().to_string();
+        assert!(error.contains(&format!("needs {missing}")), "{error}");
+    }
+    let complete = settings(&format!("{tls} --client-cert-auth")).unwrap();
+    assert_eq!(complete.own_port.unwrap().tls.cert, "a.pem");
+}

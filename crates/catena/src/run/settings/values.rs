@@ -9,7 +9,7 @@ use catena_telemetry::log::LogConfig;
 
 use super::{
     addresses,
-    flags::{self, CONFIG_FILE, RunOptions, all_settings},
+    flags::{self, CONFIG_FILE, ENABLE_STORE_AUTH, RunOptions, all_settings},
 };
 use crate::{
     config::{self, FlagAssignment, syntax},
@@ -27,6 +27,8 @@ pub(crate) struct RunSettings {
     /// The services to run, in the order of their start.
     pub(crate) services: Vec<&'static dyn Module>,
     pub(crate) store: StoreSettings,
+    /// With `--enable-store-auth`, the client port of the embedded member.
+    pub(crate) own_port: Option<RemoteStore>,
     pub(crate) app: Settings,
     pub(crate) values: Values,
     pub(crate) log: LogConfig,
@@ -157,11 +159,46 @@ impl SettingValues {
         }
         Ok(RunSettings {
             services,
+            own_port: self.own_port(&store)?,
             store,
             app,
             values: self.values.clone(),
             log,
         })
+    }
+
+    /// How the member connects to itself for `--enable-store-auth`.
+    fn own_port(&self, store: &StoreSettings) -> Result<Option<RemoteStore>> {
+        if self.values.text(ENABLE_STORE_AUTH.name) != "true" {
+            return Ok(None);
+        }
+        let StoreSettings::Embedded(member) = store else {
+            bail!("--enable-store-auth needs --registry embedded");
+        };
+        let text = |flag| {
+            let given = self.member_value(flag);
+            given.map_or("", |given| catena_text::trim(&given.text))
+        };
+        let mut urls = member.server.advertise_client.iter();
+        let url = urls.find(|url| url.starts_with("https://"));
+        let url = url.context("--enable-store-auth needs https in --advertise-client-urls")?;
+        // Otherwise, nobody could act as `root`.
+        ensure!(
+            catena_text::boolean(text("client-cert-auth")).is_ok_and(|is_set| is_set),
+            "--enable-store-auth needs --client-cert-auth"
+        );
+        let [cacert, cert, key] = ["trusted-ca-file", "cert-file", "key-file"].map(text);
+        ensure!(
+            !cacert.is_empty() && !cert.is_empty(),
+            "--enable-store-auth needs --trusted-ca-file and --cert-file"
+        );
+        let files = TlsFiles {
+            cacert: cacert.to_owned(),
+            cert: cert.to_owned(),
+            key: key.to_owned(),
+            ..TlsFiles::default()
+        };
+        RemoteStore::new(url, files).map(Some)
     }
 
     fn services(&self) -> Result<Vec<&'static dyn Module>> {

@@ -1,0 +1,88 @@
+//! Adds a machine to the members of a running cluster.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use catena_api::{
+    errors,
+    etcd::etcdserverpb::{self as pb, cluster_client::ClusterClient},
+};
+use catena_client::{Error, Remote, Retry};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    host::Host,
+    machine::{self, InitialCluster, PEER_PORT},
+};
+use crate::remote_store::RemoteStore;
+
+/// A cluster refuses new members during an election, and for some seconds after a member has
+/// connected.
+const ADD_TIMEOUT: Duration = Duration::from_secs(30);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Adds the member, unless it was added before and has not started yet.
+#[tokio::main(flavor = "current_thread")]
+pub(super) async fn add(store: &RemoteStore, host: &Host) -> Result<InitialCluster> {
+    let (remote, url) = (store.connect()?, host.url(PEER_PORT));
+    let deadline = Instant::now() + ADD_TIMEOUT;
+    let members = loop {
+        match add_if_missing(&remote, &url).await {
+            Err(error) if may_pass(&error) && Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+            members => break members,
+        }
+    };
+    let members = members.with_context(|| {
+        format!("cannot add {host} to the cluster at {store}, all of whose members must run")
+    })?;
+    let mut entries = vec![machine::entry(host)];
+    for member in members {
+        let id = format!("{:x}", member.id);
+        if member.peer_urls.contains(&url) {
+            ensure!(
+                member.name.is_empty(),
+                "{host} is a member already: to replace it, first run `catena etcdctl member remove {id}`"
+            );
+            continue;
+        }
+        // A member has no name before its first start.
+        let name = match member.name.is_empty() {
+            true => id,
+            false => member.name,
+        };
+        entries.extend(member.peer_urls.iter().map(|url| format!("{name}={url}")));
+    }
+    Ok(InitialCluster {
+        members: entries,
+        token: None,
+    })
+}
+
+fn may_pass(error: &Error) -> bool {
+    error.is_transient() || error.is(errors::UNHEALTHY) || error.is(errors::PEER_URL_EXISTS)
+}
+
+/// Returns all members.
+async fn add_if_missing(remote: &Remote, url: &str) -> Result<Vec<pb::Member>, Error> {
+    // After an earlier attempt, a cluster that had one member has no quorum.
+    let request = pb::MemberListRequest {
+        linearizable: false,
+    };
+    let listed = remote.call(Retry::Always, request, |channel, request| async move {
+        ClusterClient::new(channel).member_list(request).await
+    });
+    let members = listed.await?.members;
+    let mut urls = members.iter().flat_map(|member| &member.peer_urls);
+    if urls.any(|known| known == url) {
+        return Ok(members);
+    }
+    let request = pb::MemberAddRequest {
+        peer_urls: vec![url.to_owned()],
+        is_learner: false,
+    };
+    let added = remote.call(Retry::IfUnsent, request, |channel, request| async move {
+        ClusterClient::new(channel).member_add(request).await
+    });
+    Ok(added.await?.members)
+}

@@ -1,0 +1,149 @@
+//! Tests of hosts and of the written files. `tests/e2e` runs the clusters.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+};
+
+use super::{directory::Directory, host::Host};
+
+fn create(path: &Path, hosts: &str) -> anyhow::Result<Directory> {
+    let hosts: Vec<Host> = hosts.split(',').map(|host| host.parse().unwrap()).collect();
+    Directory::create(path, &hosts, 30)
+}
+
+fn message<T>(result: anyhow::Result<T>) -> String {
+    format!("{:#}", result.err().unwrap())
+}
+
+/// The contents of all files below a folder.
+fn files(folder: &Path) -> BTreeMap<PathBuf, String> {
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        match path.is_dir() {
+            true => found.extend(files(&path)),
+            false => found.extend([(path.clone(), fs::read_to_string(path).unwrap())]),
+        }
+    }
+    found
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).unwrap().permissions().mode() & 0o777
+}
+
+#[test]
+fn hosts_have_one_spelling() {
+    for (text, url, name) in [
+        (" Db-1.Example. ", "https://db-1.example:1", "db-1.example"),
+        ("10.0.0.1", "https://10.0.0.1:1", "10.0.0.1"),
+        ("::ffff:10.0.0.1", "https://10.0.0.1:1", "10.0.0.1"),
+        ("[FD00:0::1]", "https://[fd00::1]:1", "fd00__1"),
+    ] {
+        let host: Host = text.parse().unwrap();
+        assert_eq!((&*host.url(1), &*host.member_name()), (url, name));
+        assert_eq!(Host::from_member_name(name).unwrap(), host);
+    }
+}
+
+#[test]
+fn invalid_hosts_are_refused_with_the_cause() {
+    let long = "a".repeat(64);
+    for (cause, texts) in [
+        ("empty", &["", "."][..]),
+        ("scheme or a port", &["a:1", "https://a", "../a", "[::1]:1"]),
+        ("letters", &["a b", "-a", "a..b", "*.a", "ü", "a_b", &long]),
+        ("not an IPv4", &["10.0.0.256", "10.0.1", "010.0.0.1"]),
+        ("reach", &["0.0.0.0", "::", "224.0.0.1", "fe80::1"]),
+    ] {
+        for text in texts {
+            let error = message(text.parse::<Host>());
+            assert!(error.contains(cause), "{text}: {error}");
+        }
+    }
+    assert!(!message("https://ann:secret@a".parse::<Host>()).contains("secret"));
+}
+
+#[test]
+fn hosts_that_form_no_cluster_leave_no_files() {
+    let dir = tempfile::tempdir().unwrap();
+    for (hosts, cause) in [
+        ("a,b,A.", "a is listed twice"),
+        ("fd00::1,[fd00:0::1]", "fd00::1 is listed twice"),
+        ("a,localhost", "cannot reach"),
+    ] {
+        let error = message(create(&dir.path().join("new"), hosts));
+        assert!(error.contains(cause), "{error}");
+    }
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn secrets_are_private_and_machines_get_none_of_the_administrator() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("new");
+    let directory = create(&path, "admin,10.0.0.2,fd00::3").unwrap();
+    directory.add_client("shop", 1).unwrap();
+    let all = files(&path);
+    let secrets = all.iter().filter(|(_, text)| text.contains("PRIVATE KEY"));
+    let modes = secrets.map(|(file, _)| (mode(file), mode(file.parent().unwrap())));
+    assert_eq!(modes.collect::<Vec<_>>(), [(0o600, 0o700); 10]);
+    for secret in ["admin/ca.key", "admin/client.key"] {
+        let copies = all
+            .values()
+            .filter(|text| **text == all[&path.join(secret)]);
+        assert_eq!(copies.count(), 1, "{secret}");
+    }
+}
+
+#[test]
+fn nothing_is_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("new");
+    let directory = create(&path, "a").unwrap();
+    directory.add_client("shop", 1).unwrap();
+    let before = files(dir.path());
+    assert!(message(create(&path, "b")).contains("exists already"));
+    assert!(message(directory.add_client("shop", 1)).contains("exists already"));
+    for name in ["root", super::MEMBER_NAME, "../x", ""] {
+        assert!(message(directory.add_client(name, 1)).contains("name"));
+    }
+    assert_eq!(files(dir.path()), before);
+}
+
+#[test]
+fn renewal_replaces_only_the_certificates() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("new");
+    let directory = create(&path, "a,fd00::2").unwrap();
+    directory.add_client("shop", 1).unwrap();
+    let key = path.join("admin/ca.key");
+    let from_windows = fs::read_to_string(&key).unwrap().replace('\n', "\r\n");
+    fs::write(&key, format!("\u{feff}{from_windows}")).unwrap();
+    let before = files(&path);
+    let mut renewed = Directory::open(&path).unwrap().renew(60).unwrap();
+    renewed.sort();
+    let mut changed = files(&path);
+    changed.retain(|file, text| before[file] != *text);
+    assert_eq!(changed.into_keys().collect::<Vec<_>>(), renewed);
+    assert_eq!(renewed.len(), 4);
+}
+
+#[test]
+fn renewal_with_an_unusable_key_changes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let [one, other] = ["one", "other"].map(|name| dir.path().join(name));
+    create(&one, "a,b").unwrap();
+    create(&other, "a").unwrap();
+    fs::remove_file(one.join("machines/b/member.key")).unwrap();
+    fs::copy(one.join("admin/ca.key"), other.join("admin/ca.key")).unwrap();
+    let before = files(dir.path());
+    for (path, cause) in [(one, "b/member.key"), (other, "not the authority")] {
+        let error = message(Directory::open(&path).unwrap().renew(1));
+        assert!(error.contains(cause), "{error}");
+    }
+    assert_eq!(files(dir.path()), before);
+}
