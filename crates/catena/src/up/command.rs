@@ -57,6 +57,11 @@ pub(crate) struct UpOptions {
     #[arg(long, conflicts_with = "members_only")]
     pub(super) tls: bool,
 
+    /// Use TLS on the client and peer ports of the store, and require certificates, which are
+    /// created in the data directory. It must be the same at every start
+    #[arg(long, conflicts_with = "etcd")]
+    pub(super) store_tls: bool,
+
     /// Require a token for requests to the services, with the settings in this file (`catena ctl
     /// auth init` creates one); with `store` instead of a file, the settings are in the
     /// configuration documents of the application named `auth`

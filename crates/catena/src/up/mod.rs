@@ -11,7 +11,8 @@
 //!
 //! Each member also runs the user service, the gateway and the chat service, which register in the
 //! cluster and find each other there; with `--members-only` it is a plain `catena server`. With
-//! `--etcd`, the same services run on a real etcd. With `--tls`, the gateways serve HTTPS.
+//! `--etcd`, the same services run on a real etcd. With `--tls`, the gateways serve HTTPS. With
+//! `--store-tls`, the members use TLS and require certificates.
 //!
 //! The processes run this same executable, in process groups of their own, so Ctrl-C reaches only
 //! `up`. It then stops them in order: first all services, because deregistering needs a store with
@@ -31,6 +32,7 @@ mod plan;
 mod ports;
 mod report;
 mod spec;
+mod store_tls;
 mod supervisor;
 #[cfg(test)]
 mod tests;

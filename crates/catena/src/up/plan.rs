@@ -18,6 +18,7 @@ use super::{
     ports::member_ports,
     report::has_column,
     spec::{MemberSpec, ProcessSpec, ServiceSpec, StoreKind},
+    store_tls::StoreTls,
 };
 use crate::{config::syntax, modules};
 
@@ -46,6 +47,7 @@ pub(super) struct Plan {
     /// at that index; otherwise each has its own process.
     pub(super) services: Vec<ServiceSpec>,
     pub(super) store: StoreKind,
+    pub(super) store_tls: Option<StoreTls>,
     /// A remark about the ports, for the user.
     pub(super) note: Option<String>,
     /// Whether the data directory already holds a cluster.
@@ -75,9 +77,15 @@ impl Plan {
             (Some(existing), _) => existing,
             (None, requested) => requested.unwrap_or(DEFAULT_MEMBERS),
         };
+        let store_tls = match store {
+            StoreKind::Catena => StoreTls::plan(&data_dir, options.store_tls, existing.is_some())?,
+            StoreKind::Etcd(_) | StoreKind::External(_) => None,
+        };
         let (members, note) = match store {
             StoreKind::External(_) => (Vec::new(), None),
-            StoreKind::Catena | StoreKind::Etcd(_) => members(options, count, &data_dir, &store)?,
+            StoreKind::Catena | StoreKind::Etcd(_) => {
+                members(options, count, &data_dir, &store, store_tls.as_ref())?
+            }
         };
         let services = match options.members_only {
             true => match options.services.first_setting() {
@@ -91,6 +99,7 @@ impl Plan {
             members,
             services,
             store,
+            store_tls,
             note,
             is_existing: existing.is_some(),
         })
@@ -207,12 +216,16 @@ impl Plan {
         members.chain(services).collect()
     }
 
-    /// Creates the data directory, with the number of members and the certificate of the gateways.
+    /// Creates the data directory, with the number of members and the certificates.
     /// If no member has data, also creates the directories of the members; see
     /// [`ProcessSpec::cluster_state`].
     pub(super) fn prepare(&self) -> Result<()> {
         let dir = self.data_dir.display();
         fs::create_dir_all(&self.data_dir).with_context(|| format!("cannot create {dir}"))?;
+        // First, because a cluster without these files counts as one without TLS.
+        if let Some(tls) = &self.store_tls {
+            tls.prepare()?;
+        }
         if !self.is_existing && !self.members.is_empty() {
             let count = format!("{}\n", self.members.len());
             fs::write(self.data_dir.join(MEMBER_COUNT_FILE), count)
@@ -273,6 +286,7 @@ fn members(
     count: u8,
     data_dir: &Path,
     store: &StoreKind,
+    tls: Option<&StoreTls>,
 ) -> Result<(Vec<MemberSpec>, Option<String>)> {
     let (ports, note) = member_ports(options.first_port, count)?;
     let mut members: Vec<MemberSpec> = ports
@@ -280,6 +294,7 @@ fn members(
         .zip(1..)
         .map(|(port, number)| MemberSpec {
             name: format!("infra{number}"),
+            scheme: tls.map_or("http", |_| "https"),
             client_port: port,
             peer_port: port + 1,
             data_dir: data_dir.join(format!("infra{number}.etcd")),
@@ -293,6 +308,9 @@ fn members(
         .collect();
     for member in &mut members {
         member.flags = flags(member, &cluster.join(","));
+        member
+            .flags
+            .extend(tls.into_iter().flat_map(StoreTls::flags));
         if *store == StoreKind::Catena {
             let engine = &options.storage_engine;
             member.flags.push(format!("--storage-engine={engine}"));
@@ -376,7 +394,7 @@ fn parse_store(text: &str) -> Result<StoreKind> {
     }
     let urls = syntax::parse_urls(text).map_err(|error| {
         anyhow!(
-            "--etcd {}: found no such program, and cannot use it as a list of endpoints, such as http://127.0.0.1:2379: {error}",
+            "--etcd {}: found no such program, and cannot use it as a list of endpoints without users, such as http://127.0.0.1:2379: {error}",
             catena_text::without_user(text)
         )
     })?;

@@ -7,6 +7,7 @@ use catena_app::module::{Examples, Module};
 use super::{
     plan::Plan,
     spec::{MemberSpec, ServiceSpec, StoreKind},
+    store_tls::StoreTls,
     supervisor::{ProcessEvent, StopLevel},
 };
 use crate::{local, modules, run, server::shell_quoted, shutdown::StopRequest};
@@ -118,11 +119,12 @@ pub(super) fn ready(plan: &Plan, removed: &[String]) -> String {
         StoreKind::External(endpoints) => endpoints.clone(),
         StoreKind::Catena | StoreKind::Etcd(_) => endpoints(members.iter().copied()),
     };
-    let commands = vec![
+    let mut commands = Vec::from_iter(plan.store_tls.iter().map(StoreTls::shell_command));
+    commands.extend([
         format!("etcdctl --endpoints={endpoints} put greeting hello"),
         format!("etcdctl --endpoints={endpoints} get greeting"),
         format!("etcdctl --endpoints={endpoints} endpoint status -w table"),
-    ];
+    ]);
     let examples = match running_services(plan, removed).next() {
         Some(services) => examples(services, endpoints, commands),
         None => format!("  {}\n", commands.join("\n  ")),

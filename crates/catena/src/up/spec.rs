@@ -114,6 +114,8 @@ impl ProcessSpec {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MemberSpec {
     pub(super) name: String,
+    /// `http` or `https`, for both ports.
+    pub(super) scheme: &'static str,
     pub(super) client_port: u16,
     pub(super) peer_port: u16,
     pub(super) data_dir: PathBuf,
@@ -124,10 +126,10 @@ pub(super) struct MemberSpec {
 
 impl MemberSpec {
     pub(super) fn client_url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.client_port)
+        format!("{}://127.0.0.1:{}", self.scheme, self.client_port)
     }
 
     pub(super) fn peer_url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.peer_port)
+        format!("{}://127.0.0.1:{}", self.scheme, self.peer_port)
     }
 }

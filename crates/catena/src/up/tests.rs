@@ -230,7 +230,7 @@ fn services_run_in_catena_members_or_in_own_processes() {
     let error = Plan::new(&options).unwrap_err().to_string();
     assert!(error.contains("found no such program"), "{error}");
     for (endpoint, reason) in [
-        ("https://ann:secret@a:2379", "requires TLS"),
+        ("https://ann:secret@a:2379", "without users"),
         ("https://ann:secret,x@a:2379", "must be written as %2C"),
     ] {
         options.etcd = Some(endpoint.to_owned());

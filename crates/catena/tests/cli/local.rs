@@ -267,3 +267,41 @@ fn documents_are_explained_only_for_services_that_follow_them() {
     set_level("gateway", "debug");
     check_level(&["user", "gateway"], "debug");
 }
+
+#[test]
+fn a_store_with_tls_accepts_only_clients_with_its_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("the data");
+    let port = free_ports(MEMBER_PORTS);
+    let mut running = RunningProgram::start(up(&data, port).arg("--store-tls"));
+    all_ready(&mut running);
+    let source = running.wait_for("store-tls/env");
+    let succeeds = |line: &str| {
+        let script = format!("{source} && {line} --endpoints=127.0.0.1:{port}");
+        let mut shell = under_name(Path::new("sh"));
+        let shell = shell.args(["-c", &script, env!("CARGO_BIN_EXE_catena")]);
+        output(shell).status.success()
+    };
+    let put = r#""$0" etcdctl put greeting hello"#;
+    wait_until("a put succeeds", || succeeds(put));
+    wait_until("ctl connects", || succeeds(r#""$0" ctl svc ls"#));
+    assert!(!succeeds(&format!("unset ETCDCTL_CERT ETCDCTL_KEY; {put}")));
+    running.signal("INT");
+    assert_eq!(running.wait().code(), Some(0));
+
+    let refusal = stderr(&output(&mut up(&data, port)));
+    assert!(refusal.contains("add --store-tls"), "{refusal}");
+
+    // Clients keep trusting the cluster after a restart.
+    let authority = fs::read(data.join("store-tls/ca.pem")).unwrap();
+    let mut running = RunningProgram::start(up(&data, port).arg("--store-tls"));
+    all_ready(&mut running);
+    wait_until("a put succeeds", || succeeds(put));
+    assert_eq!(fs::read(data.join("store-tls/ca.pem")).unwrap(), authority);
+    running.signal("INT");
+    assert_eq!(running.wait().code(), Some(0));
+
+    fs::remove_dir_all(data.join("store-tls")).unwrap();
+    let refusal = stderr(&output(up(&data, port).arg("--store-tls")));
+    assert!(refusal.contains("leave out --store-tls"), "{refusal}");
+}
