@@ -144,7 +144,7 @@ fn errors_of_services_are_printed_in_english() {
 #[test]
 fn unsupported_flags_prevent_the_start() {
     let dir = tempfile::tempdir().unwrap();
-    for flag in ["--auth-token=jwt", "--discovery=x"] {
+    for flag in ["--proxy=on", "--discovery=x"] {
         let refused = output(catena().args(["server", flag]).current_dir(dir.path()));
         assert_eq!(refused.status.code(), Some(1), "{flag}");
         let name = flag.split('=').next().unwrap();

@@ -300,7 +300,7 @@ async fn call_to_a_restarted_peer_opens_a_new_session() {
     let back = TestMember::start(dir, listener, cluster.cluster_id, &member, None).await;
     // The leader has failed to connect while the member was down, and pauses.
     while let Err(NetError::Unreachable(text)) = unknown().await {
-        assert!(text.contains("transport error"), "{text}");
+        assert!(text.contains("Connection refused"), "{text}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     back.stop().await;

@@ -186,11 +186,11 @@ fn configuration_file_needs_no_advertised_urls() {
 
 #[test]
 fn unsupported_key_is_reported_by_its_name_in_the_file() {
-    let text = "socket-options:\n  reuse-port: true\n";
+    let text = "discovery-config:\n  client:\n    auth:\n      username: ann\n";
     let values = config_file::read(text).unwrap();
     let error = validate(&values, &mut Vec::new()).unwrap_err();
     assert!(
-        error.starts_with("socket-options.reuse-port is not supported"),
+        error.starts_with("discovery-config.client.auth.username is not supported"),
         "{error}"
     );
 }
