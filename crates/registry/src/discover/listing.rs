@@ -17,6 +17,7 @@ use tracing::debug;
 
 use super::{
     ServiceInfo,
+    read_area::read_area,
     service_table::{History, ServiceTable},
 };
 use crate::{
@@ -133,7 +134,9 @@ impl Lister<'_> {
         let mut table = ServiceTable::new(self.namespace, service.clone(), Default::default());
         let mut reading = Vec::new();
         for area in Area::ALL {
-            reading.push((area, self.read(table.range(area)).await?));
+            let response = read_area(self.kv, area, table.range(area)).await?;
+            let kvs = response.unwrap_or_default().kvs;
+            reading.push((area, kvs.iter().map(|kv| kv.view()).collect()));
         }
         table.load(reading, History::Same, tokio::time::Instant::now());
         Ok(table)

@@ -6,6 +6,7 @@
 //!
 //! - `followed_services` knows the tasks, and releases services that nobody uses.
 //! - `service_table` holds the keys and applies reads and events to them. It does no I/O.
+//! - `read_area` reads the keys of one area, and skips an area that the user need not be able to read.
 //! - `listing` lists the services in the store, and the keys that cannot be read.
 //! - `merge` combines the entries of all layouts into one list of instances.
 //! - `disk_cache` stores the last known instances in a file, which is used only if the store is
@@ -15,6 +16,7 @@ mod disk_cache;
 mod followed_services;
 mod listing;
 mod merge;
+mod read_area;
 mod service_table;
 mod service_watch;
 mod watcher;

@@ -44,10 +44,12 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until, timeout},
 };
+use tonic::Code;
 use tracing::{debug, info, warn};
 
 use super::{
     DiskCache, Snapshot,
+    read_area::read_area,
     service_table::{History, ServiceTable},
 };
 use crate::{
@@ -103,6 +105,8 @@ pub(crate) struct ServiceWatch {
     cluster_id: u64,
     /// For each area, the revision up to which all events have been seen.
     seen_revisions: BTreeMap<Area, i64>,
+    /// Whether the user may not read [`Area::Root`], which is then not watched.
+    is_root_denied: bool,
     synced: bool,
     backoff: Backoff,
     rng: SmallRng,
@@ -145,6 +149,7 @@ impl ServiceWatch {
             disk_cache,
             cluster_id: 0,
             seen_revisions: BTreeMap::new(),
+            is_root_denied: false,
             synced: false,
             backoff: STORE_BACKOFF,
             rng: SmallRng::from_os_rng(),
@@ -185,6 +190,13 @@ impl ServiceWatch {
                             "the store has lost data, keeping the last known instances"
                         );
                     }
+                    if snapshot.is_root_denied && !self.is_root_denied {
+                        info!(
+                            service = %self.service,
+                            "no permission to read instances of go-zero and grpc naming, using the other layouts"
+                        );
+                    }
+                    self.is_root_denied = snapshot.is_root_denied;
                     self.cluster_id = snapshot.cluster_id;
                     self.table.load(snapshot.areas, history, Instant::now());
                     self.seen_revisions = Area::ALL.map(|area| (area, snapshot.revision)).into();
@@ -243,6 +255,10 @@ impl ServiceWatch {
                     let service = &self.service;
                     debug!(%service, %error, "cannot watch the service's keys, retrying");
                     self.pause().await;
+                    // The user has lost a permission. A read shows whether the rest suffices.
+                    if error.code() == Code::PermissionDenied {
+                        return History::Same;
+                    }
                     continue;
                 }
             };
@@ -346,6 +362,9 @@ impl ServiceWatch {
                 return Comparison::Unknown;
             }
         };
+        if past.is_root_denied != self.is_root_denied {
+            return Comparison::Reread(History::Same);
+        }
         let matches = |(area, kvs): &(Area, Vec<KeyValueView>)| self.table.matches(*area, kvs);
         if past.cluster_id == self.cluster_id && past.areas.iter().all(matches) {
             return Comparison::Same;
@@ -358,6 +377,9 @@ impl ServiceWatch {
     async fn open_watches(&self) -> Result<Watches, Error> {
         let mut watches = Watches::new();
         for area in Area::ALL {
+            if area == Area::Root && self.is_root_denied {
+                continue;
+            }
             let prefix = self.table.prefix(area).to_owned();
             let range = match area {
                 Area::Settings => request::watch(prefix),
@@ -382,7 +404,7 @@ impl ServiceWatch {
 
     /// One range request for each area, adjusted by `shape`.
     fn ranges(&self, shape: impl Fn(RangeRequest, Area) -> RangeRequest) -> AreaRanges {
-        Area::ALL.map(|area| shape(self.table.range(area), area))
+        Area::ALL.map(|area| (area, shape(self.table.range(area), area)))
     }
 
     /// Reads one range in each area. Ranges without a revision are all read at the revision of the
@@ -395,29 +417,29 @@ impl ServiceWatch {
         ranges: AreaRanges,
         within: Duration,
     ) -> Result<AreaSnapshot, Error> {
-        let [first, others @ ..] = ranges;
+        let [(_, first), others @ ..] = ranges;
         let read = async {
             let first = self.kv.range(first).await?;
             let revision = first.header.unwrap_or_default().revision;
-            let others = others.map(|range| {
-                self.kv.range(RangeRequest {
-                    revision: match range.revision {
-                        0 => revision,
-                        requested => requested,
-                    },
-                    ..range
-                })
+            let others = others.map(|(area, mut range)| {
+                if range.revision == 0 {
+                    range.revision = revision;
+                }
+                read_area(&*self.kv, area, range)
             });
             Ok((first, future::try_join_all(others).await?))
         };
         let read = timeout(within, read).await;
         let (first, others) = read.unwrap_or(Err(Error::Deadline))?;
         let header = first.header.unwrap_or_default();
+        let is_root_denied = others.iter().any(Option::is_none);
+        let others = others.into_iter().map(Option::unwrap_or_default);
         let kvs = |range: RangeResponse| range.kvs.iter().map(|kv| kv.view()).collect();
         let kvs_by_area = [first].into_iter().chain(others).map(kvs);
         Ok(AreaSnapshot {
             revision: header.revision,
             cluster_id: header.cluster_id,
+            is_root_denied,
             areas: Area::ALL.into_iter().zip(kvs_by_area).collect(),
         })
     }
@@ -486,12 +508,13 @@ impl ServiceWatch {
 }
 
 /// One range request for each area.
-type AreaRanges = [RangeRequest; Area::ALL.len()];
+type AreaRanges = [(Area, RangeRequest); Area::ALL.len()];
 
 /// The result of reading all areas.
 struct AreaSnapshot {
     revision: i64,
     cluster_id: u64,
+    is_root_denied: bool,
     areas: Vec<(Area, Vec<KeyValueView>)>,
 }
 
