@@ -3,12 +3,13 @@
 use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Result, bail};
+use catena_api::errors;
 use catena_app::module::{config_center, parse};
-use catena_client::{Kv, request};
+use catena_client::{Kv, Remote, request};
 use catena_registry::{Registry, RegistryOptions};
 use tokio::time::timeout;
 
-use super::{auth, config, service::ServiceCommand, svc};
+use super::{auth, config, grant, service::ServiceCommand, svc};
 use crate::{
     modules,
     remote_store::{PERMISSION_DENIED, RemoteStore, TlsFiles},
@@ -65,6 +66,12 @@ enum Resource {
     /// Manage accounts that can log in, and create keys and tokens
     #[command(subcommand)]
     Auth(auth::Command),
+    /// Create the user and the role with which a service uses a store with authentication
+    ///
+    /// The service may register itself, discover other services and read its configuration. User and
+    /// role are named SERVICE~NAMESPACE. The password of a new user is read from standard input; an
+    /// existing user keeps its password. The role gets exactly the rights that the flags describe.
+    Grant(grant::Command),
     #[command(flatten)]
     Service(ServiceCommand),
 }
@@ -97,7 +104,8 @@ pub(crate) async fn run(mut options: CtlOptions) -> Result<ExitCode> {
     if !matches!(options.resource, Resource::Config(_)) {
         parse::namespace(&options.namespace).map_err(anyhow::Error::msg)?;
     }
-    let kv = options.connect().await?;
+    let store = options.connect().await?;
+    let kv: Arc<dyn Kv> = Arc::new(store.clone());
     let namespace = options.namespace;
     match options.resource {
         Resource::Svc(command) => {
@@ -123,15 +131,16 @@ pub(crate) async fn run(mut options: CtlOptions) -> Result<ExitCode> {
         }
         Resource::Service(command) => command.run(kv, &namespace).await?,
         Resource::Auth(command) => auth::run(kv, &namespace, command).await?,
+        Resource::Grant(command) => grant::run(&store, &namespace, command).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
 impl CtlOptions {
     /// Connects to the store, and waits for its first answer if the command uses the store.
-    async fn connect(&self) -> Result<Arc<dyn Kv>> {
+    async fn connect(&self) -> Result<Remote> {
         let store = RemoteStore::new(&self.endpoints.join(","), self.tls.clone())?;
-        let kv: Arc<dyn Kv> = Arc::new(store.connect()?);
+        let kv = store.connect()?;
         if let Resource::Auth(command) = &self.resource
             && !command.needs_store()
         {
@@ -142,6 +151,12 @@ impl CtlOptions {
             Ok(Ok(_answer)) => Ok(kv),
             // The user may have access to the keys of the registry only.
             Ok(Err(error)) if error.to_string() == PERMISSION_DENIED => Ok(kv),
+            Ok(Err(error)) if error.is(errors::USER_EMPTY) || error.is(errors::AUTH_FAILED) => {
+                bail!(
+                    "the store at {store} requires a valid login ({error}): write the endpoints as \
+                     https://USER:PASSWORD@HOST:PORT in CATENA_ENDPOINTS"
+                )
+            }
             Ok(Err(error)) => bail!("the store at {store} does not answer ({error}): {remedy}"),
             Err(_) => {
                 bail!("the store at {store} does not answer within {STORE_TIMEOUT:?}: {remedy}")

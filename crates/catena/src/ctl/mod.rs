@@ -1,4 +1,5 @@
-//! `catena ctl`: manages the registry, the configuration centre and accounts from a terminal.
+//! `catena ctl`: manages the registry, the configuration centre, accounts and the rights of
+//! services from a terminal.
 //!
 //! There is one module per resource. For keys, leases and members, use etcdctl, which works
 //! unchanged.
@@ -6,6 +7,7 @@
 mod auth;
 mod command;
 mod config;
+mod grant;
 mod private_file;
 mod service;
 mod svc;

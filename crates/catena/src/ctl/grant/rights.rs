@@ -1,0 +1,162 @@
+//! The keys that a service reads and writes. `docs/service-rights.md` has the same list.
+
+use std::{collections::BTreeMap, fmt};
+
+use bytes::Bytes;
+use catena_api::etcd::authpb::permission::Type as Access;
+use catena_client::request::prefix_end;
+use catena_registry::{Layout, ServiceName, config::SHARED};
+
+use crate::modules;
+
+/// The name of the built-in gateway.
+pub(super) const GATEWAY: &str = "gateway";
+
+/// The application whose documents are the settings of `--auth store`.
+pub(super) const AUTH_APPLICATION: &str = "auth";
+
+/// The application of `catena run` itself, whose documents can have a table `upstreams`.
+const PROGRAM_APPLICATION: &str = "catena";
+
+/// The first part of the keys that an instance reads to follow its documents.
+const DOCUMENT_ROOTS: [&str; 4] = ["config", "config-meta", "config-history", "config-gray"];
+
+/// The first part of the other keys that gateways write.
+const GATEWAY_ROOTS: [&str; 6] = [
+    "auth",
+    "config-listener",
+    "config-schema",
+    "idempotency",
+    "jobs",
+    "limits",
+];
+
+/// Built-in services with data in the store, and the first part of their keys.
+const DATA_ROOTS: [(&str, &str); 2] = [("user", "users"), ("chat", "chat")];
+
+/// The permissions of a role.
+pub(super) type Rights = BTreeMap<KeyRange, Access>;
+
+/// A range of keys, as in etcd's API.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct KeyRange {
+    pub(super) key: Bytes,
+    /// Empty for a single key.
+    pub(super) end: Bytes,
+}
+
+impl KeyRange {
+    fn prefix(prefix: String) -> Self {
+        let end = prefix_end(prefix.as_bytes());
+        let key = prefix.into();
+        Self { key, end }
+    }
+}
+
+impl fmt::Display for KeyRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (key, end) = (self.key.escape_ascii(), self.end.escape_ascii());
+        if self.end.is_empty() {
+            write!(f, "{key}")
+        } else if self.end == prefix_end(&self.key) {
+            write!(f, "{key}*")
+        } else {
+            write!(f, "[{key}, {end})")
+        }
+    }
+}
+
+/// What a service does in the store.
+pub(super) struct Service {
+    pub(super) name: ServiceName,
+    pub(super) namespace: String,
+    /// The layouts in which it registers.
+    pub(super) layouts: Vec<Layout>,
+    /// The services of go-zero and grpc naming that it discovers.
+    pub(super) discovered: Vec<ServiceName>,
+    pub(super) reads_auth_documents: bool,
+    pub(super) is_gateway: bool,
+    pub(super) registers_others: bool,
+}
+
+impl Service {
+    pub(super) fn rights(&self) -> Rights {
+        let read = self.read_prefixes().into_iter();
+        let read = read.map(|prefix| (KeyRange::prefix(prefix), Access::Read));
+        let written = self.written_prefixes().into_iter();
+        let written = written.map(|prefix| (KeyRange::prefix(prefix), Access::Readwrite));
+        // A service with its database in the store reads this key for its readiness check.
+        let ping = KeyRange {
+            key: "/databases/v1/".into(),
+            end: Bytes::new(),
+        };
+        let mut rights: Rights = read.chain([(ping, Access::Read)]).collect();
+        // Replaces the read access to the same prefix.
+        rights.extend(written);
+        rights
+    }
+
+    fn read_prefixes(&self) -> Vec<String> {
+        let mut prefixes = vec![
+            self.key("registry", ""),
+            self.key("registry-override", ""),
+            self.key("registry-service", ""),
+            "/microservices/".to_owned(),
+            "/services/".to_owned(),
+            self.key("auth", "revoked/"),
+        ];
+        let go_zero = |service| Layout::GoZero.prefix(&self.namespace, service);
+        prefixes.extend(self.discovered.iter().map(go_zero));
+        if !self.is_gateway {
+            for root in DOCUMENT_ROOTS {
+                let applications = self.applications().chain([SHARED]);
+                prefixes.extend(applications.map(|name| self.key(root, &format!("{name}/"))));
+                // Its profiles.
+                prefixes.push(self.key(root, &format!("{}@", self.name)));
+            }
+        }
+        prefixes
+    }
+
+    fn written_prefixes(&self) -> Vec<String> {
+        let name = &self.name;
+        let registration = |layout: &Layout| match layout {
+            // Services register copies, which have their own prefix in this layout.
+            Layout::GoZero => format!("{name}.rpc/"),
+            layout => layout.prefix(&self.namespace, name),
+        };
+        let mut prefixes: Vec<_> = self.layouts.iter().map(registration).collect();
+        prefixes.push(self.key("registry-client", ""));
+        prefixes.push(self.key("databases", &format!("{name}/")));
+        let data = DATA_ROOTS.iter().filter(|(of, _)| *of == name.as_str());
+        prefixes.extend(data.map(|(_, root)| self.key(root, "")));
+        if self.is_gateway {
+            let roots = DOCUMENT_ROOTS.iter().chain(&GATEWAY_ROOTS);
+            prefixes.extend(roots.map(|root| self.key(root, "")));
+        } else {
+            let listeners = |name| self.key("config-listener", &format!("{name}/"));
+            prefixes.extend(self.applications().map(listeners));
+        }
+        if self.registers_others {
+            prefixes.push(self.key("registry", ""));
+        }
+        prefixes
+    }
+
+    /// The applications whose documents the service follows, apart from the shared ones.
+    fn applications(&self) -> impl Iterator<Item = &str> {
+        let name = self.name.as_str();
+        let is_built_in = modules::all().iter().any(|module| module.name() == name);
+        let applications = [
+            Some(name),
+            is_built_in.then_some(PROGRAM_APPLICATION),
+            self.reads_auth_documents.then_some(AUTH_APPLICATION),
+        ];
+        applications.into_iter().flatten()
+    }
+
+    /// A key in the namespace of the service.
+    fn key(&self, root: &str, rest: &str) -> String {
+        format!("/{root}/v1/{}/{rest}", self.namespace)
+    }
+}
