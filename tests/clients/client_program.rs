@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use framework::{Client, Cluster, RunningTool, Setup, Target, wait_until};
+use catena_client::{Kv, request};
+use framework::{Client, Cluster, RunningTool, Setup, Target, Tool, wait_until};
 use tokio::time::Instant;
 
-use crate::languages::Program;
+use crate::{
+    languages::Program,
+    security::{Authority, add_tls_port, enable_authentication},
+};
 
 /// TTL of the lease that the programs request.
 const LEASE_TTL: Duration = Duration::from_secs(3);
@@ -48,15 +52,60 @@ pub(crate) async fn run(target: Target, program: &Program) -> Result<()> {
     check_lease_renewal(&client, &running).await?;
 
     client.delete("c/watched").await?;
+    check_steps(&mut running).await?;
+    ensure!(
+        client.get("c/leased").await?.kvs.is_empty(),
+        "the lease is not revoked"
+    );
+    Ok(())
+}
+
+/// Runs a program over TLS, as a user with a password who may use only the keys below `c/`. The
+/// further arguments of the program are the file of the authority, the user and the password.
+pub(crate) async fn run_secured(target: Target, program: &Program) -> Result<()> {
+    let (authority, dir) = (Authority::new()?, tempfile::tempdir()?);
+    let mut cluster = Cluster::prepare(Setup::new(target, 1).flags(&["--bcrypt-cost=4"]))?;
+    let port = add_tls_port(&mut cluster.members[0], &authority, "localhost", dir.path())?;
+    cluster.start_all().await?;
+    let etcdctl = Tool::new(Target::Catena.program()?)
+        .leading_arg("etcdctl")
+        .env("ETCDCTL_ENDPOINTS", &cluster.endpoints());
+    for command in [
+        "role add app",
+        "role grant-permission app readwrite c/ --prefix",
+        "user add ann:secret",
+        "user grant-role ann app",
+    ] {
+        etcdctl.run(&Vec::from_iter(command.split(' ')))?.ok()?;
+    }
+    let root = enable_authentication(&cluster).await?;
+
+    let mut args = program.args.clone();
+    args.push(format!("https://localhost:{port}").into());
+    args.extend([
+        authority.write(dir.path())?.into(),
+        "ann".into(),
+        "secret".into(),
+    ]);
+    let mut running = program.tool.spawn(&args)?;
+    running.wait_for_output("watching").await?;
+    root.put(request::put("c/watched", "1")).await?;
+    root.put(request::put("c/watched", "2")).await?;
+    running.wait_for_output("renewed").await?;
+    root.delete_range(request::delete("c/watched")).await?;
+    check_steps(&mut running).await?;
+    let leased = root.range(request::get("c/leased")).await?;
+    ensure!(leased.kvs.is_empty(), "the lease is not revoked");
+    Ok(())
+}
+
+/// Waits for the end of the program, and checks its output.
+async fn check_steps(running: &mut RunningTool) -> Result<()> {
     running.wait_for_output("done").await?;
     let (code, printed) = running.wait().await?;
     ensure!(code == 0, "exit code {code}: {printed}");
     let steps: Vec<_> = printed.lines().filter(|line| is_step(line)).collect();
     ensure!(steps == STEPS, "{printed}");
-    ensure!(
-        client.get("c/leased").await?.kvs.is_empty(),
-        "the lease is not revoked"
-    );
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 //! | language | client | needs |
 //! |---|---|---|
 //! | Go | clientv3 3.7.1 | go |
-//! | Python | aetcd 1.0.0 | python3 with venv and pip |
+//! | Python | aetcd 1.0.0; for TLS, which aetcd lacks, etcd-sdk-python 0.0.7 | python3 with venv and pip |
 //! | JavaScript | etcd3 1.1.2 | node, npm |
 //! | Java | jetcd 0.8.6 | java 17, mvn |
 //! | Rust | etcd-client 0.21.1 | cargo; python3 for protoc, which PyPI's grpcio-tools carries |
@@ -62,6 +62,15 @@ impl Language {
             Self::Rust => rust(),
         };
         made.map_err(|error| MissingProgram::new(&format!("the client in {}", self.name()), error))
+    }
+
+    /// The program that can use TLS and a password.
+    pub(crate) fn secured_program(self) -> Result<Program, MissingProgram> {
+        let mut program = self.program()?;
+        if let Self::Python = self {
+            program.args = vec![source("python/secured.py").into()];
+        }
+        Ok(program)
     }
 }
 

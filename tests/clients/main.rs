@@ -3,9 +3,9 @@
 //! One program per language performs the same steps ([`client_program`]): put, get, a transaction
 //! with both outcomes, a lease with keep-alive, a watch. The test produces the watched events,
 //! kills and restarts the member in between, and compares the program's output. Running the
-//! programs on etcd 3.7.1 as well validates them. Catena's own Rust client has further tests
-//! ([`catena_client`], [`secured_etcd`]). Clients of the chat service have a test as well
-//! ([`chat`]).
+//! programs on etcd 3.7.1 as well validates them. A second run uses TLS and a password. Catena's own
+//! Rust client has further tests ([`catena_client`], [`secured_store`]), and so have
+//! clients of the chat service ([`chat`]).
 //!
 //! What a program needs is downloaded or built once into `target/peers`. If a tool is missing, the
 //! test is skipped with a message; with `CI=true` it fails.
@@ -14,7 +14,8 @@ mod catena_client;
 mod chat;
 mod client_program;
 mod languages;
-mod secured_etcd;
+mod secured_store;
+mod security;
 
 use std::process::ExitCode;
 
@@ -35,20 +36,21 @@ fn main() -> ExitCode {
                 let program = language.program()?;
                 Runtime::new()?.block_on(client_program::run(target, &program))
             });
+            suite.add(
+                format!("{target}::secured::{}", language.name()),
+                move || {
+                    target.program()?;
+                    let program = language.secured_program()?;
+                    Runtime::new()?.block_on(client_program::run_secured(target, &program))
+                },
+            );
         }
-        for case in catena_client::CASES {
+        for case in [catena_client::CASES, secured_store::CASES].concat() {
             suite.add(format!("{target}::{}", case.name()), move || {
                 target.program()?;
                 Runtime::new()?.block_on((case.run)(target))
             });
         }
-    }
-    let etcd = Target::Etcd(Release::V37);
-    for case in secured_etcd::CASES {
-        suite.add(format!("{etcd}::{}", case.name()), move || {
-            etcd.program()?;
-            Runtime::new()?.block_on((case.run)(etcd))
-        });
     }
     suite.add("catena::chat::clients_share_a_room".to_owned(), || {
         let programs = chat::programs()?;

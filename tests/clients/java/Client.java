@@ -1,4 +1,5 @@
 import io.etcd.jetcd.ByteSequence;
+import io.etcd.jetcd.ClientBuilder;
 import io.etcd.jetcd.KV;
 import io.etcd.jetcd.Lease;
 import io.etcd.jetcd.Watch;
@@ -13,6 +14,7 @@ import io.etcd.jetcd.options.WatchOption;
 import io.etcd.jetcd.watch.WatchEvent;
 import io.etcd.jetcd.watch.WatchResponse;
 import io.grpc.stub.StreamObserver;
+import java.io.File;
 import java.nio.charset.StandardCharsets;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -22,9 +24,19 @@ public final class Client {
     private static final long LEASE_TTL_SECONDS = 3;
 
     public static void main(String[] args) throws Exception {
-        try (io.etcd.jetcd.Client client = io.etcd.jetcd.Client.builder().endpoints(args[0]).build()) {
+        try (io.etcd.jetcd.Client client = connect(args)) {
             run(client);
         }
+    }
+
+    /** The arguments are the endpoint, and optionally the file of an authority, a user and a password. */
+    private static io.etcd.jetcd.Client connect(String[] args) throws Exception {
+        ClientBuilder builder = io.etcd.jetcd.Client.builder().endpoints(args[0]);
+        if (args.length > 1) {
+            builder.sslContext(tls -> tls.trustManager(new File(args[1])));
+            builder.user(bytes(args[2])).password(bytes(args[3]));
+        }
+        return builder.build();
     }
 
     private static void run(io.etcd.jetcd.Client client) throws Exception {

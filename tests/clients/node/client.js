@@ -1,12 +1,21 @@
 // Performs the steps of tests/clients/client_program.rs with etcd3, and prints one line for each.
 'use strict';
 
+const { readFileSync } = require('node:fs');
 const { Etcd3 } = require('etcd3');
 
 const LEASE_TTL_SECONDS = 3;
 
+function connect(hosts, authority, username, password) {
+  if (authority === undefined) {
+    return new Etcd3({ hosts });
+  }
+  const credentials = { rootCertificate: readFileSync(authority) };
+  return new Etcd3({ hosts, credentials, auth: { username, password } });
+}
+
 async function main() {
-  const client = new Etcd3({ hosts: process.argv[2] });
+  const client = connect(...process.argv.slice(2));
 
   await client.put('c/key').value('one');
   console.log('put');

@@ -3,6 +3,8 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log"
 	"os"
@@ -15,7 +17,7 @@ const leaseTTLSeconds = 3
 
 func main() {
 	log.SetFlags(0)
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{os.Args[1]}, DialTimeout: 5 * time.Second})
+	client, err := clientv3.New(config(os.Args[1:]))
 	check(err)
 	defer client.Close()
 	ctx := context.Background()
@@ -58,6 +60,19 @@ func main() {
 	_, err = client.Revoke(ctx, lease.ID)
 	check(err)
 	fmt.Println("done")
+}
+
+// config reads the arguments: the endpoint, and optionally the file of an authority, a user and a password.
+func config(args []string) clientv3.Config {
+	config := clientv3.Config{Endpoints: args[:1], DialTimeout: 30 * time.Second}
+	if len(args) > 1 {
+		authority, err := os.ReadFile(args[1])
+		check(err)
+		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
+		config.TLS.RootCAs.AppendCertsFromPEM(authority)
+		config.Username, config.Password = args[2], args[3]
+	}
+	return config
 }
 
 // watch prints events until the key is deleted; clientv3 itself resumes after an outage.

@@ -1,11 +1,11 @@
 //! Performs the steps of `tests/clients/client_program.rs` with etcd-client, and prints one line for
 //! each.
 
-use std::{env, time::Duration};
+use std::{env, fs, time::Duration};
 
 use etcd_client::{
-    Client, Compare, CompareOp, Error, EventType, GetOptions, PutOptions, Txn, TxnOp,
-    TxnOpResponse, WatchOptions,
+    Certificate, Client, Compare, CompareOp, ConnectOptions, Error, EventType, GetOptions,
+    PutOptions, TlsOptions, Txn, TxnOp, TxnOpResponse, WatchOptions,
 };
 use tokio::time::sleep;
 
@@ -13,8 +13,7 @@ const LEASE_TTL_SECS: u64 = 3;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Error> {
-    let endpoint = env::args().nth(1).expect("the endpoint is the argument");
-    let mut client = Client::connect([endpoint], None).await?;
+    let mut client = connect().await?;
 
     client.put("c/key", "one", None).await?;
     println!("put");
@@ -45,6 +44,18 @@ async fn main() -> Result<(), Error> {
     client.lease_revoke(lease).await?;
     println!("done");
     Ok(())
+}
+
+/// The arguments are the endpoint, and optionally the file of an authority, a user and a password.
+async fn connect() -> Result<Client, Error> {
+    let args: Vec<String> = env::args().skip(1).collect();
+    let mut options = ConnectOptions::new();
+    if let [_, authority, user, password] = &args[..] {
+        let authority = Certificate::from_pem(fs::read(authority)?);
+        let tls = TlsOptions::new().ca_certificate(authority);
+        options = options.with_tls(tls).with_user(user, password);
+    }
+    Client::connect(&args[..1], Some(options)).await
 }
 
 /// Renews the lease periodically: etcd-client renews once per call and does not retry after an

@@ -1,22 +1,22 @@
-//! Catena's own Rust client and its programs with an etcd that uses TLS or authentication. Catena
-//! has neither yet.
+//! Catena's own Rust client and its programs with a store that uses TLS or authentication.
 
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
-use catena_api::{errors, etcd::etcdserverpb::auth_client::AuthClient};
+use catena_api::{
+    errors,
+    etcd::etcdserverpb::{AuthenticateRequest, auth_client::AuthClient},
+};
 use catena_client::{
     Error, Kv, Options, Remote, RemoteBuilder, Retry,
-    pb::{
-        AuthEnableRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
-        AuthUserGrantRoleRequest, LeaseGrantRequest,
-    },
+    pb::{AuthUserChangePasswordRequest, LeaseGrantRequest},
     request,
 };
-use framework::{Cluster, Setup, Target, Tool, case, free_port, wait_until};
+use framework::{Cluster, Setup, Target, Tool, case, wait_until};
 use futures_util::future::LocalBoxFuture;
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+
+use crate::security::{Authority, add_tls_port, enable_authentication};
 
 /// Time limit for any step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,62 +34,30 @@ pub(crate) const CASES: &[Case] = &[
 /// The only name in the certificate of the store.
 const SERVER_NAME: &str = "etcd.test";
 
-/// A certificate authority.
-struct Authority {
-    issuer: Issuer<'static, KeyPair>,
-    pem: String,
-}
-
-impl Authority {
-    fn new() -> Result<Self> {
-        let key = KeyPair::generate()?;
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let pem = params.self_signed(&key)?.pem();
-        let issuer = Issuer::new(params, key);
-        Ok(Self { issuer, pem })
-    }
-
-    /// Creates a certificate and its key, as PEM texts.
-    fn sign(&self, name: &str) -> Result<(String, String)> {
-        let key = KeyPair::generate()?;
-        let certificate = CertificateParams::new([name.to_owned()])?;
-        let certificate = certificate.signed_by(&key, &self.issuer)?;
-        Ok((certificate.pem(), key.serialize_pem()))
-    }
-}
-
 /// Starts a member that requires client certificates at a second port. `name` is the only name in
 /// its certificate. Returns the URL of that port.
 async fn start_with_tls(
-    etcd: Target,
+    target: Target,
     authority: &Authority,
     name: &str,
     dir: &Path,
 ) -> Result<(Cluster, String)> {
-    let (certificate, key) = authority.sign(name)?;
-    let mut cluster = Cluster::prepare(Setup::new(etcd, 1))?;
+    let mut cluster = Cluster::prepare(Setup::new(target, 1))?;
     let member = &mut cluster.members[0];
-    let url = format!("https://127.0.0.1:{}", free_port());
-    member.add_flag(&format!("--listen-client-urls={},{url}", member.endpoint()));
+    let port = add_tls_port(member, authority, name, dir)?;
     member.add_flag("--client-cert-auth");
-    for (flag, pem) in [
-        ("trusted-ca-file", &authority.pem),
-        ("cert-file", &certificate),
-        ("key-file", &key),
-    ] {
-        let path = dir.join(flag);
-        fs::write(&path, pem)?;
-        member.add_flag(&format!("--{flag}={}", path.display()));
-    }
+    member.add_flag(&format!(
+        "--trusted-ca-file={}",
+        authority.write(dir)?.display()
+    ));
     cluster.start_all().await?;
-    Ok((cluster, url))
+    Ok((cluster, format!("https://127.0.0.1:{port}")))
 }
 
-async fn tls_authenticates_both_sides(etcd: Target) -> Result<()> {
+async fn tls_authenticates_both_sides(target: Target) -> Result<()> {
     let (authority, other) = (Authority::new()?, Authority::new()?);
     let dir = tempfile::tempdir()?;
-    let (_cluster, url) = start_with_tls(etcd, &authority, SERVER_NAME, dir.path()).await?;
+    let (_cluster, url) = start_with_tls(target, &authority, SERVER_NAME, dir.path()).await?;
     let (certificate, key) = authority.sign("client")?;
     let options = Options {
         request_timeout: Duration::from_millis(500),
@@ -145,10 +113,10 @@ async fn tls_authenticates_both_sides(etcd: Target) -> Result<()> {
 }
 
 /// The programs of the binary, with the flags for TLS.
-async fn programs_use_tls(etcd: Target) -> Result<()> {
+async fn programs_use_tls(target: Target) -> Result<()> {
     let authority = Authority::new()?;
     let dir = tempfile::tempdir()?;
-    let (_cluster, url) = start_with_tls(etcd, &authority, "127.0.0.1", dir.path()).await?;
+    let (_cluster, url) = start_with_tls(target, &authority, "127.0.0.1", dir.path()).await?;
     let (certificate, key) = authority.sign("client")?;
     let file = |flag: &str, pem: &str| {
         let path = dir.path().join(flag);
@@ -191,32 +159,15 @@ async fn programs_use_tls(etcd: Target) -> Result<()> {
 
 /// Starts a member with the user `root`, whose password is `p@ss`. Tokens that are not used expire
 /// after a second.
-async fn start_with_user(etcd: Target) -> Result<Cluster> {
-    let setup = Setup::new(etcd, 1).flags(&[
-        "--auth-token-ttl=1",
-        "--bcrypt-cost=4",
-        // Shows when a token expires.
-        "--log-level=debug",
-    ]);
+async fn start_with_user(target: Target) -> Result<Cluster> {
+    let setup = Setup::new(target, 1).flags(&["--auth-token-ttl=1", "--bcrypt-cost=4"]);
     let cluster = Cluster::start(setup).await?;
-    let mut auth = cluster.client(0)?.auth();
-    auth.user_add(AuthUserAddRequest {
-        name: "root".to_owned(),
-        password: "p@ss".to_owned(),
-        ..AuthUserAddRequest::default()
-    })
-    .await?;
-    auth.user_grant_role(AuthUserGrantRoleRequest {
-        user: "root".to_owned(),
-        role: "root".to_owned(),
-    })
-    .await?;
-    auth.auth_enable(AuthEnableRequest {}).await?;
+    enable_authentication(&cluster).await?;
     Ok(cluster)
 }
 
-async fn password_is_exchanged_for_a_token(etcd: Target) -> Result<()> {
-    let cluster = start_with_user(etcd).await?;
+async fn password_is_exchanged_for_a_token(target: Target) -> Result<()> {
+    let cluster = start_with_user(target).await?;
     let endpoint = cluster.endpoints();
     let with_login = |login: &str| endpoint.replace("//", &format!("//{login}@"));
     let write = async |builder: RemoteBuilder| {
@@ -243,8 +194,8 @@ async fn password_is_exchanged_for_a_token(etcd: Target) -> Result<()> {
     Ok(())
 }
 
-async fn doctor_reports_a_wrong_password(etcd: Target) -> Result<()> {
-    let cluster = start_with_user(etcd).await?;
+async fn doctor_reports_a_wrong_password(target: Target) -> Result<()> {
+    let cluster = start_with_user(target).await?;
     let dir = tempfile::tempdir()?;
     let database = format!(
         "--user-database=sqlite:{}",
@@ -263,19 +214,33 @@ async fn doctor_reports_a_wrong_password(etcd: Target) -> Result<()> {
     Ok(())
 }
 
-async fn refused_tokens_are_renewed(etcd: Target) -> Result<()> {
-    let mut cluster = start_with_user(etcd).await?;
+/// Waits until a new token has expired, and with it all that were last used before.
+async fn wait_for_expiry_of_tokens(cluster: &Cluster) -> Result<()> {
+    let login = AuthenticateRequest {
+        name: "root".to_owned(),
+        password: "p@ss".to_owned(),
+    };
+    let token = cluster.client(0)?.auth().authenticate(login).await?;
+    let remote = Remote::builder(&[cluster.endpoints()]).connect()?;
+    let remote = remote.with_token(&token.into_inner().token)?;
+    wait_until("the token expires", STEP_TIMEOUT, async || {
+        // Each use renews the token. etcd looks for expired tokens once a second.
+        sleep(Duration::from_millis(2500)).await;
+        let error = remote.range(request::get("k")).await.err()?;
+        error.is(errors::INVALID_AUTH_TOKEN).then_some(())
+    })
+    .await
+}
+
+async fn refused_tokens_are_renewed(target: Target) -> Result<()> {
+    let mut cluster = start_with_user(target).await?;
     let remote = Remote::builder(&[cluster.endpoints()])
         .user("root", "p@ss")
         .connect()?;
     let mut watcher = remote.watch(request::watch("k")).await?;
     let lease = LeaseGrantRequest { ttl: 60, id: 0 };
     let lease = remote.lease_grant(lease).await?.id;
-    wait_until("the token expires", STEP_TIMEOUT, async || {
-        let log = cluster.members[0].log();
-        log.contains("deleted a simple token").then_some(())
-    })
-    .await?;
+    wait_for_expiry_of_tokens(&cluster).await?;
     remote.put(request::put("k", "1")).await?;
     ensure!(remote.lease_renew(lease).await?.ttl == 60);
 
