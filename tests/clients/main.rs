@@ -4,8 +4,8 @@
 //! with both outcomes, a lease with keep-alive, a watch. The test produces the watched events,
 //! kills and restarts the member in between, and compares the program's output. Running the
 //! programs on etcd 3.7.1 as well validates them. A second run uses TLS and a password. Catena's own
-//! Rust client has further tests ([`catena_client`], [`secured_store`]), and so have
-//! clients of the chat service ([`chat`]).
+//! Rust client has further tests ([`catena_client`], [`secured_store`]), and so have services as
+//! users with limited rights ([`service_rights`]) and clients of the chat service ([`chat`]).
 //!
 //! What a program needs is downloaded or built once into `target/peers`. If a tool is missing, the
 //! test is skipped with a message; with `CI=true` it fails.
@@ -16,6 +16,7 @@ mod client_program;
 mod languages;
 mod secured_store;
 mod security;
+mod service_rights;
 
 use std::process::ExitCode;
 
@@ -45,7 +46,13 @@ fn main() -> ExitCode {
                 },
             );
         }
-        for case in [catena_client::CASES, secured_store::CASES].concat() {
+        for case in [
+            catena_client::CASES,
+            secured_store::CASES,
+            service_rights::CASES,
+        ]
+        .concat()
+        {
             suite.add(format!("{target}::{}", case.name()), move || {
                 target.program()?;
                 Runtime::new()?.block_on((case.run)(target))
