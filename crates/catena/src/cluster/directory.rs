@@ -199,12 +199,12 @@ fn endpoints(hosts: &[Host]) -> String {
 }
 
 fn check_client_name(name: &str) -> Result<()> {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-~".contains(c);
     ensure!(
         name.starts_with(|c: char| c.is_ascii_alphanumeric())
             && name.len() <= CLIENT_NAME_BYTES_MAX
             && name.chars().all(is_allowed),
-        "invalid name of a client {name:?}: expected up to {CLIENT_NAME_BYTES_MAX} ASCII letters, digits, `.`, `_` and `-`, beginning with a letter or a digit"
+        "invalid name of a client {name:?}: expected up to {CLIENT_NAME_BYTES_MAX} ASCII letters, digits, `.`, `_`, `-` and `~`, beginning with a letter or a digit"
     );
     ensure!(
         name != ROOT,
