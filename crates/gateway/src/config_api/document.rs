@@ -132,11 +132,15 @@ async fn wait_for_change(
     let mut current = read(api, name).await?;
     let waiting = async {
         while current.revision.meta.version == known {
-            let watch = api.center.watch_document(name, current.read_at + 1).await;
-            let mut watch = watch?;
             // The document is read again in any case.
-            if let Err(error) = watch.next().await {
-                tracing::debug!(%error, "watching a configuration document failed; trying again");
+            match api.center.watch_document(name, current.read_at + 1).await {
+                Ok(mut watch) => {
+                    if let Err(error) = watch.next().await {
+                        tracing::debug!(%error, "watching a configuration document failed; trying again");
+                    }
+                }
+                Err(catena_config::Error::Store(error)) if error.is_compacted() => {}
+                Err(error) => return Err(error.into()),
             }
             current = api.center.get(name).await?;
         }
