@@ -388,7 +388,7 @@ async fn attempt_to_connect_is_not_lost_between_callers() {
             !text.contains("still connecting"),
             "no attempt to connect is running"
         );
-        if text.contains("transport error") {
+        if text.contains("Connection refused") {
             break;
         }
         assert!(Instant::now() < until, "{text}");
