@@ -26,7 +26,8 @@ const BUSY: &[&str] = &[
     "--compact-hash-check-time=20ms",
     "--snapshot-count=20",
     "--snapshot-catchup-entries=5",
-    "--compaction-batch-limit=20",
+    // With small batches, the load writes faster than a compaction deletes.
+    "--compaction-batch-limit=500",
 ];
 
 pub(crate) const CASES: &[Case] = &[
