@@ -53,7 +53,7 @@ impl Server {
     }
 
     /// The identity of a caller. While authentication is disabled, tokens are ignored. Until a user
-    /// or role exists, all callers are anonymous, so members of version 0.1.0 can decode their
+    /// or role exists, all callers are anonymous, so members of level 0 can decode their
     /// commands.
     pub(crate) fn identify(&self, caller: &Caller) -> Result<Identity, AuthError> {
         match caller {

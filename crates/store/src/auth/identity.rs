@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The sender of a request, as verified by the member that received it.
 ///
-/// The order of the variants is their encoding in the log. Version 0.1.0 writes `Anonymous` only,
+/// The order of the variants is their encoding in the log. Release e09f6dc writes `Anonymous` only,
 /// and members use the other variants only after a user or a role has been added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Identity {

@@ -52,7 +52,7 @@ pub enum Request {
     Member(MemberChange),
     /// Sets the cluster version, such as `3.7.0`.
     ClusterVersion(String),
-    /// Changes users, roles or tokens. Version 0.1.0 cannot decode it.
+    /// Changes users, roles or tokens. Release e09f6dc cannot decode it.
     Auth(AuthChange),
 }
 
@@ -304,7 +304,7 @@ mod tests {
     }
 
     /// Every later version has to read these commands in logs, and exchanges them with members of
-    /// version 0.1.0. The messages inside are those of etcd, and are empty here.
+    /// release e09f6dc. The messages inside are those of etcd, and are empty here.
     #[test]
     fn commands_have_the_bytes_of_version_0_1_0() {
         let member = Member {
