@@ -13,6 +13,10 @@
 //!
 //! A peer that has restarted does not know the old session. It refuses the call without processing
 //! it, so the call is repeated after a new handshake.
+//!
+//! tonic reconnects by itself, always to the same URL. If the peer has got another URL, the old port
+//! may still accept connections, for example with TLS in place of plain HTTP. So any failure closes
+//! a connection whose URL is outdated.
 
 use std::{
     pin::Pin,
@@ -94,6 +98,7 @@ impl TrafficClass {
 
 /// An open connection with a session.
 struct OpenConnection {
+    url: String,
     client: PeerClient<Channel>,
     session: MetadataValue<Ascii>,
     silent_calls: AtomicU32,
@@ -287,10 +292,11 @@ impl PeerConnection {
     /// Handles the failure of a call on this connection.
     fn call_failed(&self, connection: &Arc<OpenConnection>, status: &Status) -> NetError {
         let error = from_status(status);
-        match error {
-            // The connection is closed or the session is unknown, so further calls would fail too.
-            NetError::Unreachable(_) => self.disconnect(connection, error.clone()),
-            NetError::Refused(_) | NetError::Lost(_) | NetError::Timeout => {}
+        // The connection is closed or the session is unknown, so further calls would fail too.
+        let is_unreachable = matches!(error, NetError::Unreachable(_));
+        let urls = self.inner.shared.addresses.urls(self.inner.to);
+        if is_unreachable || !urls.contains(&connection.url) {
+            self.disconnect(connection, error.clone());
         }
         error
     }
@@ -395,6 +401,7 @@ impl Inner {
             .max_decoding_message_size(FRAME_BYTES_MAX)
             .max_encoding_message_size(FRAME_BYTES_MAX);
         Ok(OpenConnection {
+            url: url.to_owned(),
             client,
             session,
             silent_calls: AtomicU32::new(0),

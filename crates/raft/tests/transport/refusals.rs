@@ -14,7 +14,10 @@ use catena_api::peer::{
 };
 use catena_raft::{Config, LEVEL, StopCause, identity, transport::Transport};
 use catena_runtime::{BoxFuture, NetError, Network, Runtime, SystemTasks, Task, Tasks};
-use tokio::net::TcpListener;
+use tokio::{
+    io::AsyncReadExt,
+    net::{TcpListener, TcpStream},
+};
 use tonic::{Code, Request, Status, transport::Channel};
 
 use crate::cluster::{TestCluster, TestMember, listen, put_with_retry, wait_until};
@@ -304,6 +307,53 @@ async fn call_to_a_restarted_peer_opens_a_new_session() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     back.stop().await;
+    cluster.stop().await;
+}
+
+/// When a member moves to TLS, its old URL still accepts connections, and then closes them.
+#[tokio::test]
+async fn peer_is_found_at_its_new_url_although_the_old_one_accepts_connections() {
+    let cluster = TestCluster::new(1).await;
+    let peer = &cluster.running[0];
+    let (runtime, dir) = (Runtime::system(), tempfile::tempdir().unwrap());
+    let own = identity::open(&runtime, dir.path(), cluster.cluster_id, 1).unwrap();
+    let config = Config::new(dir.path(), own);
+    let transport = Transport::new(runtime, &config).unwrap();
+    let to = peer.identity.member_id;
+    let is_answered = async || {
+        let answer = transport.call(to, 99, Bytes::new(), WAIT_MAX).await;
+        matches!(answer, Err(NetError::Refused(_)))
+    };
+
+    let (old_port, old_url) = listen().await;
+    config.addresses.replace([(to, vec![old_url])]);
+    let relay = async {
+        loop {
+            let (mut caller, _) = old_port.accept().await.unwrap();
+            let address = peer.url.trim_start_matches("http://");
+            let mut member = TcpStream::connect(address).await.unwrap();
+            let _ended = tokio::io::copy_bidirectional(&mut caller, &mut member).await;
+        }
+    };
+    tokio::select! {
+        () = async { while !is_answered().await { tokio::task::yield_now().await } } => {}
+        () = relay => {}
+    }
+
+    config.addresses.replace([(to, vec![peer.url.clone()])]);
+    let mut closed = 0;
+    let close_connections = async {
+        loop {
+            let (mut caller, _) = old_port.accept().await.unwrap();
+            let _read = caller.read(&mut [0; 1024]).await;
+            closed += 1;
+            assert!(closed < 20, "the old URL is still in use");
+        }
+    };
+    tokio::select! {
+        () = async { while !is_answered().await { tokio::task::yield_now().await } } => {}
+        () = close_connections => {}
+    }
     cluster.stop().await;
 }
 
