@@ -8,8 +8,8 @@ use tonic::{Status, body::Body};
 /// The bytes of a request or a response, in chunks of any size.
 pub type ByteStream = BoxStream<'static, Result<Bytes, Status>>;
 
-/// A part of a memory limit of the member, released when dropped. A call sets its size in bytes,
-/// and fails if that exceeds the limit.
+/// A part of a memory limit of the member, released when dropped. Calling the closure sets the
+/// reserved size in bytes, and fails if the limit would be exceeded.
 pub type Reservation = Box<dyn FnMut(usize) -> Result<(), Status> + Send>;
 
 /// The gRPC services of a member.

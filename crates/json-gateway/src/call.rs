@@ -121,7 +121,7 @@ impl Call {
 
     async fn next_chunk(&mut self) -> Result<Option<Bytes>, Status> {
         let chunk = match self.deadline {
-            // A response that is always ready would never time out.
+            // `timeout_at` alone never expires if the response is always ready.
             Some(deadline) if deadline <= Instant::now() => return Err(error::deadline_exceeded()),
             Some(deadline) => timeout_at(deadline, self.response.next()).await,
             None => Ok(self.response.next().await),

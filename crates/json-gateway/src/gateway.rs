@@ -88,7 +88,7 @@ impl Gateway {
 }
 
 /// The rest of a response that has begun. An error in the middle of a message aborts the response,
-/// so that the client cannot take the part for the whole.
+/// so that the client cannot mistake a truncated message for a complete one.
 fn remaining(call: Call) -> BoxStream<'static, Result<String, Status>> {
     let pieces = stream::unfold(Some(call), |call| async move {
         let mut call = call?;

@@ -14,8 +14,8 @@ use crate::{ByteStream, Reservation, error, splitter::Splitter};
 /// Time to receive a message completely, as for gRPC. Only a stream may pause between messages.
 pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Estimated memory of a parsed object, which has a node of a B-tree for its fields. Its text may
-/// be a hundred times smaller.
+/// Estimated memory of a parsed object, which allocates a B-tree node for its fields. The object's
+/// JSON text may be a hundred times smaller.
 const OBJECT_BYTES: usize = 1024;
 
 /// Reads the messages of one call.
@@ -131,7 +131,7 @@ fn encode(message: &DynamicMessage) -> Bytes {
     let length = message.encoded_len();
     let mut encoded = Vec::with_capacity(5 + length);
     encoded.put_u8(0);
-    // The services reject a message that claims this length.
+    // An overlong message gets the length `u32::MAX`, which the services reject.
     encoded.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     message.encode_raw(&mut encoded);
     encoded.into()

@@ -41,7 +41,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Initial size of the read buffer. Most clients send one small request, and then only listen.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 
-/// A message to the client, with its memory if it is large.
+/// A message to the client, with a memory reservation if the message is large.
 type Outgoing = (String, Option<Reservation>);
 
 /// Whether a request is the opening handshake of a WebSocket.
@@ -90,7 +90,7 @@ pub(crate) fn browser_authorization(headers: &HeaderMap) -> Option<HeaderValue> 
     HeaderValue::try_from(format!("Bearer {}", token.trim())).ok()
 }
 
-/// The messages of a call. An error is the last one.
+/// The response messages of a call. If the call fails, the last message is the error.
 fn messages(gateway: Arc<Gateway>, call: Call) -> BoxStream<'static, Outgoing> {
     let messages = stream::unfold(Some((gateway, call)), |state| async move {
         let (gateway, mut call) = state?;
@@ -122,7 +122,7 @@ async fn next_message(gateway: &Gateway, call: &mut Call) -> Result<Option<Outgo
     Ok(None)
 }
 
-/// Passes messages until the call ends. Returns `None` if the client has left before.
+/// Passes messages until the call ends. Returns `None` if the client disconnects first.
 async fn relay(
     mut socket: WebSocket,
     requests: mpsc::Sender<Bytes>,
@@ -134,8 +134,8 @@ async fn relay(
             received = socket.recv(), if waiting.is_none() => match received?.ok()? {
                 Message::Text(text) => waiting = Some(Bytes::from(text)),
                 Message::Binary(bytes) => waiting = Some(bytes),
-                // The library has queued a reply. Replies must not pile up if the client does not
-                // read them.
+                // The library has queued a reply to the control frame. Replies must not pile up if
+                // the client does not read them.
                 _control => timeout(SEND_TIMEOUT, socket.flush()).await.ok()?.ok()?,
             },
             // If the service takes no more requests, they are discarded.

@@ -7,8 +7,8 @@ use tonic::Status;
 use super::Caller;
 use crate::server::Server;
 
-/// The level from which members can decode a change. Other commands carry an identity only after a
-/// change has been applied.
+/// The lowest cluster level at which all members can decode an [`AuthChange`]. Other commands carry
+/// an identity only after the first such change has been applied.
 const AUTH_LEVEL: u32 = 1;
 
 impl Server {

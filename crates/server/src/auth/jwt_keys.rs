@@ -202,7 +202,7 @@ fn parse_sec1(curve: &'static EcdsaSigningAlgorithm, der: &[u8]) -> Option<Ecdsa
 
 /// Parses a public key or a certificate in PEM format.
 fn parse_public_key(scheme: Scheme, pem: &str) -> Option<Vec<u8>> {
-    // `from_rsa_pem` would return the bytes of a private key.
+    // Refuses private keys here, since `from_rsa_pem` would accept them.
     let first_label = pem.split("-----").nth(1)?;
     if first_label.ends_with("PRIVATE KEY") {
         return None;

@@ -48,8 +48,8 @@ impl Server {
         hashed.ok_or_else(|| Status::internal(format!("bcrypt: invalid cost {cost}")))
     }
 
-    /// Whether the password has this hash. Without a valid hash it does not, and the check takes as
-    /// long, so that the time does not reveal which users exist.
+    /// Whether the password matches the hash `known`. An invalid hash never matches, but takes
+    /// equally long to check, so that timing does not reveal which users exist.
     pub(super) async fn verify_password(
         &self,
         password: String,

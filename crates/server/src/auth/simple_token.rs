@@ -9,7 +9,7 @@ use super::token_cache::digest;
 /// Number of letters; 256 bits of randomness.
 const LETTERS: usize = 45;
 
-/// Creates a token. The randomness is never that of the runtime, which is not secure.
+/// Creates a token. The runtime's random generator is not used, since it is not secure.
 pub(super) fn generate(expires_at: u64) -> (String, TokenId) {
     let letters = rand::rng().sample_iter(Alphabetic).take(LETTERS);
     let token = format!(

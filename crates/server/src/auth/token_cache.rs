@@ -10,8 +10,8 @@ use catena_store::Identity;
 use parking_lot::RwLock;
 use ring::digest::SHA256;
 
-/// Maximum number of tokens, which take about 10 MB. It is far above the number of clients that a
-/// member can serve.
+/// Maximum number of tokens, far above the number of clients that a member can serve. A full cache
+/// takes about 10 MB.
 const TOKENS_MAX: usize = 1 << 16;
 
 /// SHA-256 of a token. Only this is kept, so a dump of memory or disk reveals no valid token.

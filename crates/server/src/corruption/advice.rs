@@ -7,7 +7,7 @@ use catena_store::{Member, Members};
 
 use crate::server::Server;
 
-/// How often a member looks whether it has the alarm.
+/// How often a member checks whether its own alarm CORRUPT is active.
 const ALARM_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) const UNDECIDED: &str = "no majority agrees, so the corrupt member is unknown: start \
@@ -23,7 +23,7 @@ pub(super) fn alarm_of(member_id: u64) -> pb::AlarmMember {
     pb::AlarmMember { member_id, alarm }
 }
 
-/// For a member that has found others to be corrupt.
+/// The advice that a member logs when it finds corrupt members.
 pub(super) fn see_logs_of(ids: &[u64], members: &Members) -> String {
     let corrupt = ids.iter().filter_map(|id| members.present.get(id));
     let names = corrupt.map(|member| format!("{} ({:x})", member.name, member.id));
@@ -33,7 +33,7 @@ pub(super) fn see_logs_of(ids: &[u64], members: &Members) -> String {
     )
 }
 
-/// For a member that is corrupt itself. `command` lacks the endpoints.
+/// The advice that a corrupt member logs. `command` is the rebuild command without `--endpoints`.
 pub(super) fn rebuild(server: &Server, command: Option<&str>) -> String {
     let members = server.reader.members();
     let is_other = |member: &&Member| member.id != server.node.member_id() && !member.is_learner;

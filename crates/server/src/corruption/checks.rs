@@ -75,7 +75,7 @@ pub(crate) async fn initial_check(
     })
 }
 
-/// Waits for `interval` until this member is the leader at its end.
+/// Sleeps for `interval`, and repeats until this member is the leader after a sleep.
 async fn next_turn(server: &Server, interval: Duration) {
     loop {
         server.runtime.clock.sleep(interval).await;
@@ -95,8 +95,8 @@ async fn check_periodically(server: Arc<Server>, interval: Duration) {
     }
 }
 
-/// Checks the newest compaction that all members have a hash of, and the later ones. A compaction
-/// is checked again until all members have answered.
+/// Checks compactions from newest to oldest, and stops at the first for which all members have
+/// answered. Newer compactions are checked again in the next round.
 async fn check_compactions(server: Arc<Server>, interval: Duration) {
     let mut checked_revision = -1;
     loop {
@@ -131,7 +131,7 @@ async fn check(server: &Server, question: Question) -> usize {
         Verdict::Undecided => vec![UNKNOWN_MEMBER],
     };
     let is_known = !corrupt.contains(&UNKNOWN_MEMBER);
-    // An alarm for a known member explains the difference as well.
+    // No alarm with id 0 is needed if a member that answered already has an alarm.
     let alarms = server.reader.alarms();
     if !is_known && answers.keys().any(|id| alarms.contains(&alarm_of(*id))) {
         return answers.len();
@@ -169,7 +169,7 @@ fn judge(server: &Server, question: Question, answers: &Fingerprints) -> Verdict
     verdict
 }
 
-/// Raises or clears the alarm CORRUPT of a member. Returns whether it has this state now.
+/// Raises or clears the alarm CORRUPT of a member. Returns whether that has succeeded.
 async fn set_alarm(server: &Server, id: u64, is_active: bool) -> bool {
     let alarm = alarm_of(id);
     if server.reader.alarms().contains(&alarm) == is_active {

@@ -19,8 +19,8 @@ use crate::server::Server;
 /// Peer method that answers a [`Question`] with an optional [`Fingerprint`].
 const FINGERPRINT: u32 = CUSTOM_METHOD_MIN + 10;
 
-/// Hashes that a member computes for others at a time. Each reads the whole history, and only the
-/// leader and members that start ask for one.
+/// Maximum number of hashes that a member computes concurrently for others. Each hash reads the
+/// whole history. Only the leader and starting members request hashes.
 const CONCURRENT_HASHES_MAX: usize = 2;
 
 /// The part of the history that is compared.
@@ -57,7 +57,7 @@ pub(super) enum Fingerprint {
 /// The answers of the members that were not skipped, by member id.
 pub(super) type Fingerprints = BTreeMap<u64, Fingerprint>;
 
-/// Asks all members, including this one. The others have `limit` for their answers.
+/// Asks all members, including this one. `limit` is the timeout for each other member.
 pub(super) async fn collect(server: &Server, question: Question, limit: Duration) -> Fingerprints {
     let members = server.reader.members();
     let asked = members.present.keys().map(|&id| async move {
@@ -116,7 +116,7 @@ async fn answer(
 
 fn hash(reader: &Reader, question: Question) -> Option<u32> {
     // For the revision of a compaction, `hash_kv` returns the hash that the compaction has stored,
-    // which follows another rule. Only the revision 0 is always hashed anew.
+    // which is computed differently. Revision 0 (the current one) always gives a fresh hash.
     let is_compacted = question.revision == question.compact_revision;
     match reader.hash_kv(if is_compacted { 0 } else { question.revision }) {
         Ok(hash) => {
