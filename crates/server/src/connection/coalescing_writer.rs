@@ -16,6 +16,8 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::bdp_ping::BdpPing;
+
 /// Size of the buffer. A write that does not fit is passed on at once, together with the buffered
 /// bytes.
 const BUFFER_BYTES_MAX: usize = 16 << 10;
@@ -24,12 +26,16 @@ const BUFFER_BYTES_MAX: usize = 16 << 10;
 pub(crate) struct CoalescingWriter<S> {
     stream: S,
     buffer: Vec<u8>,
+    bdp_ping: BdpPing,
 }
 
 impl<S> CoalescingWriter<S> {
     pub(crate) fn new(stream: S) -> Self {
-        let buffer = Vec::new();
-        Self { stream, buffer }
+        Self {
+            stream,
+            buffer: Vec::new(),
+            bdp_ping: BdpPing::default(),
+        }
     }
 }
 
@@ -55,6 +61,22 @@ impl<S: AsyncWrite + Unpin> CoalescingWriter<S> {
         }
     }
 
+    fn poll_buffer_or_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.buffer.len() + data.len() <= BUFFER_BYTES_MAX {
+            self.buffer.extend_from_slice(data);
+            return Poll::Ready(Ok(data.len()));
+        }
+        match ready!(self.poll_write_with_buffer(cx, data))? {
+            // Only buffered bytes were written.
+            0 => Pin::new(&mut self.stream).poll_write(cx, data),
+            written => Poll::Ready(Ok(written)),
+        }
+    }
+
     fn poll_flush_buffer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.buffer.is_empty() {
             ready!(self.poll_write_with_buffer(cx, &[]))?;
@@ -69,19 +91,18 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<S> {
         cx: &mut Context<'_>,
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let this = &mut *self;
-        if this.buffer.len() + data.len() <= BUFFER_BYTES_MAX {
-            this.buffer.extend_from_slice(data);
-            return Poll::Ready(Ok(data.len()));
+        if let Some(held) = self.bdp_ping.hold_reply(data) {
+            return Poll::Ready(Ok(held));
         }
-        match ready!(this.poll_write_with_buffer(cx, data))? {
-            // Only buffered bytes were written.
-            0 => Pin::new(&mut this.stream).poll_write(cx, data),
-            written => Poll::Ready(Ok(written)),
-        }
+        let written = ready!(self.poll_buffer_or_write(cx, data))?;
+        self.bdp_ping.record_written(written);
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some(reply) = self.bdp_ping.flush() {
+            self.buffer.extend_from_slice(reply);
+        }
         ready!(self.poll_flush_buffer(cx))?;
         Pin::new(&mut self.stream).poll_flush(cx)
     }

@@ -11,11 +11,13 @@
 //! - `listener` accepts connections within the limits of `limits`.
 //! - `tls` makes the handshake, on ports that use TLS.
 //! - `authority` fixes requests of old versions of etcd's client.
+//! - `bdp_ping` keeps Go clients from sending a ping after each response.
 //! - `client_threads` assigns a connection to a single-threaded runtime, on which all its calls
 //!   run.
 //! - `wake_batch` batches the wake-ups that these calls receive from other threads.
 
 mod authority;
+mod bdp_ping;
 mod client_certificate;
 mod client_threads;
 mod coalescing_writer;
