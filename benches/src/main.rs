@@ -10,6 +10,7 @@
 //! - [`system`]: the systems under test, started with the tests' framework, and the [`baseline`];
 //! - [`benchmark`]: one operation by a number of clients; [`rounds`]: all benchmarks on all
 //!   systems in alternation;
+//! - [`etcd_benchmark`]: three members under etcd's own load generator;
 //! - [`scenario`]: watch latency, memory, maintenance, snapshots;
 //! - [`growth`]: cost and memory with many keys, watchers, connections or leases, and a long log;
 //! - [`micro`]: the components of a request;
@@ -42,6 +43,7 @@ mod growth;
 
 mod micro;
 
+mod etcd_benchmark;
 mod proxy;
 mod services;
 
@@ -52,7 +54,7 @@ use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
 
 use crate::{
-    command::{Full, Growth, Micro, One, Proxy, Quick, Scenarios, Services},
+    command::{EtcdBenchmark, Full, Growth, Micro, One, Proxy, Quick, Scenarios, Services},
     scratch::Scratch,
 };
 
@@ -74,6 +76,9 @@ enum Command {
     Full(Full),
     /// Working tree compared with an earlier commit, under 3 minutes after both are built
     Quick(Quick),
+    /// Three members under etcd's own `benchmark` tool, with and without TLS and a password, about
+    /// 10 minutes; writes the report to benches/results
+    EtcdBenchmark(EtcdBenchmark),
     /// One operation on one system
     One(One),
     /// Scenarios on one system: watchers, a Kubernetes-like mix, a long history, a snapshot
@@ -108,6 +113,7 @@ fn main() -> Result<()> {
     match arguments.command {
         Command::Full(full) => full.run(),
         Command::Quick(quick) => quick.run(),
+        Command::EtcdBenchmark(benchmark) => benchmark.run(),
         Command::One(one) => one.run(),
         Command::Scenarios(scenarios) => scenarios.run(),
         Command::Growth(growth) => growth.run(),

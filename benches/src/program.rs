@@ -1,7 +1,7 @@
 //! Release builds of Catena, from the working tree or from a commit.
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
 };
 
@@ -10,9 +10,12 @@ use framework::programs::target_dir;
 
 use crate::machine::git;
 
-/// Builds the working tree; returns the path of the program.
+/// Returns the program that `CATENA_BINARY` names. Without this variable, builds the working tree.
 pub(crate) fn of_working_tree() -> Result<PathBuf> {
-    build_working_tree("catena")
+    match env::var_os("CATENA_BINARY") {
+        Some(path) => fs::canonicalize(path).context("CATENA_BINARY"),
+        None => build_working_tree("catena"),
+    }
 }
 
 /// Builds the working tree with an allocator that counts; returns the path of the program.

@@ -102,16 +102,18 @@ impl System {
         program: Option<PathBuf>,
         flags: &[&str],
     ) -> Result<Cluster> {
+        Cluster::start(self.setup(members, program)?.flags(flags)).await
+    }
+
+    /// The settings of a cluster. Fails for the baseline.
+    pub(crate) fn setup(self, members: usize, program: Option<PathBuf>) -> Result<Setup> {
         let target = self.target().context("the baseline is not a cluster")?;
         let placement = Placement {
             program,
             ..Placement::default()
         };
-        let setup = Setup::new(target, members)
-            .flags(&[QUOTA_FLAG])
-            .flags(flags)
-            .placements(vec![placement; members]);
-        Cluster::start(setup).await
+        let setup = Setup::new(target, members).flags(&[QUOTA_FLAG]);
+        Ok(setup.placements(vec![placement; members]))
     }
 }
 

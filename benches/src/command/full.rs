@@ -22,7 +22,7 @@ use crate::{
 #[derive(Args, Debug)]
 pub(crate) struct Full {
     /// Number of rounds
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Duration of each measurement in seconds
     #[arg(long, default_value_t = 2.2)]

@@ -1,5 +1,6 @@
 //! The commands, one per file.
 
+mod etcd_benchmark;
 mod full;
 mod growth;
 mod micro;
@@ -9,6 +10,7 @@ mod quick;
 mod scenarios;
 mod services;
 
+pub(crate) use etcd_benchmark::EtcdBenchmark;
 pub(crate) use full::Full;
 pub(crate) use growth::Growth;
 pub(crate) use micro::Micro;

@@ -93,7 +93,7 @@ impl Row {
 /// The median and the range of several rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Spread {
-    /// The median; of an even number of values, the lower middle one.
+    /// The median; of an even number of values, the mean of the two in the middle.
     pub(crate) median: f64,
     /// The lowest value.
     pub(crate) low: f64,
@@ -105,8 +105,9 @@ impl Spread {
     /// Computes the median and range; `None` without values.
     pub(crate) fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
+        let upper = values.get(values.len() / 2)?;
         Some(Self {
-            median: *values.get(values.len().saturating_sub(1) / 2)?,
+            median: (values[(values.len() - 1) / 2] + upper) / 2.0,
             low: *values.first()?,
             high: *values.last()?,
         })
@@ -184,8 +185,8 @@ mod tests {
         let line = Row::of(&all[0]);
         let ratio = |metric| ratio(&all, &against, line, metric).unwrap();
         let spread = |median, low, high| Spread { median, low, high };
-        assert_eq!(ratio(Metric::Throughput), spread(1.5, 1.5, 2.0));
-        assert_eq!(ratio(Metric::Cpu), spread(0.25, 0.25, 0.5));
+        assert_eq!(ratio(Metric::Throughput), spread(1.75, 1.5, 2.0));
+        assert_eq!(ratio(Metric::Cpu), spread(0.375, 0.25, 0.5));
     }
 
     #[test]

@@ -80,6 +80,22 @@ pub fn grpcurl() -> Result<PathBuf, MissingProgram> {
     built.map_err(|error| MissingProgram::new("grpcurl", error))
 }
 
+/// Returns etcd's load generator `benchmark`, building it if necessary.
+pub fn etcd_benchmark() -> Result<PathBuf, MissingProgram> {
+    let built = fs::read(peers_dir().join("go.sum")).and_then(|pin| {
+        install_once("etcd-benchmark", &pin, |dir| {
+            let mut go = Command::new("go");
+            go.current_dir(peers_dir())
+                .args(["build", "-trimpath", "-o"])
+                .arg(dir)
+                .arg("go.etcd.io/etcd/v3/tools/benchmark");
+            run_install_command(go, "go")
+        })
+    });
+    let dir = built.map_err(|error| MissingProgram::new("etcd's benchmark tool", error))?;
+    Ok(dir.join("benchmark"))
+}
+
 /// Returns the program that runs a gRPC service (`service ADDRESS`) or grpc-gateway in front of it
 /// (`gateway ADDRESS SERVICE_ADDRESS`), building it if necessary. `tests/peers/grpc-gateway/echo.proto`
 /// describes the service.
