@@ -25,7 +25,8 @@ pub use client::{
     prefix_end, verify_acknowledged,
 };
 pub use members::{
-    Cluster, CpuQuota, Member, Placement, Setup, Target, free_port, free_port_range,
+    Authority, Cluster, CpuQuota, Member, Pair, Placement, Setup, Target, free_port,
+    free_port_range,
 };
 pub use programs::{RunningTool, Tool, ToolOutput, cargo};
 pub use suite::{Case, Pool, Suite, skip, with_time_limit};

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use framework::{Target, Tool, case, free_port};
+use framework::{Authority, Target, Tool, case, free_port};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -11,7 +11,6 @@ use tokio::{
 
 use super::{
     Case,
-    authority::Authority,
     store::{HOSTS, LATEST, Store, eventually, https, presenting},
 };
 use crate::{EVERY, fixture::Etcdctl};

@@ -1,6 +1,5 @@
 //! Members with TLS. Each case starts its own cluster.
 
-mod authority;
 mod clients;
 mod peers;
 mod store;

@@ -1,13 +1,12 @@
 //! TLS between members.
 
 use anyhow::{Context, Result, ensure};
-use framework::{Tool, case, wait_until};
+use framework::{Pair, Tool, case, wait_until};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use serde_json::Value;
 
 use super::{
     Case,
-    authority::Pair,
     store::{HOSTS, LATEST, STEP_TIMEOUT, Store, eventually, https, use_https},
 };
 use crate::fixture::Etcdctl;

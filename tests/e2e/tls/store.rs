@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use framework::{Cluster, Member, Setup, Target, Tool, programs::Release, wait_until};
+use framework::{
+    Authority, Cluster, Member, Pair, Setup, Target, Tool, programs::Release, wait_until,
+};
 
-use super::authority::{Authority, Pair};
 use crate::fixture::Etcdctl;
 
 /// Time limit of one step, on a busy machine.
@@ -58,14 +59,8 @@ impl Store {
 
     /// Gives all members a certificate, and has them require one from clients and peers.
     pub(super) fn use_certificates(&mut self) {
-        let (Pair { certificate, key }, ca) = (self.member.clone(), self.authority.path("ca.pem"));
-        for side in ["", "peer-"] {
-            self.add_flags(&[
-                &format!("--{side}cert-file={certificate}"),
-                &format!("--{side}key-file={key}"),
-                &format!("--{side}trusted-ca-file={ca}"),
-                &format!("--{side}client-cert-auth"),
-            ]);
+        for flag in self.authority.member_flags(&self.member) {
+            self.add_flags(&[&flag]);
         }
     }
 

@@ -1,5 +1,6 @@
 //! Members and clusters that a test starts, kills, pauses and stops.
 
+mod authority;
 mod cluster;
 mod cpu_quota;
 mod in_process;
@@ -7,6 +8,7 @@ mod member;
 mod ports;
 mod target;
 
+pub use authority::{Authority, Pair};
 pub use cluster::{Cluster, Setup};
 pub use cpu_quota::CpuQuota;
 pub use member::{Member, Placement};

@@ -11,20 +11,23 @@ use rcgen::{
 use tempfile::TempDir;
 
 /// A certificate authority.
-pub(super) struct Authority {
+pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     dir: TempDir,
 }
 
 /// The paths of a certificate and its key.
-#[derive(Clone)]
-pub(super) struct Pair {
-    pub(super) certificate: String,
-    pub(super) key: String,
+#[derive(Clone, Debug)]
+pub struct Pair {
+    /// The path of the certificate.
+    pub certificate: String,
+    /// The path of the key.
+    pub key: String,
 }
 
 impl Authority {
-    pub(super) fn new(name: &str) -> Result<Self> {
+    /// Creates an authority with this common name.
+    pub fn new(name: &str) -> Result<Self> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -37,24 +40,24 @@ impl Authority {
     }
 
     /// The path of a file in the directory. `ca.pem` is the certificate of the authority.
-    pub(super) fn path(&self, name: &str) -> String {
+    pub fn path(&self, name: &str) -> String {
         self.dir.path().join(name).display().to_string()
     }
 
     /// Replaces a file atomically, and returns its path.
-    pub(super) fn write(&self, name: &str, content: &str) -> Result<String> {
+    pub fn write(&self, name: &str, content: &str) -> Result<String> {
         fs::write(self.path("new"), content)?;
         fs::rename(self.path("new"), self.path(name))?;
         Ok(self.path(name))
     }
 
     /// A certificate for servers and clients, with this common name and these alternative names.
-    pub(super) fn issue(&self, name: &str, hosts: &[&str]) -> Result<Pair> {
+    pub fn issue(&self, name: &str, hosts: &[&str]) -> Result<Pair> {
         self.issue_for(name, hosts, &[])
     }
 
     /// A certificate for only these purposes.
-    pub(super) fn issue_for(
+    pub fn issue_for(
         &self,
         name: &str,
         hosts: &[&str],
@@ -73,8 +76,22 @@ impl Authority {
         })
     }
 
+    /// The flags with which a member presents `pair`, and requires a certificate of this authority
+    /// from clients and peers.
+    pub fn member_flags(&self, pair: &Pair) -> Vec<String> {
+        let flags = ["", "peer-"].map(|side| {
+            [
+                format!("--{side}cert-file={}", pair.certificate),
+                format!("--{side}key-file={}", pair.key),
+                format!("--{side}trusted-ca-file={}", self.path("ca.pem")),
+                format!("--{side}client-cert-auth"),
+            ]
+        });
+        flags.concat()
+    }
+
     /// Writes the list that revokes the certificates with these names, and returns its path.
-    pub(super) fn revoke(&self, names: &[&str]) -> Result<String> {
+    pub fn revoke(&self, names: &[&str]) -> Result<String> {
         let revoked = names.iter().map(|name| RevokedCertParams {
             serial_number: serial_number(name),
             revocation_time: date_time_ymd(2020, 1, 1),
