@@ -3,7 +3,7 @@
 //!
 //! - [`suite`]: the harness: [`Suite`], [`Case`], and [`Pool`]s of clusters that cases share;
 //! - [`members`]: [`Cluster`] and [`Member`] on free loopback ports, of a [`Target`]: etcd or
-//!   Catena, with the same flags;
+//!   Catena, with the same flags, and with TLS if their setup has a [`Security`];
 //! - [`client`]: [`Client`] for etcd's gRPC services without retries or failover, [`WatchStream`],
 //!   [`Load`], plain HTTP;
 //! - [`programs`]: etcd's own programs and others, installed once into `target/peers`, and [`Tool`]
@@ -25,7 +25,7 @@ pub use client::{
     prefix_end, verify_acknowledged,
 };
 pub use members::{
-    Authority, Cluster, CpuQuota, Member, Pair, Placement, Setup, Target, free_port,
+    Authority, Cluster, CpuQuota, Member, Pair, Placement, Security, Setup, Target, free_port,
     free_port_range,
 };
 pub use programs::{RunningTool, Tool, ToolOutput, cargo};

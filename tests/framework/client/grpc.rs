@@ -16,10 +16,10 @@ use catena_api::etcd::{
     health::health_client::HealthClient,
     lockpb::lock_client::LockClient,
 };
-use tonic::{
-    Status,
-    transport::{Channel, Endpoint},
-};
+use catena_tls::TlsContext;
+use tonic::{Status, transport::Channel};
+
+use super::connection::{Connection, Token, channel};
 
 /// Longer than a member's own time limit for a request (7 s), so the test sees the member's error
 /// and not a timeout of the client.
@@ -31,64 +31,92 @@ const MESSAGE_BYTES_MAX: usize = 1 << 30;
 #[derive(Clone, Debug)]
 pub struct Client {
     channel: Channel,
+    token: Token,
 }
 
 impl Client {
     /// Returns a client of the member at this client URL. It connects on first use, and again after
     /// a failure.
     pub fn new(endpoint: &str) -> Result<Self> {
-        let endpoint =
-            Endpoint::from_shared(endpoint.to_owned())?.connect_timeout(Duration::from_secs(2));
+        Self::open(endpoint, None)
+    }
+
+    /// Like [`Client::new`], with TLS.
+    pub(crate) fn with_tls(endpoint: &str, tls: TlsContext) -> Result<Self> {
+        Self::open(endpoint, Some(tls))
+    }
+
+    fn open(endpoint: &str, tls: Option<TlsContext>) -> Result<Self> {
         Ok(Self {
-            channel: endpoint.connect_lazy(),
+            channel: channel(endpoint, tls)?,
+            token: Token::default(),
         })
     }
 
+    /// Returns a client on the same connection that sends this token with each call.
+    pub fn with_token(&self, token: &str) -> Result<Self> {
+        Ok(Self {
+            channel: self.channel.clone(),
+            token: Token(Some(token.parse()?)),
+        })
+    }
+
+    /// Logs in, and returns the token.
+    pub async fn login(&self, name: &str, password: &str) -> Result<String, Status> {
+        let (name, password) = (name.to_owned(), password.to_owned());
+        let request = with_timeout(pb::AuthenticateRequest { name, password });
+        Ok(self.auth().authenticate(request).await?.into_inner().token)
+    }
+
+    fn connection(&self) -> Connection {
+        Connection::new(self.channel.clone(), self.token.clone())
+    }
+
     /// The stub of the service KV.
-    pub fn kv(&self) -> KvClient<Channel> {
-        KvClient::new(self.channel.clone())
+    pub fn kv(&self) -> KvClient<Connection> {
+        KvClient::new(self.connection())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// The stub of the service Watch.
-    pub fn watch(&self) -> WatchClient<Channel> {
-        WatchClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    pub fn watch(&self) -> WatchClient<Connection> {
+        WatchClient::new(self.connection()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// The stub of the service Lease.
-    pub fn lease(&self) -> LeaseClient<Channel> {
-        LeaseClient::new(self.channel.clone())
+    pub fn lease(&self) -> LeaseClient<Connection> {
+        LeaseClient::new(self.connection())
     }
 
     /// The stub of the service Cluster.
-    pub fn cluster(&self) -> ClusterClient<Channel> {
-        ClusterClient::new(self.channel.clone())
+    pub fn cluster(&self) -> ClusterClient<Connection> {
+        ClusterClient::new(self.connection())
     }
 
     /// The stub of the service Maintenance.
-    pub fn maintenance(&self) -> MaintenanceClient<Channel> {
-        MaintenanceClient::new(self.channel.clone())
+    pub fn maintenance(&self) -> MaintenanceClient<Connection> {
+        MaintenanceClient::new(self.connection())
     }
 
     /// The stub of the service Auth.
-    pub fn auth(&self) -> AuthClient<Channel> {
-        AuthClient::new(self.channel.clone())
+    pub fn auth(&self) -> AuthClient<Connection> {
+        AuthClient::new(self.connection())
     }
 
     /// The stub of the service Lock.
-    pub fn lock(&self) -> LockClient<Channel> {
-        LockClient::new(self.channel.clone())
+    pub fn lock(&self) -> LockClient<Connection> {
+        LockClient::new(self.connection())
     }
 
     /// The stub of the service Election.
-    pub fn election(&self) -> ElectionClient<Channel> {
-        ElectionClient::new(self.channel.clone())
+    pub fn election(&self) -> ElectionClient<Connection> {
+        ElectionClient::new(self.connection())
     }
 
     /// The stub of gRPC's health service.
-    pub fn health(&self) -> HealthClient<Channel> {
-        HealthClient::new(self.channel.clone())
+    pub fn health(&self) -> HealthClient<Connection> {
+        HealthClient::new(self.connection())
     }
 
     /// Sends a range request.

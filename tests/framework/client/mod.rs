@@ -1,12 +1,14 @@
 //! Clients of a member: gRPC without retries, watch streams, plain HTTP, and writers that run while
 //! members fail.
 
+mod connection;
 mod grpc;
 mod http;
 mod load;
 pub mod message;
 mod watch_stream;
 
+pub use connection::{Connection, Token};
 pub use grpc::{Client, prefix_end};
 pub use http::{HttpResponse, http_get, http_request};
 pub use load::{Load, verify_acknowledged};

@@ -1,13 +1,13 @@
 //! Clusters of members.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use catena_api::etcd::etcdserverpb as pb;
 use tempfile::TempDir;
 use tonic::Code;
 
-use super::{Member, Placement, Target};
+use super::{Member, Placement, Security, Target};
 use crate::{Client, message, wait_until};
 
 /// Time limit of an election on loopback, on a busy machine.
@@ -24,6 +24,8 @@ pub struct Setup {
     pub flags: Vec<String>,
     /// Placement of the first members. The others run on loopback.
     pub placements: Vec<Placement>,
+    /// The certificates, if the members use TLS.
+    pub security: Option<Arc<Security>>,
 }
 
 impl Setup {
@@ -34,6 +36,7 @@ impl Setup {
             members,
             flags: Vec::new(),
             placements: Vec::new(),
+            security: None,
         }
     }
 
@@ -67,7 +70,7 @@ impl Cluster {
     pub fn prepare(setup: Setup) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("catena-test-").tempdir()?;
         let members = (1..=setup.members)
-            .map(|n| Member::new(setup.target, &format!("infra{n}"), dir.path()))
+            .map(|n| Member::new(&setup, &format!("infra{n}"), dir.path()))
             .collect();
         let mut cluster = Self {
             members,
@@ -122,7 +125,7 @@ impl Cluster {
     /// Prepares one more member that joins this cluster, without starting it. The caller adds it to
     /// the cluster first.
     pub fn prepare_joining(&mut self, name: &str) -> Result<&mut Member> {
-        let member = Member::new(self.setup.target, name, self.dir.path());
+        let member = Member::new(&self.setup, name, self.dir.path());
         self.members.push(member);
         let (map, mut flags) = (self.initial_cluster(), self.setup.flags.clone());
         flags.extend(

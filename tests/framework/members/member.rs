@@ -14,7 +14,7 @@ use catena_client::Kv;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{net::TcpStream, time::timeout};
 
-use super::{Target, in_process::InProcess, ports};
+use super::{Security, Setup, Target, in_process::InProcess, ports};
 use crate::{Client, http_get, wait_until};
 
 /// Time limit of a start: a debug build of three members needs a few seconds on two busy cores.
@@ -54,6 +54,7 @@ pub struct Member {
     peer_port: u16,
     dir: PathBuf,
     placement: Placement,
+    security: Option<Arc<Security>>,
     flags: Vec<String>,
     process: Option<Child>,
     in_process: Option<InProcess>,
@@ -61,14 +62,15 @@ pub struct Member {
 
 impl Member {
     /// A member that does not run yet, with its data and its log under `dir`.
-    pub(crate) fn new(target: Target, name: &str, dir: &Path) -> Self {
+    pub(crate) fn new(setup: &Setup, name: &str, dir: &Path) -> Self {
         Self {
             name: name.to_owned(),
-            target,
+            target: setup.target,
             client_port: ports::free_port(),
             peer_port: ports::free_port(),
             dir: dir.join(name),
             placement: Placement::default(),
+            security: setup.security.clone(),
             flags: Vec::new(),
             process: None,
             in_process: None,
@@ -104,6 +106,10 @@ impl Member {
         self.placement.host.as_deref().unwrap_or("127.0.0.1")
     }
 
+    fn scheme(&self) -> &str {
+        self.security.as_ref().map_or("http", |_| "https")
+    }
+
     /// Adds a flag for the next starts. If a flag is given twice, the last one counts.
     pub fn add_flag(&mut self, flag: &str) {
         self.flags.push(flag.to_owned());
@@ -116,12 +122,12 @@ impl Member {
 
     /// The client URL.
     pub fn endpoint(&self) -> String {
-        format!("http://{}", self.address())
+        format!("{}://{}", self.scheme(), self.address())
     }
 
     /// The peer URL.
     pub fn peer_url(&self) -> String {
-        format!("http://{}:{}", self.host(), self.peer_port)
+        format!("{}://{}:{}", self.scheme(), self.host(), self.peer_port)
     }
 
     /// The data directory.
@@ -143,7 +149,10 @@ impl Member {
 
     /// A client of this member only.
     pub fn client(&self) -> Result<Client> {
-        Client::new(&self.endpoint())
+        match &self.security {
+            Some(security) => security.default_client(&self.endpoint()),
+            None => Client::new(&self.endpoint()),
+        }
     }
 
     /// The in-process client of a running member of [`Target::InProcess`].
@@ -176,6 +185,7 @@ impl Member {
             .args(["--initial-advertise-peer-urls", &self.peer_url()])
             .arg("--data-dir")
             .arg(self.data_dir())
+            .args(self.security.iter().flat_map(|tls| tls.member_flags()))
             .args(&self.flags)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -200,7 +210,7 @@ impl Member {
 
     /// Waits until the member answers a linearizable read.
     pub async fn ready(&mut self) -> Result<()> {
-        let (address, name) = (self.address(), self.name.clone());
+        let name = self.name.clone();
         wait_until(&format!("{name} is ready"), READY_TIMEOUT, async || {
             if let Some(end) = self.exited() {
                 return Some(Err(anyhow::anyhow!(
@@ -208,10 +218,17 @@ impl Member {
                     self.log_end()
                 )));
             }
-            let health = timeout(HEALTH_TIMEOUT, http_get(&address, "/health")).await;
-            matches!(health, Ok(Ok(answer)) if answer.status == 200).then_some(Ok(()))
+            let health = timeout(HEALTH_TIMEOUT, self.is_healthy()).await;
+            matches!(health, Ok(Ok(true))).then_some(Ok(()))
         })
         .await?
+    }
+
+    async fn is_healthy(&self) -> Result<bool> {
+        Ok(match self.security {
+            Some(_) => self.client()?.revision().await.is_ok(),
+            None => http_get(&self.address(), "/health").await?.status == 200,
+        })
     }
 
     /// Waits until the client port accepts connections, with or without a leader.

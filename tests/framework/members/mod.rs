@@ -6,6 +6,7 @@ mod cpu_quota;
 mod in_process;
 mod member;
 mod ports;
+mod security;
 mod target;
 
 pub use authority::{Authority, Pair};
@@ -13,4 +14,5 @@ pub use cluster::{Cluster, Setup};
 pub use cpu_quota::CpuQuota;
 pub use member::{Member, Placement};
 pub use ports::{free_port, free_port_range};
+pub use security::Security;
 pub use target::Target;
