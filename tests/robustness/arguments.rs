@@ -16,6 +16,8 @@ pub(crate) struct Arguments {
     pub(crate) fault: Option<String>,
     /// The number of members; random if absent.
     pub(crate) members: Option<usize>,
+    /// Whether the runs use TLS and authentication.
+    pub(crate) secure: bool,
     /// The seed of the first run; the following runs have the next seeds.
     pub(crate) seed: u64,
     /// Where to store the histories and logs of runs that did not pass.
@@ -25,16 +27,17 @@ pub(crate) struct Arguments {
 }
 
 /// Printed after an invalid argument.
-const USAGE: &str = "--runs N [--target catena|etcd-3.7.1|etcd-3.5.1] [--fault NAME] [--members 1|3] [--seed S] [--keep DIR] [--report FILE]";
+const USAGE: &str = "--runs N [--target catena|etcd-3.7.1|etcd-3.5.1] [--fault NAME] [--members 1|3] [--secure] [--seed S] [--keep DIR] [--report FILE]";
 
 impl Arguments {
     /// Parses the arguments. Returns `None` if they are those of the test harness.
     pub(crate) fn parse(words: &[String]) -> Result<Option<Self>> {
-        const FLAGS: [&str; 7] = [
+        const FLAGS: [&str; 8] = [
             "--runs",
             "--target",
             "--fault",
             "--members",
+            "--secure",
             "--seed",
             "--keep",
             "--report",
@@ -47,12 +50,17 @@ impl Arguments {
             target: Target::Catena,
             fault: None,
             members: None,
+            secure: false,
             seed: 1,
             keep: None,
             report: None,
         };
         let mut words = words.iter();
         while let Some(word) = words.next() {
+            if word == "--secure" {
+                arguments.secure = true;
+                continue;
+            }
             let value = words
                 .next()
                 .with_context(|| format!("{word} requires a value; {USAGE}"))?;

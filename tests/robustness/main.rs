@@ -6,8 +6,9 @@
 //! must still have it after a restart.
 //!
 //! ```text
-//! cargo test -p catena-tests --test robustness                     the 24 runs of CI
+//! cargo test -p catena-tests --test robustness                     the 25 runs of CI
 //! cargo test -p catena-tests --test robustness -- --runs 300       random runs
+//! … -- --runs 300 --secure                                     with TLS on all ports, and passwords
 //! … -- --runs 10 --target etcd-3.5.1 --fault powercut-slow-fsync --members 1
 //! … -- --runs 1 --fault kill-leader --seed 7 --keep DIR       stores the logs of failed runs
 //! … -- --fault upgrade                                         builds the previous release first
@@ -17,7 +18,7 @@
 //!   results;
 //! - [`fault`]: the faults; [`fault_record`]: their evidence;
 //! - [`testbed`]: a cluster under load; [`process`]: its processes; [`load`]: its clients and
-//!   watchers;
+//!   watchers; [`users`]: its users, if the run is secure;
 //! - [`machine`]: disks that lose power, virtual networks, modified system calls.
 //!
 //! The suite needs root and some programs, else it is skipped. Everything that a run creates on the
@@ -39,6 +40,7 @@ mod process;
 mod run;
 mod summary;
 mod testbed;
+mod users;
 
 use std::{fs, path::PathBuf, process::ExitCode, sync::Arc};
 

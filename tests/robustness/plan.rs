@@ -41,6 +41,9 @@ const CI: [(usize, &[&str]); 24] = [
     ),
 ];
 
+/// The plans of CI with TLS and authentication.
+const CI_SECURE: [(usize, &[&str]); 1] = [(3, &["kill-leader", "partition-leader"])];
+
 /// Maximum number of faults in a random plan.
 const FAULTS_MAX: usize = 3;
 
@@ -53,9 +56,10 @@ pub(crate) fn ci() -> Vec<Plan> {
             .iter()
             .map(|name| fault::named(name).expect("the table names faults that exist"))
             .collect(),
+        secure: number >= CI.len(),
         seed: number as u64 + 1,
     };
-    CI.iter().enumerate().map(plan).collect()
+    CI.iter().chain(&CI_SECURE).enumerate().map(plan).collect()
 }
 
 /// Returns the plan of a selected run.
@@ -76,6 +80,10 @@ pub(crate) fn selected(arguments: &Arguments, number: usize) -> anyhow::Result<P
                 "{name} is not possible with {members} members of {}",
                 arguments.target
             );
+            anyhow::ensure!(
+                !arguments.secure || fault.first_program.is_none(),
+                "{name} is not possible with --secure: the previous release has no TLS"
+            );
             (members, vec![fault])
         }
         None => {
@@ -87,6 +95,7 @@ pub(crate) fn selected(arguments: &Arguments, number: usize) -> anyhow::Result<P
         target: arguments.target,
         members,
         faults,
+        secure: arguments.secure,
         seed,
     })
 }

@@ -27,6 +27,7 @@ use crate::{
     fault::Fault,
     fault_record::{ProvenFault, UnprovenFault},
     testbed::{Isolation, Testbed},
+    users,
 };
 
 /// A run lasts at least this long and has at least this many operations.
@@ -48,6 +49,8 @@ pub(crate) struct Plan {
     pub(crate) members: usize,
     /// The faults, which are injected one after another.
     pub(crate) faults: Vec<Fault>,
+    /// Whether members use TLS on all ports, and clients use TLS and a password.
+    pub(crate) secure: bool,
     /// The seed of all random choices.
     pub(crate) seed: u64,
 }
@@ -89,11 +92,13 @@ impl Plan {
     /// The name of the test, as `catena_x3::kill-leader+defragment`.
     pub(crate) fn name(&self) -> String {
         let faults: Vec<_> = self.faults.iter().map(|fault| fault.name).collect();
-        format!("{}_x{}::{}", self.target, self.members, faults.join("+"))
+        let secure = if self.secure { "_secure" } else { "" };
+        let (target, members) = (self.target, self.members);
+        format!("{target}_x{members}{secure}::{}", faults.join("+"))
     }
 
     /// The isolation that all faults of the plan need.
-    fn isolation(&self) -> Isolation {
+    pub(crate) fn isolation(&self) -> Isolation {
         let isolations = self.faults.iter().map(|fault| fault.isolation);
         isolations.max().unwrap_or(Isolation::None)
     }
@@ -152,14 +157,7 @@ async fn interruption() -> Error {
 async fn execute(plan: &Plan, keep: Option<&Path>) -> Result<Report> {
     let program = plan.faults.iter().find_map(|fault| fault.first_program);
     let program = program.map(|build| build()).transpose()?;
-    let mut testbed = Testbed::start(
-        plan.target,
-        program,
-        plan.members,
-        plan.isolation(),
-        plan.seed,
-    )
-    .await?;
+    let mut testbed = Testbed::start(plan, program).await?;
     let ended = timeout(RUN_TIMEOUT, inject_faults(plan, &mut testbed)).await;
     let ended = ended
         .context("the run exceeded its time limit")
@@ -200,7 +198,11 @@ async fn inject_faults(plan: &Plan, testbed: &mut Testbed) -> Result<()> {
     for state in &before {
         testbed.recorder.final_state(state.clone());
     }
-    check_restart(testbed, &before).await
+    check_restart(testbed, &before).await?;
+    match &testbed.cluster.setup.security {
+        Some(security) => users::check_access(&testbed.cluster, security).await,
+        None => Ok(()),
+    }
 }
 
 /// Starts all members and waits until they have the same revision, which is returned.

@@ -42,7 +42,8 @@ impl fmt::Display for Summary {
         let mut rows: BTreeMap<(String, usize), Row> = BTreeMap::new();
         let mut total = Row::default();
         for (plan, report) in &self.runs {
-            let names: Vec<_> = plan.faults.iter().map(|fault| fault.name).collect();
+            let mut names: Vec<_> = plan.faults.iter().map(|fault| fault.name).collect();
+            names.extend(plan.secure.then_some("with TLS and passwords"));
             let row = rows.entry((names.join(", "), plan.members)).or_default();
             row.add(report);
             total.add(report);

@@ -7,7 +7,7 @@ use checker::{
     history::{MemberInfo, Meta, ProcessEvent, Recorder},
     workload::{Settings, Workload},
 };
-use framework::{Cluster, Placement, Setup, Target, programs::Release, wait_until};
+use framework::{Cluster, Placement, Security, Setup, Target, programs::Release, wait_until};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -16,6 +16,8 @@ use crate::{
     fault_record::ProvenFault,
     load::{AnyWorkload, Endpoint, Endpoints, Load},
     machine::{self, Disk, Network},
+    run::Plan,
+    users,
 };
 
 /// Time limit until operations succeed after a fault that leaves a majority, on a busy machine.
@@ -84,13 +86,9 @@ pub(crate) struct Testbed {
 
 impl Testbed {
     /// Starts the cluster and its load. `program` replaces that of the target.
-    pub(crate) async fn start(
-        target: Target,
-        program: Option<PathBuf>,
-        members: usize,
-        isolation: Isolation,
-        seed: u64,
-    ) -> Result<Self> {
+    pub(crate) async fn start(plan: &Plan, program: Option<PathBuf>) -> Result<Self> {
+        let (target, members, isolation, seed) =
+            (plan.target, plan.members, plan.isolation(), plan.seed);
         let work = machine::work_dir()?;
         let mut disks = Vec::new();
         if isolation == Isolation::Disks {
@@ -118,10 +116,15 @@ impl Testbed {
                 .map_or(Vec::new(), |net| net.launcher(&Network::host_of(index))),
             program: program.clone(),
         });
-        let setup = Setup::new(target, members)
+        let mut setup = Setup::new(target, members)
             .flags(&FLAGS)
             .flags(catchup(target))
             .placements(placements.collect());
+        if plan.secure {
+            let hosts = setup.placements.iter().filter_map(|at| at.host.as_deref());
+            setup.security = Some(Security::new(&hosts.collect::<Vec<_>>())?.into());
+            setup = setup.flags(users::FLAGS);
+        }
         let cluster = Cluster::prepare(setup)?;
         let mut random = StdRng::seed_from_u64(seed);
         let endpoints = Endpoints::new();
@@ -148,9 +151,16 @@ impl Testbed {
 
     async fn bootstrap(&mut self, seed: u64, isolation: Isolation) -> Result<()> {
         self.start_stopped().await?;
+        let security = self.cluster.setup.security.clone();
+        if let Some(security) = &security {
+            users::enable_authentication(&self.cluster, security).await?;
+        }
         let mut members = Vec::new();
         for member in &self.cluster.members {
-            let status = member.client()?.status().await?;
+            let status = wait_until("the member answers", OPERATIONS_TIMEOUT, async || {
+                member.client().ok()?.status().await.ok()
+            })
+            .await?;
             members.push(MemberInfo {
                 name: member.name.clone(),
                 id: status.header.unwrap_or_default().member_id,
@@ -182,7 +192,7 @@ impl Testbed {
             self.record_process(index, ProcessEvent::Start, None);
             self.record_process(index, ProcessEvent::Ready, None);
         }
-        self.load.start(&mut self.random);
+        self.load.start(&mut self.random, security.is_some());
         Ok(())
     }
 

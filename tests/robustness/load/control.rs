@@ -31,7 +31,7 @@ const WATCHED_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Load {
     /// What they share.
     pub(crate) context: LoadContext,
-    clients: Vec<JoinHandle<()>>,
+    clients: Vec<JoinHandle<Result<()>>>,
     watchers: Vec<(String, Progress, JoinHandle<()>)>,
 }
 
@@ -69,10 +69,11 @@ impl Load {
         self.watch(format!("witness of {}", endpoint.name), options);
     }
 
-    /// Starts the clients, and the watchers that are not witnesses.
-    pub(crate) fn start(&mut self, random: &mut StdRng) {
+    /// Starts the clients, and the watchers that are not witnesses. If the run is `secure`, the clients
+    /// log in.
+    pub(crate) fn start(&mut self, random: &mut StdRng, secure: bool) {
         for _ in 0..CLIENTS {
-            let client = client::client(self.context.clone(), random.random());
+            let client = client::client(self.context.clone(), random.random(), secure);
             self.clients.push(tokio::spawn(client));
         }
         for number in 0..WATCHERS {
@@ -90,12 +91,12 @@ impl Load {
         self.context.done.load(Ordering::Relaxed)
     }
 
-    /// Stops the clients.
+    /// Stops the clients. Fails if one of them was denied access.
     pub(crate) async fn stop_clients(&mut self) -> Result<()> {
         self.context.stopped.store(true, Ordering::Release);
         for client in self.clients.drain(..) {
             let ended = timeout(ENDED_TIMEOUT, client).await;
-            ended.context("a client did not stop")??;
+            ended.context("a client did not stop")???;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 /// Time limit of an operation. After that its outcome is unknown.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends the operation and returns its outcome.
 pub(crate) async fn execute(client: &Client, args: &Args) -> Outcome {
