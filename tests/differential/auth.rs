@@ -1,9 +1,10 @@
-//! Random changes of users and roles, logins, and requests with the resulting tokens, on Catena and
-//! on etcd. Only the outcomes are compared: the other comparison covers the contents of responses.
+//! Random changes of users and roles, logins, and requests with the resulting tokens or with client
+//! certificates, on Catena and on etcd. Only the outcomes are compared: the other comparison covers
+//! the contents of responses.
 
 use anyhow::{Result, ensure};
 use catena_api::etcd::{authpb::Permission, etcdserverpb as pb};
-use framework::{Client, Cluster, Setup, Target, message, message::Op};
+use framework::{Client, Cluster, Security, Setup, Target, message, message::Op};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tonic::{Request, Status};
 
@@ -25,20 +26,31 @@ const GRANTS: [(&str, &str); 6] = [
     ("d", "b"),
 ];
 
+/// How the users identify themselves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Credentials {
+    /// With the tokens of their logins, without TLS.
+    Tokens,
+    /// With certificates that have their names. A token takes precedence, so one request in
+    /// [`TOKEN_ONCE_IN`] also has the token of any user.
+    Certificates,
+}
+
+const TOKEN_ONCE_IN: u32 = 5;
+
 /// Runs the same operations on both stores. Fails at the first difference.
 pub(crate) async fn compare(
     reference: Target,
     subject: Target,
+    credentials: Credentials,
     seed: u64,
     ops: usize,
 ) -> Result<()> {
     println!(
-        "comparing the authentication of {subject} with {reference}: {ops} operations, seed {seed}"
+        "comparing the authentication of {subject} with {reference}, using {credentials:?}: {ops} operations, seed {seed}"
     );
-    let start = |target| Cluster::start(Setup::new(target, 1).flags(&["--bcrypt-cost=4"]));
-    let clusters = [start(reference).await?, start(subject).await?];
-    let mut expected = Session::new(clusters[0].client(0)?, seed);
-    let mut actual = Session::new(clusters[1].client(0)?, seed);
+    let mut expected = Session::start(reference, credentials, seed).await?;
+    let mut actual = Session::start(subject, credentials, seed).await?;
     expected.enable().await?;
     actual.enable().await?;
     let mut history = Vec::new();
@@ -59,14 +71,18 @@ pub(crate) async fn compare(
     Ok(())
 }
 
-/// The clients of one store.
+/// One store and its clients.
 struct Session {
-    client: Client,
+    cluster: Cluster,
+    /// The connection of each user.
+    clients: Vec<Client>,
     random: StdRng,
     /// The newest token of each user.
     tokens: [Option<String>; USERS.len()],
     /// The sender of the current operation, as an index of `tokens`.
     sender: usize,
+    /// The user whose token the current operation has, if it has one.
+    token_owner: Option<usize>,
 }
 
 /// Calls an RPC as the current sender. Returns the request and the outcome as text. `$shown`
@@ -77,9 +93,12 @@ macro_rules! call {
     };
     ($session:ident, $service:ident.$method:ident($message:expr), |$response:ident| $shown:expr) => {{
         let message = $message;
-        let text = format!("{}: {message:?}", USERS[$session.sender]);
-        let result = $session
-            .client
+        let (sender, token) = (
+            USERS[$session.sender],
+            $session.token_owner.map(|user| USERS[user]),
+        );
+        let text = format!("{sender} with the token of {token:?}: {message:?}");
+        let result = $session.clients[$session.sender]
             .$service()
             .$method($session.request(message))
             .await;
@@ -96,19 +115,29 @@ fn describe(status: Status) -> String {
 }
 
 impl Session {
-    fn new(client: Client, seed: u64) -> Self {
-        let random = StdRng::seed_from_u64(seed);
-        Self {
-            client,
-            random,
+    async fn start(target: Target, credentials: Credentials, seed: u64) -> Result<Self> {
+        let mut setup = Setup::new(target, 1).flags(&["--bcrypt-cost=4"]);
+        if credentials == Credentials::Certificates {
+            setup.security = Some(Security::new(&[])?.into());
+        }
+        let cluster = Cluster::start(setup).await?;
+        let client = |user| match &cluster.setup.security {
+            Some(security) => security.client_named(user, &cluster.endpoints()),
+            None => cluster.client(0),
+        };
+        Ok(Self {
+            clients: USERS.into_iter().map(client).collect::<Result<_>>()?,
+            cluster,
+            random: StdRng::seed_from_u64(seed),
             tokens: Default::default(),
             sender: 0,
-        }
+            token_owner: None,
+        })
     }
 
     /// Adds all users and roles and enables authentication, which random operations do only late.
     async fn enable(&self) -> Result<()> {
-        let mut auth = self.client.auth();
+        let mut auth = self.clients[0].auth();
         for (user, role) in USERS.into_iter().zip(ROLES) {
             let (user, role, password) =
                 (user.to_owned(), role.to_owned(), PASSWORDS[0].to_owned());
@@ -142,7 +171,7 @@ impl Session {
 
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        let token = self.tokens[self.sender].as_ref();
+        let token = self.token_owner.and_then(|user| self.tokens[user].as_ref());
         if let Some(token) = token.and_then(|token| token.parse().ok()) {
             request.metadata_mut().insert("token", token);
         }
@@ -150,16 +179,28 @@ impl Session {
     }
 
     async fn step(&mut self) -> String {
-        self.sender = self.random.random_range(0..USERS.len());
-        match self.random.random_range(0..10) {
+        let (kind, user) = (self.random.random_range(0..10), self.pick_user());
+        self.sender = match kind {
+            // Most changes are made by root, so that they succeed.
+            2..5 => self.pick(&[0, 0, 0, user]),
+            _ => user,
+        };
+        self.token_owner = match self.cluster.setup.security {
+            Some(_) => self
+                .random
+                .random_ratio(1, TOKEN_ONCE_IN)
+                .then(|| self.pick_user()),
+            None => Some(self.sender),
+        };
+        match kind {
             0..2 => self.login().await,
-            2..5 => {
-                // Most changes are made by root, so that they succeed.
-                self.sender = self.pick(&[0, 0, 0, self.sender]);
-                self.manage().await
-            }
+            2..5 => self.manage().await,
             _ => self.use_keys().await,
         }
+    }
+
+    fn pick_user(&mut self) -> usize {
+        self.random.random_range(0..USERS.len())
     }
 
     async fn login(&mut self) -> String {

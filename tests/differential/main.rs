@@ -5,6 +5,7 @@
 //! … -- --ops 200000 --seed 7                        more operations, with a given seed
 //! … -- --ops 900 --seed 7 --only 3,17               only these operations
 //! … -- --auth --ops 50000 --seed 7                  users, roles and permissions instead of keys
+//! … -- --certificates --ops 50000                   the same over TLS, with certificates as users
 //! … -- --subject etcd                               compares etcd with itself, to validate the comparison
 //! … -- --subject etcd-3.5                           must find differences
 //! ```
@@ -24,6 +25,7 @@ mod shrink;
 use std::{env, process::ExitCode};
 
 use anyhow::{Context, Result, bail};
+use auth::Credentials;
 use framework::{Suite, Target, programs::Release};
 use run::Difference;
 use tokio::runtime;
@@ -36,7 +38,8 @@ struct Settings {
     seed: u64,
     only: Option<Vec<usize>>,
     subject: Target,
-    auth: bool,
+    /// Selects the comparison of authentication.
+    auth: Option<Credentials>,
 }
 
 fn main() -> Result<ExitCode> {
@@ -48,13 +51,18 @@ fn main() -> Result<ExitCode> {
     suite.add("differential".to_owned(), || {
         run_comparison(&Settings::default())
     });
-    suite.add("authentication".to_owned(), || {
-        run_comparison(&Settings {
-            ops: AUTH_OPS,
-            auth: true,
-            ..Settings::default()
-        })
-    });
+    for (name, credentials) in [
+        ("authentication", Credentials::Tokens),
+        ("client_certificates", Credentials::Certificates),
+    ] {
+        suite.add(name.to_owned(), move || {
+            run_comparison(&Settings {
+                ops: AUTH_OPS,
+                auth: Some(credentials),
+                ..Settings::default()
+            })
+        });
+    }
     Ok(suite.run())
 }
 
@@ -72,8 +80,8 @@ async fn compare(settings: &Settings) -> Result<()> {
         ops, seed, subject, ..
     } = *settings;
     let reference = Target::Etcd(Release::V37);
-    if settings.auth {
-        return auth::compare(reference, subject, seed, ops).await;
+    if let Some(credentials) = settings.auth {
+        return auth::compare(reference, subject, credentials, seed, ops).await;
     }
     println!("comparing {subject} with {reference}: {ops} operations, seed {seed}");
     let operations = generate::operations(seed, ops);
@@ -149,7 +157,7 @@ impl Default for Settings {
             seed: rand::random(),
             only: None,
             subject: Target::Catena,
-            auth: false,
+            auth: None,
         }
     }
 }
@@ -157,7 +165,14 @@ impl Default for Settings {
 impl Settings {
     /// Parses the arguments. Returns `None` if they are those of the test harness.
     fn read(args: impl Iterator<Item = String>) -> Result<Option<Self>> {
-        const OPTIONS: [&str; 5] = ["--auth", "--ops", "--seed", "--only", "--subject"];
+        const OPTIONS: [&str; 6] = [
+            "--auth",
+            "--certificates",
+            "--ops",
+            "--seed",
+            "--only",
+            "--subject",
+        ];
         let args: Vec<_> = args.collect();
         if !args.iter().any(|arg| OPTIONS.contains(&arg.as_str())) {
             return Ok(None);
@@ -170,7 +185,8 @@ impl Settings {
                     .with_context(|| format!("{arg} requires a value"))
             };
             match arg.as_str() {
-                "--auth" => settings.auth = true,
+                "--auth" => settings.auth = Some(Credentials::Tokens),
+                "--certificates" => settings.auth = Some(Credentials::Certificates),
                 "--ops" => settings.ops = value()?.parse()?,
                 "--seed" => settings.seed = value()?.parse()?,
                 "--only" => {
