@@ -6,9 +6,12 @@
 //! `--trace` this command prints all events. `--seeds N --from S` runs other seeds than the default
 //! ones.
 //!
+//! The simulated network carries messages and has no sockets, so TLS does not apply here. The suite
+//! `robustness` tests TLS under faults.
+//!
 //! - [`sim`]: virtual time, tasks, randomness and seeds; [`disk`] and [`network`]: their
 //!   simulation;
-//! - [`cluster`]: members on simulated machines; [`clients`]: operations and watches;
+//! - [`cluster`]: members on simulated machines; [`clients`]: operations, watches and users;
 //!   [`invariants`]: checks inside the members;
 //! - [`tests`]: the tests.
 

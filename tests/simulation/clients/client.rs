@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use catena_api::etcd::etcdserverpb as pb;
 use catena_client::{Error, Kv};
+use catena_store::Identity;
 use checker::{
     history::{Args, Operation, Outcome, Put, Response, not_sent, outcome_of},
     workload::{Request, Workload},
@@ -12,6 +13,7 @@ use futures_util::future::{self, Either};
 use parking_lot::Mutex;
 use tonic::Status;
 
+use super::users::propose_put;
 use crate::{
     cluster::{Cluster, Process, name, now_ns},
     sim::{self, Event, SimRng, count_event},
@@ -59,7 +61,8 @@ pub(crate) async fn run_client(
             continue;
         }
         let request = workload.0.lock().next(number);
-        let Some(ended) = execute_and_record(&cluster, &rng, (number, id), request).await else {
+        let Some(ended) = execute_and_record(&cluster, &rng, (number, id), None, request).await
+        else {
             continue;
         };
         workload.0.lock().observe(&ended);
@@ -82,13 +85,24 @@ pub(crate) async fn run_client(
 
 /// Puts a key through a member, without a retry. Returns whether it succeeded.
 pub(crate) async fn put(cluster: &Cluster, rng: &SimRng, id: u64, put: Put) -> bool {
+    put_as(cluster, rng, id, None, put).await
+}
+
+/// Like [`put`], with the identity of a user if there is one.
+pub(super) async fn put_as(
+    cluster: &Cluster,
+    rng: &SimRng,
+    id: u64,
+    user: Option<Identity>,
+    put: Put,
+) -> bool {
     let number = cluster.recorder().new_client();
     let token = String::from_utf8_lossy(put.value.token()).into_owned();
     let request = Request {
         args: Args::Put(put),
         token: Some(token),
     };
-    let ended = execute_and_record(cluster, rng, (number, id), request).await;
+    let ended = execute_and_record(cluster, rng, (number, id), user, request).await;
     ended.is_some_and(|ended| ended.response().is_some())
 }
 
@@ -97,6 +111,7 @@ async fn execute_and_record(
     cluster: &Cluster,
     rng: &SimRng,
     (client, member): (u64, u64),
+    user: Option<Identity>,
     request: Request,
 ) -> Option<Operation> {
     let (recorder, endpoint) = (cluster.recorder(), name(member));
@@ -108,18 +123,31 @@ async fn execute_and_record(
             request.args
         )
     });
-    let outcome = send(cluster, member, request.args, rng).await;
+    let outcome = send(cluster, member, user, request.args, rng).await;
     sim::trace(|| format!("client {client} has {op}: {outcome:?}"));
     recorder.finish(op, outcome, now_ns())
 }
 
-async fn send(cluster: &Cluster, id: u64, args: Args, rng: &SimRng) -> Outcome {
+async fn send(
+    cluster: &Cluster,
+    id: u64,
+    user: Option<Identity>,
+    args: Args,
+    rng: &SimRng,
+) -> Outcome {
     sim::sleep(rng.micros(ONE_WAY_MICROS_MAX)).await;
     let Some(process) = cluster.process(id) else {
         return not_sent("connection refused");
     };
-    let kv = process.core.kv();
-    let call = process.call(async move { execute(kv.as_ref(), args).await });
+    let (kv, node) = (process.core.kv(), process.node.clone());
+    let call = process.call(async move {
+        match (user, args) {
+            (Some(user), Args::Put(put)) => {
+                Ok(propose_put(&node, user, (&put).into()).await?.into())
+            }
+            (_, args) => execute(kv.as_ref(), args).await,
+        }
+    });
     let response = with_timeout(cluster.settings().timeout, call)
         .await
         .flatten();

@@ -6,8 +6,10 @@
 
 mod client;
 mod final_states;
+mod users;
 mod watches;
 
 pub(crate) use client::{SharedWorkload, put, run_client, with_timeout};
 pub(crate) use final_states::record_final_states;
+pub(crate) use users::{RANGES, ROOT, USERS, run_administrator, run_user};
 pub(crate) use watches::{WitnessProgress, run_watcher, run_witness};

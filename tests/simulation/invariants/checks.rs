@@ -6,8 +6,8 @@ use catena_store::Options;
 use parking_lot::Mutex;
 
 use super::{
-    disks::Disks, entries::Entries, observer::MemberObserver, states::States, tasks::ProcessTasks,
-    votes::Votes,
+    access::Access, disks::Disks, entries::Entries, observer::MemberObserver, states::States,
+    tasks::ProcessTasks, votes::Votes,
 };
 use crate::{
     cluster::{Cluster, PauseControl},
@@ -17,6 +17,7 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Inner {
+    pub(super) access: Mutex<Access>,
     pub(super) votes: Mutex<Votes>,
     pub(super) entries: Mutex<Entries>,
     pub(super) disks: Mutex<Disks>,

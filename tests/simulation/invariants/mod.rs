@@ -24,11 +24,16 @@
 //!   members do not vote.
 //! - 21: the queued events of a watch stream and the recent events stay below their limits.
 //! - 22: no task, call, watch or stream outlives its process for long.
+//! - 23: the put of a user takes effect if, and only if, a model of access control permits it at its
+//!   position in the log. So no put is applied after its permission was revoked.
+//! - 24: users, roles, tokens and decisions of a member are those of the model: after each change,
+//!   each start and each snapshot.
 //!
 //! A member checks the rest of invariant 11 itself when it starts, which happens after every crash.
 //! Here, its log must be readable from the disk at any moment. 13, 15 and 16 are checked from the
 //! history of the clients. The other queues of invariant 21 are bounded by their types.
 
+mod access;
 mod checks;
 mod disks;
 mod entries;

@@ -49,8 +49,17 @@ impl MemberObserver {
                 .lock()
                 .record_start(self.id, applied);
         }
+        self.check_restored_access(reader, Event::UsersRestarted);
         // Only the first call matters.
         let _first = self.reader.set(reader.clone());
+    }
+
+    /// Checks the access control of a state that comes from the disk or from a snapshot.
+    fn check_restored_access(&self, reader: &Reader, event: Event) {
+        if reader.is_auth_enabled() {
+            count_event(event);
+        }
+        self.invariants.0.access.lock().check(self.id, reader, 0);
     }
 
     /// Checks that no removed member votes.
@@ -99,7 +108,10 @@ impl Observer for MemberObserver {
             );
         }
         self.invariants.0.entries.lock().applied(self.id, entry);
+        let mut access = self.invariants.0.access.lock();
+        access.execute(entry);
         if let Some(reader) = self.reader.get() {
+            access.check(self.id, reader, position.index);
             self.check_voters(reader, entry);
             self.check_queues(reader);
         }
@@ -127,5 +139,8 @@ impl Observer for MemberObserver {
             .record_engine(self.id, position);
         let entries = self.invariants.0.entries.lock();
         entries.installed(self.id, position, revision);
+        if let Some(reader) = self.reader.get() {
+            self.check_restored_access(reader, Event::UsersInstalled);
+        }
     }
 }

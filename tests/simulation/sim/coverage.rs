@@ -59,10 +59,18 @@ pub(crate) enum Event {
     OneMember,
     ThreeMembers,
     FiveMembers,
+    // Access control.
+    WritePermitted,
+    WriteDenied,
+    RevokedInFlight,
+    TokenIssued,
+    AuthDisabled,
+    UsersRestarted,
+    UsersInstalled,
 }
 
-/// All events. The table has a line for each, and the full set of seeds must include each.
-const ALL: [Event; 47] = [
+/// The events of a cluster under all faults.
+pub(crate) const FAULT_EVENTS: [Event; 47] = [
     Event::Kill,
     Event::PowerCut,
     Event::ReorderedPowerCut,
@@ -112,6 +120,17 @@ const ALL: [Event; 47] = [
     Event::FiveMembers,
 ];
 
+/// The events of a cluster with users.
+pub(crate) const ACCESS_EVENTS: [Event; 7] = [
+    Event::WritePermitted,
+    Event::WriteDenied,
+    Event::RevokedInFlight,
+    Event::TokenIssued,
+    Event::AuthDisabled,
+    Event::UsersRestarted,
+    Event::UsersInstalled,
+];
+
 /// How often each event happened, and in how many runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Coverage(BTreeMap<Event, Count>);
@@ -132,10 +151,10 @@ impl Coverage {
         }
     }
 
-    /// The events that never happened.
-    pub(crate) fn missing(&self) -> Vec<Event> {
+    /// The expected events that never happened.
+    pub(crate) fn missing(&self, expected: &[Event]) -> Vec<Event> {
         let missing = |event: &Event| !self.0.contains_key(event);
-        ALL.into_iter().filter(missing).collect()
+        expected.iter().copied().filter(missing).collect()
     }
 }
 
@@ -143,8 +162,7 @@ impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "| {:<18} | {:>9} | {:>5} |", "event", "times", "runs")?;
         writeln!(f, "|{:-<20}|{:-<10}:|{:-<6}:|", "", "", "")?;
-        for event in ALL {
-            let Count { times, runs } = self.0.get(&event).copied().unwrap_or_default();
+        for (event, Count { times, runs }) in &self.0 {
             let event = format!("{event:?}");
             writeln!(f, "| {event:<18} | {times:>9} | {runs:>5} |")?;
         }

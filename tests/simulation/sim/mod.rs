@@ -19,7 +19,7 @@ pub(crate) mod trace;
 
 pub(crate) use {
     arguments::{Options, read_arguments},
-    coverage::{Event, count_event},
+    coverage::{ACCESS_EVENTS, Event, FAULT_EVENTS, count_event},
     rng::SimRng,
     runtime::{Machine, now, sleep, spawn},
     seeds::{count_step, set_test_name, with_seeds, with_seeds_and_coverage},

@@ -70,10 +70,11 @@ pub(crate) fn with_seeds<F: Future<Output = ()>>(
     SeedRun::new(count).run(&scenario);
 }
 
-/// Like [`with_seeds`], but runs every tenth seed twice, and fails if an event
-/// ([`coverage::Event`]) never happened. Events are not checked if fewer seeds were requested.
+/// Like [`with_seeds`], but runs every tenth seed twice, and fails if one of the `expected` events
+/// never happened. Events are not checked if fewer seeds were requested.
 pub(crate) fn with_seeds_and_coverage<F: Future<Output = ()>>(
     count: u64,
+    expected: &[coverage::Event],
     scenario: impl Fn(SimRng) -> F + Sync,
 ) {
     let mut seed_run = SeedRun::new(count);
@@ -82,7 +83,7 @@ pub(crate) fn with_seeds_and_coverage<F: Future<Output = ()>>(
     seed_run.run(&scenario);
     let coverage = seed_run.coverage.into_inner();
     println!("{coverage}");
-    let missing = coverage.missing();
+    let missing = coverage.missing(expected);
     assert!(
         !complete || missing.is_empty(),
         "never happened: {missing:?}"

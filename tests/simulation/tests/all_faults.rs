@@ -7,6 +7,9 @@
 //! end. Without faults, the cluster must elect a leader, accept a write, bring every member and
 //! every watch to the same state, and expire all leases, each within a time limit.
 //!
+//! In the runs with users, an administrator also changes users, roles and permissions, and turns
+//! authentication on and off, while the users log in and write.
+//!
 //! These defects were injected to verify the test, and each was detected within two seeds: entries
 //! that are acknowledged before they are durable (invariant 6), an entry that one member skips
 //! (invariant 14), a renewal that does not extend the lease (L1), and a proposal with an unknown
@@ -28,15 +31,16 @@ use checker::{
 
 use crate::{
     clients::{
-        self, SharedWorkload, WitnessProgress, record_final_states, run_client, run_watcher,
-        run_witness,
+        self, SharedWorkload, USERS, WitnessProgress, record_final_states, run_administrator,
+        run_client, run_user, run_watcher, run_witness,
     },
     cluster::{Cluster, Faults, Operator, Settings, name, now_ns},
-    sim::{self, Event, SimRng, count_event, with_seeds_and_coverage},
+    sim::{self, ACCESS_EVENTS, Event, FAULT_EVENTS, SimRng, count_event, with_seeds_and_coverage},
 };
 
-/// Number of seeds.
+/// Number of seeds, without and with users.
 const SEEDS: u64 = 100;
+const SEEDS_WITH_USERS: u64 = 8;
 
 /// Minimum duration of a run …
 const LASTS: Duration = Duration::from_secs(20);
@@ -116,6 +120,14 @@ impl Run {
         for _ in 0..WATCHERS {
             let watcher = run_watcher(self.cluster.clone(), rng.fork(), self.done());
             sim::spawn(watcher);
+        }
+    }
+
+    fn spawn_users(&self, rng: &SimRng) {
+        let cluster = &self.cluster;
+        sim::spawn(run_administrator(cluster.clone(), rng.fork(), self.done()));
+        for user in USERS {
+            sim::spawn(run_user(cluster.clone(), user, rng.fork(), self.done()));
         }
     }
 
@@ -249,7 +261,7 @@ fn meta(settings: &Settings) -> Meta {
     }
 }
 
-async fn run(rng: SimRng, settings: Settings) {
+async fn run(rng: SimRng, settings: Settings, has_users: bool) {
     sim::trace(|| format!("{settings:?}"));
     count_event(match settings.members {
         1 => Event::OneMember,
@@ -258,6 +270,9 @@ async fn run(rng: SimRng, settings: Settings) {
     });
     let run = Run::start(&rng, settings).await;
     run.spawn_clients(&rng);
+    if has_users {
+        run.spawn_users(&rng);
+    }
     let over = Arc::default();
     run.spawn_checks(Arc::clone(&over));
     let (done, operator) = (run.done(), run.operator.clone());
@@ -299,8 +314,16 @@ fn validate_history(history: &History) {
 }
 
 pub(super) fn everything_holds_under_all_faults_at_once() {
-    with_seeds_and_coverage(SEEDS, |rng| {
+    with_seeds_and_coverage(SEEDS, &FAULT_EVENTS, |rng| {
         let settings = Settings::draw(&rng);
-        run(rng, settings)
+        run(rng, settings, false)
+    });
+}
+
+/// U1, U2 and U3.
+pub(super) fn access_control_holds_under_all_faults() {
+    with_seeds_and_coverage(SEEDS_WITH_USERS, &ACCESS_EVENTS, |rng| {
+        let settings = Settings::draw(&rng);
+        run(rng, settings, true)
     });
 }

@@ -25,7 +25,8 @@ macro_rules! cases {
 /// All tests.
 pub(crate) const CASES: &[Case] = cases! {
     all_faults:
-        everything_holds_under_all_faults_at_once;
+        everything_holds_under_all_faults_at_once,
+        access_control_holds_under_all_faults;
     stale_reads:
         no_read_is_stale_during_leader_faults;
     leader_change:
