@@ -15,7 +15,11 @@ pub(crate) const CASES: &[Case] = &[case!(data_of_earlier_releases_opens_whole)
 async fn data_of_earlier_releases_opens_whole(f: &mut Fixture<'_>) -> Result<()> {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/fixtures");
     let archives: Vec<_> = fs::read_dir(fixtures)?.collect::<Result<_, _>>()?;
-    ensure!(!archives.is_empty());
+    for release in ["a333e81", "e09f6dc"] {
+        let name = format!("{release}.tar.gz");
+        let exists = archives.iter().any(|archive| archive.file_name() == *name);
+        ensure!(exists, "{name} is missing");
+    }
     for archive in archives {
         let unpacked = tempfile::tempdir()?;
         let args = [
