@@ -50,7 +50,7 @@ Commit {}, {} ({} cores, shared by members and tool), Linux {}, append + fdatasy
 - The tool is that of etcd 3.7.1. It sends {requests} requests, with values of {VALUE_BYTES} bytes; puts write 10,000 keys, and gets read one key.
 - 64 clients share {} instances of etcd's client, and 1000 share {}. Each instance sends its requests to all members in turn.
 - CPU time is the user and system time of the three members. The time to connect and log in is measured by a separate run, and subtracted.
-- With TLS, both client and peer ports use it. The password is that of a user without the role `root`, and the tokens are simple tokens.
+- With TLS, both client and peer ports use it, with client certificates. The password is that of a user without the role `root`, and the tokens are simple tokens.
 ",
         machine.commit,
         machine.cpu,

@@ -104,22 +104,20 @@ impl Testbed {
         program: Option<PathBuf>,
         security: Security,
     ) -> Result<Self> {
-        let mut cluster = Cluster::prepare(system.setup(3, program)?)?;
-        let mut connect = vec![format!("--endpoints={}", cluster.endpoints())];
+        let mut setup = system.setup(3, program)?;
+        let mut connect = Vec::new();
         if security == Security::Secured {
-            use_tls(&mut cluster);
-            connect = vec![https(&connect[0]), "--insecure-skip-tls-verify".to_owned()];
+            let certificates = framework::Security::new(&[])?;
+            connect.extend(certificates.client_flags()?);
+            setup.security = Some(certificates.into());
         }
-        cluster
-            .members
-            .iter_mut()
-            .try_for_each(|member| member.start())?;
+        let cluster = Cluster::start(setup).await?;
+        connect.push(format!("--endpoints={}", cluster.endpoints()));
         let etcdctl = Tool::new(Release::V37.programs()?.etcdctl);
         let etcdctl = connect
             .iter()
             .fold(etcdctl, |tool, flag| tool.leading_arg(flag));
         repeat(&etcdctl, &["put", KEY, &"v".repeat(VALUE_BYTES)]).await?;
-        repeat(&etcdctl, &["endpoint", "health"]).await?;
         if security == Security::Secured {
             for command in ENABLE_AUTH {
                 repeat(&etcdctl, command).await?;
@@ -164,28 +162,6 @@ impl Testbed {
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "the tool failed: {errors}");
         Ok((used, String::from_utf8(output.stdout)?))
-    }
-}
-
-fn https(urls: &str) -> String {
-    urls.replace("http://", "https://")
-}
-
-fn use_tls(cluster: &mut Cluster) {
-    let peers = cluster.initial_cluster();
-    for member in &mut cluster.members {
-        let (client, peer) = (member.endpoint(), member.peer_url());
-        for flag in [
-            &format!("--listen-client-urls={client}"),
-            &format!("--advertise-client-urls={client}"),
-            &format!("--listen-peer-urls={peer}"),
-            &format!("--initial-advertise-peer-urls={peer}"),
-            &format!("--initial-cluster={peers}"),
-            "--auto-tls",
-            "--peer-auto-tls",
-        ] {
-            member.add_flag(&https(flag));
-        }
     }
 }
 

@@ -39,6 +39,16 @@ impl Security {
         Client::with_tls(endpoint, client_context(&self.authority, name)?)
     }
 
+    /// The flags with which etcd's tools connect. Their certificate names no user.
+    pub fn client_flags(&self) -> Result<[String; 3]> {
+        let Pair { certificate, key } = self.authority.issue("tool", &[])?;
+        Ok([
+            format!("--cacert={}", self.authority.path("ca.pem")),
+            format!("--cert={certificate}"),
+            format!("--key={key}"),
+        ])
+    }
+
     /// Sets the token of all clients that members and their cluster create from now on.
     pub fn set_default_token(&self, token: String) -> Result<()> {
         let result = self.default_token.set(token);
