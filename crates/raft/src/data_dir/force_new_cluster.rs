@@ -33,12 +33,12 @@ use crate::{
 const READ_BYTES: usize = 1 << 20;
 
 /// Makes the next start ignore the flag.
-pub(super) fn disarm(disk: &dyn Disk, paths: &DataDirPaths) -> Result<(), StartError> {
+pub(super) fn create_marker(disk: &dyn Disk, paths: &DataDirPaths) -> Result<(), StartError> {
     replace(disk, &paths.forced(), b"")
 }
 
 /// Lets the next start with the flag act. To be called at each start without the flag.
-pub(crate) fn arm(disk: &dyn Disk, paths: &DataDirPaths) -> Result<(), StartError> {
+pub(crate) fn delete_marker(disk: &dyn Disk, paths: &DataDirPaths) -> Result<(), StartError> {
     let marker = paths.forced();
     match disk.exists(&marker) {
         true => disk.remove(&marker).map_err(|error| io(&marker, error)),
@@ -90,7 +90,7 @@ pub(crate) async fn force(
         let removed: Vec<String> = others.iter().map(|id| format!("{id:x}")).collect();
         tracing::warn!(?removed, "forced a new cluster of one member");
     }
-    disarm(disk, paths)
+    create_marker(disk, paths)
 }
 
 /// What the applied state and the entries after it say about the members.

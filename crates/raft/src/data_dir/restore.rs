@@ -130,7 +130,7 @@ pub async fn restore(
     )
     .await?;
     // A flag that is left from an earlier recovery must not remove the new members.
-    force_new_cluster::disarm(disk, &paths)?;
+    force_new_cluster::create_marker(disk, &paths)?;
     // The file may have users and roles, which an older version would ignore.
     identity::write(disk, &dir, &identity, LEVEL)?;
     Ok(())

@@ -193,7 +193,7 @@ async fn open(
     let own = config.identity.member_id;
     match config.force_new_cluster {
         true => force_new_cluster::force(runtime, &paths, own, &wal, &store).await?,
-        false => force_new_cluster::arm(runtime.disk.as_ref(), &paths)?,
+        false => force_new_cluster::delete_marker(runtime.disk.as_ref(), &paths)?,
     }
     let bounds = LogBounds {
         proposals_max: config.log_proposals_max,
