@@ -16,7 +16,7 @@ use crate::{
     proposals::{self, ProposalQueue},
     read_index::{self, ReadIndexQueue, ThreadReadQueue},
     types::{TokioTypeConfig, TypeConfig},
-    wire::MemberRequest,
+    wire::{MemberRequest, method},
 };
 
 /// The lowest method number for [`Node::register_handler`].
@@ -79,6 +79,16 @@ impl Node {
     /// The cluster's id.
     pub fn cluster_id(&self) -> u64 {
         self.inner.shared.identity.cluster_id
+    }
+
+    /// Stops this member if the refusal of a peer says that it was removed or has lost its data.
+    pub(crate) fn stop_if_refused(&self, refusal: String) {
+        let shared = &self.inner.shared;
+        if method::is_removed_refusal(&refusal) {
+            shared.applier.removed.notify_one();
+        } else if method::is_data_loss_refusal(&refusal) {
+            shared.stop.set(StopCause::Refused(refusal));
+        }
     }
 
     /// The service that answers the other members.

@@ -7,9 +7,13 @@ use catena_runtime::NetError;
 use catena_store::Member;
 use catena_tls::TlsContext;
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use tokio::time::{Instant, timeout_at};
 
 use super::{dial::dial, status::from_status};
 use crate::wire::method;
+
+/// How long [`discover`] waits for further answers, once it has a sufficient one.
+const FURTHER_ANSWERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running cluster, as described by one of its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +22,7 @@ pub struct ClusterInfo {
     pub cluster_id: u64,
     /// The members, by id.
     pub members: Vec<Member>,
-    /// Ids of the members whose data directory the answering member has seen before.
+    /// Ids of the members whose data directory any of the answering members has seen before.
     pub initialized: BTreeSet<u64>,
 }
 
@@ -44,8 +48,9 @@ impl ClusterInfo {
 }
 
 /// Asks the members at all of these peer URLs at the same time, each for at most `timeout`. Returns
-/// the first answer that lists a member with the peer URLs `own`, since a member that lags behind
-/// does not know new members yet. If no answer lists such a member, returns any of the answers.
+/// an answer that lists a member with the peer URLs `own`, preferably an unused one, since a member
+/// that lags behind does not know new members yet. If no answer lists such a member, returns any of
+/// the answers.
 pub async fn discover(
     peer_urls: &[String],
     own: &[String],
@@ -56,18 +61,36 @@ pub async fn discover(
         let answer = tokio::time::timeout(timeout, discover_at(url, tls, timeout)).await;
         answer.unwrap_or_else(|_| Err(NetError::Unreachable(format!("{url} does not answer"))))
     });
-    let mut answers = FuturesUnordered::from_iter(asked);
-    let mut found = Err(NetError::Unreachable("no peer URL is given".to_owned()));
-    while let Some(answer) = answers.next().await {
+    let mut pending = FuturesUnordered::from_iter(asked);
+    let mut error = NetError::Unreachable("no peer URL is given".to_owned());
+    let mut answers = Vec::new();
+    let mut deadline = Instant::now() + timeout + FURTHER_ANSWERS_TIMEOUT;
+    while let Ok(Some(answer)) = timeout_at(deadline, pending.next()).await {
         match answer {
-            Ok(cluster) if cluster.member_at(own).is_some() => return Ok(cluster),
-            Ok(cluster) => found = Ok(cluster),
-            Err(error) if found.is_err() => found = Err(error),
-            // The answer that was found is kept.
-            Err(_) => {}
+            Ok(cluster) => {
+                if cluster.member_at(own).is_some() {
+                    deadline = deadline.min(Instant::now() + FURTHER_ANSWERS_TIMEOUT);
+                }
+                answers.push(cluster);
+            }
+            Err(failure) => error = failure,
         }
     }
-    found
+    combine(answers, own).ok_or(error)
+}
+
+/// Selects the answer for the member with the peer URLs `own`. It gets the initialised members of
+/// all answers, because two members may not have met yet.
+fn combine(answers: Vec<ClusterInfo>, own: &[String]) -> Option<ClusterInfo> {
+    let all = answers.iter().flat_map(|answer| &answer.initialized);
+    let initialized: BTreeSet<u64> = all.copied().collect();
+    let is_unused = |member: &Member| !initialized.contains(&member.id);
+    let rank = |answer: &ClusterInfo| answer.member_at(own).map(is_unused);
+    let best = answers.into_iter().max_by_key(rank)?;
+    Some(ClusterInfo {
+        initialized,
+        ..best
+    })
 }
 
 async fn discover_at(
@@ -93,4 +116,28 @@ async fn discover_at(
         members: answer.members.into_iter().map(member).collect(),
         initialized,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_is_used_if_any_answer_says_so() {
+        let own = ["http://a:1".to_owned()];
+        let answer = |id: u64, initialized: &[u64]| ClusterInfo {
+            cluster_id: 9,
+            members: vec![Member {
+                id,
+                peer_urls: own.to_vec(),
+                ..Member::default()
+            }],
+            initialized: initialized.iter().copied().collect(),
+        };
+        let found = combine(vec![answer(1, &[]), answer(1, &[1]), answer(1, &[])], &own);
+        assert!(found.unwrap().check_new(1).is_err());
+        // The last answer is from a member that has not applied the replacement of member 1.
+        let found = combine(vec![answer(2, &[]), answer(1, &[1])], &own).unwrap();
+        assert_eq!(found.members[0].id, 2);
+    }
 }

@@ -9,7 +9,7 @@
 //! ids and the *incarnation* of the data directory. It returns a session id, which every call
 //! carries, so a call that reaches another process is refused. A member that was removed, or has
 //! lost its data, is refused with a text that names the commands to run. The member stops when it
-//! reads this text.
+//! reads this text. Each member makes a handshake with all others, even if Raft does not call them.
 //!
 //! A member connects with TLS if the peer URL has the scheme `https` or `unixs`.
 //!
@@ -19,6 +19,7 @@
 mod address_book;
 mod dial;
 mod discovery;
+mod greeting;
 mod handshake;
 mod incarnations;
 mod level;

@@ -13,7 +13,7 @@ use super::{
     peer_connection::{PeerConnection, TrafficClass},
 };
 use crate::{
-    ClusterLevel, Config, Observer, StartError,
+    ClusterLevel, Config, ExpectedMember, Observer, StartError,
     data_dir::{DataDirPaths, identity::Identity},
 };
 
@@ -27,6 +27,7 @@ pub struct Transport {
 pub(super) struct TransportShared {
     pub(super) runtime: Runtime,
     pub(super) identity: Identity,
+    pub(super) expected: ExpectedMember,
     pub(super) addresses: AddressBook,
     pub(super) tls: TlsContext,
     pub(super) level: ClusterLevel,
@@ -59,6 +60,7 @@ impl Transport {
             shared: Arc::new(TransportShared {
                 runtime,
                 identity: config.identity,
+                expected: config.expected.clone().unwrap_or_default(),
                 addresses: config.addresses.clone(),
                 tls: config.tls.clone(),
                 level: config.level.clone(),

@@ -55,6 +55,7 @@ impl Transport {
         incoming: impl Stream<Item = io::Result<S>>,
         node: Node,
     ) -> Result<(), tonic::transport::Error> {
+        let _greeting = self.spawn_greeting(node.clone());
         let sessions = Arc::new(Sessions::default());
         let handshake = HandshakeService {
             shared: self.shared.clone(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use catena_raft::transport::discover;
+use catena_raft::transport::{ClusterInfo, discover};
 use catena_tls::TlsContext;
 
 use crate::cluster::{TestCluster, TestMember, listen, put, put_with_retry, wait_until};
@@ -79,6 +79,34 @@ async fn new_member_discovers_its_id_and_joins() {
         .unwrap();
     let refused = found.check_new(own.id).unwrap_err().to_string();
     assert!(refused.contains("etcdctl member remove"), "{refused}");
+    joiner.stop().await;
+    cluster.stop().await;
+}
+
+/// M4. Raft does not connect a new member to the other follower.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn followers_know_the_data_directories_of_each_other() {
+    let cluster = TestCluster::new(2).await;
+    let first = &cluster.running[0].node;
+    let (listener, url) = listen().await;
+    let added = loop {
+        if let Ok((added, _)) = first.add_learner(vec![url.clone()]).await {
+            break added;
+        }
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let joiner = TestMember::start(dir.path(), listener, cluster.cluster_id, &added, None).await;
+    let (tls, limit) = (TlsContext::default(), Duration::from_secs(60));
+    let all_have_met = async {
+        for member in cluster.running.iter().chain([&joiner]) {
+            let has_met_all = |found: ClusterInfo| found.initialized.len() == 2;
+            let url = std::slice::from_ref(&member.url);
+            while !discover(url, &[], &tls, limit).await.is_ok_and(has_met_all) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+    };
+    tokio::time::timeout(limit, all_have_met).await.unwrap();
     joiner.stop().await;
     cluster.stop().await;
 }
