@@ -3,7 +3,9 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use catena_client::Kv;
-use catena_raft::{Config, ExpectedMember, Node, StopCause, identity, transport::Transport};
+use catena_raft::{
+    Config, ExpectedMember, Node, Remedy, StopCause, identity, transport::Transport,
+};
 use catena_runtime::{BoxFuture, Runtime, Task, watch};
 
 use super::{
@@ -264,6 +266,14 @@ fn expected(config: &ServerConfig) -> ExpectedMember {
 async fn watch_node(server: Arc<Server>, reason: watch::Sender<Option<StopReason>>) {
     let why = match server.node.stopped().await {
         StopCause::Requested => StopReason::REQUESTED,
+        // For example, a first member that was rebuilt and then wiped starts under its first id.
+        StopCause::Removed if server.reader.applied().is_none() => StopReason::Failed {
+            why: format!(
+                "this member has no data, and its id {:x} was removed from the cluster",
+                server.node.member_id()
+            ),
+            remedy: Remedy::Replace,
+        },
         StopCause::Removed => {
             let local_member_id = format!("{:x}", server.node.member_id());
             tracing::warn!(
