@@ -16,6 +16,12 @@ use crate::{ExpectedMember, Remedy, StartError};
 /// File name extension of log segments.
 const SEGMENT: &str = ".wal";
 
+/// The name of a member that was restored without `--name`.
+const DEFAULT_NAME: &str = "default";
+
+/// The peer URL of a member that was restored without `--initial-advertise-peer-urls`.
+const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+
 fn refuse(path: &Path, what: &str) -> StartError {
     StartError::DataDir {
         path: path.to_owned(),
@@ -104,6 +110,9 @@ pub(crate) fn check_log_matches_engine(
 /// The directory belongs to another member if its record of the member has neither the expected
 /// name nor any of the expected peer URLs. A member that was renamed or moved still has one of the
 /// two. It belongs to another cluster if several members are expected and it knows none of them.
+///
+/// A directory that was restored with the default name and peer URL belongs to the first member
+/// that starts with it. This member publishes its name and client URLs, and keeps the peer URL.
 pub(crate) fn check_owner(
     paths: &DataDirPaths,
     identity: &Identity,
@@ -131,6 +140,22 @@ pub(crate) fn check_owner(
         let is_listed = |own: &String| urls.iter().any(|url| address(url) == address(own));
         member.peer_urls.iter().any(is_listed)
     };
+    let is_unclaimed = own.name == DEFAULT_NAME && own.client_urls.is_empty();
+    if recorded.len() == 1
+        && own.peer_urls == [DEFAULT_PEER_URL]
+        && (is_unclaimed || (own.name == expected.name && own.name != DEFAULT_NAME))
+    {
+        if !shares(&expected.peer_urls, own) {
+            tracing::warn!(
+                "this member is the only one of its cluster, and has the default peer URL \
+                 {DEFAULT_PEER_URL}: before you add members, run `etcdctl member update {:x} \
+                 --peer-urls={}`",
+                own.id,
+                expected.peer_urls.join(",")
+            );
+        }
+        return Ok(());
+    }
     if !own.name.is_empty() && own.name != expected.name && !shares(&expected.peer_urls, own) {
         return refuse(&format!(
             "not to {:?} with {}",
@@ -240,6 +265,39 @@ mod tests {
             "http://x:1",
             &["http://x:1", "http://y:1"]
         ));
+    }
+
+    #[test]
+    fn directory_restored_with_the_defaults_belongs_to_its_first_member() {
+        let expected = ExpectedMember {
+            name: "a".to_owned(),
+            peer_urls: vec!["http://a:1".to_owned()],
+            cluster_urls: vec!["http://a:1".to_owned(), "http://b:1".to_owned()],
+        };
+        let identity = Identity {
+            cluster_id: 9,
+            member_id: 1,
+            incarnation: 7,
+        };
+        for (name, peer_url, client_urls, is_accepted) in [
+            (DEFAULT_NAME, DEFAULT_PEER_URL, 0, true),
+            ("a", DEFAULT_PEER_URL, 1, true),
+            (DEFAULT_NAME, DEFAULT_PEER_URL, 1, false),
+            ("b", DEFAULT_PEER_URL, 1, false),
+            ("b", DEFAULT_PEER_URL, 0, false),
+            (DEFAULT_NAME, "http://b:1", 0, false),
+        ] {
+            let own = Member {
+                id: 1,
+                name: name.to_owned(),
+                peer_urls: vec![peer_url.to_owned()],
+                client_urls: vec!["http://c:2".to_owned(); client_urls],
+                is_learner: false,
+            };
+            let (paths, recorded) = (DataDirPaths::new(Path::new("/d")), [(1, own)].into());
+            let checked = check_owner(&paths, &identity, &recorded, &expected);
+            assert_eq!(checked.is_ok(), is_accepted, "{recorded:?}");
+        }
     }
 
     #[test]
