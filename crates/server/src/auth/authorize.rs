@@ -92,6 +92,11 @@ impl Server {
             }
             TokenKind::Jwt(jwt) => {
                 let (login, lifetime) = jwt.verify(token, clock.unix_secs())?;
+                // The token is from before a restore, or this member lags behind. In the second
+                // case, `authorize` catches up and verifies the token again.
+                if login.auth_revision > self.reader.auth().revision() {
+                    return None;
+                }
                 (Identity::Signed(login), lifetime)
             }
             TokenKind::None => return None,
