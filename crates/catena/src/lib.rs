@@ -125,7 +125,7 @@ enum Command {
     Man(man::Options),
     /// Create a member's data directory from a snapshot file
     Restore(snapshot::RestoreOptions),
-    /// Replace a corrupt member by an empty one that receives the data from the other members
+    /// Replace a corrupt or wiped member by an empty one that receives the data from the other members
     ///
     /// Run it on the machine of the member, which may be running. It removes the member from the
     /// cluster, adds it again, clears its alarm CORRUPT, and moves its files aside. Then start the

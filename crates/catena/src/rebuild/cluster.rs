@@ -23,6 +23,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// What the new member takes over from the old one.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Seat {
+    /// The id of the old member; 0 if it is unknown.
+    #[serde(default)]
+    pub(super) member_id: u64,
     pub(super) peer_urls: Vec<String>,
     pub(super) is_learner: bool,
 }
@@ -30,25 +33,22 @@ pub(super) struct Seat {
 /// The cluster of the member.
 pub(super) struct Cluster {
     store: Remote,
-    id: u64,
+    pub(super) id: u64,
 }
 
 impl Cluster {
-    pub(super) fn new(store: Remote, id: u64) -> Self {
-        Self { store, id }
+    /// Connects to the cluster with this id, or to any cluster if the id is unknown.
+    pub(super) async fn connect(store: Remote, id: Option<u64>) -> Result<Self> {
+        let id = match id {
+            Some(id) => id,
+            None => list(&store).await?.header.unwrap_or_default().cluster_id,
+        };
+        Ok(Self { store, id })
     }
 
     /// Lists the members. Fails without a quorum, and if the endpoints belong to another cluster.
     pub(super) async fn members(&self) -> Result<Vec<pb::Member>> {
-        let request = pb::MemberListRequest { linearizable: true };
-        let listed = self
-            .store
-            .call(Retry::Always, request, |channel, request| async move {
-                ClusterClient::new(channel).member_list(request).await
-            });
-        let listed = listed
-            .await
-            .context("cannot list the members, a majority of which must run")?;
+        let listed = list(&self.store).await?;
         let found = listed.header.unwrap_or_default().cluster_id;
         ensure!(
             found == self.id,
@@ -155,6 +155,30 @@ impl Cluster {
         let alarms = answer.await.context("cannot access the alarms")?.alarms;
         Ok(alarms.iter().map(|alarm| alarm.member_id).collect())
     }
+}
+
+async fn list(store: &Remote) -> Result<pb::MemberListResponse> {
+    let request = pb::MemberListRequest { linearizable: true };
+    let listed = store.call(Retry::Always, request, |channel, request| async move {
+        ClusterClient::new(channel).member_list(request).await
+    });
+    listed
+        .await
+        .context("cannot list the members, a majority of which must run")
+}
+
+/// The store's refusal of the credentials, if that is the cause of the error.
+pub(super) fn refusal_of_credentials(error: &anyhow::Error) -> Option<&Error> {
+    let refusals = [
+        errors::USER_EMPTY,
+        errors::USER_NOT_FOUND,
+        errors::AUTH_FAILED,
+        errors::NO_PASSWORD_USER,
+        errors::PERMISSION_DENIED,
+    ];
+    let cause = error.downcast_ref::<Error>()?;
+    let is_refusal = refusals.iter().any(|refusal| cause.is(*refusal));
+    is_refusal.then_some(cause)
 }
 
 /// Pauses after an error that may pass before the deadline. Returns all other errors.

@@ -8,13 +8,15 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use catena_api::etcd::etcdserverpb as pb;
 use catena_raft::{
+    Remedy,
     identity::{self, Identity},
     wal_dir,
 };
 use catena_runtime::{Disk, Runtime, SystemDisk, replace_file};
+use rustix::process::geteuid;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Seat;
@@ -39,22 +41,43 @@ pub(super) struct Directory {
     path: PathBuf,
     /// The log directory, if it is outside the data directory.
     wal_dir: Option<PathBuf>,
-    pub(super) identity: Identity,
+    /// `None` if the identity is lost or damaged.
+    pub(super) identity: Option<Identity>,
 }
 
 impl Directory {
-    pub(super) fn open(path: &Path) -> Result<Self> {
+    /// Accepts a directory without a readable identity only if `has_peer_urls`.
+    pub(super) fn open(path: &Path, has_peer_urls: bool) -> Result<Self> {
         if !path.join("member").exists() && path.join(STAGING).exists() {
             promote_staging(path).with_context(|| format!("cannot change {}", path.display()))?;
         }
-        let Some(identity) = identity::read(&SystemDisk, path)? else {
-            bail!("{} is not the data directory of a member", path.display());
+        let identity = match identity::read(&SystemDisk, path) {
+            Err(error) if error.remedy() == Remedy::Replace => None,
+            identity => identity?,
+        };
+        ensure!(
+            identity.is_some() || has_peer_urls,
+            "{} is not the data directory of a member: check --data-dir; if the member has lost \
+             its data or its identity file, add its --peer-urls, and its --wal-dir if it has one",
+            path.display()
+        );
+        let wal_dir = match &identity {
+            Some(identity) => wal_dir::find(&SystemDisk, path, identity)?,
+            None => None,
         };
         Ok(Self {
             path: path.to_owned(),
-            wal_dir: wal_dir::find(&SystemDisk, path, &identity)?,
+            wal_dir,
             identity,
         })
+    }
+
+    /// Sets the log directory, unless the data directory names it. Refuses the log of another member.
+    pub(super) fn use_wal_dir(&mut self, dir: &Path, cluster_id: u64, id: u64) -> Result<()> {
+        if self.wal_dir.is_none() && wal_dir::has_log_of(&SystemDisk, dir, cluster_id, id)? {
+            self.wal_dir = Some(dir.to_owned());
+        }
+        Ok(())
     }
 
     /// Whether no member has started with this directory yet.
@@ -62,27 +85,53 @@ impl Directory {
         !self.path.join("member/snap").exists()
     }
 
-    /// Saves the seat of a member that the cluster still lists, or reads the saved seat.
-    pub(super) fn remember_seat(&self, listed: Option<&pb::Member>) -> Result<Seat> {
+    /// The seat of the member: from the cluster's list, from an interrupted run, or from `peer_urls`.
+    pub(super) fn seat(&self, listed: Option<&pb::Member>, peer_urls: &[String]) -> Result<Seat> {
         let path = self.path.join(SEAT);
-        let Some(member) = listed else {
-            let saved = fs::read(&path).with_context(|| {
-                format!(
-                    "member {:x} was removed from the cluster, and not by this command: add it \
-                     with `etcdctl member add`",
-                    self.identity.member_id
-                )
-            })?;
-            let seat = serde_json::from_slice(&saved);
-            return seat.with_context(|| format!("cannot read {}", path.display()));
+        let saved: Option<Seat> = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            read => {
+                let failed = || format!("cannot read {}", path.display());
+                serde_json::from_slice(&read.with_context(failed)?).with_context(failed)?
+            }
         };
-        let seat = Seat {
-            peer_urls: member.peer_urls.clone(),
-            is_learner: member.is_learner,
-        };
-        replace_file(&SystemDisk, &path, &serde_json::to_vec(&seat)?)
-            .with_context(|| format!("cannot write {}", path.display()))?;
-        Ok(seat)
+        match (listed, saved) {
+            // The interrupted run has added the member.
+            (Some(member), Some(saved)) if member.name.is_empty() => Ok(saved),
+            (Some(member), _) => Ok(Seat {
+                member_id: member.id,
+                peer_urls: member.peer_urls.clone(),
+                is_learner: member.is_learner,
+            }),
+            (None, Some(saved)) => Ok(saved),
+            (None, None) => {
+                let member_id = self.identity.map_or(0, |identity| identity.member_id);
+                ensure!(
+                    !peer_urls.is_empty(),
+                    "member {member_id:x} was removed from the cluster: add --peer-urls with the \
+                     peer URLs of this member"
+                );
+                ensure!(
+                    self.path.join("member").exists(),
+                    "no member has the peer URLs {}: see `etcdctl member list`",
+                    peer_urls.join(",")
+                );
+                Ok(Seat {
+                    member_id,
+                    peer_urls: peer_urls.to_vec(),
+                    is_learner: false,
+                })
+            }
+        }
+    }
+
+    /// Saves the seat for a second run. Creates the data directory if it is lost.
+    pub(super) fn save(&self, seat: &Seat) -> Result<()> {
+        let (path, json) = (self.path.join(SEAT), serde_json::to_vec(seat)?);
+        std::path::absolute(self.path.join("member"))
+            .and_then(|member| create_with_owner_of_parent(&member))
+            .and_then(|()| replace_file(&SystemDisk, &path, &json))
+            .with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// Waits until no process uses the log. Returns its lock, which keeps the member from starting.
@@ -97,11 +146,15 @@ impl Directory {
             opened => opened.with_context(failed)?,
         };
         let deadline = Instant::now() + EXIT_TIMEOUT;
+        let mut has_waited = false;
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(Some(file)),
                 Err(TryLockError::WouldBlock) if Instant::now() < deadline => {
-                    sleep(LOCK_PAUSE).await
+                    if !std::mem::replace(&mut has_waited, true) {
+                        crate::print("waiting for the member to exit; stop it if it does not");
+                    }
+                    sleep(LOCK_PAUSE).await;
                 }
                 Err(TryLockError::WouldBlock) => bail!("the member still runs: stop it"),
                 Err(TryLockError::Error(error)) => return Err(error).with_context(failed),
@@ -111,14 +164,15 @@ impl Directory {
 
     /// Moves the files aside, and writes the identity of the new member. Returns the directories
     /// with the old files.
-    pub(super) fn replace(&self, member_id: u64) -> Result<Vec<PathBuf>> {
+    pub(super) fn replace(&self, cluster_id: u64, member_id: u64) -> Result<Vec<PathBuf>> {
         let staging = self.path.join(STAGING);
-        identity::open(
-            &Runtime::system(),
-            &staging,
-            self.identity.cluster_id,
-            member_id,
-        )?;
+        // An interrupted run may have prepared another id.
+        let prepared = staging.join("member/identity");
+        if prepared.exists() {
+            fs::remove_file(&prepared)
+                .with_context(|| format!("cannot remove {}", prepared.display()))?;
+        }
+        identity::open(&Runtime::system(), &staging, cluster_id, member_id)?;
         let swapped = self.swap(&staging);
         swapped.with_context(|| format!("cannot move the files of {}", self.path.display()))
     }
@@ -139,6 +193,21 @@ impl Directory {
         promote_staging(&self.path)?;
         Ok([aside].into_iter().chain(old_log).collect())
     }
+}
+
+/// Creates a directory and its missing parents. If root creates them, they get the owner of the
+/// existing parent, who is usually the user of the member.
+fn create_with_owner_of_parent(dir: &Path) -> io::Result<()> {
+    let Some(parent) = dir.parent().filter(|_| !dir.exists()) else {
+        return Ok(());
+    };
+    create_with_owner_of_parent(parent)?;
+    SystemDisk.create_dir_all(dir)?;
+    if geteuid().is_root() {
+        let owner = fs::metadata(parent)?;
+        chown(dir, Some(owner.uid()), Some(owner.gid()))?;
+    }
+    SystemDisk.sync_dir(parent)
 }
 
 fn promote_staging(data_dir: &Path) -> io::Result<()> {

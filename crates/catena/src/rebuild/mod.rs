@@ -1,4 +1,4 @@
-//! `catena rebuild`: replaces a member whose data is corrupt by an empty member with the same
+//! `catena rebuild`: replaces a member whose data is corrupt or lost by an empty member with the same
 //! URLs, which then receives the data from the others.
 //!
 //! ```text
@@ -13,4 +13,4 @@ mod cluster;
 mod command;
 mod directory;
 
-pub(crate) use command::{RebuildOptions, command_line, run};
+pub(crate) use command::{CREDENTIALS_ADVICE, RebuildOptions, command_line, run};

@@ -77,9 +77,14 @@ pub(crate) async fn serve(
     ready: impl FnOnce(),
 ) -> Result<ExitCode> {
     let Process {
-        store, services, ..
+        store,
+        services,
+        store_watcher,
+        ..
     } = process;
     let mut cause = wait_for_stop(&store, services.app().health(), requests, ready).await;
+    // Otherwise it would report a member that has stopped as a lost majority.
+    drop(store_watcher);
     tracing::info!("shutting down");
     notify::send_state(notify::STOPPING);
     let mut shutdown = pin!(services.shut_down());

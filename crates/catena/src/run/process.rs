@@ -22,7 +22,7 @@ pub(crate) struct Process {
     pub(super) services: Host,
     /// The services, in the order of their start, with their URLs.
     pub(crate) urls: Vec<(&'static dyn Module, String)>,
-    pub(super) _store_watcher: AbortOnDropHandle<()>,
+    pub(super) store_watcher: AbortOnDropHandle<()>,
     _store_auth: Option<AbortOnDropHandle<()>>,
 }
 
@@ -51,7 +51,7 @@ impl Process {
                 catena_gateway::annotated_operations,
             ),
             urls: Vec::new(),
-            _store_watcher: AbortOnDropHandle::new(tokio::spawn(watcher)),
+            store_watcher: AbortOnDropHandle::new(tokio::spawn(watcher)),
             _store_auth: settings.own_port.map(enable_auth),
         };
         for module in settings.services {

@@ -1,6 +1,6 @@
 //! The store that the registry uses: an embedded member, or remote endpoints.
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Result, anyhow, ensure};
 use catena_client::Kv;
@@ -16,6 +16,7 @@ pub(crate) enum Store {
         member: Box<Member>,
         config: Box<ServerConfig>,
         tls: Box<TlsFlags>,
+        wal_dir: Option<PathBuf>,
     },
     /// A store in other processes.
     Remote(RemoteStore),
@@ -31,6 +32,7 @@ impl Store {
                 discovered.map_err(|error| anyhow!(error))?;
                 let config = Box::new(settings.server.clone());
                 let tls = Box::new(settings.tls.clone());
+                let wal_dir = settings.options.recovery.wal_dir.clone();
                 let has_compaction_flags = settings.has_compaction_flags;
                 match server::start(*settings).await {
                     Ok(mut member) => {
@@ -43,13 +45,14 @@ impl Store {
                                 member,
                                 config,
                                 tls,
+                                wal_dir,
                             },
                             kv,
                         ))
                     }
                     Err(failure) => Err(anyhow!(
                         "{}",
-                        server::failure_message(failure, &config, &tls).await
+                        server::failure_message(failure, &config, &tls, wal_dir.as_deref()).await
                     )),
                 }
             }
@@ -107,6 +110,7 @@ impl Store {
             member,
             config,
             tls,
+            wal_dir,
         } = self
         else {
             return std::future::pending().await;
@@ -119,7 +123,7 @@ impl Store {
                 Ok(())
             }
             StopReason::Failed { why, remedy } => {
-                let next = server::advice_for(remedy, config, tls).await;
+                let next = server::advice_for(remedy, config, tls, wal_dir.as_deref()).await;
                 let next = next.map(|next| format!(": {next}")).unwrap_or_default();
                 Err(anyhow!("{why}{next}").context("the member stopped after an error"))
             }

@@ -6,7 +6,6 @@
 //! backquotes.
 
 use std::{
-    fmt::Write,
     fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -22,7 +21,7 @@ use catena_server::{Remedy, ServerConfig};
 use catena_store::{Member, backend::Engine};
 use rustix::process::{getegid, geteuid};
 
-use crate::{config::TlsFlags, version};
+use crate::{config::TlsFlags, rebuild, version};
 
 /// Timeout for each of the other members to return the member list. It is short, because this
 /// member has already failed and its operator is waiting.
@@ -39,19 +38,21 @@ const CONFIG_FILE_ADVICE: &str =
 /// The database in the data directory of an etcd.
 const ETCD_DATABASE: &str = "member/snap/db";
 
-/// Files whose lock shows which process uses a data directory.
-const LOCK_FILES: [&str; 2] = ["member/wal/lock", "member/snap/db.redb"];
-
 /// The advice for a remedy; `None` if the error message already contains it.
 pub(crate) async fn advice_for(
     remedy: Remedy,
     config: &ServerConfig,
     tls: &TlsFlags,
+    wal_dir: Option<&Path>,
 ) -> Option<String> {
-    let dir = shell_quoted(&config.data_dir);
+    let wal_dir = wal_dir.filter(|dir| *dir != config.data_dir.join("member/wal"));
+    let mut dir = shell_quoted(&config.data_dir);
+    if let Some(wal_dir) = wal_dir {
+        dir = format!("{dir} {}", shell_quoted(wal_dir));
+    }
     Some(match remedy {
         Remedy::SEE_MESSAGE => return None,
-        Remedy::Replace => replace(config, tls).await,
+        Remedy::Replace => replace(config, tls, wal_dir).await,
         Remedy::FreeSpace => format!(
             "free space on the file system of the data directory (see `df -h {dir}`), then start the member again: it continues \
              where it stopped"
@@ -70,9 +71,9 @@ pub(crate) async fn advice_for(
             "this process may only read {dir}: if a systemd unit starts it, add the directory to ReadWritePaths= in the unit; if the \
              whole file system is read-only, look for disk errors in the output of `dmesg`"
         ),
-        Remedy::StopOther => stop_other(config),
+        Remedy::StopOther => stop_other(config, wal_dir),
         Remedy::OtherDirectory if config.data_dir.join(ETCD_DATABASE).exists() => {
-            import_from_etcd(config)
+            import_from_etcd(config, wal_dir)
         }
         Remedy::OtherDirectory => "give this member its own directory with --data-dir; this directory belongs to another member, \
                                    which must start from it under its own name and URLs"
@@ -86,12 +87,12 @@ pub(crate) async fn advice_for(
 }
 
 /// How to continue without the data: from the other members, or from a snapshot.
-async fn replace(config: &ServerConfig, tls: &TlsFlags) -> String {
+async fn replace(config: &ServerConfig, tls: &TlsFlags, wal_dir: Option<&Path>) -> String {
     let others = peers_of_others(config);
     if others.is_empty() {
         return format!(
             "{}; if the cluster has other members, list them in --initial-cluster and start again to see the commands for that",
-            restore(config)
+            restore(config, wal_dir)
         );
     }
     match transport::discover(
@@ -102,12 +103,12 @@ async fn replace(config: &ServerConfig, tls: &TlsFlags) -> String {
     )
     .await
     {
-        Ok(cluster) => rejoin(config, &cluster),
+        Ok(cluster) => rejoin(config, wal_dir, &cluster),
         Err(_) => format!(
             "no member answers at {}: if a majority of the members can run, start them, then start this one again to see how to replace \
              it; if the majority is lost, create a new cluster from a snapshot, on each member: {}",
             others.join(","),
-            restore(config)
+            restore(config, wal_dir)
         ),
     }
 }
@@ -118,40 +119,35 @@ fn peers_of_others(config: &ServerConfig) -> Vec<String> {
         .collect()
 }
 
-/// The commands that remove the member from the cluster and add it again.
-fn rejoin(config: &ServerConfig, cluster: &ClusterInfo) -> String {
+/// The command that removes the member from the cluster and adds it again.
+fn rejoin(config: &ServerConfig, wal_dir: Option<&Path>, cluster: &ClusterInfo) -> String {
     let own = own_record(config, cluster);
-    let others = cluster.members.iter().filter(|member| Some(*member) != own);
+    let is_other = |member: &&Member| Some(*member) != own && !member.is_learner;
+    let others = cluster.members.iter().filter(is_other);
     let endpoints: Vec<&str> = others
         .flat_map(|member| &member.client_urls)
         .map(String::as_str)
         .collect();
-    let etcdctl = format!("etcdctl --endpoints={}", endpoints.join(","));
-    let mut text = REJOIN_ADVICE.to_owned();
-    if let Some(own) = own {
-        append(
-            &mut text,
-            format_args!("`{etcdctl} member remove {:x}`, ", own.id),
-        );
-    }
-    let member = config.data_dir.join("member");
-    if member.exists() {
-        append(&mut text, format_args!("`{}`, ", rename_command(&member)));
-    }
-    let (name, urls) = (shell_quoted(&config.name), config.advertise_peer.join(","));
-    append(
-        &mut text,
-        format_args!(
-            "`{etcdctl} member add {name} --peer-urls={urls}`, then start this member as before, but with \
-             `--initial-cluster-state=existing`{CONFIG_FILE_ADVICE}"
-        ),
-    );
-    text
+    let certificates = match endpoints.iter().any(|url| url.starts_with("https:")) {
+        true => "; for TLS, add --cacert, --cert and --key",
+        false => "",
+    };
+    let peer_urls = own.map_or(&config.advertise_peer, |own| &own.peer_urls);
+    format!(
+        "{REJOIN_ADVICE}`{}{} --peer-urls {} --endpoints {}`, then start this member as before{certificates}; with \
+         authentication, {}",
+        rebuild::command_line(&config.data_dir),
+        wal_dir_flag(wal_dir),
+        peer_urls.join(","),
+        endpoints.join(","),
+        rebuild::CREDENTIALS_ADVICE
+    )
 }
 
-fn append(text: &mut String, part: std::fmt::Arguments<'_>) {
-    text.write_fmt(part)
-        .expect("writing to a string does not fail");
+fn wal_dir_flag(wal_dir: Option<&Path>) -> String {
+    let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let flag = |dir| format!(" --wal-dir {}", shell_quoted(absolute(dir)));
+    wal_dir.map(flag).unwrap_or_default()
 }
 
 /// This member in the cluster's list: found by the id in its data directory if that is readable,
@@ -175,35 +171,50 @@ fn own_record<'a>(config: &ServerConfig, cluster: &'a ClusterInfo) -> Option<&'a
 
 /// The commands that create a new cluster from a snapshot. SNAPSHOT is a placeholder, because the
 /// file is not known here.
-fn restore(config: &ServerConfig) -> String {
-    let aside = match config.data_dir.exists() {
-        true => format!("`{}`, ", rename_command(&config.data_dir)),
-        false => String::new(),
-    };
+fn restore(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
+    let mut aside = String::new();
+    if let Some(dir) = wal_dir.filter(|dir| dir.exists()) {
+        // The directory itself may be a mount point.
+        let old = shell_quoted(unused_path(&dir.join("log")));
+        let dir = shell_quoted(dir.join(""));
+        aside =
+            format!("`mkdir {old}`, `find {dir} -maxdepth 1 -type f -exec mv -t {old} {{}} +`, ");
+    }
+    if config.data_dir.exists() {
+        aside = format!("{aside}`{}`, ", rename_command(&config.data_dir));
+    }
     format!(
         "run {aside}`{}`, where SNAPSHOT is the latest file that etcdctl snapshot save has written, then start this member as before",
-        restore_command(config, "SNAPSHOT", &config.data_dir)
+        restore_command(config, "SNAPSHOT", &config.data_dir, wal_dir)
     )
 }
 
 /// How to continue with the data of an etcd. Its directory stays as it is.
-fn import_from_etcd(config: &ServerConfig) -> String {
+fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
     let database = shell_quoted(config.data_dir.join(ETCD_DATABASE));
     let data_dir = with_suffix(&config.data_dir, ".catena");
+    let wal_dir = wal_dir.map(|dir| with_suffix(dir, ".catena"));
+    let wal_flag = |dir| format!(" and `--wal-dir={}`", shell_quoted(dir));
+    let wal_flag = wal_dir.as_ref().map(wal_flag).unwrap_or_default();
     let same_file = match peers_of_others(config).is_empty() {
         true => "",
         false => ", with the same file on all members",
     };
     format!(
         "to import its data, stop that etcd with SIGTERM and run `{} --skip-hash-check`{same_file}, then start this member with \
-         `--data-dir={}`{CONFIG_FILE_ADVICE}",
-        restore_command(config, &database, &data_dir),
+         `--data-dir={}`{wal_flag}{CONFIG_FILE_ADVICE}",
+        restore_command(config, &database, &data_dir, wal_dir.as_deref()),
         shell_quoted(&data_dir)
     )
 }
 
 /// The command that creates `data_dir` from a snapshot.
-fn restore_command(config: &ServerConfig, snapshot: &str, data_dir: &Path) -> String {
+fn restore_command(
+    config: &ServerConfig,
+    snapshot: &str,
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+) -> String {
     let pairs = config.initial_cluster.iter();
     let pair = |(name, url): &(String, String)| match &name[..] {
         // SRV records have no names.
@@ -218,24 +229,33 @@ fn restore_command(config: &ServerConfig, snapshot: &str, data_dir: &Path) -> St
     };
     format!(
         "catena restore {snapshot} --name {} --data-dir {} --initial-cluster {} --initial-cluster-token {} \
-         --initial-advertise-peer-urls {}{engine}",
+         --initial-advertise-peer-urls {}{engine}{}",
         shell_quoted(&config.name),
         shell_quoted(data_dir),
         shell_quoted(cluster.join(",")),
         shell_quoted(&config.token),
         config.advertise_peer.join(","),
+        wal_dir_flag(wal_dir),
     )
 }
 
 /// The command that renames a path instead of deleting it, in case the data is still needed.
 fn rename_command(path: &Path) -> String {
+    format!(
+        "mv {} {}",
+        shell_quoted(path),
+        shell_quoted(unused_path(path))
+    )
+}
+
+/// The first of `PATH.damaged`, `PATH.damaged2` … that does not exist.
+fn unused_path(path: &Path) -> PathBuf {
     let aside = |n: u32| match n {
         1 => with_suffix(path, ".damaged"),
         n => with_suffix(path, &format!(".damaged{n}")),
     };
     let free = (1..).map(aside).find(|aside| !aside.exists());
-    let free = free.unwrap_or_else(|| aside(1));
-    format!("mv {} {}", shell_quoted(path), shell_quoted(free))
+    free.unwrap_or_else(|| aside(1))
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
@@ -245,18 +265,20 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     text.into()
 }
 
-fn stop_other(config: &ServerConfig) -> String {
+fn stop_other(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
     let alternative = "or give this member a directory of its own with --data-dir";
-    match LOCK_FILES
-        .iter()
-        .find_map(|file| lock_holder(&config.data_dir.join(file)))
-    {
+    let wal_dir = wal_dir.map_or_else(|| config.data_dir.join("member/wal"), Path::to_owned);
+    let locked = [
+        wal_dir.join("lock"),
+        config.data_dir.join("member/snap/db.redb"),
+    ];
+    match locked.iter().find_map(|file| lock_holder(file)) {
         Some(pid) => {
             format!("process {pid} uses it: stop that process with `kill {pid}`, {alternative}")
         }
         None => format!(
             "find the process that uses it with `fuser {}` and stop that, {alternative}",
-            shell_quoted(config.data_dir.join(LOCK_FILES[0]))
+            shell_quoted(&locked[0])
         ),
     }
 }
@@ -315,6 +337,7 @@ mod tests {
             Remedy::Replace,
             &config("a=http://a:1"),
             &TlsFlags::default(),
+            None,
         )
         .await
         .unwrap();
@@ -329,13 +352,13 @@ mod tests {
         let mut config = config("a=http://a:1");
         config.data_dir = dir.path().join("d");
         let remedy = Remedy::OtherDirectory;
-        let text = advice_for(remedy, &config, &TlsFlags::default())
+        let text = advice_for(remedy, &config, &TlsFlags::default(), None)
             .await
             .unwrap();
         assert!(!text.contains("catena restore"), "{text}");
         fs::create_dir_all(config.data_dir.join("member/snap")).unwrap();
         fs::write(config.data_dir.join(ETCD_DATABASE), "bbolt").unwrap();
-        let text = advice_for(remedy, &config, &TlsFlags::default())
+        let text = advice_for(remedy, &config, &TlsFlags::default(), None)
             .await
             .unwrap();
         let data_dir = config.data_dir.display();
@@ -348,7 +371,7 @@ mod tests {
     #[tokio::test]
     async fn files_of_another_user_get_the_user_of_the_process() {
         let config = config("a=http://a:1");
-        let text = advice_for(Remedy::ChangeOwner, &config, &TlsFlags::default())
+        let text = advice_for(Remedy::ChangeOwner, &config, &TlsFlags::default(), None)
             .await
             .unwrap();
         let user = geteuid().as_raw();
@@ -369,16 +392,12 @@ mod tests {
             members: vec![member(0xa, "a"), member(0xb, "b"), member(0xc, "c")],
             initialized: BTreeSet::new(),
         };
-        let text = rejoin(&config("a=http://a:1,b=http://b:1"), &cluster);
-        let etcdctl = "etcdctl --endpoints=http://b:2,http://c:2";
-        assert!(
-            text.contains(&format!("`{etcdctl} member remove a`")),
-            "{text}"
-        );
-        let add = format!("`{etcdctl} member add a --peer-urls=http://a:1`");
-        assert!(text.contains(&add), "{text}");
-        let start = "with `--initial-cluster-state=existing`; a member with a configuration file";
-        assert!(text.contains(start), "{text}");
+        let config = config("a=http://a:1,b=http://b:1");
+        let text = rejoin(&config, Some(Path::new("/log")), &cluster);
+        let command = "`catena rebuild --data-dir '/no where/a.etcd/' --wal-dir /log --peer-urls http://a:1 \
+                       --endpoints http://b:2,http://c:2`";
+        assert!(text.contains(command), "{text}");
+        assert!(text.contains("needs the role root"), "{text}");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `catena server`: runs one member, configured as etcd is.
 
-use std::process::ExitCode;
+use std::{path::Path, process::ExitCode};
 
 use catena_raft::identity;
 use catena_runtime::Runtime;
@@ -85,9 +85,10 @@ pub(crate) async fn failure_message(
     failure: StartFailure,
     config: &ServerConfig,
     tls: &TlsFlags,
+    wal_dir: Option<&Path>,
 ) -> String {
     let StartFailure { cause, remedy } = failure;
-    match advice_for(remedy, config, tls).await {
+    match advice_for(remedy, config, tls, wal_dir).await {
         Some(next) => format!("{cause}: {next}"),
         None => cause,
     }
@@ -107,10 +108,11 @@ async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
         return ExitCode::FAILURE;
     }
     let (config, tls) = (settings.server.clone(), settings.tls.clone());
+    let wal_dir = settings.options.recovery.wal_dir.clone();
     match serve(settings).await {
-        Ok(reason) => report_stop(&reason, &config, &tls).await,
+        Ok(reason) => report_stop(&reason, &config, &tls, wal_dir.as_deref()).await,
         Err(StartFailure { cause, remedy }) => {
-            let next = advice_for(remedy, &config, &tls).await;
+            let next = advice_for(remedy, &config, &tls, wal_dir.as_deref()).await;
             error!(error = cause, next, "failed to start");
             ExitCode::FAILURE
         }
@@ -118,7 +120,12 @@ async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
 }
 
 /// As in etcd, a member that was removed from its cluster exits with code 0.
-async fn report_stop(reason: &StopReason, config: &ServerConfig, tls: &TlsFlags) -> ExitCode {
+async fn report_stop(
+    reason: &StopReason,
+    config: &ServerConfig,
+    tls: &TlsFlags,
+    wal_dir: Option<&Path>,
+) -> ExitCode {
     match reason {
         StopReason::Asked => ExitCode::SUCCESS,
         StopReason::Removed => {
@@ -127,7 +134,7 @@ async fn report_stop(reason: &StopReason, config: &ServerConfig, tls: &TlsFlags)
             ExitCode::SUCCESS
         }
         StopReason::Failed { why, remedy } => {
-            let next = advice_for(*remedy, config, tls).await;
+            let next = advice_for(*remedy, config, tls, wal_dir).await;
             error!(error = why, next, "the member stopped after an error");
             ExitCode::FAILURE
         }

@@ -24,10 +24,13 @@ use crate::{Remedy, StartError};
 pub const OWNER: &str = "owner";
 
 fn owner_of(identity: &Identity) -> String {
-    format!(
-        "member {:x} of cluster {:x}, incarnation {:x}",
-        identity.member_id, identity.cluster_id, identity.incarnation
-    )
+    let member = any_incarnation_of(identity.cluster_id, identity.member_id);
+    format!("{member}{:x}", identity.incarnation)
+}
+
+/// The beginning of the file [`OWNER`].
+fn any_incarnation_of(cluster_id: u64, member_id: u64) -> String {
+    format!("member {member_id:x} of cluster {cluster_id:x}, incarnation ")
 }
 
 fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StartError> {
@@ -53,7 +56,8 @@ pub fn check_unused(disk: &dyn Disk, wal_dir: &Path) -> Result<(), StartError> {
     };
     let what = format!(
         "the directory has the log of {owner}, but this member has no data: check --data-dir and \
-         that its disk is mounted, or give --wal-dir an empty directory"
+         that its disk is mounted; if the data is lost, run catena rebuild with --wal-dir and \
+         --peer-urls; to restore a snapshot, give --wal-dir an empty directory"
     );
     Err(refuse(wal_dir, what))
 }
@@ -71,11 +75,19 @@ pub fn claim(
     let (dir, own) = (paths.wal(), owner_of(identity));
     let is_separate = dir != default_dir;
     if is_separate && has_log(disk, &default_dir) {
-        let what = format!(
-            "the log is still in the data directory: move all files of this directory to {}, or \
-             start without --wal-dir",
-            dir.display()
-        );
+        let what = match has_log(disk, &dir) {
+            true => format!(
+                "the log is in the data directory, and {0} has another log, for example from \
+                 before a restore: first move the files of {0} elsewhere, then move the files of \
+                 this directory to {0}",
+                dir.display()
+            ),
+            false => format!(
+                "the log is still in the data directory: move all files of this directory to {}, \
+                 or start without --wal-dir",
+                dir.display()
+            ),
+        };
         return Err(refuse(&default_dir, what));
     }
     let recorded = read_text(disk, &paths.wal_dir_record())?;
@@ -144,6 +156,28 @@ pub fn find(
     Ok((owner == Some(owner_of(identity))).then_some(dir))
 }
 
+/// Whether the log directory has the log of this member. Fails if it has another log.
+pub fn has_log_of(
+    disk: &dyn Disk,
+    wal_dir: &Path,
+    cluster_id: u64,
+    member_id: u64,
+) -> Result<bool, StartError> {
+    let owner = match read_text(disk, &wal_dir.join(OWNER))? {
+        Some(owner) if owner.starts_with(&any_incarnation_of(cluster_id, member_id)) => {
+            return Ok(true);
+        }
+        Some(owner) => owner,
+        None if has_log(disk, wal_dir) => "an unknown member or an etcd".to_owned(),
+        None => return Ok(false),
+    };
+    let what = format!(
+        "the log belongs to {owner}, not to member {member_id:x}: check --wal-dir, or move this \
+         log elsewhere"
+    );
+    Err(refuse(wal_dir, what))
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -196,6 +230,19 @@ mod tests {
             let checked = check_unused(&SystemDisk, &root.join(name));
             assert_eq!(checked.is_ok(), is_unused, "{name}");
         }
+    }
+
+    #[test]
+    fn advice_to_move_the_log_overwrites_no_other_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path();
+        start(root, Some("log"), &IDENTITY).unwrap();
+        fs::remove_dir_all(root.join("data")).unwrap();
+        let has_log_of = |id| has_log_of(&SystemDisk, &root.join("log"), 1, id).ok();
+        assert_eq!((has_log_of(2), has_log_of(3)), (Some(true), None));
+        start(root, None, &IDENTITY).unwrap();
+        let error = start(root, Some("log"), &IDENTITY).unwrap_err();
+        assert!(error.contains("has another log"), "{error}");
     }
 
     #[test]

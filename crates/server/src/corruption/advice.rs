@@ -45,11 +45,22 @@ pub(super) fn rebuild(server: &Server, command: Option<&str>) -> String {
         true => ("URLS".to_owned(), ", with the client URLs of the others"),
         false => (urls.join(","), ""),
     };
+    let certificates = match urls.iter().any(|url| url.starts_with("https:")) {
+        true => "; for TLS, add --cacert, --cert and --key",
+        false => "",
+    };
+    let rights = match server.reader.is_auth_enabled() {
+        true => {
+            "; the command needs the role root: use the certificate of such a user, or replace \
+             --endpoints by CATENA_ENDPOINTS with root:PASSWORD@ before each host"
+        }
+        false => "",
+    };
     match command {
         _ if others.is_empty() => "there is no other member: restore a snapshot".to_owned(),
         Some(command) => format!(
             "run `{command} --endpoints {endpoints}` on this machine{explanation}, then start this \
-             member as before"
+             member as before{certificates}{rights}"
         ),
         None => "remove this member, add it again, and start it without its data".to_owned(),
     }
