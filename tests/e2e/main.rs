@@ -68,6 +68,8 @@ const CASES: &[(&[Case], &[Etcdctl])] = &[
     (damage::corruption::CASES, &[Etcdctl::Catena]),
     (damage::log_directory::CASES, &[Etcdctl::Catena]),
     (damage::lost_quorum::CASES, &[Etcdctl::Catena]),
+    (damage::restore::CASES, &[Etcdctl::Catena]),
+    (damage::wiped::CASES, &[Etcdctl::Catena]),
     (cluster::upgrade::CASES, &[Etcdctl::Catena]),
     (etcdctl::operations::CASES, EVERY),
     (

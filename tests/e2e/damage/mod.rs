@@ -12,4 +12,6 @@ pub(crate) mod files;
 pub(crate) mod log_directory;
 pub(crate) mod lost_quorum;
 mod recovery;
+pub(crate) mod restore;
 mod tmpfs;
+pub(crate) mod wiped;

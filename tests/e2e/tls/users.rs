@@ -1,14 +1,17 @@
 //! Certificates as users.
 
 use anyhow::{Result, ensure};
-use framework::{Tool, case};
+use framework::{Target, Tool, case, wait_until};
 
 use super::{
     Case,
-    store::{LATEST, Store, eventually, presenting},
+    store::{LATEST, STEP_TIMEOUT, Store, eventually, https, presenting},
 };
 
-pub(super) const CASES: &[Case] = &[case!(certificate_is_a_user_only_with_the_flag)];
+pub(super) const CASES: &[Case] = &[
+    case!(certificate_is_a_user_only_with_the_flag),
+    case!(wiped_member_is_rebuilt_only_with_the_role_root).members(3),
+];
 
 async fn certificate_is_a_user_only_with_the_flag(store: &mut Store) -> Result<()> {
     store.secure();
@@ -46,4 +49,48 @@ async fn certificate_is_a_user_only_with_the_flag(store: &mut Store) -> Result<(
     let refusal = client.run(&["get", "/shop/open"])?.err()?;
     ensure!(refusal.contains("user name is empty"), "{refusal}");
     Ok(())
+}
+
+async fn wiped_member_is_rebuilt_only_with_the_role_root(store: &mut Store) -> Result<()> {
+    store.secure();
+    store.start().await?;
+    let client = store.etcdctl(LATEST, 0)?;
+    // An attempt that timed out may have added the user.
+    let attempt = |line: &str| client.run(&line.split(' ').collect::<Vec<_>>());
+    for user in ["root", "client"] {
+        wait_until("the user has the role", STEP_TIMEOUT, async || {
+            attempt(&format!("user add {user} --no-password")).ok()?;
+            attempt(&format!("user grant-role {user} root"))
+                .ok()?
+                .ok()
+                .ok()
+        })
+        .await?;
+    }
+    eventually(&client, &["auth", "enable"]).await?;
+
+    let endpoints = format!("{},{}", store.url(0), store.url(1));
+    let member = &mut store.cluster.members[2];
+    member.wipe()?;
+    member.start()?;
+    ensure!(member.wait_exit().await?.code() == Some(1));
+    let (data_dir, url) = (member.data_dir(), https(&member.peer_url()));
+    let advice = ["catena rebuild --data-dir", "--cacert", "the role root"];
+    store.logged(2, &advice).await?;
+
+    let rebuild = Tool::new(Target::Catena.program()?)
+        .leading_arg("rebuild")
+        .default_flag("--data-dir", &data_dir.display().to_string())
+        .default_flag("--endpoints", &endpoints)
+        .default_flag("--cacert", &store.authority.path("ca.pem"));
+    let arguments = ["--peer-urls", url.as_str()];
+    let as_member = presenting(rebuild.clone(), &store.member);
+    let refusal = wait_until("a refusal", STEP_TIMEOUT, async || {
+        let refusal = as_member.run(&arguments).ok()?.err().ok();
+        refusal.filter(|refusal| refusal.contains("needs the role root"))
+    })
+    .await?;
+    ensure!(!refusal.contains("again"), "{refusal}");
+    eventually(&presenting(rebuild, &store.client), &arguments).await?;
+    store.start().await
 }
