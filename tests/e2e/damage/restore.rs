@@ -17,7 +17,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(snapshot_restored_with_only_the_directory_starts)
         .fresh(&[])
         .catena_only(),
-    case!(new_cluster_is_forced_after_a_restore)
+    case!(new_cluster_is_forced_after_a_restore_without_the_marker)
         .fresh(&[])
         .catena_only(),
     case!(token_newer_than_the_snapshot_is_refused)
@@ -61,7 +61,7 @@ async fn snapshot_restored_with_only_the_directory_starts(f: &mut Fixture<'_>) -
     Ok(())
 }
 
-async fn new_cluster_is_forced_after_a_restore(f: &mut Fixture<'_>) -> Result<()> {
+async fn new_cluster_is_forced_after_a_restore_without_the_marker(f: &mut Fixture<'_>) -> Result<()> {
     let file = save(f).await?;
     let member = &f.cluster.members[0];
     let (name, url) = (member.name.clone(), member.peer_url());
@@ -76,6 +76,7 @@ async fn new_cluster_is_forced_after_a_restore(f: &mut Fixture<'_>) -> Result<()
         &cluster,
     ];
     restore(f, &file, &flags)?;
+    std::fs::remove_file(f.cluster.members[0].data_dir().join("member/forced"))?;
     f.cluster.members[0].add_flag("--force-new-cluster");
     check_recovered(f).await
 }
