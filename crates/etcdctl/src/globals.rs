@@ -170,9 +170,9 @@ pub(crate) struct GlobalFlags {
     )]
     insecure_discovery: bool,
 
-    /// The password that the user has typed, so that it is asked for only once.
+    /// The name and the password, so that the password is asked for only once.
     #[arg(skip)]
-    typed_password: OnceLock<String>,
+    login: OnceLock<(String, String)>,
 }
 
 impl GlobalFlags {
@@ -255,15 +255,7 @@ impl GlobalFlags {
         }
         let printer = Printer::new(&self.write_out, self.hex)?;
         let user = match &self.auth_jwt_token[..] {
-            "" if !self.user.is_empty() => {
-                let password = match (&self.password[..], self.typed_password.get()) {
-                    ("", Some(typed)) => typed.as_str(),
-                    (password, _) => password,
-                };
-                let (name, password) = credentials(&self.user, password, "Password: ")?;
-                let _known = self.typed_password.set(password.clone());
-                Some((name, password))
-            }
+            "" if !self.user.is_empty() => Some(self.login()?),
             _ => None,
         };
         let session = self.session(&endpoints, &tls, user, printer)?;
@@ -274,6 +266,14 @@ impl GlobalFlags {
                 Ok(Session { store, ..session })
             }
         }
+    }
+
+    fn login(&self) -> Result<(String, String), Failure> {
+        if let Some(known) = self.login.get() {
+            return Ok(known.clone());
+        }
+        let login = credentials(&self.user, &self.password, "Password: ")?;
+        Ok(self.login.get_or_init(|| login).clone())
     }
 
     /// Connects to another store, which has its own certificates and users.
@@ -412,6 +412,14 @@ mod tests {
             let CommandLine { globals } = CommandLine::parse_from(arguments);
             assert_eq!(globals.timeout(), usual);
             assert_eq!(globals.without_default_timeout().timeout(), without_default);
+        }
+    }
+
+    #[test]
+    fn every_connection_gets_the_same_name_and_password() {
+        let CommandLine { globals } = CommandLine::parse_from(["etcdctl", "--user=root:a:b"]);
+        for _connection in 0..2 {
+            assert_eq!(globals.login(), Ok(("root".into(), "a:b".into())));
         }
     }
 
