@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use framework::{Authority, Target, Tool, case, free_port};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -19,6 +19,7 @@ pub(super) const CASES: &[Case] = &[
     case!(stalled_handshakes_are_closed_and_block_nobody),
     case!(every_etcdctl_connects),
     case!(refused_clients_are_logged_with_address_and_cause),
+    case!(refused_client_learns_the_cause),
     case!(every_port_serves_http_only_with_a_certificate),
     case!(files_are_reloaded_without_a_restart),
     case!(unix_socket_uses_tls),
@@ -123,6 +124,22 @@ async fn refused_clients_are_logged_with_address_and_cause(store: &mut Store) ->
             .await?;
     }
     Ok(())
+}
+
+async fn refused_client_learns_the_cause(store: &mut Store) -> Result<()> {
+    store.secure();
+    store.start().await?;
+    let anonymous = store.anonymous(Etcdctl::Catena, 0)?;
+    // On a busy machine, the time can end before the first handshake.
+    for timeout in ["500ms", "5s", "60s"] {
+        let refusal = anonymous.run(&["--command-timeout", timeout, "put", "k", "v"])?;
+        let refusal = refusal.err()?;
+        ensure!(refusal.contains("context deadline exceeded"), "{refusal}");
+        if refusal.contains("the server requires a client certificate") {
+            return Ok(());
+        }
+    }
+    bail!("etcdctl did not name the cause")
 }
 
 async fn every_port_serves_http_only_with_a_certificate(store: &mut Store) -> Result<()> {

@@ -2,14 +2,14 @@
 
 use std::{error::Error as StdError, fmt, io, path::PathBuf, time::Duration};
 
-use catena_tls::Stream;
+use catena_tls::{Stream, handshake_failure};
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use tokio::{net::UnixStream, time::timeout};
-use tokio_rustls::rustls::{self, CertificateError, InvalidMessage};
+use tokio_rustls::rustls::{self, CertificateError, InvalidMessage, ProtocolVersion};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{BoxError, ServiceExt, service_fn};
 
-use super::{Options, address::invalid_endpoint, tls::TlsClient};
+use super::{Options, address::invalid_endpoint, preface, tls::TlsClient};
 use crate::Result;
 
 /// HTTP/2 flow control: how much data a member may send on one stream before the client reads it.
@@ -115,9 +115,16 @@ impl Connector {
             Some(path) => Box::new(UnixStream::connect(path).await?),
             None => Box::new(self.tcp.clone().oneshot(uri).await?.into_inner()),
         };
-        match &self.tls {
-            None => Ok(stream),
-            Some(tls) => Ok(Box::new(tls.connect(&host, stream).await?)),
+        let Some(tls) = &self.tls else {
+            return Ok(stream);
+        };
+        let stream = Box::new(tls.connect(&host, stream).await?);
+        if stream.get_ref().1.protocol_version() != Some(ProtocolVersion::TLSv1_3) {
+            return Ok(stream);
+        }
+        match preface::exchange(stream, self.timeout / 4).await {
+            Ok(stream) => Ok(Box::new(stream)),
+            Err(error) => Err(handshake_failure(&error, "the server").into()),
         }
     }
 }

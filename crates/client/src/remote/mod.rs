@@ -13,6 +13,7 @@ mod connector;
 mod credentials;
 mod endpoints;
 mod member;
+mod preface;
 mod tls;
 mod watch;
 
