@@ -21,6 +21,7 @@ pub(super) struct StateMetrics {
     proposals_applied: IntGauge,
     db_total: IntGauge,
     db_in_use: IntGauge,
+    keys: IntGauge,
     current_revision: IntGauge,
     compact_revision: IntGauge,
     auth_revision: IntGauge,
@@ -65,6 +66,7 @@ impl StateMetrics {
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
                 "Total size of the underlying database logically in use in bytes.",
             )?,
+            keys: r.gauge("etcd_debugging_mvcc_keys_total", "Total number of keys.")?,
             current_revision: r.gauge(
                 "etcd_debugging_mvcc_current_revision",
                 "The current revision of store.",
@@ -135,6 +137,7 @@ impl Server {
         let sizes = self.reader.sizes();
         state.db_total.set(sizes.physical as i64);
         state.db_in_use.set(sizes.in_use as i64);
+        state.keys.set(self.reader.key_count() as i64);
         state.current_revision.set(self.reader.revision());
         state.compact_revision.set(self.reader.compacted());
         state

@@ -154,6 +154,7 @@ async fn metrics_have_the_names_of_etcd() {
         "etcd_mvcc_db_total_size_in_use_in_bytes",
         "etcd_disk_wal_fsync_duration_seconds_bucket",
         "etcd_disk_backend_commit_duration_seconds_bucket",
+        "etcd_debugging_mvcc_keys_total 1",
         "etcd_mvcc_put_total 1",
         "etcd_mvcc_range_total 0",
         "etcd_mvcc_delete_total 0",

@@ -44,6 +44,11 @@ impl Reader {
         self.shared.load().metadata.compacted
     }
 
+    /// Number of keys at the current revision.
+    pub fn key_count(&self) -> usize {
+        self.shared.load().metadata.index.live_count()
+    }
+
     /// Position of the last applied entry.
     pub fn applied(&self) -> Option<Position> {
         self.shared.position()

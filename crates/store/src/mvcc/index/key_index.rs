@@ -21,6 +21,8 @@ pub(crate) type Key = Arc<[u8]>;
 #[derive(Clone, Default)]
 pub(crate) struct KeyIndex {
     keys: OrdMap<Key, Arc<KeyHistory>>,
+    /// Number of keys whose newest version is not a tombstone.
+    live_count: usize,
 }
 
 /// Builds the index when a store is opened. It collects the versions of each key in the order of
@@ -48,12 +50,15 @@ impl IndexBuilder {
     pub(crate) fn build(self) -> KeyIndex {
         let mut keys: Vec<(Key, Vec<KeyVersion>)> = self.keys.into_iter().collect();
         keys.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        let newest = keys.iter().filter_map(|(_, versions)| versions.last());
+        let live_count = newest.filter(|newest| !newest.is_tombstone()).count();
         let histories = keys.into_iter().filter_map(|(key, versions)| {
             let history = KeyHistory::from_versions(versions)?;
             Some((key, Arc::new(history)))
         });
         KeyIndex {
             keys: histories.collect(),
+            live_count,
         }
     }
 }
@@ -63,9 +68,12 @@ impl KeyIndex {
     pub(crate) fn put(&mut self, key: &[u8], main: i64, sub: u32) -> (Key, KeyVersion) {
         let Some((shared, history)) = self.keys.get_key_value(key) else {
             let first = KeyVersion::created(main, sub);
+            self.live_count += 1;
             return (self.insert(key, first), first);
         };
-        let key_version = history.newest().next_put(main, sub);
+        let newest = history.newest();
+        self.live_count += usize::from(newest.is_tombstone());
+        let key_version = newest.next_put(main, sub);
         (
             self.append(shared.clone(), &history.clone(), key_version),
             key_version,
@@ -76,7 +84,10 @@ impl KeyIndex {
     pub(crate) fn tombstone(&mut self, key: &[u8], main: i64, sub: u32) {
         let key_version = KeyVersion::tombstone(main, sub);
         match self.keys.get_key_value(key) {
-            Some((shared, history)) => self.append(shared.clone(), &history.clone(), key_version),
+            Some((shared, history)) => {
+                self.live_count -= usize::from(!history.newest().is_tombstone());
+                self.append(shared.clone(), &history.clone(), key_version)
+            }
             None => self.insert(key, key_version),
         };
     }
@@ -94,6 +105,11 @@ impl KeyIndex {
         let history = Arc::new(KeyHistory::new(first));
         self.keys.insert(shared.clone(), history);
         shared
+    }
+
+    /// Number of keys that exist at the revision of this snapshot.
+    pub(crate) fn live_count(&self) -> usize {
+        self.live_count
     }
 
     /// The history of a key.

@@ -108,6 +108,8 @@ impl Comparison {
             (reader.revision(), reader.compacted()),
             (self.reference.revision, self.reference.compacted)
         );
+        let current = self.reference.range(&crate::requests::range("\0", "\0"));
+        assert_eq!(reader.key_count() as i64, current.unwrap().count);
         for revision in self.reference.compacted.max(1)..=self.reference.revision {
             let all = pb::RangeRequest {
                 revision,
