@@ -246,6 +246,11 @@ impl Store {
         if let CompactionProgress::Complete(hash) = progress {
             let (target, previous) = (compaction.target, compaction.previous);
             self.compactions.pop_front();
+            tracing::info!(
+                compact_revision = target,
+                hash,
+                "finished scheduled compaction"
+            );
             self.pending.finished_compaction = Some(target);
             self.pending
                 .put(Bucket::Meta, meta_bucket::finished_compaction(target));
