@@ -33,6 +33,9 @@ pub(super) const FILE: &str = "db.redb";
 /// Overhead of a pair in redb: the end offsets of key and value.
 const PAIR_OVERHEAD_BYTES: u64 = 8;
 
+/// The header of the file, which is in use even without any pair.
+const HEADER_BYTES: u64 = 320;
+
 /// Unit in which the system counts the space of a file.
 const BLOCK_BYTES: u64 = 512;
 
@@ -185,7 +188,7 @@ impl FileEngine for Redb {
         let physical = self.physical.load(Ordering::Relaxed);
         Sizes {
             physical,
-            in_use: physical.min(usage.bytes + usage.pairs * PAIR_OVERHEAD_BYTES),
+            in_use: physical.min(HEADER_BYTES + usage.bytes + usage.pairs * PAIR_OVERHEAD_BYTES),
         }
     }
 
