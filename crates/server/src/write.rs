@@ -26,6 +26,10 @@ const INTERNAL_HEADER_BYTES: usize = 18;
 /// time, a cluster writes far less than the default quota.
 const QUOTA_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Files below this size consist mostly of the engine's own pages: redb needs up to 128 KiB for a
+/// few keys. Only their data count against the quota, so that a smaller quota still admits writes.
+const SMALL_FILES_BYTES: u64 = 256 << 10;
+
 impl Server {
     /// Validates and replicates a client's request. Returns the response and its header.
     pub(crate) async fn write(
@@ -107,9 +111,14 @@ impl Server {
 
     /// The bytes that count against the quota.
     pub(crate) fn size_for_quota(&self) -> u64 {
+        let sizes = self.reader.sizes();
+        let stored = match sizes.physical < SMALL_FILES_BYTES {
+            true => sizes.in_use,
+            false => sizes.physical,
+        };
         // Recently applied writes are not in the files yet. They count, since a burst of writes
         // would otherwise exceed the quota by far.
-        self.reader.sizes().physical + self.reader.unflushed_bytes()
+        stored + self.reader.unflushed_bytes()
     }
 
     /// Raises this member's NOSPACE alarm when writes through other members have filled its

@@ -39,6 +39,18 @@ async fn large_requests_are_rejected_by_size() {
 }
 
 #[tokio::test]
+async fn quota_below_the_size_of_an_empty_database_counts_the_data() {
+    let fixture = MemberFixture::start_with(|config| {
+        (config.engine, config.quota_bytes) = (catena_store::backend::Engine::Redb, 16 << 10);
+    })
+    .await;
+    fixture.put("small", "v").await;
+    let large = fixture.kv().put(put("large", &"v".repeat(16 << 10))).await;
+    let text = "etcdserver: mvcc: database space exceeded";
+    assert_error(large, Code::ResourceExhausted, text);
+}
+
+#[tokio::test]
 async fn full_database_rejects_writes_and_raises_the_alarm() {
     // The in-memory engine has no files, so its size is that of the data.
     let fixture = MemberFixture::start_with(|config| config.quota_bytes = 256 << 10).await;
