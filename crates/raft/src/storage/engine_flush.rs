@@ -132,21 +132,24 @@ impl EntryApplier {
     async fn compact(&self, queue: &mpsc::Receiver<EngineRequest>) {
         let clock = self.runtime.clock.as_ref();
         let mut flush_at = clock.now() + FLUSH_INTERVAL;
+        let mut pause = Duration::ZERO;
         loop {
-            let more = self.store.lock().maintain();
-            let more = match more {
-                Ok(more) => more,
-                Err(fatal) => {
-                    self.engine_failed(&fatal);
-                    return;
+            if pause.is_zero() {
+                let more = self.store.lock().maintain();
+                match more {
+                    Ok(true) => pause = self.compaction_pause,
+                    Ok(false) => {
+                        // Flushes what the last slices removed, and the mark that the compaction is
+                        // complete. A client may wait for that mark, and no other write may follow.
+                        // An error stops the member, which reports it.
+                        let _member_stops = self.flush_applied().await;
+                        return;
+                    }
+                    Err(fatal) => {
+                        self.engine_failed(&fatal);
+                        return;
+                    }
                 }
-            };
-            if !more {
-                // Flushes what the last slices removed, and the mark that the compaction is
-                // complete. A client may wait for that mark, and no other write may follow. An
-                // error stops the member, which reports it.
-                let _member_stops = self.flush_applied().await;
-                return;
             }
             if self.store.lock().pending_bytes() >= FLUSH_BYTES || flush_at <= clock.now() {
                 if self.flush_applied().await.is_err() {
@@ -159,22 +162,25 @@ impl EntryApplier {
                 self.applied.notify_one();
                 return;
             }
-            self.pause_compaction().await;
+            pause = self.pause_compaction(pause).await;
         }
     }
 
-    /// Waits for `compaction_pause` between two slices of a compaction. If a defragmentation waits
-    /// for the compaction, this only lets other tasks run.
-    async fn pause_compaction(&self) {
-        if !self.compaction_pause.is_zero() {
+    /// Waits for a part of the pause between two slices of a compaction, and returns the rest. So
+    /// a long pause delays neither flushes nor the shutdown. If a defragmentation waits for the
+    /// compaction, this only lets other tasks run.
+    async fn pause_compaction(&self, pause: Duration) -> Duration {
+        if !pause.is_zero() {
+            let part = pause.min(FLUSH_INTERVAL);
             let mut is_awaited = self.is_compaction_awaited.subscribe();
             tokio::select! {
                 biased;
                 _ = is_awaited.wait_for(|is_awaited| *is_awaited) => {}
-                () = self.runtime.clock.sleep(self.compaction_pause) => return,
+                () = self.runtime.clock.sleep(part) => return pause - part,
             }
         }
         tokio::task::yield_now().await;
+        Duration::ZERO
     }
 
     /// Waits until all applied compactions have deleted their records. Meanwhile they run without

@@ -136,8 +136,8 @@ async fn log_is_purged_after_a_snapshot() {
     cluster.shutdown().await;
 }
 
-#[tokio::test]
-async fn defragmentation_finishes_a_compaction_first() {
+/// A member with a compaction that pauses for an hour after each record.
+async fn start_slow_compaction() -> Cluster {
     let tune: crate::cluster::Tune = |config| {
         config.store.compaction_batch_limit = 1;
         config.compaction_pause = Duration::from_secs(3600);
@@ -153,6 +153,26 @@ async fn defragmentation_finishes_a_compaction_first() {
     };
     let compact = Command::new(Request::Compact(compact));
     node.propose(compact).await.unwrap();
+    cluster
+}
+
+#[tokio::test]
+async fn pause_of_a_compaction_delays_neither_flushes_nor_the_shutdown() {
+    let cluster = start_slow_compaction().await;
+    let node = cluster.node(cluster.ids[0]);
+    // The compaction starts after the first of these flushes.
+    for _ in 0..3 {
+        node.propose(put("k", "v")).await.unwrap();
+        wait_until("a flush", || node.reader().unflushed_bytes() == 0).await;
+    }
+    assert!(node.reader().compaction_done(10).now_or_never().is_none());
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn defragmentation_finishes_a_compaction_first() {
+    let cluster = start_slow_compaction().await;
+    let node = cluster.node(cluster.ids[0]);
     node.defragment().await.unwrap();
     let done = node.reader().compaction_done(10).now_or_never();
     assert!(done.is_some(), "the compaction still runs");
