@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use catena_runtime::BoxFuture;
 use catena_store::Member;
 
-use super::Shared;
+use super::{LeaderLocation, Shared};
 use crate::{
     StopCause, log_retention, members,
     proposals::{self, ProposalReceiver},
@@ -66,7 +66,12 @@ async fn stop_on_consensus_failure(shared: Arc<Shared>) {
 async fn stop_on_removal(shared: Arc<Shared>) {
     shared.applier.removed.notified().await;
     tracing::info!("removed from the cluster");
-    shared.runtime.clock.sleep(REMOVED_GRACE).await;
+    // A follower that has missed the entry learns of it from the refusal of its vote request. By
+    // then, the others know of the removal.
+    let has_applied = shared.applier.reader.is_removed(shared.identity.member_id);
+    if has_applied || matches!(shared.leader(), LeaderLocation::Local) {
+        shared.runtime.clock.sleep(REMOVED_GRACE).await;
+    }
     shared.stop.set(StopCause::Removed);
 }
 
