@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// An exception is allowed only if the test needs one of these.
-var kinds = []string{"etcd's files", "Go's internals", "a part that stays out"}
+// An exception is allowed only if the test needs one of these, or if passing it would break users of an earlier release.
+var kinds = []string{"etcd's files", "Go's internals", "a part that stays out", "an earlier release"}
 
 // exception is a test, or some of its subtests, that Catena cannot pass.
 type exception struct {

@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"regexp"
 	"runtime"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -24,7 +25,11 @@ var (
 	timeLimit = flag.Duration("timeout", 10*time.Minute, "time limit of each test")
 	jobs      = flag.Int("jobs", runtime.NumCPU(), "how many tests run at once")
 	runAll    = flag.Bool("with-exceptions", false, "also run the tests in exceptions.txt")
+	repeat    = flag.Bool("repeat", false, "run only the tests that failed or have no result since the last complete run, and merge the results; not with -with-exceptions")
 )
+
+// The file in the work directory from which -repeat continues.
+const historyFile = "history.json"
 
 func main() {
 	flag.Parse()
@@ -37,7 +42,7 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	if flag.NArg() > 0 || *jobs < 1 || *timeLimit <= 0 {
+	if flag.NArg() > 0 || *jobs < 1 || *timeLimit <= 0 || *repeat && *runAll {
 		return errors.New("invalid arguments: see -help")
 	}
 	selected, err := regexp.Compile(*filter)
@@ -52,51 +57,71 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := readExceptions("exceptions.txt", all); err != nil {
-		return err
-	}
-	var tests []*test
-	for _, test := range all {
-		if *runAll {
-			test.exceptions = nil
-		}
-		if selected.MatchString(test.id()) {
-			tests = append(tests, test)
-		}
-	}
-	if len(tests) == 0 {
-		return fmt.Errorf("no test matches %q", *filter)
-	}
-	runTests(ctx, tree, tests)
-	if ctx.Err() != nil {
-		return errors.New("interrupted")
-	}
-	fmt.Printf("\n%s\nThe logs are in %s.\n", summary(tests), tree.path("logs"))
-	if *filter == "" && !*runAll {
-		if err := os.WriteFile("results.md", []byte(report(tests)), 0o644); err != nil {
+	if !*runAll {
+		if err := readExceptions("exceptions.txt", all); err != nil {
 			return err
 		}
 	}
-	if count(tests, failed)+count(tests, timedOut) > 0 {
-		return errors.New("some tests did not pass")
+	tests := slices.DeleteFunc(slices.Clone(all), func(t *test) bool { return !selected.MatchString(t.id()) })
+	if len(tests) == 0 {
+		return fmt.Errorf("no test matches %q", *filter)
 	}
-	return nil
+	history := &history{Attempts: map[string][]attempt{}}
+	if *repeat {
+		if history, err = readHistory(tree.path(historyFile)); err != nil {
+			return err
+		}
+	}
+	isReported := *repeat || *filter == "" && !*runAll
+	err = runTests(ctx, tree, history, history.unfinished(tests), isReported)
+	if ctx.Err() != nil {
+		return errors.New("interrupted")
+	}
+	fmt.Printf("\n%s\nThe logs are in %s.\n", history.summary(tests), tree.path("logs"))
+	if isReported {
+		err = errors.Join(err, os.WriteFile("results.md", []byte(history.report(all)), 0o644))
+	}
+	if len(history.unfinished(tests)) > 0 {
+		err = errors.Join(err, errors.New("some tests did not pass"))
+	}
+	return err
 }
 
-func runTests(ctx context.Context, tree tree, tests []*test) {
+// runTests adds a run of the tests to the history. If save is set, it also writes the history to its file.
+func runTests(ctx context.Context, tree tree, history *history, tests []*test, save bool) error {
+	build, err := tree.describeBuild()
+	if err != nil || len(tests) == 0 {
+		return err
+	}
+	record, began := &runRecord{Build: build, Jobs: *jobs}, time.Now()
+	history.Runs = append(history.Runs, record)
 	slots := make(chan struct{}, *jobs)
 	var running sync.WaitGroup
+	var recording sync.Mutex
 	for _, test := range tests {
 		slots <- struct{}{}
 		if ctx.Err() != nil {
 			break
 		}
 		running.Go(func() {
+			defer func() { <-slots }()
 			start := time.Now()
-			test.run(ctx, tree, *timeLimit)
-			fmt.Printf("%-9s %4.0f s  %s  %s\n", test.outcome, time.Since(start).Seconds(), test.id(), test.note)
-			<-slots
+			result := test.run(ctx, tree, *timeLimit)
+			if ctx.Err() != nil {
+				return
+			}
+			recording.Lock()
+			defer recording.Unlock()
+			fmt.Printf("%-9s %4.0f s  %s  %s\n", result.Outcome, time.Since(start).Seconds(), test.id(), result.Note)
+			result.Run = len(history.Runs) - 1
+			history.Attempts[test.id()] = append(history.Attempts[test.id()], result)
+			record.Tests++
+			record.Took = time.Since(began)
+			if save {
+				err = history.save(tree.path(historyFile))
+			}
 		})
 	}
 	running.Wait()
+	return err
 }

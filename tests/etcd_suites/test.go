@@ -17,6 +17,7 @@ const (
 	passed   outcome = "passed"
 	failed   outcome = "FAILED"
 	timedOut outcome = "TIMED OUT"
+	notRun   outcome = "NOT RUN"
 	// The test has skipped itself.
 	skipped  outcome = "skipped"
 	excepted outcome = "exception"
@@ -26,46 +27,48 @@ const (
 type test struct {
 	suite, name string
 	exceptions  []exception
-	outcome     outcome
-	note        string
 }
 
 func (t *test) id() string {
 	return t.suite + "/" + t.name
 }
 
-// run runs the test without its exceptions, and sets its outcome.
-func (t *test) run(ctx context.Context, tree tree, limit time.Duration) {
+// isExcepted reports whether the whole test is an exception.
+func (t *test) isExcepted() bool {
+	return slices.ContainsFunc(t.exceptions, func(e exception) bool { return e.subtest == "" })
+}
+
+// skipPattern returns the subtests that are exceptions, in the syntax of -test.skip.
+func (t *test) skipPattern() string {
 	var skip []string
 	for _, exception := range t.exceptions {
-		if exception.subtest == "" {
-			t.outcome = excepted
-			return
-		}
 		skip = append(skip, exception.pattern(t.name))
 	}
+	return strings.Join(skip, "|")
+}
+
+// run runs the test without its exceptions.
+func (t *test) run(ctx context.Context, tree tree, limit time.Duration) attempt {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	log, err := t.execute(ctx, tree, strings.Join(skip, "|"))
+	log, err := t.execute(ctx, tree)
+	result := attempt{Outcome: failed, Note: subtestCounts(log, t.name), Skip: t.skipPattern()}
 	switch {
 	case ctx.Err() != nil:
-		t.outcome = timedOut
+		result.Outcome = timedOut
 	// Not the exit code: it also reports programs that the test has told to stop, and that have not ended yet.
 	case strings.Contains(log, "\n--- PASS: "+t.name+" "):
-		t.outcome = passed
+		result.Outcome = passed
 	case strings.Contains(log, "\n--- SKIP: "+t.name+" "):
-		t.outcome = skipped
-	default:
-		t.outcome = failed
+		result.Outcome = skipped
+	case log == "" && err != nil:
+		result.Note = err.Error()
 	}
-	t.note = subtestCounts(log, t.name)
-	if log == "" && err != nil {
-		t.note = err.Error()
-	}
+	return result
 }
 
 // execute returns the output of the test, which it also writes to a file.
-func (t *test) execute(ctx context.Context, tree tree, skip string) (string, error) {
+func (t *test) execute(ctx context.Context, tree tree) (string, error) {
 	// A test that is killed cannot delete its data.
 	scratch, err := os.MkdirTemp("", "etcd-suites")
 	if err != nil {
@@ -78,7 +81,7 @@ func (t *test) execute(ctx context.Context, tree tree, skip string) (string, err
 	}
 	defer log.Close()
 	command := isolated(ctx, tree.path(t.suite+".test"), "-bin-dir="+tree.path("bin"),
-		"-test.v", "-test.run=^"+t.name+"$", "-test.skip="+skip)
+		"-test.v", "-test.run=^"+t.name+"$", "-test.skip="+t.skipPattern())
 	if command.Dir, err = tree.workingDir(scratch, t.suite); err != nil {
 		return "", err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -53,6 +54,20 @@ func prepareTree(dir, binary string) (tree, error) {
 	fmt.Println("Building the suites.")
 	_, err = goCommand("test", "-c", "-vet=off", "-trimpath", "-tags=e2e", "-o", dir+"/", testsModule+"/common", testsModule+"/e2e")
 	return t, err
+}
+
+// describeBuild returns the version and the start of the checksum of the program under test.
+func (t tree) describeBuild() (string, error) {
+	program, err := os.ReadFile(t.path("bin/catena"))
+	if err != nil {
+		return "", err
+	}
+	version, err := exec.Command(t.path("bin/catena"), "--version").Output()
+	if err != nil {
+		return "", fmt.Errorf("cannot run the program under test: %w", err)
+	}
+	line, _, _ := strings.Cut(string(version), "\n")
+	return fmt.Sprintf("%s, SHA-256 %.6x", line, sha256.Sum256(program)), nil
 }
 
 func (t tree) linkFilesOfEtcd() error {
