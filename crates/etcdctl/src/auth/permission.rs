@@ -48,6 +48,8 @@ pub(super) fn key_range(
 
 /// The line that confirms the revocation of a permission.
 pub(super) fn revoked_line(role: &str, key: &[u8], range_end: &[u8]) -> String {
+    // An argument cannot contain a zero byte, so this is the empty argument; see `key_range`.
+    let key = if key == b"\0" { &[] } else { key };
     let (key, end) = (
         String::from_utf8_lossy(key),
         String::from_utf8_lossy(range_end),
@@ -130,5 +132,17 @@ impl Response for RoleDetails {
 
     fn protobuf(&self) -> Result<Vec<u8>, Unsupported> {
         Ok(self.response.encode_to_vec())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revoked_empty_key_is_printed_as_given() {
+        let (key, end) = key_range(&[String::new()], false, true).unwrap();
+        let expected = "Permission of range [, <open ended> is revoked from role r";
+        assert_eq!(revoked_line("r", &key, &end), expected);
     }
 }
