@@ -1,10 +1,11 @@
-//! Verifies two kinds of certificates that Go and OpenSSL accept from a peer, but `webpki` does not:
+//! Verifies the kinds of certificates that Go and OpenSSL accept from a peer, but `webpki` does not:
 //!
 //! - version 1, which `openssl x509 -req` creates if it gets no extensions;
-//! - certificates that are marked as an authority, which `openssl req -x509 -CA` creates.
+//! - certificates that are marked as an authority, which `openssl req -x509 -CA` creates;
+//! - certificates with the purpose `anyExtendedKeyUsage`, or with critical certificate policies.
 //!
-//! `webpki` still makes all checks. It gets a copy of the certificate that has version 3 and is not
-//! an authority. When it checks the signature of the copy, the original bytes are verified.
+//! `webpki` still makes all checks. It gets a copy of the certificate that has version 3 and lacks
+//! those extensions. When it checks the signature of the copy, the original bytes are verified.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use webpki::{EndEntityCert, KeyUsage};
 
 use crate::{
     der::{self, BOOLEAN, SEQUENCE},
-    x509::{BASIC_CONSTRAINTS, Fields},
+    x509::{ANY_PURPOSE, BASIC_CONSTRAINTS, EXTENSIONS, Fields, POLICIES, PURPOSES},
 };
 
 /// The field for version 3.
@@ -44,13 +45,38 @@ fn normalized_signed_part(fields: &Fields<'_>) -> Option<Vec<u8>> {
         let is_valid = fields.optional.is_empty();
         return is_valid.then(|| der::encode(SEQUENCE, &[VERSION_3, content]));
     }
-    let is_authority = der::take(&mut fields.extension(BASIC_CONSTRAINTS)?, BOOLEAN)?;
-    let offset = is_authority.as_ptr().addr() - fields.signed.as_ptr().addr();
-    (is_authority == [0xff]).then(|| {
-        let mut signed = fields.signed.to_vec();
-        signed[offset] = 0;
-        signed
+    let mut content = der::take(&mut &*fields.signed, SEQUENCE)?;
+    content = content.strip_suffix(fields.optional)?;
+    let mut optional = fields.optional;
+    let mut list = der::take(&mut optional, EXTENSIONS)?;
+    let mut extensions = der::take(&mut list, SEQUENCE)?;
+    let (mut kept, mut is_changed) = (Vec::new(), false);
+    while !extensions.is_empty() {
+        let extension = der::take_whole(&mut extensions, SEQUENCE)?;
+        match is_omitted(fields, der::take(&mut &*extension, SEQUENCE)?) {
+            true => is_changed = true,
+            false => kept.push(extension),
+        }
+    }
+    (is_changed && optional.is_empty() && list.is_empty()).then(|| {
+        let list = der::encode(EXTENSIONS, &[&der::encode(SEQUENCE, &kept)]);
+        der::encode(SEQUENCE, &[content, &list])
     })
+}
+
+/// Whether `webpki` refuses a peer with this extension, although it does not restrict the peer.
+fn is_omitted(fields: &Fields<'_>, extension: &[u8]) -> bool {
+    let starts_with_true = |mut der: &[u8]| der::take(&mut der, BOOLEAN) == Some(&[0xff][..]);
+    let is_authority = || {
+        fields
+            .extension(BASIC_CONSTRAINTS)
+            .is_some_and(starts_with_true)
+    };
+    extension
+        .strip_prefix(POLICIES)
+        .is_some_and(starts_with_true)
+        || (extension.starts_with(BASIC_CONSTRAINTS) && is_authority())
+        || (extension.starts_with(PURPOSES) && fields.lists_purpose(ANY_PURPOSE))
 }
 
 /// Verifies that one of `roots` has issued the certificate for this usage. Checks no names.
@@ -88,6 +114,12 @@ fn certificate_error(error: webpki::Error) -> CertificateError {
         webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
         webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
+        webpki::Error::UnsupportedSignatureAlgorithmContext(context) => {
+            CertificateError::UnsupportedSignatureAlgorithmContext {
+                signature_algorithm_id: context.signature_algorithm_id,
+                supported_algorithms: context.supported_algorithms,
+            }
+        }
         other => CertificateError::Other(OtherError(Arc::new(other))),
     }
 }

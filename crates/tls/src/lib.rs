@@ -7,6 +7,7 @@
 //! | say why a handshake failed | [`handshake_failure`] |
 //! | use renewed certificates without a restart | [`Reloader`] |
 //! | accept and open connections with the settings of a store member | [`TlsContext`] |
+//! | find out why others would refuse the certificates of a member | [`CertificateFault`] |
 //!
 //! Files are in PEM format. A file is read whole or refused, and no error contains any of its text.
 
@@ -21,12 +22,13 @@ mod reloader;
 #[cfg(test)]
 mod tests;
 mod trust;
+mod validity;
 mod verifier;
 mod x509;
 
 pub use context::{
-    Accepted, Identity, PeerNames, Protocols, Refusal, Stream, TlsContext, TlsSettings, TlsVersion,
-    socket_server_name,
+    Accepted, CertificateFault, Identity, PeerNames, Protocols, Refusal, Stream, TlsContext,
+    TlsSettings, TlsVersion, socket_server_name,
 };
 pub use error::{FileError, Unusable};
 pub use handshake::handshake_failure;

@@ -142,6 +142,12 @@ impl Trust {
                     .map_err(|_| refusal)?;
                 verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
             }
+            Err(refusal) if has_unusual_extension(certificate, &refusal) => {
+                let usage = KeyUsage::server_auth();
+                end_entity::verify(certificate, intermediates, &self.roots, now, usage)?;
+                let copy = end_entity::normalized(certificate);
+                verify_server_name(&ParsedCertificate::try_from(&copy)?, name)
+            }
             Err(refusal) => Err(refusal),
         }
     }
@@ -166,8 +172,29 @@ impl Trust {
             Err(refusal) if is_refused_as(&refusal, &webpki::Error::UnsupportedCertVersion) => {
                 Ok(verify_unusual()?)
             }
+            Err(refusal) if has_unusual_extension(certificate, &refusal) => Ok(verify_unusual()?),
             Err(refusal) => Err(refusal),
         }
+    }
+
+    /// Verifies that a certificate is trusted itself, or is from a trusted authority. Checks no names.
+    pub(crate) fn verify_issuer(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: KeyUsage,
+    ) -> Result<(), CertificateError> {
+        let mut trusted = self.certificates.iter();
+        if trusted.any(|trusted| trusted[..] == certificate[..]) {
+            return Ok(());
+        }
+        end_entity::verify(
+            certificate,
+            intermediates,
+            &self.roots,
+            UnixTime::now(),
+            usage,
+        )
     }
 
     /// Whether a certificate that `webpki` has refused is trusted itself, and valid at this time.
@@ -202,6 +229,16 @@ fn client_config(trust: Option<Trust>) -> ConfigBuilder<ClientConfig, WantsClien
 
 fn is_refused_as(refusal: &Error, cause: &webpki::Error) -> bool {
     matches!(refusal, Error::InvalidCertificate(error) if webpki_error(error) == Some(cause))
+}
+
+/// Whether the refusal can be due to an extension that [`end_entity`] accepts.
+fn has_unusual_extension(certificate: &CertificateDer<'_>, refusal: &Error) -> bool {
+    let is_for_purpose = matches!(
+        refusal,
+        Error::InvalidCertificate(CertificateError::InvalidPurposeContext { .. })
+    );
+    (is_for_purpose || is_refused_as(refusal, &webpki::Error::UnsupportedCriticalExtension))
+        && end_entity::normalized(certificate)[..] != certificate[..]
 }
 
 /// Checks the name in an exact certificate. As in OpenSSL, the common name counts if the certificate

@@ -4,12 +4,13 @@
 use std::{iter, net::IpAddr};
 
 use crate::der::{
-    BIT_STRING, BOOLEAN, INTEGER, OCTET_STRING, SEQUENCE, SET, take, take_any, take_whole,
+    BIT_STRING, BOOLEAN, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, SEQUENCE, SET, take, take_any,
+    take_whole,
 };
 
 /// The tag of the version, which certificates of version 1 omit.
 const VERSION: u8 = 0xa0;
-const EXTENSIONS: u8 = 0xa3;
+pub(crate) const EXTENSIONS: u8 = 0xa3;
 
 /// Tags of alternative names.
 const DNS_NAME: u8 = 0x82;
@@ -23,6 +24,13 @@ const UTF_16_STRING: u8 = 0x1e;
 const COMMON_NAME: &[u8] = b"\x06\x03\x55\x04\x03";
 const ALTERNATIVE_NAMES: &[u8] = b"\x06\x03\x55\x1d\x11";
 pub(crate) const BASIC_CONSTRAINTS: &[u8] = b"\x06\x03\x55\x1d\x13";
+pub(crate) const POLICIES: &[u8] = b"\x06\x03\x55\x1d\x20";
+pub(crate) const PURPOSES: &[u8] = b"\x06\x03\x55\x1d\x25";
+
+/// Purposes (extended key usages), as object identifiers without their tag and length.
+pub(crate) const ANY_PURPOSE: &[u8] = b"\x55\x1d\x25\x00";
+pub(crate) const SERVER_AUTH: &[u8] = b"\x2b\x06\x01\x05\x05\x07\x03\x01";
+pub(crate) const CLIENT_AUTH: &[u8] = b"\x2b\x06\x01\x05\x05\x07\x03\x02";
 
 /// Fields of a certificate, in DER.
 pub(crate) struct Fields<'a> {
@@ -32,6 +40,8 @@ pub(crate) struct Fields<'a> {
     pub(crate) signature: &'a [u8],
     pub(crate) is_version_1: bool,
     pub(crate) serial_number: &'a [u8],
+    /// The content of the validity: two times.
+    pub(crate) validity: &'a [u8],
     /// The content of the subject's name.
     subject: &'a [u8],
     /// The whole `SubjectPublicKeyInfo`.
@@ -51,10 +61,9 @@ impl<'a> Fields<'a> {
         let mut fields = take(&mut &*signed, SEQUENCE)?;
         let is_version_1 = take(&mut fields, VERSION).is_none();
         let serial_number = take(&mut fields, INTEGER)?;
-        // The algorithm, the issuer and the validity.
-        for _ in 0..3 {
-            take(&mut fields, SEQUENCE)?;
-        }
+        let _algorithm = take(&mut fields, SEQUENCE)?;
+        let _issuer = take(&mut fields, SEQUENCE)?;
+        let validity = take(&mut fields, SEQUENCE)?;
         let subject = take(&mut fields, SEQUENCE)?;
         let public_key = take_whole(&mut fields, SEQUENCE)?;
         der.is_empty().then_some(Self {
@@ -62,6 +71,7 @@ impl<'a> Fields<'a> {
             signature,
             is_version_1,
             serial_number,
+            validity,
             subject,
             public_key,
             optional: fields,
@@ -89,6 +99,12 @@ impl<'a> Fields<'a> {
         let mut extension = extensions.find_map(|extension| extension.strip_prefix(id))?;
         let _is_critical = take(&mut extension, BOOLEAN);
         take(&mut take(&mut extension, OCTET_STRING)?, SEQUENCE)
+    }
+
+    /// Whether the extended key usage lists this purpose.
+    pub(crate) fn lists_purpose(&self, purpose: &[u8]) -> bool {
+        let purposes = self.extension(PURPOSES).unwrap_or_default();
+        elements(purposes, OBJECT_IDENTIFIER).any(|listed| listed == purpose)
     }
 
     /// The host names among the subject alternative names (SAN).

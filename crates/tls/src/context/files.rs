@@ -2,14 +2,19 @@
 
 use std::{iter, sync::Arc};
 
+use parking_lot::Mutex;
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, ServerConfig, client::Resumption, crypto::CryptoProvider,
-    server::NoServerSessionStorage, sign::SingleCertAndKey,
+    CertificateError, ClientConfig, ServerConfig,
+    client::{ResolvesClientCert, Resumption},
+    crypto::CryptoProvider,
+    server::NoServerSessionStorage,
+    sign::SingleCertAndKey,
 };
 
 use super::{Identity, PeerNames, TlsSettings, revocation::Revoked};
 use crate::{
     FileError, Reloader, Trust, Unusable, read_identity,
+    validity::Validity,
     verifier::{Check, Verifier},
 };
 
@@ -36,10 +41,6 @@ pub(super) struct Files {
 impl Files {
     /// Reads no file yet.
     pub(super) fn new(settings: TlsSettings) -> Self {
-        let identity = |Identity { certificate, key }| {
-            let files = vec![certificate.clone(), key.clone()];
-            Reloader::new(files, move || read_identity(&certificate, &key))
-        };
         let trust = match settings.authorities.clone() {
             Some(path) => Reloader::new(vec![path.clone()], move || {
                 Trust::read(&path).map_err(Unusable::new)
@@ -51,8 +52,8 @@ impl Files {
             revoked.map(|path| Reloader::new(vec![path.clone()], move || Revoked::read(&path)));
         Self {
             provider: settings.protocols.provider(),
-            identity: settings.identity.clone().map(identity),
-            client_identity: settings.client_identity.clone().map(identity),
+            identity: settings.identity.clone().map(identity_reloader),
+            client_identity: settings.client_identity.clone().map(identity_reloader),
             trust,
             revoked,
             settings: Arc::new(settings),
@@ -126,6 +127,26 @@ impl Files {
         });
         Ok(Verifier::new(trust.as_deref().cloned(), Some(check)))
     }
+}
+
+/// A certificate that is valid now is replaced only by another such certificate.
+fn identity_reloader(identity: Identity) -> Reloader<Arc<SingleCertAndKey>, FileError> {
+    let Identity { certificate, key } = identity;
+    let in_use = Mutex::new(None::<Validity>);
+    Reloader::new(vec![certificate.clone(), key.clone()], move || {
+        let identity = read_identity(&certificate, &key)?;
+        let presented = identity.resolve(&[], &[]);
+        let validity = presented.and_then(|presented| Validity::of(presented.cert.first()?));
+        let mut in_use = in_use.lock();
+        if let Some(fault) = validity.and_then(Validity::fault)
+            && in_use.is_some_and(|in_use| in_use.fault().is_none())
+        {
+            let reason = format!("the certificate {fault}");
+            return Err(FileError::new(&certificate, reason));
+        }
+        *in_use = validity;
+        Ok(identity)
+    })
 }
 
 fn load<T>(file: Option<&Reloader<T, FileError>>) -> Result<Option<Arc<T>>, Unusable> {

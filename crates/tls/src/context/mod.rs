@@ -10,6 +10,7 @@
 //! Each handshake uses the current files. Sessions are never resumed, because a resumed session
 //! would skip these checks.
 
+mod faults;
 mod files;
 mod handshakes;
 mod names;
@@ -17,6 +18,7 @@ mod protocols;
 mod revocation;
 mod settings;
 
+pub use faults::CertificateFault;
 pub use handshakes::{Accepted, Refusal, Stream, TlsContext};
 pub use names::{PeerNames, socket_server_name};
 pub use protocols::{Protocols, TlsVersion};

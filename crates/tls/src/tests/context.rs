@@ -3,9 +3,9 @@
 use std::{fs, path::PathBuf};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
-    ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, RevokedCertParams, SigningKey,
-    date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
+    CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair,
+    RevokedCertParams, SigningKey, date_time_ymd,
 };
 use tempfile::TempDir;
 use tokio::io::duplex;
@@ -318,5 +318,122 @@ fn file_without_a_revocation_list_is_refused() {
         settings.revocation_list = Some(root.write("crl", content));
         let error = TlsContext::open(settings).unwrap_err().to_string();
         assert!(error.contains("no complete revocation list"), "{error}");
+    }
+}
+
+fn for_any_purpose(params: &mut CertificateParams) {
+    for_localhost(params);
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
+}
+
+fn add_critical(params: &mut CertificateParams, id: &[u64]) {
+    let any_policy = b"\x30\x08\x30\x06\x06\x04\x55\x1d\x20\x00";
+    let mut extension = CustomExtension::from_oid_content(id, any_policy.to_vec());
+    extension.set_criticality(true);
+    params.custom_extensions.push(extension);
+}
+
+fn with_policies(params: &mut CertificateParams) {
+    for_localhost(params);
+    add_critical(params, &[2, 5, 29, 32]);
+}
+
+#[tokio::test]
+async fn any_purpose_and_critical_policies_are_accepted_from_both_sides() {
+    let (root, impostor) = (Authority::new(), Authority::new());
+    let unknown = root.issue("a", |params| {
+        with_policies(params);
+        add_critical(params, &[1, 2, 3]);
+    });
+    let for_mail = root.issue("b", |params| {
+        with_policies(params);
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::EmailProtection];
+    });
+    let usual = open(&root.settings(root.issue("usual", for_localhost)));
+    for (identity, refusal) in [
+        (root.issue("c", for_any_purpose), None),
+        (root.issue("d", with_policies), None),
+        (impostor.issue("e", for_any_purpose), Some("not signed by")),
+        (impostor.issue("f", with_policies), Some("not signed by")),
+        (unknown, Some("a critical extension that is not supported")),
+        (for_mail, Some("lacks the necessary extended key usage")),
+    ] {
+        let unusual = open(&root.settings(identity));
+        for (client, server) in [(&unusual, &usual), (&usual, &unusual)] {
+            let outcome = handshake(client, server).await;
+            assert_eq!(outcome.contains("Refusal"), refusal.is_some(), "{outcome}");
+            assert_outcome(&outcome, refusal.unwrap_or_default());
+        }
+    }
+    let nameless = root.issue("g", |params| add_critical(params, &[2, 5, 29, 32]));
+    let outcome = handshake(&usual, &open(&root.settings(nameless))).await;
+    assert_outcome(&outcome, "not valid for name");
+}
+
+#[tokio::test]
+async fn ecdsa_with_sha_512_is_named_as_the_cause() {
+    // The next byte of the identifier selects the hash function.
+    const ECDSA: &[u8] = b"\x2a\x86\x48\xce\x3d\x04\x03";
+    let root = Authority::new();
+    let identity = root.issue("ann", |_| {});
+    let mut der = crate::read_certificates(&identity.certificate).unwrap()[0].to_vec();
+    let has_other_hash = |id: &[u8]| id.starts_with(ECDSA) && id[7] != 4;
+    while let Some(at) = der.windows(8).position(has_other_hash) {
+        der[at + 7] = 4;
+    }
+    root.write("ann.pem", section("CERTIFICATE", &der));
+    let outcome = handshake(&open(&root.settings(identity)), &open(&root.server())).await;
+    assert_outcome(&outcome, "is signed with ECDSA and SHA-512");
+}
+
+fn expired(params: &mut CertificateParams) {
+    for_localhost(params);
+    params.not_after = date_time_ymd(2001, 1, 1);
+}
+
+#[tokio::test]
+async fn expired_certificate_does_not_replace_a_valid_one() {
+    let root = Authority::new();
+    let client = open(&root.settings(root.issue("ann", |_| {})));
+    let server = open(&root.settings(root.issue("server", expired)));
+    assert_outcome(&handshake(&client, &server).await, "has expired");
+    for change in [for_localhost, expired] {
+        root.issue("server", change);
+        assert_outcome(&handshake(&client, &server).await, "ann");
+    }
+}
+
+#[test]
+fn faults_of_own_certificates_are_found() {
+    let (root, other) = (Authority::new(), Authority::new());
+    let intermediate = root.intermediate();
+    let expiring = root.issue("a", |params| {
+        for_localhost(params);
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap();
+        params.not_after = date_time_ymd(1970, 1, 4) + now;
+    });
+    let only_server = root.issue("b", |params| {
+        for_localhost(params);
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    });
+    // The last column says whether the fault is fatal for clients and for peers.
+    #[rustfmt::skip]
+    let cases = [
+        (intermediate.issue("f", for_any_purpose), "", [None, None]),
+        (root.issue("c", expired), "has expired", [Some(true); 2]),
+        (expiring, "expires within", [Some(false); 2]),
+        (root.issue("d", |_| {}), "name for localhost", [Some(true); 2]),
+        (only_server, "clientAuth", [None, Some(true)]),
+        (other.issue("e", for_localhost), "not signed by", [Some(false), Some(true)]),
+    ];
+    for (identity, cause, expected) in cases {
+        let settings = root.settings(identity);
+        for (is_for_peers, expected) in [false, true].into_iter().zip(expected) {
+            let mut faults = settings.date_faults();
+            faults.extend(settings.usage_faults(&["localhost".to_owned()], is_for_peers));
+            let found = faults.iter().map(|f| (f.cause.contains(cause), f.is_fatal));
+            let expected = expected.map(|is_fatal| (true, is_fatal));
+            assert!(found.eq(expected), "{cause}: {faults:?}");
+        }
     }
 }
