@@ -64,7 +64,7 @@ impl ClusterLevel {
 #[derive(Debug, thiserror::Error)]
 pub enum LevelError {
     /// These members are older, or their version is unknown.
-    #[error("the request needs a newer version on all members: {}", list(.0))]
+    #[error("the request needs {}: {}", requirement(.0), list(.0))]
     Members(Vec<Holdout>),
     /// It is not certain that the list of members is complete.
     #[error(transparent)]
@@ -93,6 +93,13 @@ impl fmt::Display for Holdout {
             true => write!(f, "upgrade {name} ({id:x})"),
             false => write!(f, "start or remove {name} ({id:x}), which does not answer"),
         }
+    }
+}
+
+fn requirement(holdouts: &[Holdout]) -> &'static str {
+    match holdouts.iter().any(|holdout| holdout.is_older) {
+        true => "a newer version on all members",
+        false => "an answer from all members",
     }
 }
 
