@@ -197,6 +197,16 @@ impl Member {
         self.background.push(self.server.spawn("check-auth", check));
     }
 
+    /// Runs a task until the member stops.
+    #[doc(hidden)]
+    pub fn run_in_background(
+        &mut self,
+        name: &'static str,
+        task: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>,
+    ) {
+        self.background.push(self.server.spawn(name, task));
+    }
+
     /// Stops cleanly: transfers leadership, waits for open requests, closes the log and the store.
     pub async fn stop(self) {
         let Self {

@@ -29,7 +29,7 @@ pub(super) async fn check(
         }
     }
     Err(Refusal::new(format!(
-        "the certificate of the client is not for its address {address}, but for the addresses {:?} and the names {:?}: \
+        "the certificate of the peer is not for its address {address}, but for the addresses {:?} and the names {:?}: \
          add the address to the certificate, or set --peer-skip-client-san-verification",
         names.ip_addresses, names.dns_names
     )))
