@@ -268,8 +268,8 @@ impl App {
         if is_loopback(&address) && !own.has_local_store() {
             tracing::warn!(
                 address,
-                "only callers on this machine can reach this instance, but the store is on another \
-                 machine: set the addresses with {listen_flag} and {advertise_flag}"
+                "only callers on this machine can reach this instance, but the store is not on a loopback \
+                 address: set the addresses with {listen_flag} and {advertise_flag}"
             );
         }
         // Ids follow the same rules as service names.

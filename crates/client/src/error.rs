@@ -217,6 +217,10 @@ impl From<Status> for Error {
             text = cause.to_string();
             source = cause.source();
         }
+        // HTTP/2 reads a TLS alert as the header of a huge frame.
+        if text.ends_with("frame with invalid size") {
+            text.push_str("; if this port uses TLS, connect with https:// and its CA certificate");
+        }
         Self::Lost(text)
     }
 }

@@ -166,6 +166,10 @@ fn tls_reason(error: &rustls::Error) -> String {
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "it does not use TLS".to_owned()
         }
+        rustls::Error::InvalidCertificate(
+            CertificateError::Other(_)
+            | CertificateError::UnsupportedSignatureAlgorithmContext { .. },
+        ) => catena_tls::handshake_failure(&io::Error::other(error.clone()), "the server"),
         error => error.to_string(),
     }
 }

@@ -287,7 +287,8 @@ impl Applier {
         if self.is_store_unread {
             return Some(
                 "the configuration documents have not been read from the store yet: \
-                 check that the store runs and that its endpoints are correct"
+                 check that the store runs and that its endpoints are correct; if the log says \
+                 `permission denied`, give the service its rights with `catena ctl grant`"
                     .to_owned(),
             );
         }
