@@ -121,6 +121,13 @@ mod tests {
     }
 
     #[test]
+    fn file_url_is_a_path() {
+        let settings = read("--log-outputs=file:///a,file://localhost/b").unwrap();
+        let expected = ["/a", "/b"].map(|path| Output::File(path.into()));
+        assert_eq!(settings.log.outputs, expected);
+    }
+
+    #[test]
     fn journal_is_not_a_file() {
         let settings = read("--log-outputs=systemd/journal").unwrap();
         assert!(settings.log_outputs.journal && settings.log.outputs.is_empty());

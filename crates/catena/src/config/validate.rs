@@ -55,7 +55,9 @@ fn logging(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String> {
         let files = outputs.iter().filter(is_file).count();
         let journals = usize::from(outputs.contains(&"systemd/journal"));
         if files - journals > 1 || (files == 0 && outputs.len() == 1) {
-            let error = "--log-outputs requires a single file path when --log-rotate-config-json is defined";
+            // The first part is etcd's text, which misspells the flag.
+            let error = "--log-outputs requires a single file path when --log-rotate-config-json is defined: \
+                         name one file, or remove --enable-log-rotation and --log-rotation-config-json";
             return Err(error.to_owned());
         }
     }

@@ -59,9 +59,15 @@ impl FromStr for Output {
             "default" | "stderr" => Self::Stderr,
             "stdout" => Self::Stdout,
             "/dev/null" => Self::Discard,
-            path => Self::File(path.into()),
+            path => Self::File(file_url_path(path).unwrap_or(path).into()),
         })
     }
+}
+
+/// The path in `file:///PATH` or `file://localhost/PATH`.
+fn file_url_path(text: &str) -> Option<&str> {
+    let rest = text.strip_prefix("file://")?;
+    Some(rest.strip_prefix("localhost").unwrap_or(rest)).filter(|path| path.starts_with('/'))
 }
 
 /// Why logging cannot start.

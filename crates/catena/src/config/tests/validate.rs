@@ -20,11 +20,13 @@ fn invalid_settings_return_the_error_of_etcd() {
         ),
         (
             "--enable-log-rotation",
-            "--log-outputs requires a single file path when --log-rotate-config-json is defined",
+            "--log-outputs requires a single file path when --log-rotate-config-json is defined: \
+             name one file, or remove --enable-log-rotation and --log-rotation-config-json",
         ),
         (
             "--enable-log-rotation --log-outputs=a,b",
-            "--log-outputs requires a single file path when --log-rotate-config-json is defined",
+            "--log-outputs requires a single file path when --log-rotate-config-json is defined: \
+             name one file, or remove --enable-log-rotation and --log-rotation-config-json",
         ),
         (
             "--log-format=xml",

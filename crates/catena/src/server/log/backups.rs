@@ -3,8 +3,9 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
+    fs::{self, File, Metadata},
     io,
+    os::unix::fs::{MetadataExt, fchown},
     path::{Path, PathBuf},
 };
 
@@ -46,11 +47,17 @@ pub(super) fn clean_up(rotation: &Rotation) -> io::Result<()> {
 /// If the process ends in between, the plain file remains, and the next run starts again.
 fn compress(plain: &Path, compressed: &Path) -> io::Result<()> {
     let (mut source, target) = (File::open(plain)?, File::create(compressed)?);
-    target.set_permissions(source.metadata()?.permissions())?;
+    copy_access(&source.metadata()?, &target)?;
     let mut encoder = GzEncoder::new(target, Compression::default());
     io::copy(&mut source, &mut encoder)?;
     encoder.finish()?.sync_all()?;
     fs::remove_file(plain)
+}
+
+/// Gives a new file the permissions of an old one and, if this process may, its owner and group.
+pub(super) fn copy_access(old: &Metadata, new: &File) -> io::Result<()> {
+    let _not_permitted = fchown(new, Some(old.uid()), Some(old.gid()));
+    new.set_permissions(old.permissions())
 }
 
 fn backup_times(rotation: &Rotation) -> io::Result<BTreeSet<NaiveDateTime>> {

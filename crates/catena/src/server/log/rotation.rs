@@ -66,7 +66,7 @@ impl RotatedFile {
 
     fn rotate(&mut self) -> io::Result<()> {
         let path = &self.rotation.path;
-        let permissions = self.file.metadata()?.permissions();
+        let old = self.file.metadata()?;
         match fs::rename(path, backups::unused_path(&self.rotation)) {
             // Someone has deleted the file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -74,7 +74,7 @@ impl RotatedFile {
         }
         self.file = open_for_appending(path)?;
         let _already_requested = self.cleaner.try_send(());
-        self.file.set_permissions(permissions)
+        backups::copy_access(&old, &self.file)
     }
 }
 
@@ -133,6 +133,29 @@ mod tests {
         let texts = paths.iter().map(|path| fs::read_to_string(path).unwrap());
         let expected = ["one\ntwo\n", "six\nten\n", "very long\n", "end\n"];
         assert_eq!(texts.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn new_file_has_the_owner_of_the_old_one() {
+        use std::os::unix::fs::{MetadataExt, chown};
+
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.log");
+        fs::write(&path, "old\n").unwrap();
+        // Without root, the file keeps the owner that it has.
+        let _not_root = chown(&path, Some(1), Some(1));
+        let state = || {
+            path.metadata()
+                .map(|file| (file.uid(), file.gid(), file.mode(), file.len()))
+        };
+        let before = state().unwrap();
+        let rotation = Rotation {
+            path: path.clone(),
+            ..Rotation::default()
+        };
+        let mut file = RotatedFile::open(rotation).unwrap();
+        file.write_line(Level::INFO, "new\n").unwrap();
+        assert_eq!(state().unwrap(), before);
     }
 
     #[test]
