@@ -19,7 +19,8 @@ const PAGE: &str = include_str!("../../../docs/secure-cluster.md");
 
 /// Begins each script of the administrator. The files of a machine are below `./HOST`.
 const PRELUDE: &str = r#"
-scp() { to=$(echo "${3#root@}" | tr -d :); mkdir -p "$(dirname "$to")" && cp "$1" "$2" "$to"; }
+ssh() { mkdir -p "${1#root@}$5"; }
+scp() { for to; do :; done; while [ $# -gt 2 ]; do shift; cp -p "$1" "$(echo "${to#root@}" | tr -d :)" || return; done; }
 curl() { command curl -sS --fail-with-body --max-time 10 --noproxy '*' "$@"; }
 if [ -e catena-cluster ]; then . catena-cluster/admin/env; fi
 "#;

@@ -5,14 +5,14 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 
 use super::{
     authority::VALIDITY_DAYS,
     directory::{ADMIN, Directory, ENV_FILE},
     files::ensure_is_new,
     host::{self, Host},
-    machine::{INSTALLED_AT, SETTINGS_FILE, UNIT_FILE},
+    machine::{CLIENT_PORT, INSTALLED_AT, SETTINGS_FILE, UNIT_FILE},
     members,
 };
 use crate::server::shell_quoted;
@@ -93,7 +93,9 @@ fn init(hosts: &[String], Options { dir, days }: &Options) -> Result<String> {
 
 fn add(host: &Host, Options { dir, days }: &Options) -> Result<String> {
     let directory = Directory::open(dir)?;
-    ensure_is_new(&directory.machine_folder(host))?;
+    ensure_is_new(&directory.machine_folder(host)).map_err(|error| {
+        anyhow!("{error}: to replace the machine, remove its member with `catena etcdctl member remove ID`, and delete this folder")
+    })?;
     let mut hosts = directory.hosts()?;
     hosts.push(host.clone());
     host::check_cluster(&hosts)?;
@@ -101,18 +103,28 @@ fn add(host: &Host, Options { dir, days }: &Options) -> Result<String> {
     let cluster = members::add(&directory.store()?, host)?;
     directory.add_machine(host, &cluster, *days)?;
     Ok(format!(
-        "added {host} to the cluster; it counts towards the quorum, so start it now\n\n{}",
-        start_instructions(&directory, std::slice::from_ref(host))
+        "added {host} to the cluster; it counts towards the quorum, so start it now\n\n{}\n\n\
+         Add {} to the endpoints in {}, unless it is there.",
+        start_instructions(&directory, std::slice::from_ref(host)),
+        host.url(CLIENT_PORT),
+        dir.join(ADMIN).join(ENV_FILE).display()
     ))
 }
 
 fn client(name: &str, Options { dir, days }: &Options) -> Result<String> {
     let folder = Directory::open(dir)?.add_client(name, *days)?;
+    // The users of services are named SERVICE~NAMESPACE.
+    let commands = match name.split_once('~') {
+        Some((service, namespace)) => {
+            format!("catena ctl grant {service} --namespace {namespace} --no-password")
+        }
+        None => format!(
+            "catena etcdctl user add {name} --no-password\n  catena etcdctl user grant-role {name} ROLE"
+        ),
+    };
     Ok(format!(
         "created {}, with a certificate for {days} days\n\n\
-         It has the rights of the user {name}. To create this user:\n  \
-         catena etcdctl user add {name} --no-password\n  \
-         catena etcdctl user grant-role {name} ROLE",
+         It has the rights of the user {name}. If this user does not exist yet, create it:\n  {commands}",
         folder.display()
     ))
 }
@@ -131,11 +143,13 @@ fn renew(Options { dir, days }: &Options) -> Result<String> {
 fn start_instructions(directory: &Directory, hosts: &[Host]) -> String {
     let copies = hosts.iter().map(|host| {
         let target = match host.to_string() {
-            address if address.contains(':') => format!("root@[{address}]:{INSTALLED_AT}"),
-            host => format!("root@{host}:{INSTALLED_AT}"),
+            address if address.contains(':') => format!("root@[{address}]:{INSTALLED_AT}/"),
+            host => format!("root@{host}:{INSTALLED_AT}/"),
         };
         let folder = shell_quoted(directory.machine_folder(host));
-        format!("  scp -rp {folder} {}\n", shell_quoted(target))
+        // `scp -r` would copy the folder into a target that exists, and leave the old files in use.
+        let create = format!("ssh root@{host} mkdir -pm 700 {INSTALLED_AT}");
+        format!("  {create} && scp -p {folder}/* {}\n", shell_quoted(target))
     });
     format!(
         "Copy each folder to its machine:\n{}\n\

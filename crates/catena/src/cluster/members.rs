@@ -8,6 +8,7 @@ use catena_api::{
     etcd::etcdserverpb::{self as pb, cluster_client::ClusterClient},
 };
 use catena_client::{Error, Remote, Retry};
+use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -27,9 +28,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(super) async fn add(store: &RemoteStore, host: &Host) -> Result<InitialCluster> {
     let (remote, url) = (store.connect()?, host.url(PEER_PORT));
     let deadline = Instant::now() + ADD_TIMEOUT;
+    let mut is_reported = false;
     let members = loop {
         match add_if_missing(&remote, &url).await {
-            Err(error) if may_pass(&error) && Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+            Err(error) if may_pass(&error) && Instant::now() < deadline => {
+                if !std::mem::replace(&mut is_reported, true) {
+                    report_wait(store, &error).await;
+                }
+                sleep(RETRY_PAUSE).await;
+            }
             members => break members,
         }
     };
@@ -59,12 +66,28 @@ pub(super) async fn add(store: &RemoteStore, host: &Host) -> Result<InitialClust
     })
 }
 
+/// Prints the cause of the wait, and the machines that do not answer.
+async fn report_wait(store: &RemoteStore, error: &Error) {
+    crate::print_to_stderr(format_args!(
+        "waiting up to {ADD_TIMEOUT:?} for the cluster: {error}"
+    ));
+    let probes = store.endpoints.iter().map(|endpoint| async move {
+        let mut machine = store.clone();
+        machine.endpoints = vec![endpoint.clone()];
+        if let Ok(remote) = machine.connect()
+            && let Err(error) = list(&remote).await
+        {
+            crate::print_to_stderr(format_args!("{machine} does not answer: {error}"));
+        }
+    });
+    join_all(probes).await;
+}
+
 fn may_pass(error: &Error) -> bool {
     error.is_transient() || error.is(errors::UNHEALTHY) || error.is(errors::PEER_URL_EXISTS)
 }
 
-/// Returns all members.
-async fn add_if_missing(remote: &Remote, url: &str) -> Result<Vec<pb::Member>, Error> {
+async fn list(remote: &Remote) -> Result<Vec<pb::Member>, Error> {
     // After an earlier attempt, a cluster that had one member has no quorum.
     let request = pb::MemberListRequest {
         linearizable: false,
@@ -72,7 +95,12 @@ async fn add_if_missing(remote: &Remote, url: &str) -> Result<Vec<pb::Member>, E
     let listed = remote.call(Retry::Always, request, |channel, request| async move {
         ClusterClient::new(channel).member_list(request).await
     });
-    let members = listed.await?.members;
+    Ok(listed.await?.members)
+}
+
+/// Returns all members.
+async fn add_if_missing(remote: &Remote, url: &str) -> Result<Vec<pb::Member>, Error> {
+    let members = list(remote).await?;
     let mut urls = members.iter().flat_map(|member| &member.peer_urls);
     if urls.any(|known| known == url) {
         return Ok(members);
