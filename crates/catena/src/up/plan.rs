@@ -224,7 +224,7 @@ impl Plan {
         fs::create_dir_all(&self.data_dir).with_context(|| format!("cannot create {dir}"))?;
         // First, because a cluster without these files counts as one without TLS.
         if let Some(tls) = &self.store_tls {
-            tls.prepare()?;
+            tls.prepare(&self.endpoints())?;
         }
         if !self.is_existing && !self.members.is_empty() {
             let count = format!("{}\n", self.members.len());

@@ -45,7 +45,7 @@ impl StoreTls {
     }
 
     /// Creates the files, or renews the certificates. The authority and the keys stay the same.
-    pub(super) fn prepare(&self) -> Result<()> {
+    pub(super) fn prepare(&self, endpoints: &str) -> Result<()> {
         let holders = [member(), Holder::Client(ROOT.to_owned())];
         if self.dir.exists() {
             let authority = Authority::open(&self.dir)?;
@@ -60,7 +60,10 @@ impl StoreTls {
                 holders.iter().try_for_each(issue)
             })?;
         }
-        replace_file(&self.dir, ENV_FILE, &client_variables(&self.dir)?)
+        // No ETCDCTL_ENDPOINTS: etcdctl would then refuse the flag --endpoints.
+        let (endpoints, files) = (shell_quoted(endpoints), client_variables(&self.dir)?);
+        let variables = format!("export CATENA_ENDPOINTS={endpoints}\n{files}");
+        replace_file(&self.dir, ENV_FILE, &variables)
     }
 
     /// The flags of a member.

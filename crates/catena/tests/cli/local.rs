@@ -277,14 +277,16 @@ fn a_store_with_tls_accepts_only_clients_with_its_certificate() {
     all_ready(&mut running);
     let source = running.wait_for("store-tls/env");
     let succeeds = |line: &str| {
-        let script = format!("{source} && {line} --endpoints=127.0.0.1:{port}");
+        let script = format!("{source} && {line}");
         let mut shell = under_name(Path::new("sh"));
         let shell = shell.args(["-c", &script, env!("CARGO_BIN_EXE_catena")]);
         output(shell).status.success()
     };
-    let put = r#""$0" etcdctl put greeting hello"#;
+    let put = &format!(r#""$0" etcdctl put greeting hello --endpoints=127.0.0.1:{port}"#);
     wait_until("a put succeeds", || succeeds(put));
     wait_until("ctl connects", || succeeds(r#""$0" ctl svc ls"#));
+    let doctor = r#""$0" doctor chat | grep 'serves linearizable reads'"#;
+    wait_until("doctor connects", || succeeds(doctor));
     assert!(!succeeds(&format!("unset ETCDCTL_CERT ETCDCTL_KEY; {put}")));
     running.signal("INT");
     assert_eq!(running.wait().code(), Some(0));
