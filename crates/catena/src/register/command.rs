@@ -10,7 +10,10 @@ use super::{
     options::{Options, Settings},
     program::{Program, exit_code, is_terminated},
 };
-use crate::{remote_store::RemoteStore, shutdown::StopRequests};
+use crate::{
+    remote_store::{PERMISSION_DENIED, RemoteStore},
+    shutdown::StopRequests,
+};
 
 /// Time limit for each call to the store during shutdown. If it is exceeded, the lease expires by
 /// itself.
@@ -89,12 +92,13 @@ async fn log_store_failures(registration: &Registration, store: &RemoteStore) {
             | RegistrationState::Deregistered => None,
         };
         if let (Some(error), false) = (&error, was_failing) {
-            tracing::warn!(
-                %error,
-                endpoints = %store,
-                "not registered, trying again; if the store is not running, start it, or set its \
-                 address with --endpoints"
-            );
+            let remedy = match error.to_string().contains(PERMISSION_DENIED) {
+                true => "give the service its rights with `catena ctl grant`",
+                false => {
+                    "if the store is not running, start it, or set its address with --endpoints"
+                }
+            };
+            tracing::warn!(%error, endpoints = %store, "not registered, trying again; {remedy}");
         }
         was_failing = error.is_some();
         if states.changed().await.is_err() {

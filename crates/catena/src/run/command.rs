@@ -66,7 +66,9 @@ async fn run_until_stopped(settings: RunSettings, log_level: LevelControl) -> Re
         // Nothing is served before the start has finished, so the process can exit at once.
         request = requests.next() => request.end_process(),
     };
-    crate::print(&report::address_table(&process));
+    if !process.store.has_stopped() {
+        crate::print(&report::address_table(&process));
+    }
     serve(process, &mut requests, || ()).await
 }
 

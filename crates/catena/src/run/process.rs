@@ -22,7 +22,7 @@ pub(crate) struct Process {
     pub(super) services: Host,
     /// The services, in the order of their start, with their URLs.
     pub(crate) urls: Vec<(&'static dyn Module, String)>,
-    pub(super) store_watcher: AbortOnDropHandle<()>,
+    pub(super) store_watcher: Option<AbortOnDropHandle<()>>,
     _store_auth: Option<AbortOnDropHandle<()>>,
 }
 
@@ -39,7 +39,12 @@ impl Process {
                 return Err(error.into());
             }
         };
-        let watcher = watch_store(app.registry(), store.address(), store.is_embedded());
+        let (registry, address, is_embedded) =
+            (app.registry(), store.address(), store.is_embedded());
+        let watch = || {
+            let watcher = watch_store(registry.clone(), address.clone(), is_embedded);
+            AbortOnDropHandle::new(tokio::spawn(watcher))
+        };
         let enable_auth = |port| AbortOnDropHandle::new(tokio::spawn(store_auth::enable(port)));
         let mut process = Self {
             store,
@@ -51,7 +56,7 @@ impl Process {
                 catena_gateway::annotated_operations,
             ),
             urls: Vec::new(),
-            store_watcher: AbortOnDropHandle::new(tokio::spawn(watcher)),
+            store_watcher: (!is_embedded).then(watch),
             _store_auth: settings.own_port.map(enable_auth),
         };
         for module in settings.services {
@@ -63,6 +68,10 @@ impl Process {
                     return Err(error.into());
                 }
             }
+        }
+        // A member that has failed in the meantime reports the real cause itself.
+        if is_embedded && !process.store.has_stopped() {
+            process.store_watcher = Some(watch());
         }
         Ok(process)
     }

@@ -5,6 +5,7 @@ use std::{path::PathBuf, sync::Arc};
 use anyhow::{Result, anyhow, ensure};
 use catena_client::Kv;
 use catena_server::{Member, ServerConfig, StopReason};
+use futures_util::FutureExt;
 
 use super::settings::StoreSettings;
 use crate::{config::TlsFlags, remote_store::RemoteStore, server};
@@ -93,6 +94,11 @@ impl Store {
     /// Whether the store is a member in this process.
     pub(crate) fn is_embedded(&self) -> bool {
         matches!(self, Self::Embedded { .. })
+    }
+
+    /// Whether an embedded member has stopped already.
+    pub(super) fn has_stopped(&self) -> bool {
+        matches!(self, Self::Embedded { member, .. } if member.stopped().now_or_never().is_some())
     }
 
     /// Completes when an embedded member serves clients; at once for a remote store.
