@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use catena_server::{MemberTls, ServerConfig, TlsUrls, Url};
-use catena_tls::{Identity, Protocols, TlsContext, TlsSettings, TlsVersion};
+use catena_text::MemberUrl;
+use catena_tls::{CertificateFault, Identity, Protocols, TlsContext, TlsSettings, TlsVersion};
 use tracing::{info, warn};
 
 use super::{
@@ -189,6 +190,31 @@ impl TlsFlags {
         TlsContext::open(self.peer.settings.clone()).unwrap_or_default()
     }
 
+    /// Why others would refuse the given certificates. A side without a TLS port is not checked.
+    pub(crate) fn certificate_faults(&self, config: &ServerConfig) -> Vec<CertificateFault> {
+        let urls = &self.urls;
+        let clients = [
+            &urls.listen_client,
+            &urls.listen_client_http,
+            &urls.listen_metrics,
+        ];
+        let has_clients = clients.iter().any(|urls| !urls.is_empty());
+        let has_peers = !urls.listen_peer.is_empty();
+        let mut faults = Vec::new();
+        for (side, is_used, advertised, is_for_peers) in [
+            (&self.client, has_clients, &config.advertise_client, false),
+            (&self.peer, has_peers, &config.advertise_peer, true),
+        ] {
+            if is_used {
+                let hosts: Vec<String> =
+                    advertised.iter().filter_map(|url| tls_host(url)).collect();
+                faults.extend(side.settings.date_faults());
+                faults.extend(side.settings.usage_faults(&hosts, is_for_peers));
+            }
+        }
+        faults
+    }
+
     /// Whether the member has a certificate, for clients or for peers.
     pub(crate) fn is_used(&self) -> bool {
         self.client.has_certificate() || self.peer.has_certificate()
@@ -280,7 +306,19 @@ impl Side {
         let (flags, settings) = (self.flags, &self.settings);
         let side = flags.side;
         if self.has_certificate() {
-            info!(tls_info = ?settings, "starting with {side} TLS");
+            let shown = |path: Option<&PathBuf>| path.map(|path| path.display().to_string());
+            let [own, outgoing] = [&settings.identity, &settings.client_identity]
+                .map(|identity| shown(identity.as_ref().map(|files| &files.certificate)));
+            info!(
+                cert = own,
+                client_cert = outgoing,
+                trusted_ca = shown(settings.authorities.as_ref()),
+                client_cert_auth = settings.verifies_clients,
+                crl_file = shown(settings.revocation_list.as_ref()),
+                allowed_cn = settings.allowed_common_names.join(","),
+                allowed_hostname = settings.allowed_hosts.join(","),
+                "starting with {side} TLS"
+            );
         }
         if self.is_auto && settings.identity.is_some() {
             warn!("ignoring {side} auto TLS since certs given");
@@ -296,6 +334,17 @@ impl Side {
                 warn!(%url, "this {side} URL has no TLS: its traffic is not encrypted, and no certificate is required");
             }
         }
+    }
+}
+
+/// The host of an `https` URL.
+fn tls_host(url: &str) -> Option<String> {
+    match url.parse().ok()? {
+        MemberUrl {
+            socket: Url::Http { host, .. },
+            is_tls: true,
+        } => Some(host),
+        _ => None,
     }
 }
 

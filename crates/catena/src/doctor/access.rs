@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use catena_app::module::Finding;
 use catena_client::{Kv, request};
-use catena_text::{MemberUrl, without_user};
+use catena_text::{MemberUrl, Url, without_user};
 use tokio::time::timeout;
 
+use super::http::get;
 use crate::{
     config::ServerSettings,
-    remote_store::RemoteStore,
+    remote_store::{RemoteStore, TlsFiles},
     server::open_ports::{CLIENT_REMEDY, OpenPorts, PEER_REMEDY, is_reachable},
 };
 
@@ -34,8 +35,39 @@ pub(super) fn of_member(settings: &ServerSettings) -> Vec<Finding> {
     clients.into_iter().chain(peers).collect()
 }
 
+/// Checks the endpoints, and whether those with TLS also accept connections without it.
+pub(super) async fn of_remote(store: &RemoteStore) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(read_as_stranger(store).await);
+    for endpoint in &store.endpoints {
+        let Some(url) = plain_url(endpoint).await else {
+            continue;
+        };
+        let plain = RemoteStore {
+            endpoints: vec![url.to_string()],
+            tls: TlsFiles::default(),
+        };
+        findings.push(read_as_stranger(&plain).await.unwrap_or_else(|| {
+            let detail = format!("{url} also accepts connections without TLS");
+            let remedy =
+                "when all clients use https, remove the http URL from --listen-client-urls";
+            Finding::warning(CHECK, detail, remedy)
+        }));
+    }
+    findings
+}
+
+/// The `http` URL for the port of an `https` endpoint, if a member answers there.
+async fn plain_url(endpoint: &str) -> Option<Url> {
+    let url: MemberUrl = without_user(endpoint).parse().ok()?;
+    let (Url::Http { host, port }, true) = (&url.socket, url.is_tls) else {
+        return None;
+    };
+    let response = timeout(READ_TIMEOUT, get(host, *port, "/version")).await;
+    (response.ok()?.ok()?.status == 200).then_some(url.socket)
+}
+
 /// Reads from the endpoints on the network, without the password and the certificate.
-pub(super) async fn of_remote(store: &RemoteStore) -> Option<Finding> {
+async fn read_as_stranger(store: &RemoteStore) -> Option<Finding> {
     let mut stranger = store.clone();
     stranger.tls.cert.clear();
     stranger.tls.key.clear();

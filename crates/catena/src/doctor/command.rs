@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use catena_app::module::{Finding, ModuleSettings, Severity};
 
-use super::{access, machine, quota, store};
+use super::{access, machine, quota, rights, store};
 use crate::run::{
     self, RunOptions,
     settings::{RunSettings, StoreSettings},
@@ -18,8 +18,14 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
         Ok(settings) => settings,
         Err(error) => {
             let detail = format!("{error:#}");
-            let remedy =
-                "correct the setting; `catena config explain` prints every setting and its source";
+            let remedy = match detail.contains("No such file") {
+                true => {
+                    "correct the path; a relative path starts at the current directory, even in a settings file"
+                }
+                false => {
+                    "correct the setting; `catena config explain` prints every setting and its source"
+                }
+            };
             return Ok(print_findings(&[Finding::failure(
                 "configuration",
                 detail,
@@ -51,6 +57,8 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
         if answers {
             findings.extend(quota::check(store).await);
             findings.extend(access::of_remote(store).await);
+            let are_named = !options.services_or_file.is_empty();
+            findings.extend(rights::check(store, &settings, are_named).await);
         }
     }
     for module in &settings.services {

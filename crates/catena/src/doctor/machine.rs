@@ -171,17 +171,37 @@ fn port_taken(address: &str, flag: &str, error: &io::Error) -> Finding {
 }
 
 /// Checks the TLS files of an embedded member, if it has any.
-pub(super) fn member_tls(settings: &RunSettings) -> Option<Finding> {
-    let tls = match &settings.store {
-        StoreSettings::Embedded(member) if member.tls.is_used() => &member.tls,
-        _ => return None,
+pub(super) fn member_tls(settings: &RunSettings) -> Vec<Finding> {
+    let member = match &settings.store {
+        StoreSettings::Embedded(member) if member.tls.is_used() => member,
+        _ => return Vec::new(),
     };
     // Generated certificates must not be left in the data directory.
     let scratch = tempfile::tempdir().map_err(|error| error.to_string());
-    Some(match scratch.and_then(|dir| tls.open(dir.path())) {
-        Ok(_) => Finding::ok("tls", "the member can use its certificates and keys"),
-        Err(error) => Finding::failure("tls", error, "correct the file, or the flag that names it"),
-    })
+    if let Err(error) = scratch.and_then(|dir| member.tls.open(dir.path())) {
+        let remedy = "correct the file, or the flag that names it";
+        return vec![Finding::failure("tls", error, remedy)];
+    }
+    let mut findings: Vec<Finding> = Vec::new();
+    for fault in member.tls.certificate_faults(&member.server) {
+        let remedy =
+            "replace it; `catena cluster renew` renews the certificates of `catena cluster init`";
+        let finding = match fault.is_fatal {
+            true => Finding::failure("tls", fault.to_string(), remedy),
+            false => Finding::warning("tls", fault.to_string(), remedy),
+        };
+        // One file can serve clients and peers.
+        if !findings.contains(&finding) {
+            findings.push(finding);
+        }
+    }
+    if findings.is_empty() {
+        findings.push(Finding::ok(
+            "tls",
+            "the member can use its certificates and keys",
+        ));
+    }
+    findings
 }
 
 /// Checks the limit of open files. `catena run` raises it to the maximum when it starts.

@@ -10,6 +10,7 @@ mod command;
 mod http;
 mod machine;
 mod quota;
+mod rights;
 mod store;
 
 pub(crate) use command::run;

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use catena_api::errors;
 use catena_app::module::{Finding, Severity};
 use catena_client::{Kv, request};
 use catena_server::Url;
@@ -56,10 +57,17 @@ async fn read_failure(store: &RemoteStore) -> Option<Finding> {
         Ok(Err(error)) => format!("{error:#}"),
         Err(_) => "no answer".to_owned(),
     };
+    let remedy = match [errors::USER_EMPTY.text, errors::AUTH_FAILED.text].contains(&error.as_str())
+    {
+        true => {
+            "the store requires a valid login: write the endpoints as https://USER:PASSWORD@HOST:PORT in CATENA_ENDPOINTS"
+        }
+        false => "start the store, or correct --endpoints, --cacert, --cert and --key",
+    };
     Some(Finding::failure(
         "store",
         format!("{store}: {error}"),
-        "start the store, or correct --endpoints, --cacert, --cert and --key",
+        remedy,
     ))
 }
 

@@ -194,12 +194,16 @@ pub(crate) async fn start(settings: ServerSettings) -> Result<Member, StartFailu
     options.tls = settings.tls.open(&config.data_dir)?;
     // Only now is it certain that the settings have paths, and not the text of a key.
     settings.tls.log(&config);
+    let check_expiry = super::expiry::warn_periodically(options.tls.clone());
     let started = Member::start_with(config, options, runtime).await;
     let mut member = started.map_err(|error| StartFailure {
         cause: error.to_string(),
         remedy: error.remedy(),
     })?;
     open_ports.warn(&mut member);
+    if settings.tls.is_used() {
+        member.run_in_background("check-expiry", Box::pin(check_expiry));
+    }
     if settings.defragment_above > 0 {
         member.defragment_above(settings.defragment_above);
     }

@@ -3,6 +3,7 @@
 mod advice;
 mod command;
 mod discovery;
+mod expiry;
 mod help;
 mod initial_cluster;
 mod log;

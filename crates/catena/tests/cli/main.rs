@@ -19,6 +19,7 @@ mod open_ports;
 mod package;
 mod signals;
 mod snapshot;
+mod store_security;
 
 use std::{
     io::{BufRead, BufReader},
