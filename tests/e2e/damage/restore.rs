@@ -61,7 +61,9 @@ async fn snapshot_restored_with_only_the_directory_starts(f: &mut Fixture<'_>) -
     Ok(())
 }
 
-async fn new_cluster_is_forced_after_a_restore_without_the_marker(f: &mut Fixture<'_>) -> Result<()> {
+async fn new_cluster_is_forced_after_a_restore_without_the_marker(
+    f: &mut Fixture<'_>,
+) -> Result<()> {
     let file = save(f).await?;
     let member = &f.cluster.members[0];
     let (name, url) = (member.name.clone(), member.peer_url());
