@@ -1,6 +1,9 @@
 //! Opening databases, and migrating their schema.
 
-use std::{fs::OpenOptions, os::unix::fs::OpenOptionsExt, path::Path, str::FromStr, sync::Arc};
+use std::{
+    fs::OpenOptions, os::unix::fs::OpenOptionsExt, path::Path, str::FromStr, sync::Arc,
+    time::Duration,
+};
 
 use catena_client::Kv;
 use catena_middleware::error::Result;
@@ -9,12 +12,13 @@ use sqlx::{
     migrate::{Migration, MigrationType, Migrator},
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous},
 };
+use tokio::time::{Instant, sleep};
 
 use super::{
     Database, StoreDatabase,
     pools::{ACQUIRE_TIMEOUT, Pools, STATEMENT_LIMIT},
     servers,
-    sqlite_pool::SqlitePool,
+    sqlite_pool::{PooledConnection, SqlitePool},
 };
 
 /// The most connections of one process. With SQLite, the most connections that read.
@@ -23,6 +27,12 @@ pub(super) const CONNECTIONS_MAX: u32 = 10;
 /// Attempts to migrate a database. With SQLite and MariaDB, sqlx does not prevent two processes from
 /// migrating at the same time.
 pub(super) const MIGRATION_ATTEMPTS: u32 = 5;
+
+/// SQLite's result code for a database that another connection has locked.
+const SQLITE_BUSY: &str = "5";
+
+/// Pause before a locked SQLite database is opened again.
+const LOCKED_PAUSE: Duration = Duration::from_millis(10);
 
 /// Why a database cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -156,7 +166,7 @@ async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenErr
         create_private_file(options.get_filename());
     }
     let writer = SqlitePool::new(options.clone(), 1);
-    let mut connection = writer.acquire(ACQUIRE_TIMEOUT).await?;
+    let mut connection = first_connection(&writer).await?;
     let migrator = migrator(migrations);
     let mut attempt = 1;
     // `Migrator::run` does not accept a borrowed connection.
@@ -173,4 +183,42 @@ async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenErr
     drop(connection);
     let readers = SqlitePool::new(options, CONNECTIONS_MAX);
     Ok(Pools::Sqlite { writer, readers })
+}
+
+/// The first connection switches a new database to WAL mode. If another process does so at the same
+/// time, SQLite fails at once, without waiting for `busy_timeout`.
+async fn first_connection(pool: &SqlitePool) -> sqlx::Result<PooledConnection> {
+    let deadline = Instant::now() + STATEMENT_LIMIT;
+    loop {
+        match pool.acquire(ACQUIRE_TIMEOUT).await {
+            Err(sqlx::Error::Database(error))
+                if error.code().as_deref() == Some(SQLITE_BUSY) && Instant::now() < deadline =>
+            {
+                sleep(LOCKED_PAUSE).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::Connection;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn new_database_is_opened_when_another_process_has_released_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let url = format!("sqlite:{}", dir.path().join("new.db").display());
+        let options = SqliteConnectOptions::from_str(&url).unwrap();
+        let mut other = options.create_if_missing(true).connect().await.unwrap();
+        let lock = other.begin_with("BEGIN IMMEDIATE").await.unwrap();
+        let release = async {
+            sleep(10 * LOCKED_PAUSE).await;
+            lock.rollback().await.unwrap();
+        };
+        let (opened, ()) = tokio::join!(open_sqlite(&url, &[]), release);
+        assert_eq!(opened.err().map(|error| error.to_string()), None);
+    }
 }
