@@ -77,7 +77,7 @@ enum Command {
     /// Working tree compared with an earlier commit, under 3 minutes after both are built
     Quick(Quick),
     /// Three members under etcd's own `benchmark` tool, with and without TLS and a password, about
-    /// 10 minutes; writes the report to benches/results
+    /// 15 minutes; writes the report to benches/results
     EtcdBenchmark(EtcdBenchmark),
     /// One operation on one system
     One(One),
