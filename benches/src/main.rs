@@ -72,7 +72,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Complete comparison, about 20 minutes; writes the report to benches/results
+    /// Complete comparison, about an hour; writes the report to benches/results
     Full(Full),
     /// Working tree compared with an earlier commit, under 3 minutes after both are built
     Quick(Quick),
