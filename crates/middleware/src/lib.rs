@@ -45,6 +45,8 @@ pub mod recover;
 mod request;
 pub mod serve;
 pub mod validate;
+#[doc(hidden)]
+pub mod web_client;
 
 pub use calls::{
     local::{self, LocalCalls},
