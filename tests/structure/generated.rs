@@ -43,7 +43,8 @@ fn compile(folders: &[&str]) -> Compiler {
 
 /// The generated files, by their path from `crates/api/src/generated`.
 fn generate() -> BTreeMap<String, Vec<u8>> {
-    let descriptors = compile(&["catena", "etcd", "example", "raft"]).file_descriptor_set();
+    let mut compiler = compile(&["catena", "etcd", "example", "raft"]);
+    let descriptors = compiler.include_imports(true).file_descriptor_set();
     let out = tempfile::tempdir().unwrap();
     tonic_prost_build::configure()
         .bytes(".")
@@ -66,6 +67,10 @@ fn generate() -> BTreeMap<String, Vec<u8>> {
     for entry in fs::read_dir(out.path()).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
+        // Gateways read these options from the descriptors.
+        if ["google.api.rs", "catena.options.rs"].contains(&name.as_str()) {
+            continue;
+        }
         let code = fs::read_to_string(&path).unwrap();
         // prost turns the field `peerURLs` into `peer_ur_ls`. Its name on the wire does not change.
         files.insert(name, code.replace("_ur_ls", "_urls").into_bytes());

@@ -28,11 +28,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["client", "config", "runtime", "api", "telemetry", "tls"],
     ),
     ("middleware", &["telemetry", "api", "tls"]),
+    ("auth", &["client", "config", "middleware", "redis", "text"]),
+    ("data", &["client", "middleware", "redis", "framework"]),
     (
-        "auth",
-        &["client", "config", "middleware", "redis", "text", "tls"],
+        "queue",
+        &["data", "client", "middleware", "telemetry", "framework"],
     ),
-    ("data", &["client", "middleware"]),
     ("raft", &["wal", "store", "api", "runtime", "tls"]),
     (
         "server",
@@ -52,6 +53,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "app",
         &[
             "auth",
+            "data",
+            "queue",
             "registry",
             "config",
             "middleware",
@@ -64,7 +67,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "services",
-        &["app", "client", "data", "middleware", "api", "telemetry"],
+        &[
+            "app",
+            "client",
+            "data",
+            "queue",
+            "middleware",
+            "api",
+            "telemetry",
+            "text",
+        ],
     ),
     (
         "gateway",
@@ -84,7 +96,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Crate and dependency that only examples and tests of the crate may use. One example has a store
 /// in the same process.
-const ONLY_IN_EXAMPLES: [(&str, &str); 1] = [("app", "server")];
+const ONLY_IN_EXAMPLES: [(&str, &str); 3] = [
+    ("app", "server"),
+    ("data", "framework"),
+    ("queue", "framework"),
+];
 
 /// Crates that may depend on every other crate.
 const UNRESTRICTED: [&str; 7] = [
@@ -103,6 +119,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     ("openraft-rt", &["raft", "simulation"]),
     ("openraft-rt-tokio", &["raft"]),
     ("openraft-rt-sim", &["raft", "simulation"]),
+    ("rdkafka", &["queue"]),
     ("redb", &["store"]),
     ("redis", &["redis"]),
     ("sled", &["store"]),
@@ -219,7 +236,14 @@ fn packages_are_named_after_their_folder() {
 /// Crates that define features, and dependencies with features of their own. These features are
 /// parts of the program that a first build does not need and the tests enable, the fuzzers, and
 /// features that programs of users must not get.
-const WITH_FEATURES: [(&str, &str); 17] = [
+const WITH_FEATURES: &[(&str, &str)] = &[
+    ("app", "[features]"),
+    ("app", "catena-data"),
+    ("app", "catena-queue"),
+    ("queue", "[features]"),
+    ("queue", "rdkafka"),
+    ("services", "catena-app"),
+    ("tests", "catena-queue"),
     ("app", "tokio"),
     ("catena", "[features]"),
     ("catena", "tracing"),

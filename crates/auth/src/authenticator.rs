@@ -65,6 +65,14 @@ impl Authenticator {
         }
     }
 
+    /// Whether the first issuer in the settings has issued a token.
+    #[doc(hidden)]
+    pub fn is_of_first_issuer(&self, identity: &Identity) -> Result<bool> {
+        let state = self.state()?;
+        let first = state.settings.issuers.first();
+        Ok(first.is_some_and(|issuer| issuer.name == identity.issuer()))
+    }
+
     /// Shares verified tokens with other processes through Redis. While the published keys of an
     /// issuer cannot be read, the processes accept tokens that one of them has verified. `keys`
     /// sign the entries in Redis, and must be the same in all processes. Without keys, no tokens

@@ -12,7 +12,7 @@ use super::{Access, sqlite_pool::PooledConnection};
 pub enum Connection {
     /// A connection to SQLite.
     Sqlite(PooledConnection),
-    /// A connection to MariaDB.
+    /// A connection to MySQL or MariaDB.
     #[cfg(feature = "database-servers")]
     MySql(PoolConnection<MySql>),
     /// A connection to PostgreSQL.
@@ -90,10 +90,7 @@ impl Connection {
             }
             #[cfg(feature = "database-servers")]
             Self::MySql(connection) => {
-                let statement = format!(
-                    "SET max_statement_time = {:.3}",
-                    remaining.as_secs_f64().max(0.001)
-                );
+                let statement = crate::servers::mysql_time_limit(remaining);
                 sqlx::raw_sql(AssertSqlSafe(statement))
                     .execute(&mut **connection)
                     .await
@@ -107,6 +104,17 @@ impl Connection {
                     .await
                     .map(drop)
             }
+        }
+    }
+
+    /// Closes the connection when it is dropped, instead of returning it to its pool.
+    pub(super) fn close_on_drop(&mut self) {
+        match self {
+            Self::Sqlite(connection) => connection.discard(),
+            #[cfg(feature = "database-servers")]
+            Self::MySql(connection) => connection.close_on_drop(),
+            #[cfg(feature = "database-servers")]
+            Self::Postgres(connection) => connection.close_on_drop(),
         }
     }
 

@@ -21,7 +21,18 @@ pub static DB_UNAVAILABLE: Reason = Reason::new(
     "the database is unavailable",
 );
 
-/// `Retry-After` of [`DB_POOL_EXHAUSTED`] and [`DB_UNAVAILABLE`].
+/// The disk of the database is full or fails, or the database is read-only.
+pub static DB_NOT_WRITABLE: Reason = Reason::new(
+    503,
+    "DB_NOT_WRITABLE",
+    "数据库已满或只读",
+    "the database is full or read-only",
+);
+
+/// A transaction did not get a lock, or was rolled back to end a deadlock. It can be repeated.
+pub static DB_BUSY: Reason = Reason::new(503, "DB_BUSY", "数据库繁忙", "the database is busy");
+
+/// `Retry-After` of these errors.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The codes with which databases report that a statement has timed out: SQLite interrupted it (9)
@@ -46,16 +57,77 @@ pub fn database_error(error: sqlx::Error) -> Error {
             if TIMEOUT_CODES.contains(&&*code) {
                 return Error::of(&reasons::DEADLINE_EXCEEDED).with_source(error);
             }
-            if !SHUTDOWN_CODES.iter().any(|begin| code.starts_with(begin)) {
-                return Error::internal(error);
+            match (&*code, sqlite_code(&error), mysql_number(&error)) {
+                // MySQL's `max_execution_time` and `innodb_lock_wait_timeout`.
+                (_, _, Some(3024 | 1205)) => {
+                    return Error::of(&reasons::DEADLINE_EXCEEDED).with_source(error);
+                }
+                // Read-only, an error of the disk, or a full disk.
+                ("25006" | "53100", None, _)
+                | (_, Some(8 | 10 | 13), _)
+                | (_, _, Some(1021 | 1030 | 1114 | 1290 | 1836)) => &DB_NOT_WRITABLE,
+                // Deadlocks.
+                ("40001" | "40P01", None, _) => &DB_BUSY,
+                _ if SHUTDOWN_CODES.iter().any(|begin| code.starts_with(begin)) => &DB_UNAVAILABLE,
+                _ => return Error::internal(error),
             }
-            &DB_UNAVAILABLE
         }
         _ => return Error::internal(error),
     };
     Error::of(reason)
         .with_retry_after(RETRY_AFTER)
         .with_source(error)
+}
+
+/// Like [`database_error`], for a statement whose wait for a lock is not limited by a deadline.
+pub(crate) fn statement_error(error: sqlx::Error) -> Error {
+    match (sqlite_code(&error), mysql_number(&error)) {
+        (Some(5), _) | (_, Some(1205)) => Error::of(&DB_BUSY)
+            .with_retry_after(RETRY_AFTER)
+            .with_source(error),
+        _ => database_error(error),
+    }
+}
+
+/// Whether an error comes from the state of a database, and not from the work that has failed. The
+/// same work can then succeed later.
+pub fn is_transient(error: &Error) -> bool {
+    let reasons = [
+        &DB_POOL_EXHAUSTED,
+        &DB_UNAVAILABLE,
+        &DB_NOT_WRITABLE,
+        &DB_BUSY,
+        &crate::BUCKET_MOVING,
+    ];
+    reasons.iter().any(|reason| error.is(reason))
+}
+
+/// Whether MySQL has refused a change of the schema because it has been made: a table, column or
+/// index exists already, or does not exist any more.
+pub(crate) fn is_already_defined(error: &Error) -> bool {
+    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref());
+    matches!(
+        cause.and_then(mysql_number),
+        Some(1050 | 1051 | 1060 | 1061 | 1091)
+    )
+}
+
+/// SQLite's primary result code.
+fn sqlite_code(error: &sqlx::Error) -> Option<u32> {
+    let error = error.as_database_error()?;
+    error.try_downcast_ref::<sqlx::sqlite::SqliteError>()?;
+    Some(error.code()?.parse::<u32>().ok()? & 0xff)
+}
+
+#[cfg(feature = "database-servers")]
+fn mysql_number(error: &sqlx::Error) -> Option<u16> {
+    let error = error.as_database_error()?.try_downcast_ref();
+    error.map(sqlx::mysql::MySqlDatabaseError::number)
+}
+
+#[cfg(not(feature = "database-servers"))]
+fn mysql_number(_error: &sqlx::Error) -> Option<u16> {
+    None
 }
 
 /// Converts an error of the store, when it is used as a database.
@@ -122,6 +194,8 @@ mod tests {
             ("57P01", "DB_UNAVAILABLE"),
             ("08S01", "DB_UNAVAILABLE"),
             ("57014", "DEADLINE_EXCEEDED"),
+            ("53100", "DB_NOT_WRITABLE"),
+            ("40P01", "DB_BUSY"),
             ("42601", "INTERNAL"),
         ] {
             let error = database_error(sqlx::Error::Database(Box::new(CodedError(code))));

@@ -1,5 +1,29 @@
-//! Databases of services: SQLite, MariaDB, PostgreSQL or the replicated store, by the scheme of
-//! the URL. The module `identity` keeps all instances of a service on one database.
+//! Databases of services: SQLite, MySQL, MariaDB or PostgreSQL, by the scheme of the URL.
+//!
+//! | you want to | look at |
+//! |---|---|
+//! | open a database and migrate it | [`Database::connect`], [`Tables`] |
+//! | run statements | [`Database::query`], [`Database::begin`], [`values!`] |
+//! | publish a message together with a change | [`Transaction::publish`] |
+//! | do something exactly once | [`Transaction::first_time`] |
+//! | wake a task after a commit | [`Transaction::signal`], [`Database::listen`] |
+//! | cache the answers of another service | [`Cache`] |
+//! | make unique ids that grow with time | [`Ids`] |
+//! | spread rows over several databases | [`Shards`] |
+//!
+//! **Portable statements.** Parameters are written as `?`. These placeholders stand for the SQL in
+//! which the databases differ; quoted text is not changed:
+//!
+//! | placeholder | meaning |
+//! |---|---|
+//! | `{key}` | a column type: text of up to 512 bytes for keys and indexes, compared byte by byte |
+//! | `{text}`, `{bytes}` | column types: text and bytes of any length |
+//! | `{id}`, `{serial}` | column types: an integer primary key that the service assigns, or the database |
+//! | `{integer}` | the type in `CAST(SUM(x) AS {integer})`; columns have the type `BIGINT` |
+//! | `{for update}`, `{for share}` | at the end of a query, locks its rows until the commit |
+//!
+//! The user service can also keep its data in the replicated store. The module `identity` keeps all
+//! instances of a service on one database.
 //!
 //! **Deadlines.** A connection is acquired for one request. Its statements get the remaining time
 //! of the request's deadline, and the database itself ends them, so that an abandoned request
@@ -10,8 +34,12 @@
 //! |---|---|
 //! | SQLite | a progress handler in its virtual machine, and `busy_timeout` while it waits for a lock |
 //! | MariaDB | `max_statement_time` |
+//! | MySQL | `max_execution_time` for queries, and `innodb_lock_wait_timeout` in whole seconds |
 //! | PostgreSQL | `statement_timeout` |
 //! | the store | the call is cancelled |
+//!
+//! With [`Database::query`] and in a [`Transaction`], the caller stops waiting at the deadline, and a
+//! database server ends the statement after 5 seconds.
 //!
 //! While SQLite waits for another process' lock, it adds up its pauses instead of reading the
 //! clock. So it may wait up to 100 ms too long, and a write may then succeed although its client
@@ -20,42 +48,68 @@
 //!
 //! **SQLite** has one writer and concurrent readers (WAL mode). Writes wait here for the writer, in
 //! order of arrival, instead of competing for the file's lock. Acknowledged writes are on
-//! disk (`synchronous=FULL`). Each write is a single statement, which takes the write lock at its
-//! start, as `BEGIN IMMEDIATE` would. There are no transactions that start with a read.
+//! disk (`synchronous=FULL`). A write takes the file's lock at its start, and so does a
+//! transaction (`BEGIN IMMEDIATE`).
 //!
 //! **Commits.** A write that returns rows must be read to its end, with `fetch_all`. SQLite and
 //! MariaDB can return the rows before they commit. `fetch_one` and `fetch_optional` stop at the
 //! first row, so they would acknowledge a write whose commit then fails.
 //!
-//! MariaDB and PostgreSQL need the feature `database-servers`, because they take a minute to
+//! Database servers need the feature `database-servers`, because they take a minute to
 //! compile.
 //!
 //! Statements are not logged; the log line of their request covers them.
 //!
 //! Items that this documentation does not show are for the built-in services, and may change.
 
+mod barrier;
+mod cache;
+mod clock;
 mod connection;
 mod error;
+mod hash;
 mod identity;
+mod ids;
+mod lease;
+mod message;
 mod open;
+#[doc(hidden)]
+pub mod outbox;
 mod pools;
 #[cfg_attr(not(feature = "database-servers"), path = "no_servers.rs")]
 mod servers;
+mod shards;
+mod signal;
+mod sql;
 mod sqlite_pool;
 mod store;
 
+pub use cache::{Cache, Cached};
+pub use catena_redis::{Redis, RedisUrl};
+pub use clock::{millis, now_ms};
 #[doc(hidden)]
 pub use connection::{Connection, Statement};
 #[doc(hidden)]
 pub use error::database_error;
-pub use error::{DB_POOL_EXHAUSTED, DB_UNAVAILABLE};
+pub use error::{DB_BUSY, DB_NOT_WRITABLE, DB_POOL_EXHAUSTED, DB_UNAVAILABLE, is_transient};
+#[doc(hidden)]
+pub use hash::murmur2;
 #[doc(hidden)]
 pub use identity::{Admission, IdentityGuard};
+pub use ids::Ids;
+#[doc(hidden)]
+pub use lease::Lease;
+#[doc(hidden)]
+pub use message::check_name;
+pub use message::{INVALID_MESSAGE, Message};
 pub use open::OpenError;
 #[doc(hidden)]
 pub use open::Schema;
 #[doc(hidden)]
 pub use pools::Access;
 pub use pools::Database;
+pub use shards::{BUCKET_MOVING, Bucket, Shards};
+pub use signal::Listener;
+pub use sql::{ColumnType, Row, ShardedTable, Tables, Transaction, Value};
 #[doc(hidden)]
 pub use store::StoreDatabase;

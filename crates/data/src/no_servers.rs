@@ -3,7 +3,7 @@
 use super::{OpenError, open::Migrations, pools::Pools};
 
 pub(super) async fn open_mysql(_url: &str, _migrations: Migrations) -> Result<Pools, OpenError> {
-    Err(not_included("MariaDB"))
+    Err(not_included("MySQL and MariaDB"))
 }
 
 pub(super) async fn open_postgres(_url: &str, _migrations: Migrations) -> Result<Pools, OpenError> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use catena_client::Kv;
-use catena_middleware::error::Result;
+use catena_middleware::error::{Error, Result};
 use sqlx::{
     ConnectOptions, SqlStr,
     migrate::{Migration, MigrationType, Migrator},
@@ -54,6 +54,21 @@ impl OpenError {
     pub(crate) fn configuration(text: impl Into<String>) -> Self {
         sqlx::Error::Configuration(text.into().into()).into()
     }
+
+    pub(crate) fn of(error: &Error) -> Self {
+        Self::configuration(error.causes().unwrap_or_else(|| error.to_string()))
+    }
+
+    /// The cause, without the words that wrappers add.
+    #[doc(hidden)]
+    pub fn cause(&self) -> String {
+        match self {
+            Self::Open(sqlx::Error::Configuration(cause)) => cause.to_string(),
+            Self::Open(sqlx::Error::PoolTimedOut) => "the server accepts no connection".to_owned(),
+            Self::Open(cause) => cause.to_string(),
+            Self::Scheme | Self::Migrate(_) => self.to_string(),
+        }
+    }
 }
 
 /// The migrations of a schema, in order: the name and the statements of each script. Released
@@ -64,7 +79,7 @@ pub(crate) type Migrations = &'static [(&'static str, &'static str)];
 pub struct Schema {
     /// For SQLite.
     pub sqlite: Migrations,
-    /// For MariaDB.
+    /// For MySQL and MariaDB.
     pub mysql: Migrations,
     /// For PostgreSQL.
     pub postgres: Migrations,
@@ -74,7 +89,7 @@ pub struct Schema {
 enum Kind<'a> {
     Sqlite,
     /// With the part of the URL after the scheme.
-    MariaDb(&'a str),
+    MySql(&'a str),
     Postgres,
     Store,
 }
@@ -83,7 +98,7 @@ impl<'a> Kind<'a> {
     fn of(url: &'a str) -> Result<Self, OpenError> {
         match url.split_once(':').ok_or(OpenError::Scheme)? {
             ("sqlite", _) => Ok(Self::Sqlite),
-            ("mysql" | "mariadb", rest) => Ok(Self::MariaDb(rest)),
+            ("mysql" | "mariadb", rest) => Ok(Self::MySql(rest)),
             ("postgres" | "postgresql", _) => Ok(Self::Postgres),
             ("store", "") => Ok(Self::Store),
             ("store", _) => Err(OpenError::configuration(
@@ -105,9 +120,40 @@ impl Database {
     /// Opens an SQL database and migrates its schema.
     #[doc(hidden)]
     pub async fn open(url: &str, schema: &Schema) -> Result<Self, OpenError> {
-        Ok(Self(match Kind::of(url)? {
+        Ok(Self::new(Self::open_pools(url, schema).await?, ""))
+    }
+
+    /// Opens an SQL database for [`connect`](Self::connect).
+    pub(crate) async fn open_for(url: &str, owner: &'static str) -> Result<Self, OpenError> {
+        Self::check_sql_url(url)?;
+        let schema = Schema {
+            sqlite: &[],
+            mysql: &[],
+            postgres: &[],
+        };
+        Ok(Self::new(Self::open_pools(url, &schema).await?, owner))
+    }
+
+    /// Checks that a URL selects an SQL database that keeps its data.
+    #[doc(hidden)]
+    pub fn check_sql_url(url: &str) -> Result<(), OpenError> {
+        let is_durable = match Kind::of(url) {
+            Ok(Kind::Sqlite) => {
+                !is_in_memory(url) && !url["sqlite:".len()..].trim_matches('/').is_empty()
+            }
+            Ok(Kind::MySql(_) | Kind::Postgres) => true,
+            Ok(Kind::Store) | Err(_) => false,
+        };
+        let text = "expected sqlite:FILE, mysql://…, mariadb://… or postgres://…";
+        is_durable
+            .then_some(())
+            .ok_or_else(|| OpenError::configuration(text))
+    }
+
+    async fn open_pools(url: &str, schema: &Schema) -> Result<Pools, OpenError> {
+        Ok(match Kind::of(url)? {
             Kind::Sqlite => open_sqlite(url, schema.sqlite).await?,
-            Kind::MariaDb(rest) => {
+            Kind::MySql(rest) => {
                 servers::open_mysql(&format!("mysql:{rest}"), schema.mysql).await?
             }
             Kind::Postgres => servers::open_postgres(url, schema.postgres).await?,
@@ -115,7 +161,7 @@ impl Database {
                 let text = "`store:` needs a store: open the service with `open_in`";
                 return Err(OpenError::configuration(text));
             }
-        }))
+        })
     }
 
     /// Like [`open`](Self::open), but the URL may also be `store:`. The store need not answer yet.
@@ -130,7 +176,7 @@ impl Database {
             return Self::open(url, schema).await;
         };
         let namespace = namespace.to_owned();
-        Ok(Self(Pools::Store(StoreDatabase { kv, namespace })))
+        Ok(Self::new(Pools::Store(StoreDatabase { kv, namespace }), ""))
     }
 }
 
@@ -154,6 +200,10 @@ fn create_private_file(path: &Path) {
         .open(path);
 }
 
+fn is_in_memory(url: &str) -> bool {
+    url.contains(":memory:") || url.contains("mode=memory")
+}
+
 async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenError> {
     let options = SqliteConnectOptions::from_str(url)?
         .create_if_missing(true)
@@ -161,8 +211,7 @@ async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenErr
         .synchronous(SqliteSynchronous::Full)
         .busy_timeout(STATEMENT_LIMIT)
         .disable_statement_logging();
-    let is_in_memory = url.contains(":memory:") || url.contains("mode=memory");
-    if !is_in_memory {
+    if !is_in_memory(url) {
         create_private_file(options.get_filename());
     }
     let writer = SqlitePool::new(options.clone(), 1);
@@ -170,9 +219,10 @@ async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenErr
     let migrator = migrator(migrations);
     let mut attempt = 1;
     // `Migrator::run` does not accept a borrowed connection.
-    while let Err(error) = migrator
-        .run_direct(None, connection.start_statement(), false)
-        .await
+    while !migrations.is_empty()
+        && let Err(error) = migrator
+            .run_direct(None, connection.start_statement(), false)
+            .await
     {
         if attempt == MIGRATION_ATTEMPTS {
             return Err(error.into());

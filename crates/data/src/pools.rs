@@ -1,13 +1,19 @@
 //! [`Database`]: connections to a database of any kind.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
 
 use catena_client::request;
 use catena_middleware::{deadline, error::Result};
 #[cfg(feature = "database-servers")]
 use sqlx::{MySqlPool, PgPool};
 
-use super::{Connection, StoreDatabase, database_error, sqlite_pool::SqlitePool};
+use super::{
+    Admission, Connection, StoreDatabase, database_error, signal::Signals, sql::Dialect,
+    sqlite_pool::SqlitePool,
+};
 
 /// How long a request waits for a connection.
 pub(super) const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -18,9 +24,16 @@ pub(super) const STATEMENT_LIMIT: Duration = Duration::from_secs(5);
 /// The key that is read to check the store. It need not exist.
 const PING_KEY: &str = "/databases/v1/";
 
-/// An open database.
+/// An open database. Clones share its connections.
 #[derive(Clone, Debug)]
-pub struct Database(pub(super) Pools);
+pub struct Database(pub(super) Pools, Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    owner: &'static str,
+    signals: Signals,
+    admission: OnceLock<Admission>,
+}
 
 #[derive(Clone, Debug)]
 pub(super) enum Pools {
@@ -45,6 +58,54 @@ pub enum Access {
 }
 
 impl Database {
+    /// `owner` is the service whose outbox, barrier and leases are used; empty if it has none.
+    pub(super) fn new(pools: Pools, owner: &'static str) -> Self {
+        let file = match &pools {
+            Pools::Sqlite { writer, .. } if !owner.is_empty() => Some(writer.path()),
+            _ => None,
+        };
+        let shared = Shared {
+            owner,
+            signals: Signals::new(file),
+            admission: OnceLock::new(),
+        };
+        Self(pools, Arc::new(shared))
+    }
+
+    /// The service that has opened the database, as in its [`Tables`](crate::Tables).
+    pub fn owner(&self) -> &'static str {
+        self.1.owner
+    }
+
+    pub(crate) fn signals(&self) -> &Signals {
+        &self.1.signals
+    }
+
+    pub(crate) fn dialect(&self) -> Dialect {
+        match self.0 {
+            #[cfg(feature = "database-servers")]
+            Pools::MySql(_) => Dialect::MySql,
+            #[cfg(feature = "database-servers")]
+            Pools::Postgres(_) => Dialect::Postgres,
+            Pools::Sqlite { .. } | Pools::Store(_) => Dialect::Sqlite,
+        }
+    }
+
+    /// From now on, statements and transactions fail while other instances use another database.
+    #[doc(hidden)]
+    pub fn require(&self, admission: Admission) {
+        self.1.admission.get_or_init(|| admission);
+    }
+
+    pub(crate) async fn admitted_connection(&self, access: Access) -> Result<Connection> {
+        if let Some(admission) = self.1.admission.get() {
+            admission.admit().await?;
+        }
+        Box::pin(self.take_connection(access))
+            .await
+            .map_err(database_error)
+    }
+
     /// The store, if it is the database. It has no connections for SQL statements.
     #[doc(hidden)]
     pub fn store(&self) -> Option<&StoreDatabase> {

@@ -47,7 +47,7 @@ struct OpenConnection {
 
 /// A connection in use. Dropping it returns it to the pool.
 pub struct PooledConnection {
-    /// `None` only if connecting failed.
+    /// `None` only if connecting failed, or if the connection was discarded.
     open: Option<OpenConnection>,
     pool: Arc<PoolInner>,
     _permit: OwnedSemaphorePermit,
@@ -157,6 +157,11 @@ impl PooledConnection {
         let open = self.open();
         open.is_idle = false;
         &mut open.connection
+    }
+
+    /// Closes the connection. It must not be used afterwards.
+    pub(super) fn discard(&mut self) {
+        self.open = None;
     }
 
     /// Marks the connection as idle.

@@ -120,7 +120,7 @@ impl Module for GatewayModule {
         let features = LiveFeatures::with_redis(app, connect_redis(context)?);
         for module in context.modules() {
             let (descriptors, services) = (module.descriptors(), module.grpc_services());
-            let served = features.serve_annotated(module.name(), descriptors, services);
+            let served = features.serve_annotated(module.registered_name(), descriptors, services);
             served.map_err(StartError::Setting)?;
         }
         let routes = own_routes(context, &features)?;

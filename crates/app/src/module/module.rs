@@ -8,8 +8,13 @@ use crate::{App, RunningService, StartError};
 /// A built-in service.
 #[tonic::async_trait]
 pub trait Module: Sync {
-    /// The name in `catena run NAME`, in the registry and in configuration documents.
+    /// The name in `catena run NAME`, in flags and in configuration documents.
     fn name(&self) -> &'static str;
+
+    /// The name in the registry. A new service must not take a name that services of users may have.
+    fn registered_name(&self) -> &'static str {
+        self.name()
+    }
 
     /// The heading of its settings, such as "User service".
     fn title(&self) -> &'static str;

@@ -150,7 +150,7 @@ fn built_in() -> impl Iterator<Item = [String; 6]> {
             .unwrap_or_default()
             .into_iter()
             .map(|(method, path, grpc)| {
-                let target = format!("{} {grpc}", module.name());
+                let target = format!("{} {grpc}", module.registered_name());
                 [&*method, "*", &path, "", &target, ""].map(str::to_owned)
             })
     });

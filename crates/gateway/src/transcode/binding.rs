@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::Uri;
-use prost_reflect::{FieldDescriptor, MessageDescriptor, MethodDescriptor};
+use http::{StatusCode, Uri};
+use prost_reflect::{FieldDescriptor, MessageDescriptor, MethodDescriptor, ReflectMessage, Value};
 
 use super::schema::{
     any_types::AnyTypes,
@@ -39,6 +39,9 @@ pub(crate) struct Binding {
     pub(super) response_field: Option<FieldDescriptor>,
     pub(crate) takes_http_body: bool,
     pub(crate) returns_http_body: bool,
+    /// The status of a successful response with one message.
+    pub(crate) status: StatusCode,
+    pub(crate) accepts_idempotency_key: bool,
     /// The field that a `PATCH` fills with the paths in its body.
     pub(super) update_mask: Option<FieldDescriptor>,
     /// The messages that the paths of field masks can refer to, the most likely one first.
@@ -91,7 +94,18 @@ impl Binding {
         let has_resource =
             matches!(body, BodyTarget::Field(_)) && received.is_some() && !takes_http_body;
         let path = Uri::try_from(format!("/{}", method_name(&method)));
+        let status = match option(&method, "http_status").and_then(|value| value.as_u32()) {
+            None | Some(0 | 200) => StatusCode::OK,
+            Some(_) if method.is_server_streaming() || is_websocket => {
+                return Err("a stream cannot have an http_status".to_owned());
+            }
+            Some(201) => StatusCode::CREATED,
+            Some(202) => StatusCode::ACCEPTED,
+            Some(other) => return Err(format!("http_status is {other}, not 200, 201 or 202")),
+        };
         Ok(Self {
+            status,
+            accepts_idempotency_key: option(&method, "idempotency_key") == Some(Value::Bool(true)),
             path: path.map_err(|_invalid| "the name of the method is invalid")?,
             follows_annotation: bodies.is_some() && !is_websocket,
             takes_http_body,
@@ -106,6 +120,15 @@ impl Binding {
             types,
         })
     }
+}
+
+/// The value of an option in `catena/options/route.proto`, if the service imports that file.
+fn option(method: &MethodDescriptor, name: &str) -> Option<Value> {
+    let pool = method.parent_pool();
+    let extension = pool.get_extension_by_name(&format!("catena.options.{name}"))?;
+    let options = method.options();
+    let is_method_option = extension.containing_message() == options.descriptor();
+    is_method_option.then(|| options.get_extension(&extension).into_owned())
 }
 
 /// The field that `body` or `response_body` of an annotation names, if it names one.

@@ -7,8 +7,8 @@ use serde_json::{Map, Value, json};
 
 use super::{
     document::{
-        JSON_ERRORS, QUERY_ERRORS, SERVICE_ERRORS, access_of, described_error, error_responses,
-        with_security,
+        IDEMPOTENCY_KEY, JSON_ERRORS, QUERY_ERRORS, SERVICE_ERRORS, access_of, described_error,
+        described_parameter, error_responses, with_security,
     },
     messages::{Schemas, comment, described},
     schema::{envelope, text},
@@ -123,8 +123,11 @@ fn operation(
             }
         }
     }
+    if route.binding.accepts_idempotency_key {
+        parameters.push(described_parameter(&IDEMPOTENCY_KEY));
+    }
     let (status, success) = success(route, schemas);
-    responses.insert(status.to_owned(), success);
+    responses.insert(status.to_string(), success);
     responses.insert(
         "default".to_owned(),
         described_error("an error of the service"),
@@ -198,7 +201,7 @@ fn parameter(location: &str, name: &str, field: &FieldDescriptor, schemas: &mut 
 }
 
 /// The status and the description of the successful response.
-fn success(route: &AnnotatedRoute, schemas: &mut Schemas) -> (&'static str, Value) {
+fn success(route: &AnnotatedRoute, schemas: &mut Schemas) -> (u16, Value) {
     let (method, output) = (&route.method, route.method.output());
     let name = output.full_name();
     if method.is_client_streaming() {
@@ -209,7 +212,7 @@ fn success(route: &AnnotatedRoute, schemas: &mut Schemas) -> (&'static str, Valu
         );
         // Descriptions name these messages, so the document must have their schemas.
         let _references = [schemas.message(&input), schemas.message(&output)];
-        return ("101", json!({ "description": about }));
+        return (101, json!({ "description": about }));
     }
     let field = find(&output, &route.rule.bodies.response);
     let data = match &field {
@@ -219,7 +222,8 @@ fn success(route: &AnnotatedRoute, schemas: &mut Schemas) -> (&'static str, Valu
         Some(field) => schemas.field(field),
         None => schemas.message(&output),
     };
-    let body = json!({"schema": envelope(200, data)});
+    let status = route.binding.status.as_u16();
+    let body = json!({"schema": envelope(status, data)});
     let (about, content) = if route.binding.returns_http_body {
         ("a body of any type", json!({"*/*": {"schema": {}}}))
     } else if method.is_server_streaming() {
@@ -228,5 +232,5 @@ fn success(route: &AnnotatedRoute, schemas: &mut Schemas) -> (&'static str, Valu
     } else {
         ("success", json!({"application/json": body}))
     };
-    ("200", json!({"description": about, "content": content}))
+    (status, json!({"description": about, "content": content}))
 }

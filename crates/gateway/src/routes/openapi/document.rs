@@ -75,7 +75,7 @@ pub(super) static SERVICE_ERRORS: &[&Reason] = &[
 
 static STORE_ERRORS: &[&Reason] = &[&reasons::UNAVAILABLE];
 
-static IDEMPOTENCY_KEY: Parameter = Parameter::header(
+pub(super) static IDEMPOTENCY_KEY: Parameter = Parameter::header(
     "Idempotency-Key",
     "a random string; if the request is sent again with the same string, it is not executed again, \
      and has the same response",
@@ -139,18 +139,20 @@ fn has_authentication(groups: &[Group]) -> bool {
     groups.contains(&Group::Login)
 }
 
+pub(super) fn described_parameter(parameter: &Parameter) -> Value {
+    json!({
+        "in": parameter.location,
+        "name": parameter.name,
+        "description": parameter.about,
+        "required": parameter.is_required,
+        "schema": (parameter.schema)()
+    })
+}
+
 fn operation(route: &DocumentedRoute, has_authentication: bool) -> Value {
     let access = access_of(route.path, has_authentication);
     let key = route.accepts_idempotency_key().then_some(&IDEMPOTENCY_KEY);
-    let parameters = route.parameters.iter().chain(key).map(|parameter| {
-        json!({
-            "in": parameter.location,
-            "name": parameter.name,
-            "description": parameter.about,
-            "required": parameter.is_required,
-            "schema": (parameter.schema)()
-        })
-    });
+    let parameters = route.parameters.iter().chain(key).map(described_parameter);
     let mut operation = json!({
         "tags": [format!("{:?}", route.group).to_lowercase()],
         "operationId": operation_id(route),

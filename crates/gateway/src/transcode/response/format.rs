@@ -24,8 +24,9 @@ use crate::transcode::{
 /// With the value `off`, a response is the message itself, without `code` and `message`.
 const ENVELOPE: HeaderName = HeaderName::from_static("x-envelope");
 
-/// The JSON of a [`Success`](catena_middleware::Success) before and after its data.
-const SUCCESS: (&str, &str) = (r#"{"code":200,"message":"success","data":"#, "}");
+/// The JSON of a [`Success`](catena_middleware::Success) before its status, and between the status
+/// and the data.
+const SUCCESS: [&str; 2] = [r#"{"code":"#, r#","message":"success","data":"#];
 
 /// Room for the envelope and the names of the fields, in addition to the size of the message.
 const JSON_EXTRA_BYTES: usize = 256;
@@ -67,6 +68,7 @@ impl ResponseFormat {
             ),
         };
         let mut response = Response::new(Body::from(body));
+        *response.status_mut() = self.binding.status;
         *response.headers_mut() = metadata::of_call(&call);
         response
             .headers_mut()
@@ -78,10 +80,15 @@ impl ResponseFormat {
     pub(crate) async fn json(&self, encoded: Bytes) -> Result<Bytes> {
         let capacity = encoded.len() + JSON_EXTRA_BYTES;
         let message = self.decode(encoded)?;
-        let (before, after) = if self.has_envelope { SUCCESS } else { ("", "") };
+        let (before, after) = match self.has_envelope {
+            true => ([SUCCESS[0], self.binding.status.as_str(), SUCCESS[1]], "}"),
+            false => ([""; 3], ""),
+        };
         let write = |types: &mut TypeResolver<'_>| {
             let mut json = Vec::with_capacity(capacity);
-            json.extend_from_slice(before.as_bytes());
+            for part in before {
+                json.extend_from_slice(part.as_bytes());
+            }
             let mut writer = JsonWriter::new(&mut json, types);
             let written = match &self.binding.response_field {
                 Some(field) => writer.field(&message, field),

@@ -1,0 +1,38 @@
+//! The barrier: a table with the names of the things that a service has done.
+
+use catena_middleware::error::{Error, Result};
+
+use crate::{Database, Transaction, now_ms, values};
+
+/// The size of the type `{key}` in MySQL.
+const NAME_BYTES_MAX: usize = 512;
+
+impl Transaction {
+    /// Records that the service does the thing with this name, and returns whether that is the first
+    /// time. The record is committed together with the effect, so the effect happens exactly once.
+    /// A concurrent transaction with the same name waits for this one.
+    ///
+    /// An undo that can overtake its action should call this with the name of the action. Then the
+    /// late action finds the record, and does nothing.
+    ///
+    /// A name has up to 512 bytes. Records are deleted after `--queue-barrier-retention`.
+    pub async fn first_time(&mut self, name: &str) -> Result<bool> {
+        if name.len() > NAME_BYTES_MAX || name.contains('\0') {
+            return Err(Error::internal(format!(
+                "a name in the barrier must have at most {NAME_BYTES_MAX} bytes, and no NUL"
+            )));
+        }
+        let insert = "INSERT INTO catena_barrier (owner, name, created_ms) VALUES (?, ?, ?)";
+        let values = values![self.database.owner(), name, now_ms()];
+        self.insert_new(insert, values).await
+    }
+}
+
+impl Database {
+    /// Deletes some records of the barrier from before this time. Returns whether more may be left.
+    #[doc(hidden)]
+    pub async fn trim_barrier(&self, before_ms: i64) -> Result<bool> {
+        let own = ("owner = ?", values![self.owner()]);
+        self.delete_older("catena_barrier", own, before_ms).await
+    }
+}

@@ -1,0 +1,191 @@
+//! [`Cache`]: values in memory, with Redis as an optional second level.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_middleware::error::{Error, Result};
+use catena_redis::Redis;
+use futures_util::future::BoxFuture;
+use tokio::{sync::Mutex, time::Instant};
+
+use crate::{millis, now_ms};
+
+/// The most keys in memory.
+const KEYS_MAX: usize = 10_000;
+
+/// The largest value that is cached. With [`KEYS_MAX`], it limits the memory.
+const VALUE_BYTES_MAX: usize = 64 << 10;
+
+/// How long a source that has failed is not asked for a key again.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+
+/// How long a value is kept for the case that its source fails.
+const STALE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// Caches the values of a source, and the fact that a key has none.
+///
+/// Concurrent calls for a key share one load. While the source fails, the last value is returned for
+/// up to a day, marked as stale. Values are only replaced when they expire, in all processes alike.
+#[derive(Debug)]
+pub struct Cache {
+    fresh_for: Duration,
+    slots: quick_cache::sync::Cache<String, Arc<Mutex<Slot>>>,
+    /// With the prefix of this cache's keys.
+    redis: Option<(Redis, String)>,
+}
+
+/// The result of [`Cache::get`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cached {
+    /// `None` if the source has no such key.
+    pub value: Option<Vec<u8>>,
+    /// Whether the value has expired, and the source fails.
+    pub is_stale: bool,
+}
+
+#[derive(Debug, Default)]
+struct Slot {
+    /// The time of the load in milliseconds since 1970, and its result.
+    entry: Option<(i64, Option<Vec<u8>>)>,
+    failure: Option<(Instant, Error)>,
+}
+
+impl Cache {
+    /// A cache in memory, whose values expire after `fresh_for`.
+    pub fn new(fresh_for: Duration) -> Self {
+        Self {
+            fresh_for,
+            slots: quick_cache::sync::Cache::new(KEYS_MAX),
+            redis: None,
+        }
+    }
+
+    /// Shares the values with other processes through Redis, under keys with this prefix. While Redis
+    /// does not answer, the cache works without it.
+    #[must_use]
+    pub fn with_redis(mut self, redis: Redis, prefix: &str) -> Self {
+        self.redis = Some((redis, prefix.to_owned()));
+        self
+    }
+
+    /// Returns the value of a key. `load` is only polled if there is no fresh value, and needs a time
+    /// limit of its own. An error with a status below 500 is the caller's fault: it is returned, and
+    /// changes nothing.
+    pub async fn get(
+        &self,
+        key: &str,
+        load: BoxFuture<'_, Result<Option<Vec<u8>>>>,
+    ) -> Result<Cached> {
+        let slot = self
+            .slots
+            .get_or_insert_with(key, || Ok::<_, Error>(Arc::default()))?;
+        let mut slot = slot.lock().await;
+        if let Some(fresh) = slot.younger_than(self.fresh_for, false) {
+            return Ok(fresh);
+        }
+        let recent = slot
+            .failure
+            .as_ref()
+            .filter(|(at, _)| at.elapsed() < PAUSE_AFTER_FAILURE);
+        if let Some((_, error)) = recent {
+            return slot
+                .younger_than(STALE_MAX, true)
+                .ok_or_else(|| error.clone());
+        }
+        self.read_shared(key, &mut slot).await;
+        if let Some(fresh) = slot.younger_than(self.fresh_for, false) {
+            return Ok(fresh);
+        }
+        match load.await {
+            Ok(value) => {
+                let is_small = value
+                    .as_ref()
+                    .is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
+                slot.entry = is_small.then(|| (now_ms(), value.clone()));
+                self.write_shared(key, &slot);
+                let is_stale = false;
+                Ok(Cached { value, is_stale })
+            }
+            Err(error) if error.code() < 500 => Err(error),
+            Err(error) => {
+                slot.failure = Some((Instant::now(), error.clone()));
+                slot.younger_than(STALE_MAX, true).ok_or(error)
+            }
+        }
+    }
+
+    /// In Redis, a value follows the time of its load, as a big-endian `i64`.
+    async fn read_shared(&self, key: &str, slot: &mut Slot) {
+        if let Some((redis, prefix)) = &self.redis
+            && let Some(shared) = redis.get(&format!("{prefix}{key}")).await
+            && let Some((loaded, value)) = shared.split_first_chunk()
+        {
+            let loaded = i64::from_be_bytes(*loaded);
+            if slot.entry.as_ref().is_none_or(|(own, _)| *own < loaded) {
+                slot.entry = Some((loaded, Some(value.to_vec())));
+            }
+        }
+    }
+
+    /// Missing keys are not shared, because clients could fill Redis with them.
+    fn write_shared(&self, key: &str, slot: &Slot) {
+        if let (Some((redis, prefix)), Some((loaded, Some(value)))) = (&self.redis, &slot.entry) {
+            let (redis, key) = (redis.clone(), format!("{prefix}{key}"));
+            let shared = [&loaded.to_be_bytes()[..], value].concat();
+            // The call ends within a second.
+            tokio::spawn(async move { redis.set(&key, &shared, STALE_MAX).await });
+        }
+    }
+}
+
+impl Slot {
+    fn younger_than(&self, age: Duration, is_stale: bool) -> Option<Cached> {
+        let (loaded, value) = self.entry.as_ref()?;
+        // A time in the future comes from a wrong clock.
+        (now_ms().abs_diff(*loaded) < millis(age).cast_unsigned()).then(|| Cached {
+            value: value.clone(),
+            is_stale,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use catena_middleware::reasons;
+    use futures_util::future::{FutureExt, join_all, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn concurrent_calls_share_one_load_even_of_a_missing_key() {
+        let (cache, loads) = (Cache::new(STALE_MAX), AtomicU32::new(0));
+        let load = || async {
+            loads.fetch_add(1, Ordering::Relaxed);
+            tokio::task::yield_now().await;
+            Ok(None)
+        };
+        let results = join_all((0..10).map(|_| cache.get("a", load().boxed()))).await;
+        assert!(
+            results
+                .into_iter()
+                .all(|result| result.unwrap().value.is_none())
+        );
+        assert_eq!(loads.into_inner(), 1);
+    }
+
+    #[tokio::test]
+    async fn only_a_failure_of_the_source_gives_a_stale_value() {
+        let cache = Cache::new(Duration::ZERO);
+        let get = |key, result| cache.get(key, ready(result).boxed());
+        let failure = |reason| Err(Error::of(reason));
+        assert!(!get("a", Ok(Some(vec![1]))).await.unwrap().is_stale);
+        let refused = get("a", failure(&reasons::UNAUTHENTICATED)).await;
+        assert_eq!(refused.unwrap_err().code(), 401);
+        let stale = get("a", failure(&reasons::UNAVAILABLE)).await.unwrap();
+        assert_eq!((stale.value, stale.is_stale), (Some(vec![1]), true));
+        let unknown = get("b", failure(&reasons::UNAVAILABLE)).await;
+        assert_eq!(unknown.unwrap_err().code(), 503);
+    }
+}

@@ -1,0 +1,13 @@
+//! Times in tables: milliseconds since 1970.
+
+use std::time::{Duration, SystemTime};
+
+/// This machine's time in milliseconds since 1970.
+pub fn now_ms() -> i64 {
+    millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
+}
+
+/// A duration in milliseconds. The result is limited, so that it can be added to a time.
+pub fn millis(duration: Duration) -> i64 {
+    duration.as_millis().min(1 << 60) as i64
+}

@@ -1,0 +1,98 @@
+//! [`Ids`]: unique numbers that grow with time.
+//!
+//! | bits | content |
+//! |---|---|
+//! | 41 | milliseconds since 2025, by the database's clock |
+//! | 6 | the worker number, which a process leases in the database |
+//! | 6 | a counter within the millisecond |
+//! | 10 | the bucket |
+//!
+//! A process only uses the milliseconds within its lease. So its ids are unique even if it is paused,
+//! or if its own clock is wrong.
+
+use std::time::{Duration, Instant};
+
+use catena_middleware::error::{Error, Result};
+use tokio::sync::Mutex;
+
+use crate::{Bucket, Database, error::unavailable, lease, millis};
+
+/// 2025-01-01 in milliseconds since 1970.
+const EPOCH_MS: i64 = 1_735_689_600_000;
+
+const WORKERS: i64 = 64;
+const IDS_PER_MS: i64 = 64;
+
+/// How long a worker number is leased. It is renewed only when ids are needed.
+const LEASE: Duration = Duration::from_secs(10);
+
+/// Makes ids that are unique among the processes of a service that share a database. Each id of a
+/// process is greater than its previous one. Send ids as strings in JSON, because JavaScript would
+/// round them.
+#[derive(Debug)]
+pub struct Ids {
+    database: Database,
+    holder: i64,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    worker: i64,
+    /// The start of the lease, by the database's clock and by that of the process.
+    leased: Option<(i64, Instant)>,
+    /// The last millisecond times [`IDS_PER_MS`], plus its counter.
+    last: i64,
+}
+
+impl Ids {
+    /// Up to 64 processes can make ids at a time.
+    pub fn new(database: Database) -> Self {
+        Self {
+            database,
+            holder: rand::random(),
+            state: Mutex::default(),
+        }
+    }
+
+    /// A new id. Must not be called within a transaction, because it may write to the database.
+    pub async fn next(&self, bucket: Bucket) -> Result<i64> {
+        let mut state = self.state.lock().await;
+        loop {
+            if let Some((start_ms, start)) = state.leased {
+                let now = start_ms + millis(start.elapsed());
+                let next = (state.last + 1).max(now * IDS_PER_MS);
+                let (ms, counter) = (next / IDS_PER_MS, next % IDS_PER_MS);
+                if ms < start_ms + millis(LEASE) {
+                    state.last = next;
+                    let prefix = ((ms - EPOCH_MS) * WORKERS + state.worker) * IDS_PER_MS + counter;
+                    return Ok(prefix * Bucket::COUNT as i64 + i64::from(bucket.number()));
+                }
+            }
+            self.lease_worker(&mut state).await?;
+        }
+    }
+
+    /// The least id of a time, in milliseconds since 1970.
+    pub fn first_at(ms: i64) -> i64 {
+        (ms - EPOCH_MS).max(0) * WORKERS * IDS_PER_MS * Bucket::COUNT as i64
+    }
+
+    async fn lease_worker(&self, state: &mut State) -> Result<()> {
+        for worker in (state.worker..WORKERS).chain(0..state.worker) {
+            let name = format!("{}/ids/{worker}", self.database.owner());
+            if let Some(now) = lease::acquire(&self.database, &name, self.holder, LEASE).await? {
+                if now < EPOCH_MS || now + millis(LEASE) <= state.last / IDS_PER_MS + 1 {
+                    return Err(Error::internal("the clock of the database has gone back"));
+                }
+                // With a smaller worker number, the same millisecond would give smaller ids.
+                state.last |= IDS_PER_MS - 1;
+                (state.worker, state.leased) = (worker, Some((now, Instant::now())));
+                return Ok(());
+            }
+        }
+        Err(unavailable().with_source(format!(
+            "{WORKERS} other processes make ids on this database"
+        )))
+    }
+}

@@ -1,0 +1,125 @@
+//! [`Dialect`]: translates a portable statement for one kind of database.
+
+use std::fmt::Write;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Sqlite,
+    MySql,
+    Postgres,
+}
+
+/// Each placeholder, and its SQL in the order of [`Dialect`].
+///
+/// - MySQL's collations ignore letter case or trailing spaces, so keys are binary there.
+/// - Without `AUTOINCREMENT`, SQLite would use the ids of deleted rows again.
+/// - A transaction of SQLite has the only write lock, so it needs no locks on rows.
+#[rustfmt::skip]
+const PLACEHOLDERS: [(&str, [&str; 3]); 8] = [
+    ("{key}", ["TEXT", "VARBINARY(512)", "TEXT COLLATE \"C\""]),
+    ("{text}", ["TEXT", "LONGTEXT CHARACTER SET utf8mb4", "TEXT"]),
+    ("{bytes}", ["BLOB", "LONGBLOB", "BYTEA"]),
+    ("{serial}", ["INTEGER PRIMARY KEY AUTOINCREMENT", "BIGINT AUTO_INCREMENT PRIMARY KEY", "BIGSERIAL PRIMARY KEY"]),
+    ("{id}", ["INTEGER PRIMARY KEY", "BIGINT PRIMARY KEY", "BIGINT PRIMARY KEY"]),
+    ("{integer}", ["INTEGER", "SIGNED", "BIGINT"]),
+    ("{for update}", ["", "FOR UPDATE", "FOR UPDATE"]),
+    ("{for share}", ["", "LOCK IN SHARE MODE", "FOR SHARE"]),
+];
+
+impl Dialect {
+    /// Replaces the placeholders, and numbers the parameters for PostgreSQL. Quoted text and
+    /// comments stay as they are.
+    pub(crate) fn translate(self, mut sql: &str) -> String {
+        if self != Self::Postgres && !sql.contains('{') {
+            return sql.to_owned();
+        }
+        let mut translated = String::with_capacity(sql.len() + 32);
+        let mut parameters = 0;
+        while let Some(start) = sql.find(['?', '{', '\'', '"', '`', '-', '/']) {
+            let (before, rest) = sql.split_at(start);
+            translated.push_str(before);
+            let mut placeholders = PLACEHOLDERS.iter();
+            if self == Self::Postgres && rest.starts_with('?') {
+                parameters += 1;
+                let _infallible = write!(translated, "${parameters}");
+                sql = &rest[1..];
+            } else if let Some((name, own)) = placeholders.find(|(name, _)| rest.starts_with(name))
+            {
+                translated.push_str(own[self as usize]);
+                sql = &rest[name.len()..];
+            } else {
+                let (kept, after) = rest.split_at(verbatim_length(rest));
+                translated.push_str(kept);
+                sql = after;
+            }
+        }
+        translated + sql
+    }
+
+    /// Makes an `INSERT INTO …` do nothing if a row has the same primary or unique key.
+    pub(crate) fn unless_present(self, insert: &str) -> String {
+        match (self, insert.trim_start().split_once(char::is_whitespace)) {
+            (Self::MySql, Some((verb, rest))) => format!("{verb} IGNORE {rest}"),
+            _ => format!("{insert} ON CONFLICT DO NOTHING"),
+        }
+    }
+
+    /// The query for the time in milliseconds since 1970.
+    pub(crate) fn now(self) -> &'static str {
+        match self {
+            Self::Sqlite => "SELECT CAST(unixepoch('subsec') * 1000 AS INTEGER)",
+            Self::MySql => "SELECT CAST(UNIX_TIMESTAMP(NOW(3)) * 1000 AS SIGNED)",
+            Self::Postgres => "SELECT CAST(EXTRACT(EPOCH FROM clock_timestamp()) * 1000 AS BIGINT)",
+        }
+    }
+}
+
+/// The length of the quoted text or the comment at the start of `sql`; otherwise 1.
+fn verbatim_length(sql: &str) -> usize {
+    let pairs = [
+        ("'", "'"),
+        ("\"", "\""),
+        ("`", "`"),
+        ("--", "\n"),
+        ("/*", "*/"),
+    ];
+    let Some((open, close)) = pairs.iter().find(|(open, _)| sql.starts_with(open)) else {
+        return 1;
+    };
+    let end = sql[open.len()..].find(close);
+    end.map_or(sql.len(), |end| open.len() + end + close.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn placeholders_and_parameters_are_translated() {
+        let sql = "SELECT a - ? FROM t WHERE b = ? {for update}";
+        let translated = [Dialect::Sqlite, Dialect::MySql, Dialect::Postgres];
+        assert_eq!(
+            translated.map(|dialect| dialect.translate(sql)),
+            [
+                "SELECT a - ? FROM t WHERE b = ? ",
+                "SELECT a - ? FROM t WHERE b = ? FOR UPDATE",
+                "SELECT a - $1 FROM t WHERE b = $2 FOR UPDATE",
+            ]
+        );
+    }
+
+    #[test]
+    fn quoted_text_and_comments_are_kept() {
+        for kept in [
+            "'it''s {key}?' ",
+            "\"é?\" ",
+            "-- it's ?\n",
+            "/* ? */",
+            "{other} ",
+        ] {
+            let translated = Dialect::Postgres.translate(&format!("{kept}?"));
+            assert_eq!(translated, format!("{kept}$1"));
+        }
+        assert_eq!(Dialect::Postgres.translate("? 'open ?"), "$1 'open ?");
+    }
+}

@@ -1,0 +1,14 @@
+//! Statements and transactions that work on every kind of SQL database.
+
+mod dialect;
+mod row;
+mod statement;
+mod tables;
+mod transaction;
+mod value;
+
+pub(crate) use dialect::Dialect;
+pub use row::Row;
+pub use tables::{ColumnType, ShardedTable, Tables};
+pub use transaction::Transaction;
+pub use value::Value;

@@ -1,0 +1,75 @@
+//! [`Row`]: a row of a query's result.
+
+use catena_middleware::error::{Error, Result};
+use serde::de::DeserializeOwned;
+use sqlx::{Row as _, ValueRef, sqlite::SqliteRow};
+#[cfg(feature = "database-servers")]
+use sqlx::{mysql::MySqlRow, postgres::PgRow};
+
+/// A row of a query's result. Columns are counted from 0. Reading a column of another type is an
+/// internal error. A column that can be `NULL` must be checked with [`is_null`](Self::is_null).
+pub struct Row(pub(super) Native);
+
+pub(super) enum Native {
+    Sqlite(SqliteRow),
+    #[cfg(feature = "database-servers")]
+    MySql(MySqlRow),
+    #[cfg(feature = "database-servers")]
+    Postgres(PgRow),
+}
+
+macro_rules! read {
+    ($native:expr, |$row:ident| $read:expr) => {
+        match $native {
+            Native::Sqlite($row) => $read,
+            #[cfg(feature = "database-servers")]
+            Native::MySql($row) => $read,
+            #[cfg(feature = "database-servers")]
+            Native::Postgres($row) => $read,
+        }
+        .map_err(Error::internal)
+    };
+}
+
+impl Row {
+    /// Reads an integer. The result of `SUM` must be cast: `CAST(SUM(x) AS {integer})`.
+    pub fn integer(&self, column: usize) -> Result<i64> {
+        read!(&self.0, |row| row.try_get(column).or_else(|error| {
+            // In PostgreSQL, `INTEGER` is another type than `BIGINT`.
+            let short: sqlx::Result<i32> = row.try_get(column);
+            short.map(i64::from).or(Err(error))
+        }))
+    }
+
+    /// Reads a floating-point number.
+    pub fn real(&self, column: usize) -> Result<f64> {
+        read!(&self.0, |row| row.try_get(column))
+    }
+
+    /// Reads text.
+    pub fn text(&self, column: usize) -> Result<String> {
+        #[cfg(feature = "database-servers")]
+        if let Native::MySql(_) = self.0 {
+            // The type `{key}` is binary there.
+            return String::from_utf8(self.bytes(column)?).map_err(Error::internal);
+        }
+        read!(&self.0, |row| row.try_get(column))
+    }
+
+    /// Reads bytes.
+    pub fn bytes(&self, column: usize) -> Result<Vec<u8>> {
+        read!(&self.0, |row| row.try_get(column))
+    }
+
+    /// Reads text that is JSON.
+    pub fn json<T: DeserializeOwned>(&self, column: usize) -> Result<T> {
+        serde_json::from_str(&self.text(column)?).map_err(Error::internal)
+    }
+
+    /// Whether a column is `NULL`.
+    pub fn is_null(&self, column: usize) -> Result<bool> {
+        read!(&self.0, |row| {
+            row.try_get_raw(column).map(|value| value.is_null())
+        })
+    }
+}

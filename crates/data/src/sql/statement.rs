@@ -1,0 +1,165 @@
+//! Runs single statements.
+
+use std::time::{Duration, Instant};
+
+use catena_middleware::{
+    deadline,
+    error::{Error, Result, reasons},
+};
+use futures_util::{FutureExt, future::BoxFuture};
+use sqlx::AssertSqlSafe;
+use tokio::time::timeout;
+
+use super::{Row, Value, row::Native};
+use crate::{Access, Connection, Database, error::statement_error, pools::STATEMENT_LIMIT};
+
+/// How much longer than its time limit a statement is awaited, so that the database ends it first.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// How a statement is run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Query,
+    Execute,
+    /// Without preparing it, because MySQL cannot prepare `BEGIN`.
+    Direct,
+}
+
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) rows: Vec<Row>,
+    pub(super) changed: u64,
+}
+
+macro_rules! run_prepared {
+    ($executor:expr, $native:path, $mode:expr, $sql:expr, $values:expr) => {{
+        let mut query = sqlx::query($sql);
+        for value in $values {
+            query = match value {
+                Value::Integer(value) => query.bind(value),
+                Value::Real(value) => query.bind(value),
+                Value::Text(value) => query.bind(value),
+                Value::Bytes(value) => query.bind(value),
+            };
+        }
+        let mut outcome = Outcome::default();
+        if $mode == Mode::Query {
+            let rows = query.fetch_all($executor).await?;
+            outcome.rows = rows.into_iter().map(|row| Row($native(row))).collect();
+        } else {
+            outcome.changed = query.execute($executor).await?.rows_affected();
+        }
+        outcome
+    }};
+}
+
+impl Connection {
+    /// Runs a statement in the database's own dialect, within `limit` and the request's deadline.
+    /// The future is boxed, so that callers neither compile nor store it.
+    pub(super) fn run(
+        &mut self,
+        mode: Mode,
+        sql: String,
+        values: Vec<Value>,
+        limit: Duration,
+    ) -> BoxFuture<'_, Result<Outcome>> {
+        async move {
+            let limit = deadline::outbound_timeout(limit)?;
+            let statement = self.run_until(mode, sql, values, Instant::now() + limit);
+            let result = timeout(limit + GRACE, statement).await;
+            let result = result.map_err(|_elapsed| Error::of(&reasons::DEADLINE_EXCEEDED))?;
+            result.map_err(statement_error)
+        }
+        .boxed()
+    }
+
+    async fn run_until(
+        &mut self,
+        mode: Mode,
+        sql: String,
+        values: Vec<Value>,
+        deadline: Instant,
+    ) -> sqlx::Result<Outcome> {
+        let sql = AssertSqlSafe(sql);
+        Ok(match self {
+            Self::Sqlite(connection) => {
+                connection.set_deadline(deadline);
+                let executor = connection.start_statement();
+                let outcome = run_prepared!(executor, Native::Sqlite, mode, sql, values);
+                connection.finish_statement();
+                outcome
+            }
+            #[cfg(feature = "database-servers")]
+            Self::MySql(connection) if mode == Mode::Direct => {
+                sqlx::raw_sql(sql).execute(&mut **connection).await?;
+                Outcome::default()
+            }
+            #[cfg(feature = "database-servers")]
+            Self::MySql(connection) => {
+                run_prepared!(&mut **connection, Native::MySql, mode, sql, values)
+            }
+            #[cfg(feature = "database-servers")]
+            Self::Postgres(connection) => {
+                run_prepared!(&mut **connection, Native::Postgres, mode, sql, values)
+            }
+        })
+    }
+}
+
+impl Database {
+    /// Runs a query that changes nothing. Parameters are written as `?`.
+    pub async fn query(&self, sql: &str, values: Vec<Value>) -> Result<Vec<Row>> {
+        Ok(self.run(Mode::Query, sql, values).await?.rows)
+    }
+
+    /// Runs and commits one statement. Returns the number of rows that it has matched.
+    pub async fn execute(&self, sql: &str, values: Vec<Value>) -> Result<u64> {
+        Ok(self.run(Mode::Execute, sql, values).await?.changed)
+    }
+
+    /// Like [`Transaction::insert_new`](crate::Transaction::insert_new), and commits.
+    pub async fn insert_new(&self, insert: &str, values: Vec<Value>) -> Result<bool> {
+        let insert = self.dialect().unless_present(insert);
+        Ok(self.execute(&insert, values).await? > 0)
+    }
+
+    /// The database's time in milliseconds since 1970. Unlike their own clocks, it is the same for
+    /// all processes.
+    pub async fn now(&self) -> Result<i64> {
+        let rows = self.query(self.dialect().now(), Vec::new()).await?;
+        let row = rows.first().ok_or_else(|| Error::internal("no time"))?;
+        row.integer(0)
+    }
+
+    /// Deletes about a thousand of the rows whose column `created_ms` is less than `before_ms`, the
+    /// oldest first, so that the table is not locked for long. `condition` selects the rows further.
+    /// Returns whether more may be left.
+    #[doc(hidden)]
+    pub async fn delete_older(
+        &self,
+        table: &str,
+        (condition, mut values): (&str, Vec<Value>),
+        before_ms: i64,
+    ) -> Result<bool> {
+        const ROWS_MAX: usize = 1000;
+        let rows = format!("FROM {table} WHERE {condition} AND created_ms < ?");
+        let oldest = format!("SELECT created_ms {rows} ORDER BY created_ms LIMIT {ROWS_MAX}");
+        let before = [values.clone(), vec![before_ms.into()]].concat();
+        let oldest = self.query(&oldest, before).await?;
+        if let Some(last) = oldest.last() {
+            values.push((last.integer(0)? + 1).into());
+            self.execute(&format!("DELETE {rows}"), values).await?;
+        }
+        Ok(oldest.len() == ROWS_MAX)
+    }
+
+    async fn run(&self, mode: Mode, sql: &str, values: Vec<Value>) -> Result<Outcome> {
+        let access = match mode {
+            Mode::Query => Access::Read,
+            Mode::Execute | Mode::Direct => Access::Write,
+        };
+        let mut connection = self.admitted_connection(access).await?;
+        let sql = self.dialect().translate(sql);
+        connection.run(mode, sql, values, STATEMENT_LIMIT).await
+    }
+}

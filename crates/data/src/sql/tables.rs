@@ -1,0 +1,181 @@
+//! [`Tables`]: the schema of a service, and its migration.
+
+use std::time::Duration;
+
+use catena_middleware::error::{Error, Result};
+
+use super::{Dialect, statement::Mode};
+use crate::{Database, OpenError, error::is_already_defined, murmur2, values};
+
+/// The time limit of one migration, which may have to index a large table.
+const MIGRATION_LIMIT: Duration = Duration::from_secs(3600);
+
+/// Attempts for one migration. Processes that start together can fail each other's attempts.
+const ATTEMPTS_MAX: u32 = 5;
+
+const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS catena_migrations (
+    owner {key} NOT NULL, version BIGINT NOT NULL, checksum BIGINT NOT NULL, PRIMARY KEY (owner, version))";
+
+/// The tables of this crate. `owner` is the service, because services may share a database.
+const OWN: Tables = Tables::new(
+    "catena-data",
+    &[
+        "CREATE TABLE catena_outbox (id {serial}, owner {key} NOT NULL, created_ms BIGINT NOT NULL, message {bytes} NOT NULL)",
+        "CREATE TABLE catena_barrier (owner {key} NOT NULL, name {key} NOT NULL, created_ms BIGINT NOT NULL, PRIMARY KEY (owner, name))",
+        "CREATE INDEX catena_barrier_by_time ON catena_barrier (owner, created_ms)",
+        "CREATE TABLE catena_leases (name {key} NOT NULL PRIMARY KEY, holder BIGINT NOT NULL, expires_ms BIGINT NOT NULL)",
+        "CREATE TABLE catena_shard (owner {key} NOT NULL PRIMARY KEY, shard BIGINT NOT NULL, buckets {text} NOT NULL, moving_to BIGINT NOT NULL)",
+    ],
+);
+
+/// The schema of a service.
+#[derive(Clone, Copy, Debug)]
+pub struct Tables {
+    pub(crate) owner: &'static str,
+    migrations: &'static [&'static str],
+    pub(crate) sharded: &'static [ShardedTable],
+}
+
+/// A table whose rows move with their buckets. It has the integer columns `id`, which is its primary
+/// key, and `bucket`, and should have an index on `(bucket, id)`.
+#[derive(Clone, Copy, Debug)]
+pub struct ShardedTable {
+    /// The name of the table.
+    pub name: &'static str,
+    /// All columns apart from `id` and `bucket`.
+    pub columns: &'static [(&'static str, ColumnType)],
+}
+
+/// The type of a column, as in [`Value`](crate::Value).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ColumnType {
+    /// `BIGINT`.
+    Integer,
+    /// `DOUBLE PRECISION`.
+    Real,
+    /// `{key}` or `{text}`.
+    Text,
+    /// `{bytes}`.
+    Bytes,
+}
+
+impl Tables {
+    /// `owner` is the name of the service. Each migration is one statement. A database runs each of
+    /// them once, in order, so a new version of the service only adds migrations at the end. An
+    /// older version accepts a database with migrations that it does not know.
+    pub const fn new(owner: &'static str, migrations: &'static [&'static str]) -> Self {
+        Self {
+            owner,
+            migrations,
+            sharded: &[],
+        }
+    }
+
+    /// Declares the tables that are spread over [`Shards`](crate::Shards).
+    #[must_use]
+    pub const fn sharded(mut self, tables: &'static [ShardedTable]) -> Self {
+        self.sharded = tables;
+        self
+    }
+
+    /// The name of the service.
+    pub const fn owner(&self) -> &'static str {
+        self.owner
+    }
+}
+
+impl Database {
+    /// Opens the database at a URL, and migrates it. An SQLite file is created if it is missing.
+    pub async fn connect(url: &str, tables: &Tables) -> Result<Self, OpenError> {
+        let database = Box::pin(Self::open_for(url, tables.owner)).await?;
+        database.migrate(&OWN).await?;
+        database.migrate(tables).await?;
+        Ok(database)
+    }
+
+    /// Adds the tables of a library to the database.
+    #[doc(hidden)]
+    pub async fn migrate(&self, tables: &Tables) -> Result<(), OpenError> {
+        let mut attempt = 1;
+        loop {
+            match self.try_to_migrate(tables).await {
+                Ok(()) => return Ok(()),
+                Err(_) if attempt < ATTEMPTS_MAX => attempt += 1,
+                Err(error) => return Err(OpenError::of(&error)),
+            }
+            tokio::time::sleep(Duration::from_millis(50) * attempt).await;
+        }
+    }
+
+    async fn try_to_migrate(&self, tables: &Tables) -> Result<()> {
+        let owner = tables.owner;
+        let history = "SELECT checksum FROM catena_migrations WHERE owner = ? ORDER BY version";
+        let applied = match self.query(history, values![owner]).await {
+            Ok(applied) => applied,
+            Err(_no_table) => {
+                self.execute(CREATE_HISTORY, values![]).await?;
+                self.query(history, values![owner]).await?
+            }
+        };
+        let migrations = (1..).zip(tables.migrations.iter().copied());
+        for ((version, sql), row) in migrations.clone().zip(&applied) {
+            if row.integer(0)? != checksum(sql) {
+                return Err(Error::internal(format!(
+                    "migration {version} of {owner} has changed since it was run: restore it, and add a new migration"
+                )));
+            }
+        }
+        let pending: Vec<_> = migrations.skip(applied.len()).collect();
+        // Other databases commit all migrations together, which saves syncs.
+        let per_commit = match self.dialect() {
+            Dialect::MySql => 1,
+            Dialect::Sqlite | Dialect::Postgres => usize::MAX,
+        };
+        for migrations in pending.chunks(per_commit) {
+            self.apply(owner, migrations).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, owner: &str, migrations: &[(i64, &str)]) -> Result<()> {
+        let record = "INSERT INTO catena_migrations (owner, version, checksum) VALUES (?, ?, ?)";
+        let mut tx = self.begin().await?;
+        tx.statement_limit = MIGRATION_LIMIT;
+        if self.dialect() == Dialect::Postgres {
+            tx.execute("SET LOCAL statement_timeout = 0", values![])
+                .await?;
+        }
+        for &(version, sql) in migrations {
+            let failed = |error: Error| {
+                let cause = error.causes().unwrap_or_else(|| error.to_string());
+                Error::internal(format!("migration {version} of {owner} fails: {cause}"))
+            };
+            let values = values![owner, version, checksum(sql)];
+            if self.dialect() == Dialect::MySql && changes_schema(sql) {
+                // MySQL commits such a statement at once, so it cannot be recorded in the same
+                // transaction. If the change exists, a process has made it and not yet recorded it.
+                match tx.run(Mode::Direct, sql, Vec::new()).await {
+                    Err(error) if !is_already_defined(&error) => return Err(failed(error)),
+                    Ok(_) | Err(_) => drop(tx),
+                }
+                return self.insert_new(record, values).await.map(drop);
+            }
+            if tx.insert_new(record, values).await? {
+                tx.execute(sql, Vec::new()).await.map_err(failed)?;
+            }
+        }
+        tx.commit().await
+    }
+}
+
+fn changes_schema(sql: &str) -> bool {
+    let verb = sql.split_whitespace().next().unwrap_or_default();
+    ["CREATE", "ALTER", "DROP", "RENAME"].contains(&&*verb.to_ascii_uppercase())
+}
+
+/// White space does not count, so a source file may be formatted anew, or get other line endings.
+fn checksum(sql: &str) -> i64 {
+    let words: String = sql.split_whitespace().collect();
+    murmur2(words.as_bytes()).into()
+}

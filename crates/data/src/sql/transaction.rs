@@ -1,0 +1,189 @@
+//! [`Transaction`]: statements and messages that take effect together.
+
+use std::time::Duration;
+
+use catena_middleware::error::{Error, Result};
+use tokio::runtime::Handle;
+
+use super::{
+    Dialect, Row, Value,
+    statement::{Mode, Outcome},
+};
+use crate::{Access, Connection, Database, Message, outbox, pools::STATEMENT_LIMIT};
+
+/// The most rows in one `INSERT`. Longer lists are sent in parts whose lengths are powers of two, so
+/// that few different statements are prepared.
+const INSERT_ROWS_MAX: usize = 64;
+
+/// A transaction. Dropping it without [`commit`](Self::commit) rolls it back.
+///
+/// On SQLite, it holds the only write lock of the file, so it must not wait for other services, and
+/// its task must not write to the same database outside of it. On database servers, its isolation
+/// level is `READ COMMITTED`: lock the rows that it reads and then changes with `{for update}`.
+///
+/// After a statement has failed, all further statements and the commit fail too.
+pub struct Transaction {
+    pub(crate) database: Database,
+    /// `None` after the commit.
+    open: Option<OpenTransaction>,
+    is_usable: bool,
+    pub(super) statement_limit: Duration,
+    messages: Vec<Message>,
+    pub(crate) signals: Vec<String>,
+    after_commit: Vec<Box<dyn FnOnce() + Send + Sync>>,
+    /// The buckets of this shard, once the transaction has locked them.
+    pub(crate) buckets: Option<String>,
+}
+
+/// A connection that may be in a transaction. It is closed instead of reused, unless the transaction
+/// has ended.
+struct OpenTransaction {
+    connection: Connection,
+    has_ended: bool,
+}
+
+impl Database {
+    /// Begins a transaction.
+    pub async fn begin(&self) -> Result<Transaction> {
+        let mut transaction = Transaction {
+            database: self.clone(),
+            open: Some(OpenTransaction {
+                connection: self.admitted_connection(Access::Write).await?,
+                has_ended: false,
+            }),
+            is_usable: true,
+            statement_limit: STATEMENT_LIMIT,
+            messages: Vec::new(),
+            signals: Vec::new(),
+            after_commit: Vec::new(),
+            buckets: None,
+        };
+        let begin = match self.dialect() {
+            // A transaction that began with a read could not wait for the write lock.
+            Dialect::Sqlite => "BEGIN IMMEDIATE",
+            Dialect::MySql | Dialect::Postgres => "BEGIN",
+        };
+        transaction.run(Mode::Direct, begin, Vec::new()).await?;
+        Ok(transaction)
+    }
+}
+
+impl Transaction {
+    /// Runs a query. Parameters are written as `?`.
+    pub async fn query(&mut self, sql: &str, values: Vec<Value>) -> Result<Vec<Row>> {
+        Ok(self.run(Mode::Query, sql, values).await?.rows)
+    }
+
+    /// Runs a statement. Returns the number of rows that it has matched.
+    pub async fn execute(&mut self, sql: &str, values: Vec<Value>) -> Result<u64> {
+        Ok(self.run(Mode::Execute, sql, values).await?.changed)
+    }
+
+    /// Runs an `INSERT INTO …` for one row, unless a row has the same primary or unique key. Returns
+    /// whether it has inserted the row. MySQL shortens values that are too long for their columns
+    /// here, so check their lengths first.
+    pub async fn insert_new(&mut self, insert: &str, values: Vec<Value>) -> Result<bool> {
+        let insert = self.database.dialect().unless_present(insert);
+        Ok(self.execute(&insert, values).await? > 0)
+    }
+
+    /// Inserts rows with few statements. `table` has the columns too: `items (sku, quantity)`.
+    pub async fn insert_rows(&mut self, table: &str, rows: Vec<Vec<Value>>) -> Result<()> {
+        let columns = rows.first().map_or(0, Vec::len);
+        let row = format!("({})", vec!["?"; columns].join(","));
+        let mut rows = rows.into_iter();
+        while rows.len() > 0 {
+            let count = match rows.len() {
+                few @ ..=8 => few,
+                many => INSERT_ROWS_MAX.min(1 << many.ilog2()),
+            };
+            let list = vec![row.as_str(); count].join(",");
+            let values = rows.by_ref().take(count).flatten().collect();
+            self.execute(&format!("INSERT INTO {table} VALUES {list}"), values)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Publishes a message if the transaction commits. It is stored in the outbox, from which the
+    /// relay of `catena-queue` sends it. Fails if the message is invalid.
+    pub fn publish(&mut self, message: Message) -> Result<()> {
+        message.check()?;
+        self.messages.push(message);
+        Ok(())
+    }
+
+    /// Calls a function if the transaction commits. It is not called if the process ends first.
+    pub fn after_commit(&mut self, call: impl FnOnce() + Send + Sync + 'static) {
+        self.after_commit.push(Box::new(call));
+    }
+
+    /// Commits, and waits until the changes are on disk. After a timeout or a lost connection, the
+    /// outcome is unknown.
+    pub async fn commit(mut self) -> Result<()> {
+        // Now the transaction holds all its locks. So of two transactions that change the same row,
+        // the later one gives its messages the greater ids.
+        let messages = std::mem::take(&mut self.messages);
+        outbox::store(&mut self, messages).await?;
+        self.run(Mode::Direct, "COMMIT", Vec::new()).await?;
+        if let Some(mut open) = self.open.take() {
+            open.has_ended = true;
+        }
+        for name in &self.signals {
+            self.database.signal(name);
+        }
+        for call in self.after_commit.drain(..) {
+            call();
+        }
+        Ok(())
+    }
+
+    pub(super) async fn run(
+        &mut self,
+        mode: Mode,
+        sql: &str,
+        values: Vec<Value>,
+    ) -> Result<Outcome> {
+        // After some errors, databases roll back by themselves. Further statements would then be
+        // committed one by one.
+        let open = self.open.as_mut().filter(|_| self.is_usable);
+        let open = open
+            .ok_or_else(|| Error::internal("an earlier statement of the transaction has failed"))?;
+        self.is_usable = false;
+        let sql = self.database.dialect().translate(sql);
+        let outcome = open
+            .connection
+            .run(mode, sql, values, self.statement_limit)
+            .await?;
+        self.is_usable = true;
+        Ok(outcome)
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        // After a failure, a statement may still be running, so the connection is closed instead.
+        let open = self.open.take().filter(|_| self.is_usable);
+        if let (Some(open), Ok(runtime)) = (open, Handle::try_current()) {
+            runtime.spawn(open.roll_back());
+        }
+    }
+}
+
+impl OpenTransaction {
+    async fn roll_back(mut self) {
+        let sql = "ROLLBACK".to_owned();
+        let rollback = self
+            .connection
+            .run(Mode::Direct, sql, Vec::new(), STATEMENT_LIMIT);
+        self.has_ended = rollback.await.is_ok();
+    }
+}
+
+impl Drop for OpenTransaction {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            self.connection.close_on_drop();
+        }
+    }
+}

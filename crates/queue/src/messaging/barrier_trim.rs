@@ -1,0 +1,66 @@
+//! [`BarrierTrim`]: deletes the records of the barrier that no message needs any more.
+
+use async_trait::async_trait;
+use catena_data::{millis, now_ms};
+use catena_middleware::Result;
+
+use super::{Job, Progress, messaging::Shared};
+use std::sync::Arc;
+
+/// Age alone is not enough: a consumer that was down for longer than the retention would apply its
+/// uncommitted messages again. So the job notes the time and the ends of the topics, and waits until
+/// the group has committed everything before these ends.
+pub(super) struct BarrierTrim {
+    pub(super) shared: Arc<Shared>,
+    /// The time, and for each consumer the next offset of each partition.
+    pub(super) mark: Option<(i64, Vec<Vec<i64>>)>,
+}
+
+#[async_trait]
+impl Job for BarrierTrim {
+    async fn run(&mut self) -> Result<Progress> {
+        let (now, mut ends, mut committed) = (now_ms(), Vec::new(), Vec::new());
+        let consumers = self.shared.consumers();
+        for consumer in &consumers {
+            let topic = self
+                .shared
+                .queue
+                .topic(&consumer.topic)
+                .await?
+                .unwrap_or_default();
+            let rest = topic.uncommitted(consumer.group);
+            ends.push(rest.iter().map(|rest| rest.end).collect::<Vec<_>>());
+            committed.push(rest.iter().map(|rest| rest.start).collect::<Vec<_>>());
+        }
+        // A consumer that was added after the mark needs a new one.
+        let Some((mut before_ms, marked)) = self
+            .mark
+            .clone()
+            .filter(|(_, marked)| marked.len() == ends.len())
+        else {
+            self.mark = Some((now, ends));
+            return Ok(Progress::Idle);
+        };
+        let mut offsets = committed
+            .iter()
+            .zip(&marked)
+            .flat_map(|(committed, marked)| committed.iter().zip(marked));
+        if offsets.any(|(committed, marked)| committed < marked) {
+            return Ok(Progress::Idle);
+        }
+        for consumer in &consumers {
+            before_ms = before_ms.min(consumer.parking.measure().await?.1.unwrap_or(i64::MAX));
+        }
+        for database in self.shared.shards.databases() {
+            while database
+                .trim_barrier(before_ms - millis(self.shared.options.barrier_retention))
+                .await?
+            {
+                // Lets other writers take the lock.
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+        }
+        self.mark = Some((now, ends));
+        Ok(Progress::Done)
+    }
+}

@@ -1,0 +1,185 @@
+//! [`Consumer`]: gives the messages of a topic to a [`Handler`].
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use catena_data::{Bucket, Message, Shards, Transaction};
+use catena_middleware::{Error, Result, reasons, recover};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::{Failures, Metrics, parking::Parking};
+use crate::{Delivery, PARTITION_LOST, Queue, Subscription, dead_letters::ONLY_FOR};
+
+/// The time limit of a handler.
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// After this time, a transaction takes no further message, because it blocks other writers.
+const TRANSACTION_TIME: Duration = Duration::from_millis(50);
+
+/// The shortest time between two commits of offsets. After a crash, the messages of this time arrive
+/// again.
+const COMMIT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Handles the messages of a topic.
+#[async_trait]
+pub trait Handler: Send + Sync + 'static {
+    /// Applies a message within 5 seconds. Several messages can share the transaction.
+    ///
+    /// Only what the handler does in `tx` happens exactly once; it may be called again for the same
+    /// message. After an error or a panic, the message is tried again later. Meanwhile, later messages
+    /// with the same key wait, and other keys continue.
+    async fn handle(&self, tx: &mut Transaction, message: &Message) -> Result<()>;
+
+    /// The bucket whose shard the transaction uses. With `None`, it uses the first database.
+    fn bucket(&self, _message: &Message) -> Option<Bucket> {
+        None
+    }
+
+    /// With `true`, the handler also gets duplicates, and must recognise them itself. A handler on
+    /// shards needs this, because records of the barrier do not move with their buckets.
+    fn recognises_duplicates(&self) -> bool {
+        false
+    }
+}
+
+pub(super) struct Consumer {
+    pub(super) topic: String,
+    pub(super) group: &'static str,
+    pub(super) handler: Box<dyn Handler>,
+    pub(super) shards: Shards,
+    pub(super) parking: Parking,
+    pub(super) metrics: Metrics,
+}
+
+impl Consumer {
+    /// After a failure, it leaves the group, so that an instance with a working database takes over.
+    pub(super) async fn run(self: Arc<Self>, queue: Arc<dyn Queue>, stopping: CancellationToken) {
+        let mut failures = Failures::new(self.group, &format!("consume the topic {}", self.topic));
+        loop {
+            let join = async {
+                self.parking.check_room().await?;
+                queue.subscribe(&self.topic, self.group).await
+            };
+            let result = match stopping.run_until_cancelled(join).await {
+                Some(Ok(mut subscription)) => {
+                    let result = self
+                        .consume(&mut *subscription, &stopping, &mut failures)
+                        .await;
+                    subscription.close().await;
+                    result
+                }
+                Some(Err(error)) => Err(error),
+                None => return,
+            };
+            stopping.run_until_cancelled(failures.check(result)).await;
+        }
+    }
+
+    async fn consume(
+        &self,
+        subscription: &mut dyn Subscription,
+        stopping: &CancellationToken,
+        failures: &mut Failures,
+    ) -> Result<()> {
+        let mut committed = Instant::now();
+        loop {
+            let Some(batch) = stopping.run_until_cancelled(subscription.receive()).await else {
+                return subscription.commit().await;
+            };
+            self.process(batch?).await?;
+            if committed.elapsed() >= COMMIT_INTERVAL {
+                match subscription.commit().await {
+                    Err(error) if !error.is(&PARTITION_LOST) => return Err(error),
+                    Ok(()) | Err(_) => committed = Instant::now(),
+                }
+                failures.on_success();
+            }
+        }
+    }
+
+    /// Applies or parks each message.
+    async fn process(&self, batch: Vec<Delivery>) -> Result<()> {
+        let messages = batch.iter().map(|delivery| &delivery.message);
+        let is_own = |message: &&Message| {
+            message
+                .headers
+                .get(ONLY_FOR)
+                .is_none_or(|group| group == self.group)
+        };
+        let messages: Vec<&Message> = messages.filter(is_own).collect();
+        if messages.is_empty() {
+            return Ok(());
+        }
+        let mut parked_keys = self.parking.parked_keys(&messages).await?;
+        let (mut waiting, ready): (Vec<_>, Vec<_>) = messages
+            .into_iter()
+            .partition(|message| parked_keys.contains(&message.key));
+        let mut by_shard: BTreeMap<usize, Vec<&Message>> = BTreeMap::new();
+        for message in ready {
+            by_shard
+                .entry(self.shard_of(message))
+                .or_default()
+                .push(message);
+        }
+        for messages in by_shard.values() {
+            let mut rest = &messages[..];
+            while !rest.is_empty()
+                && let Ok(count) = self.apply(rest).await
+            {
+                rest = &rest[count..];
+            }
+            // One of these has failed, and has rolled back the others.
+            for &message in rest {
+                if parked_keys.contains(&message.key) {
+                    waiting.push(message);
+                } else if let Err(error) = self.apply(&[message]).await {
+                    self.parking.park_failed(message, &error).await?;
+                    parked_keys.insert(message.key.clone());
+                }
+            }
+        }
+        self.parking.park_waiting(&waiting).await
+    }
+
+    fn shard_of(&self, message: &Message) -> usize {
+        self.handler
+            .bucket(message)
+            .map_or(0, |bucket| self.shards.index_of(bucket))
+    }
+
+    /// Applies the first messages in one transaction, and returns their number.
+    pub(super) async fn apply(&self, messages: &[&Message]) -> Result<usize> {
+        let mut tx = self.shards.databases()[self.shard_of(messages[0])]
+            .begin()
+            .await?;
+        let (begun, mut count) = (Instant::now(), 0);
+        for message in messages {
+            if let Some(bucket) = self.handler.bucket(message) {
+                self.shards.lock(&mut tx, bucket).await?;
+            }
+            if self.handler.recognises_duplicates()
+                || tx
+                    .first_time(&format!("{}/{}", self.topic, message.id))
+                    .await?
+            {
+                let handled = timeout(
+                    HANDLER_TIMEOUT,
+                    recover::catch(self.handler.handle(&mut tx, message)),
+                )
+                .await;
+                handled.map_err(|_elapsed| Error::of(&reasons::DEADLINE_EXCEEDED))???;
+            }
+            count += 1;
+            if begun.elapsed() > TRANSACTION_TIME {
+                break;
+            }
+        }
+        tx.commit().await?;
+        self.metrics
+            .consumed
+            .with_label_values(&[&self.topic, self.group])
+            .inc_by(count as u64);
+        Ok(count)
+    }
+}

@@ -1,0 +1,53 @@
+//! [`Metrics`]: the metrics of outboxes and consumers.
+
+use catena_telemetry::metrics::{
+    Registry,
+    prometheus::{Error, IntCounterVec, IntGaugeVec},
+};
+
+/// The metrics of all services of a process. Clones share their values.
+#[derive(Clone, Debug)]
+pub struct Metrics {
+    pub(super) consumed: IntCounterVec,
+    pub(super) lag: IntGaugeVec,
+    pub(super) parked: IntGaugeVec,
+    pub(super) dead: IntGaugeVec,
+    pub(super) outbox: IntGaugeVec,
+    pub(super) outbox_age: IntGaugeVec,
+}
+
+impl Metrics {
+    /// Registers the metrics.
+    pub fn register(registry: &Registry) -> Result<Self, Error> {
+        let labels = ["topic", "group"];
+        let of_group = |name, help| registry.gauges(name, help, &labels);
+        let of_service = |name, help| registry.gauges(name, help, &["service"]);
+        Ok(Self {
+            consumed: registry.counters(
+                "catena_queue_consumed_total",
+                "Messages that this process has consumed, including duplicates.",
+                &labels,
+            )?,
+            lag: of_group(
+                "catena_queue_lag",
+                "Messages that a consumer group has not committed.",
+            )?,
+            parked: of_group(
+                "catena_queue_parked",
+                "Messages that have failed, or wait behind one that has failed.",
+            )?,
+            dead: of_group(
+                "catena_queue_dead_letters",
+                "Dead letters that were neither replayed nor discarded.",
+            )?,
+            outbox: of_service(
+                "catena_outbox_messages",
+                "Messages that wait in the outboxes of a service.",
+            )?,
+            outbox_age: of_service(
+                "catena_outbox_age_seconds",
+                "How long the oldest message has waited in an outbox of a service.",
+            )?,
+        })
+    }
+}

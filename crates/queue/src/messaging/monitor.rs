@@ -1,0 +1,104 @@
+//! Measures the outboxes and the lag of a service.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_data::outbox;
+use catena_middleware::{Error, Reason, Result};
+use tokio::time::sleep;
+
+use super::messaging::Shared;
+use crate::{QUEUE_FULL, dead_letters};
+
+/// Too many messages wait in the outbox, because the queue is down or too slow.
+pub static OUTBOX_FULL: Reason = Reason::new(
+    503,
+    "OUTBOX_FULL",
+    "待发送的消息过多",
+    "too many messages wait to be sent",
+);
+
+const CAPACITY_INTERVAL: Duration = Duration::from_secs(1);
+const LAG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The failed reads in a row after which the first database counts as down.
+const FAILURES_MAX: u32 = 3;
+
+/// The results of the last measurements.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Status {
+    pub(super) is_outbox_full: bool,
+    pub(super) is_queue_full: bool,
+    pub(super) database_error: Option<Error>,
+}
+
+impl Status {
+    pub(super) fn check_capacity(&self) -> Result<()> {
+        let reason = match (self.is_queue_full, self.is_outbox_full) {
+            (true, _) => &QUEUE_FULL,
+            (false, true) => &OUTBOX_FULL,
+            (false, false) => return Ok(()),
+        };
+        Err(Error::of(reason).with_retry_after(5 * CAPACITY_INTERVAL))
+    }
+}
+
+pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
+    let mut failures = 0;
+    loop {
+        let mut backlogs = Vec::new();
+        for database in shared.shards.databases() {
+            backlogs.push(outbox::backlog(database).await);
+        }
+        let error = backlogs[0].clone().err();
+        failures = if error.is_some() { failures + 1 } else { 0 };
+        let known = || backlogs.iter().flatten();
+        let (metrics, service) = (&shared.metrics, [shared.service]);
+        metrics
+            .outbox
+            .with_label_values(&service)
+            .set(known().map(|backlog| backlog.messages).sum());
+        let age = known().map(|backlog| backlog.age).max().unwrap_or_default();
+        metrics
+            .outbox_age
+            .with_label_values(&service)
+            .set(age.as_secs().cast_signed());
+        shared.status.send_modify(|status| {
+            status.is_outbox_full = known()
+                .any(|backlog| backlog.messages.cast_unsigned() >= shared.options.outbox_max);
+            status.database_error = error.filter(|_| failures >= FAILURES_MAX);
+        });
+        sleep(CAPACITY_INTERVAL).await;
+    }
+}
+
+/// This is a task of its own, because a queue that is down answers slowly.
+pub(super) async fn watch_queue_size(shared: Arc<Shared>) {
+    loop {
+        let is_full = shared.queue.is_full().await.unwrap_or(false);
+        shared
+            .status
+            .send_modify(|status| status.is_queue_full = is_full);
+        sleep(CAPACITY_INTERVAL).await;
+    }
+}
+
+/// After an error, a metric keeps its last value. The consumers log the errors.
+pub(super) async fn watch_lag(shared: Arc<Shared>) {
+    let (queue, metrics) = (&*shared.queue, &shared.metrics);
+    loop {
+        sleep(CAPACITY_INTERVAL).await;
+        for consumer in shared.consumers() {
+            let labels @ [topic, group] = [consumer.topic.as_str(), consumer.group];
+            if let Ok(Some(topic)) = queue.topic(topic).await {
+                metrics.lag.with_label_values(&labels).set(topic.lag(group));
+            }
+            if let Ok(dead) = dead_letters::count(queue, topic, group).await {
+                metrics.dead.with_label_values(&labels).set(dead);
+            }
+            if let Ok((parked, _)) = consumer.parking.measure().await {
+                metrics.parked.with_label_values(&labels).set(parked);
+            }
+        }
+        sleep(LAG_INTERVAL - CAPACITY_INTERVAL).await;
+    }
+}

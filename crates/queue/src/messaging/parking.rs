@@ -1,0 +1,228 @@
+//! Failed messages wait in the consumer's database, so that their partition continues.
+//!
+//! Later messages with the same key are parked behind them, and only the first message of each key
+//! is tried again. A topic for retries would break the order of a key.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use catena_data::{Database, Message, Tables, Value, is_transient, millis, now_ms, values};
+use catena_middleware::{Error, Result};
+
+use super::{Job, Progress, consumer::Consumer};
+use crate::{Options, QUEUE_FULL, dead_letters};
+
+/// With this many parked messages, a consumer stops, and further messages stay in the queue.
+const PARKED_MAX: i64 = 100_000;
+
+/// The most messages that are tried again at a time.
+const RETRIES_MAX: usize = 100;
+
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+
+pub(super) const SIGNAL: &str = "parked";
+
+const COLUMNS: &str =
+    "catena_parked (consumer, message_key, attempts, created_ms, due_ms, message)";
+
+pub(super) const TABLES: Tables = Tables::new(
+    "catena-parking",
+    &[
+        "CREATE TABLE catena_parked (id {serial}, consumer {key} NOT NULL, message_key {key} NOT NULL, attempts BIGINT NOT NULL,
+            created_ms BIGINT NOT NULL, due_ms BIGINT NOT NULL, message {bytes} NOT NULL)",
+        "CREATE INDEX catena_parked_by_key ON catena_parked (consumer, message_key, id)",
+    ],
+);
+
+/// The parked messages of one group and topic.
+pub(super) struct Parking {
+    database: Database,
+    /// `GROUP/TOPIC`.
+    consumer: String,
+    options: Options,
+}
+
+impl Parking {
+    pub(super) fn new(database: Database, topic: &str, options: Options) -> Self {
+        let consumer = format!("{}/{topic}", database.owner());
+        Self {
+            database,
+            consumer,
+            options,
+        }
+    }
+
+    /// The number of parked messages, and the time of the oldest one.
+    pub(super) async fn measure(&self) -> Result<(i64, Option<i64>)> {
+        let read = "SELECT COUNT(*), MIN(created_ms) FROM catena_parked WHERE consumer = ?";
+        match self
+            .database
+            .query(read, values![&self.consumer])
+            .await?
+            .first()
+        {
+            Some(row) if !row.is_null(1)? => Ok((row.integer(0)?, Some(row.integer(1)?))),
+            Some(_) | None => Ok((0, None)),
+        }
+    }
+
+    /// Fails if too many messages are parked. Returns whether there are any.
+    pub(super) async fn check_room(&self) -> Result<bool> {
+        match self.measure().await?.0 {
+            PARKED_MAX.. => Err(Error::of(&QUEUE_FULL).with_message(format!(
+                "{PARKED_MAX} failed messages wait for their next attempt"
+            ))),
+            count => Ok(count > 0),
+        }
+    }
+
+    /// Those keys of the messages that have parked messages.
+    pub(super) async fn parked_keys(&self, messages: &[&Message]) -> Result<HashSet<String>> {
+        if !self.check_room().await? {
+            return Ok(HashSet::new());
+        }
+        let list = vec!["?"; messages.len()].join(",");
+        let read = format!(
+            "SELECT DISTINCT message_key FROM catena_parked WHERE consumer = ? AND message_key IN ({list})"
+        );
+        let mut values = values![&self.consumer];
+        values.extend(messages.iter().map(|message| Value::from(&message.key)));
+        self.database
+            .query(&read, values)
+            .await?
+            .iter()
+            .map(|row| row.text(0))
+            .collect()
+    }
+
+    /// Parks a message after its first failure.
+    pub(super) async fn park_failed(&self, message: &Message, error: &Error) -> Result<()> {
+        let attempts = self.count_attempt(0, message, error);
+        self.insert(vec![self.row(message, attempts, self.next_due(attempts))])
+            .await
+    }
+
+    /// Parks messages behind earlier ones with their keys.
+    pub(super) async fn park_waiting(&self, messages: &[&Message]) -> Result<()> {
+        match messages.is_empty() {
+            true => Ok(()),
+            false => {
+                self.insert(
+                    messages
+                        .iter()
+                        .map(|message| self.row(message, 0, 0))
+                        .collect(),
+                )
+                .await
+            }
+        }
+    }
+
+    fn row(&self, message: &Message, attempts: i64, due_ms: i64) -> Vec<Value> {
+        values![
+            &self.consumer,
+            &message.key,
+            attempts,
+            now_ms(),
+            due_ms,
+            message.encode()
+        ]
+    }
+
+    async fn insert(&self, rows: Vec<Vec<Value>>) -> Result<()> {
+        let mut tx = self.database.begin().await?;
+        tx.insert_rows(COLUMNS, rows).await?;
+        tx.signal(SIGNAL);
+        tx.commit().await
+    }
+
+    /// Logs a failure, and returns the number of attempts. An outage of a database is not the
+    /// message's fault, and does not count.
+    fn count_attempt(&self, earlier: i64, message: &Message, error: &Error) -> i64 {
+        if is_transient(error) {
+            return earlier;
+        }
+        let (service, attempt) = (self.database.owner(), earlier + 1);
+        tracing::warn!(
+            service,
+            topic = message.topic,
+            key = message.key,
+            attempt,
+            ?error,
+            "cannot handle a message"
+        );
+        attempt
+    }
+
+    fn next_due(&self, attempts: i64) -> i64 {
+        let pause = self
+            .options
+            .retry_pause
+            .saturating_mul(1 << (attempts - 1).clamp(0, 20));
+        now_ms() + millis(pause.min(PAUSE_MAX))
+    }
+}
+
+/// Tries the parked messages of a consumer again.
+pub(super) struct Retries(pub(super) Arc<Consumer>);
+
+#[async_trait]
+impl Job for Retries {
+    async fn run(&mut self) -> Result<Progress> {
+        let parking = &self.0.parking;
+        let due = format!(
+            "SELECT id, attempts, message FROM catena_parked p WHERE consumer = ? AND due_ms <= ? AND NOT EXISTS (
+                SELECT 1 FROM catena_parked o WHERE o.consumer = p.consumer AND o.message_key = p.message_key AND o.id < p.id)
+            ORDER BY due_ms LIMIT {RETRIES_MAX}"
+        );
+        let rows = parking
+            .database
+            .query(&due, values![&parking.consumer, now_ms()])
+            .await?;
+        for row in &rows {
+            self.retry(
+                row.integer(0)?,
+                row.integer(1)?,
+                Message::decode(&row.bytes(2)?)?,
+            )
+            .await?;
+        }
+        // The next messages of the same keys may be due now.
+        Ok(Progress::of(rows.len(), 1))
+    }
+}
+
+impl Retries {
+    async fn retry(&self, id: i64, attempts: i64, message: Message) -> Result<()> {
+        let (consumer, parking) = (&self.0, &self.0.parking);
+        let delete = "DELETE FROM catena_parked WHERE id = ?";
+        let Err(error) = consumer.apply(&[&message]).await else {
+            return parking
+                .database
+                .execute(delete, values![id])
+                .await
+                .map(drop);
+        };
+        let attempts = parking.count_attempt(attempts, &message, &error);
+        let letter = dead_letters::of(message, consumer.group, &error);
+        // A message of another producer can exceed the limits. It stays here, so that it is not lost.
+        if attempts < parking.options.attempts.into() || letter.check().is_err() {
+            let update = "UPDATE catena_parked SET attempts = ?, due_ms = ? WHERE id = ?";
+            let values = values![attempts, parking.next_due(attempts), id];
+            return parking.database.execute(update, values).await.map(drop);
+        }
+        let (topic, key) = (letter.topic.clone(), letter.key.clone());
+        let mut tx = parking.database.begin().await?;
+        if tx.execute(delete, values![id]).await? > 0 {
+            tx.publish(letter)?;
+        }
+        tx.commit().await?;
+        tracing::error!(
+            service = consumer.group,
+            topic,
+            key,
+            "a message is a dead letter; see `catena ctl queue dead`"
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,185 @@
+//! [`SqlSubscription`]: a member of a consumer group.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use async_trait::async_trait;
+use catena_data::{Database, Listener, millis};
+use catena_middleware::{Error, Result};
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    group::{Group, MemberId},
+    topics::TopicRow,
+};
+use crate::{
+    Delivery, PARTITION_LOST, Subscription,
+    queue::{BATCH_MAX, not_found},
+};
+
+pub(super) struct SqlSubscription {
+    database: Database,
+    topic: String,
+    group: String,
+    member: MemberId,
+    lease_time: Duration,
+    listener: Listener,
+    /// This member's partitions.
+    positions: BTreeMap<usize, Position>,
+    /// Whether a partition with received messages was lost since the last commit.
+    has_lost_messages: bool,
+    /// When the group is checked for new and lost members.
+    next_check: Instant,
+    /// The size of the last batch.
+    received: usize,
+    is_caught_up: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Position {
+    committed: i64,
+    /// The offset of the next message to receive.
+    next: i64,
+}
+
+impl SqlSubscription {
+    pub(super) async fn join(
+        database: Database,
+        topic: &str,
+        group: &str,
+        lease_time: Duration,
+    ) -> Result<Self> {
+        let mut this = Self {
+            listener: database.listen(topic),
+            database,
+            topic: topic.to_owned(),
+            group: group.to_owned(),
+            member: rand::random(),
+            lease_time,
+            positions: BTreeMap::new(),
+            has_lost_messages: false,
+            next_check: Instant::now(),
+            received: 0,
+            is_caught_up: false,
+        };
+        let topic = this.read_topic().await?;
+        this.check_group(topic.partitions.len()).await?;
+        Ok(this)
+    }
+
+    async fn read_topic(&self) -> Result<TopicRow> {
+        let topic = TopicRow::read(&self.database, &self.topic).await?;
+        topic.ok_or_else(|| not_found("topic", &self.topic))
+    }
+
+    /// Writes to the group only if partitions move, or if a third of the lease has passed.
+    async fn check_group(&mut self, partitions: usize) -> Result<()> {
+        let (now, lease_ms) = (self.database.now().await?, millis(self.lease_time));
+        let mut group = Group::read(&self.database, &self.topic, &self.group)
+            .await?
+            .unwrap_or_default();
+        let (owners, end) = (
+            group.owners.clone(),
+            group.members.get(&self.member).copied(),
+        );
+        group.rebalance(self.member, partitions, now, lease_ms);
+        if group.owners != owners || end.is_none_or(|end| end - now < lease_ms * 2 / 3) {
+            let mut tx = self.database.begin().await?;
+            group = Group::lock(&mut tx, &self.topic, &self.group).await?;
+            group.rebalance(self.member, partitions, now, lease_ms);
+            group.save(tx, &self.topic, &self.group).await?;
+        }
+        self.follow(&group);
+        self.next_check = Instant::now() + (self.lease_time / 10).min(Duration::from_secs(1));
+        Ok(())
+    }
+
+    /// Takes over the partitions that the group assigns to this member, and forgets the others.
+    fn follow(&mut self, group: &Group) {
+        for (partition, (owner, &committed)) in
+            group.owners.iter().zip(&group.committed).enumerate()
+        {
+            let known = self.positions.remove(&partition);
+            if *owner == Some(self.member) {
+                let next = known.map_or(committed, |known| known.next.max(committed));
+                self.positions
+                    .insert(partition, Position { committed, next });
+            } else if known.is_some_and(|known| known.next > known.committed) {
+                self.has_lost_messages = true;
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Subscription for SqlSubscription {
+    async fn receive(&mut self) -> Result<Vec<Delivery>> {
+        if self.is_caught_up {
+            let _time_to_check =
+                timeout_at(self.next_check, self.listener.wait(self.received > 0)).await;
+        }
+        let topic = self.read_topic().await?;
+        if Instant::now() >= self.next_check {
+            self.check_group(topic.partitions.len()).await?;
+        }
+        let waiting = self.positions.iter().filter_map(|(&partition, position)| {
+            let stored = topic.partitions.get(partition)?;
+            Some((partition, position.next.max(stored.start)..stored.end))
+                .filter(|(_, range)| !range.is_empty())
+        });
+        let mut ranges: Vec<_> = waiting.collect();
+        // Each partition gets an equal share of the batch.
+        let share = (BATCH_MAX / ranges.len().max(1)) as i64;
+        let is_caught_up = ranges
+            .iter()
+            .all(|(_, range)| range.end - range.start <= share);
+        for (_, range) in &mut ranges {
+            range.end = range.end.min(range.start + share);
+        }
+        let deliveries = topic.messages(&self.database, &ranges).await?;
+        for (partition, range) in ranges {
+            self.positions
+                .entry(partition)
+                .and_modify(|position| position.next = range.end);
+        }
+        (self.received, self.is_caught_up) = (deliveries.len(), is_caught_up);
+        Ok(deliveries)
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        if self
+            .positions
+            .values()
+            .any(|position| position.next > position.committed)
+        {
+            let mut tx = self.database.begin().await?;
+            let mut group = Group::lock(&mut tx, &self.topic, &self.group).await?;
+            for (partition, (owner, committed)) in
+                group.owners.iter().zip(&mut group.committed).enumerate()
+            {
+                if let Some(position) = self
+                    .positions
+                    .get(&partition)
+                    .filter(|_| *owner == Some(self.member))
+                {
+                    *committed = position.next.max(*committed);
+                }
+            }
+            group.save(tx, &self.topic, &self.group).await?;
+            self.follow(&group);
+        }
+        match std::mem::take(&mut self.has_lost_messages) {
+            true => Err(Error::of(&PARTITION_LOST)),
+            false => Ok(()),
+        }
+    }
+
+    async fn close(self: Box<Self>) {
+        let leave = async {
+            let mut tx = self.database.begin().await?;
+            let mut group = Group::lock(&mut tx, &self.topic, &self.group).await?;
+            group.members.remove(&self.member);
+            group.save(tx, &self.topic, &self.group).await
+        };
+        let _lease_ends_otherwise = leave.await;
+    }
+}
