@@ -70,6 +70,8 @@ pub(crate) struct Inner {
     /// Cancelled when callers have noticed that the process stops.
     pub(crate) closing: CancellationToken,
     pub(crate) running: Mutex<Running>,
+    #[cfg(feature = "queue")]
+    pub(crate) queue: OnceCell<crate::messaging::OpenQueue>,
 }
 
 /// What shutdown must end.
@@ -164,6 +166,8 @@ impl App {
                 draining: CancellationToken::new(),
                 closing: CancellationToken::new(),
                 running: Mutex::default(),
+                #[cfg(feature = "queue")]
+                queue: OnceCell::new(),
             }),
         })
     }

@@ -37,6 +37,7 @@
 //! | change how calls to other services are protected | [`App::set_upstreams`], [`UpstreamSettings`] |
 //! | read settings of your own, such as the path of a database | [`App::own_settings`] |
 //! | follow configuration that changes while the program runs | [`App::config`] |
+//! | use a database, and publish and consume messages (feature `queue`) | `Settings::database`, `App::messaging` |
 //! | run the store in the same process | [`App::with_store`] |
 //! | do something at the end, such as closing a database | [`App::on_stop`] |
 //!
@@ -62,6 +63,8 @@ mod dispatcher;
 mod error;
 mod gate;
 mod grpc_client;
+#[cfg(feature = "queue")]
+mod messaging;
 #[doc(hidden)]
 pub mod module;
 mod plain_errors;
@@ -89,6 +92,8 @@ pub use catena_middleware::{
     serve::{ConnectionLimits, ServerTlsFiles},
     validate::Violation,
 };
+#[doc(hidden)]
+pub use catena_registry::{Discovery, ServiceName};
 pub use catena_registry::{Layout, Registry, Scheme};
 pub use catena_telemetry::log::LogConfig;
 pub use client::{ServiceClient, url_encode};
@@ -100,3 +105,5 @@ pub use service::{RunningService, Service};
 pub use settings::Settings;
 pub use upstream::{BREAKER_OPEN, ResponseDeadline, UpstreamSettings};
 pub use {axum, tonic};
+#[cfg(feature = "queue")]
+pub use {catena_data as data, catena_queue as queue};

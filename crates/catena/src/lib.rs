@@ -14,7 +14,7 @@
 //! | `cluster` | `catena cluster`: the files of a secure cluster on several machines |
 //! | `register` | `catena register`: keeps a program in another language registered |
 //! | `new` | `catena new`: creates the package of a service |
-//! | `ctl`, `doctor`, `rebuild`, `snapshot`, `man` | tools |
+//! | `ctl`, `demo`, `doctor`, `rebuild`, `snapshot`, `man` | tools |
 //! | `config` | the settings of a member: etcd's flags, variables and configuration file |
 //! | `shutdown`, `notify` | requests to stop; notifications to systemd |
 //!
@@ -24,6 +24,7 @@
 mod cluster;
 mod config;
 mod ctl;
+mod demo;
 mod dev;
 mod doctor;
 #[doc(hidden)]
@@ -77,6 +78,11 @@ enum Command {
     Cluster(cluster::ClusterCommand),
     /// Start a store and all services in one process, with temporary data
     Dev(dev::Options),
+    /// Place a stream of orders through a gateway, and show their progress
+    ///
+    /// Creates products and users whose names begin with demo-. Some orders are declined, cancelled
+    /// or out of stock.
+    Demo(demo::Options),
     /// Run built-in services, such as the gateway
     ///
     /// Services register in a store and find each other there. By default, the store is the cluster
@@ -105,7 +111,7 @@ enum Command {
     Register(Box<register::Options>),
     /// Create the package of a new service
     New(new::NewOptions),
-    /// Manage registered services, configuration documents and accounts
+    /// Manage registered services, configuration documents, accounts, orders and queues
     Ctl(ctl::CtlOptions),
     /// Check that this machine and the store can run the services
     ///
@@ -183,6 +189,7 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
         Command::Up(options) => up::main(options),
         Command::Cluster(command) => cluster::main(&command),
         Command::Dev(options) => dev::main(&options),
+        Command::Demo(options) => demo::main(&options),
         Command::Run(options) => run::main(&options),
         Command::Register(options) => {
             variables::warn_about_typos("register");

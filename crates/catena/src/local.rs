@@ -4,7 +4,9 @@
 use std::path::Path;
 
 use anyhow::{Result, anyhow};
-use catena_app::module::{CONFIG_KEY_VARIABLE, Examples, Module, Setting, Source, Values};
+use catena_app::module::{
+    CONFIG_KEY_VARIABLE, Examples, Module, QUEUE_URL, Setting, Source, Values,
+};
 use clap::{Arg, ArgMatches, Command, parser::ValueSource};
 
 use crate::{modules, run::settings::all_settings};
@@ -41,9 +43,16 @@ impl ServiceFlags {
                 values.set(&setting.name, text, Source::Flag, &format!("--{flag}"));
             }
         }
-        for module in modules::all() {
-            for (key, text) in module.local_settings(dir) {
-                let name = format!("{}.{key}", module.name());
+        let queue = (
+            QUEUE_URL.to_owned(),
+            format!("sqlite:{}", dir.join("queue.db").display()),
+        );
+        let own = modules::all().iter().flat_map(|module| {
+            let settings = module.local_settings(dir).into_iter();
+            settings.map(|(key, text)| (format!("{}.{key}", module.name()), text))
+        });
+        for (name, text) in own.chain([queue]) {
+            if values.given(&name).is_none() {
                 values.set(&name, &text, Source::Flag, &name);
             }
         }

@@ -9,6 +9,10 @@ static MODULES: &[&dyn Module] = &[
     &catena_gateway::GatewayModule,
     &catena_services::user::UserModule,
     &catena_services::chat::ChatModule,
+    &catena_services::InventoryModule,
+    &catena_services::PaymentModule,
+    &catena_services::NotificationModule,
+    &catena_services::OrderModule,
 ];
 
 /// The list of this program. It is global, because clap builds the commands without arguments.

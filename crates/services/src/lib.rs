@@ -3,12 +3,25 @@
 //!
 //! - [`chat`]: chat rooms in the store, with the gRPC service `example.ChatService`;
 //! - [`user`]: users, with the gRPC services `catena.user.v1.Users` and `example.UserService`;
-//! - [`database`]: SQLite, MariaDB, PostgreSQL or the store, selected by URL.
+//! - `order`, `inventory`, `payment` and `notification`: the order chain, whose messages are in `chain`;
+//! - [`database`]: SQLite, MySQL, MariaDB, PostgreSQL or the store, selected by URL.
 //!
 //! The binary serves the gRPC interfaces with [`catena_app`]. Callers in the same process call the
 //! handlers directly.
 
+#[doc(hidden)]
+pub mod chain;
 pub mod chat;
 pub mod database;
 mod deprecated;
+mod inventory;
+mod notification;
+mod order;
+mod payment;
 pub mod user;
+
+#[doc(hidden)]
+pub use {
+    inventory::InventoryModule, notification::NotificationModule, order::OrderModule,
+    payment::PaymentModule,
+};

@@ -10,7 +10,7 @@
 //! | [`grpc_services`](Module::grpc_services) with `google.api.http` options | the routes and `/openapi.json` of every gateway |
 //! | settings that are [`live`](Key::live), [`tables`](Module::tables) | the service while it runs; `ctl config put`, which refuses what the service would reject |
 //! | [`check`](Module::check), [`examine`](Module::examine) | `doctor` |
-//! | [`command`](Module::command) | `ctl NAME` |
+//! | [`commands`](Module::commands) | `ctl` |
 //!
 //! `crates/catena/tests/module/notes` is a small service that uses all of these.
 
@@ -21,6 +21,7 @@ mod log_levels;
 #[expect(clippy::module_inception, reason = "a file is named after its type")]
 mod module;
 mod settings;
+mod table;
 
 pub use catena_config::{Reader, Result as DocumentResult};
 pub use clap;
@@ -29,7 +30,10 @@ pub use finding::{Finding, Severity};
 pub use host::{Context, Host, Local};
 pub use module::{Examples, Module, PortFlag};
 pub use settings::{ModuleSettings, check, declare};
+pub use table::table;
 
+#[cfg(feature = "queue")]
+pub use crate::messaging::{QUEUE_URL, database_key, shards_key, sqlite_directory};
 pub use crate::settings::{
     Key, Setting, Source, Values, keys::CONFIG_KEY_VARIABLE, nearest, parse, toml_text, variables,
 };

@@ -93,15 +93,16 @@ pub trait Module: Sync {
     /// Adds what a user of `catena up` or `catena dev` can try.
     fn examples(&self, _examples: &mut Examples) {}
 
-    /// Adds subcommands to `catena ctl NAME`; `None` if it has none.
-    fn command(&self, _command: clap::Command) -> Option<clap::Command> {
-        None
+    /// Its commands below `catena ctl`.
+    fn commands(&self) -> Vec<clap::Command> {
+        Vec::new()
     }
 
-    /// Runs `catena ctl NAME`, and returns the text to print.
+    /// Runs one of these commands, and returns the text to print.
     async fn run_command(
         &self,
         _app: &App,
+        _command: &str,
         _flags: &clap::ArgMatches,
     ) -> Result<String, StartError> {
         Ok(String::new())

@@ -140,6 +140,10 @@ impl Settings {
     #[doc(hidden)]
     pub fn declare_process(&self, values: &mut Values) {
         self.declare(&PROCESS, values);
+        #[cfg(feature = "queue")]
+        if let Some(messaging) = &self.messaging {
+            messaging.declare(values);
+        }
     }
 
     fn declare(&self, fields: &[Field], values: &mut Values) {
@@ -164,6 +168,10 @@ impl Settings {
             self.keyring = keys.map_err(StartError::Setting)?;
         }
         self.tls.check()?;
+        #[cfg(feature = "queue")]
+        if let Some(messaging) = &mut self.messaging {
+            messaging.read(values)?;
+        }
         self.warnings = values.warnings().to_vec();
         Ok(self)
     }

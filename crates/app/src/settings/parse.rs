@@ -196,6 +196,27 @@ pub fn without_password(url: &str) -> String {
     format!("{address}?{}", parameters.collect::<Vec<_>>().join("&"))
 }
 
+/// Like [`without_password`], for URLs that are separated by commas. A password can contain a comma
+/// by mistake, so a new URL begins only at a scheme.
+pub fn without_passwords(urls: &str) -> String {
+    let mut list: Vec<String> = Vec::new();
+    for part in urls.split(',') {
+        match list.last_mut() {
+            Some(last) if !part.contains("://") => *last = format!("{last},{part}"),
+            Some(_) | None => list.push(part.to_owned()),
+        }
+    }
+    list.iter()
+        .map(|url| without_password(url))
+        .collect::<Vec<_>>()
+        .join(",")
+}
+
+/// Replaces a secret with stars, if it is set.
+pub fn hidden(secret: &str) -> String {
+    if secret.is_empty() { "" } else { "***" }.to_owned()
+}
+
 /// Replaces the password before the host, if there is one.
 fn without_login_password(url: &str) -> Option<String> {
     let (scheme, rest) = url.split_once("://")?;

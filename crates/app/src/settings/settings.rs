@@ -52,6 +52,8 @@ pub struct Settings {
     pub(crate) host: Option<String>,
     /// Messages to log once the log has started.
     pub(crate) warnings: Vec<String>,
+    #[cfg(feature = "queue")]
+    pub(crate) messaging: Option<crate::messaging::MessagingSettings>,
 }
 
 /// Omits the endpoints, because they can contain a password.
@@ -99,6 +101,8 @@ impl Settings {
             layouts: None,
             host: None,
             warnings: Vec::new(),
+            #[cfg(feature = "queue")]
+            messaging: None,
         }
     }
 

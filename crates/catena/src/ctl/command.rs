@@ -9,7 +9,7 @@ use catena_client::{Kv, Remote, request};
 use catena_registry::{Registry, RegistryOptions};
 use tokio::time::timeout;
 
-use super::{auth, config, grant, service::ServiceCommand, svc};
+use super::{auth, config, grant, queue, service::ServiceCommand, svc};
 use crate::{
     modules,
     remote_store::{PERMISSION_DENIED, RemoteStore, TlsFiles},
@@ -72,6 +72,8 @@ enum Resource {
     /// role are named SERVICE~NAMESPACE. The password of a new user is read from standard input; an
     /// existing user keeps its password. The role gets exactly the rights that the flags describe.
     Grant(grant::Command),
+    /// Inspect the queue, replay dead letters, and add partitions
+    Queue(queue::Command),
     #[command(flatten)]
     Service(ServiceCommand),
 }
@@ -130,6 +132,7 @@ pub(crate) async fn run(mut options: CtlOptions) -> Result<ExitCode> {
             }
         }
         Resource::Service(command) => command.run(kv, &namespace).await?,
+        Resource::Queue(command) => queue::run(&*kv, &namespace, command).await?,
         Resource::Auth(command) => auth::run(kv, &namespace, command).await?,
         Resource::Grant(command) => grant::run(&store, &namespace, command).await?,
     }
@@ -141,9 +144,12 @@ impl CtlOptions {
     async fn connect(&self) -> Result<Remote> {
         let store = RemoteStore::new(&self.endpoints.join(","), self.tls.clone())?;
         let kv = store.connect()?;
-        if let Resource::Auth(command) = &self.resource
-            && !command.needs_store()
-        {
+        let needs_store = match &self.resource {
+            Resource::Auth(command) => command.needs_store(),
+            Resource::Queue(command) => command.given_url().is_none(),
+            _ => true,
+        };
+        if !needs_store {
             return Ok(kv);
         }
         let remedy = "start it, or correct --endpoints or CATENA_ENDPOINTS, and for TLS --cacert, --cert and --key";

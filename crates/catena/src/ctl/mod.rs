@@ -9,6 +9,7 @@ mod command;
 mod config;
 mod grant;
 mod private_file;
+mod queue;
 mod service;
 mod svc;
 

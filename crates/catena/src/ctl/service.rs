@@ -5,14 +5,16 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use catena_app::{App, Settings};
 use catena_client::Kv;
-use clap::{ArgMatches, Command, error::ErrorKind};
+use clap::{Arg, ArgMatches, Command, error::ErrorKind};
 
 use crate::modules;
+
+const SERVICES_CA: &str = "services-ca";
 
 /// The command of a service.
 #[derive(Clone, Debug)]
 pub(super) struct ServiceCommand {
-    service: String,
+    name: String,
     flags: ArgMatches,
 }
 
@@ -20,10 +22,24 @@ impl ServiceCommand {
     /// Runs the command, and prints its result.
     pub(super) async fn run(&self, kv: Arc<dyn Kv>, namespace: &str) -> Result<()> {
         let mut modules = modules::all().iter();
-        let module = modules.find(|module| module.name() == self.service);
+        let module = modules.find(|module| {
+            module
+                .commands()
+                .iter()
+                .any(|command| command.get_name() == self.name)
+        });
         let module = module.context("there is no such service")?;
-        let app = App::with_store(kv, Settings::new("catena").namespace(namespace))?;
-        let text = module.run_command(&app, &self.flags).await;
+        let authority = self
+            .flags
+            .get_one::<String>(SERVICES_CA)
+            .map_or("", String::as_str);
+        let app = App::with_store(
+            kv,
+            Settings::new("catena")
+                .namespace(namespace)
+                .services_ca(authority),
+        )?;
+        let text = module.run_command(&app, &self.name, &self.flags).await;
         app.shut_down().await;
         for line in text?.lines() {
             crate::print(&catena_text::printable(line));
@@ -34,15 +50,23 @@ impl ServiceCommand {
 
 fn commands() -> impl Iterator<Item = Command> {
     let modules = modules::all().iter();
-    modules.filter_map(|module| module.command(Command::new(module.name())))
+    let authority = Arg::new(SERVICES_CA)
+        .long(SERVICES_CA)
+        .env("CATENA_SERVICES_CA")
+        .global(true)
+        .value_name("FILE")
+        .help("Certificate authority of a service with TLS, in PEM format [default: those of the system]");
+    modules
+        .flat_map(|module| module.commands())
+        .map(move |command| command.arg(authority.clone()))
 }
 
 impl clap::FromArgMatches for ServiceCommand {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let missing = || clap::Error::new(ErrorKind::MissingSubcommand);
-        let (service, flags) = matches.subcommand().ok_or_else(missing)?;
+        let (name, flags) = matches.subcommand().ok_or_else(missing)?;
         Ok(Self {
-            service: service.to_owned(),
+            name: name.to_owned(),
             flags: flags.clone(),
         })
     }

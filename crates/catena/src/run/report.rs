@@ -1,5 +1,7 @@
 //! The table of addresses that `catena run` and `catena dev` print.
 
+pub(crate) use catena_app::module::table;
+
 use super::Process;
 
 /// The table of addresses.
@@ -19,40 +21,4 @@ pub(crate) fn address_table(process: &Process) -> String {
 
 fn row(name: &str, address: &str, serves: &str) -> [String; 3] {
     [name, address, serves].map(str::to_owned)
-}
-
-/// Formats rows as a table with aligned columns. Control characters in cells are escaped.
-pub(crate) fn table(rows: &[impl AsRef<[String]>]) -> String {
-    let rows = || rows.iter().map(AsRef::as_ref);
-    let width = |column: usize| {
-        let cells = rows().filter_map(|row| row.get(column));
-        cells
-            .map(|cell| catena_text::printable(cell).chars().count())
-            .max()
-            .unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..rows().next().map_or(0, <[_]>::len))
-        .map(width)
-        .collect();
-    let mut text = String::new();
-    for row in rows() {
-        let cells = row.iter().zip(&widths);
-        let cells: Vec<String> = cells
-            .map(|(cell, width)| format!("{:width$}", catena_text::printable(cell)))
-            .collect();
-        text.push_str(cells.join("  ").trim_end());
-        text.push('\n');
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn table_columns_are_aligned() {
-        let rows = [row("A", "BB", "C"), row("AAA", "", "")];
-        assert_eq!(table(&rows), "A    BB  C\nAAA\n");
-    }
 }

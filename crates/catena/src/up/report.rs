@@ -130,7 +130,7 @@ pub(super) fn ready(plan: &Plan, removed: &[String]) -> String {
         None => format!("  {}\n", commands.join("\n  ")),
     };
     let others = modules::all().iter().filter(|module| !has_column(**module));
-    let others: Vec<&str> = others.map(|module| module.name()).collect();
+    let others: Vec<&str> = others.map(|module| module.registered_name()).collect();
     let others = match plan.services.is_empty() {
         true => String::new(),
         false => format!(

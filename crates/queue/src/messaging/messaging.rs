@@ -7,6 +7,7 @@ use std::{
 
 use catena_data::{Database, Lease, OpenError, Shards, check_name, outbox};
 use catena_middleware::{Error, Result, reasons};
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::{
@@ -184,6 +185,18 @@ impl Messaging {
     #[doc(hidden)]
     pub fn repeat(&self, work: &str, schedule: Schedule, job: Box<dyn Job>) {
         self.repeat_on(0, work, schedule, job);
+    }
+
+    /// Does something in the background, and repeats it until it succeeds.
+    #[doc(hidden)]
+    pub fn once(&self, work: &str, run: fn(Database) -> BoxFuture<'static, Result<()>>) {
+        let (database, mut failures) = (
+            self.database().clone(),
+            Failures::new(self.shared.service, work),
+        );
+        self.tasks.spawn_until_stopped(async move {
+            while failures.check(run(database.clone()).await).await.is_none() {}
+        });
     }
 
     fn repeat_on(&self, shard: usize, work: &str, schedule: Schedule, job: Box<dyn Job>) {

@@ -8,7 +8,9 @@ use std::{
 use catena_api::{example::user_service_server, user::users_server::Users};
 use catena_app::{
     ConnectionLimits, Outbound, RunningService, StartError,
-    module::{Context, Examples, Key, Local, Module, ModuleSettings, PortFlag, parse},
+    module::{
+        Context, Examples, Key, Local, Module, ModuleSettings, PortFlag, parse, sqlite_directory,
+    },
 };
 use catena_middleware::{Limits, admit::body::BodyLimits};
 
@@ -89,9 +91,7 @@ impl Module for UserModule {
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        let file = settings.text("database").strip_prefix("sqlite:")?;
-        let file = file.trim_start_matches("//").split('?').next()?;
-        (file != ":memory:").then(|| Path::new(file).parent().unwrap_or(Path::new("")).to_owned())
+        sqlite_directory(settings.text("database"))
     }
 
     fn port_flag(&self) -> Option<PortFlag> {

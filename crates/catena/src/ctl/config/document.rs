@@ -187,7 +187,9 @@ impl Command {
 /// Warns if an application has almost the name of a built-in one. Any name is valid, so nothing
 /// else reports such a typo.
 fn warn_about_similar_application(name: &str) {
-    let built_in = crate::modules::all().iter().map(|module| module.name());
+    let built_in = crate::modules::all()
+        .iter()
+        .map(|module| module.registered_name());
     let near = catena_app::module::nearest(name, built_in.chain(["_shared", "auth"]));
     if let Some(near) = near.filter(|near| *near != name && !name.contains('@')) {
         crate::print_to_stderr(format_args!(

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use catena_api::etcd::authpb::permission::Type as Access;
 use catena_client::request::prefix_end;
 use catena_registry::{Layout, ServiceName, config::SHARED};
+use catena_services::chain;
 
 use crate::modules;
 
@@ -33,6 +34,14 @@ const GATEWAY_ROOTS: [&str; 6] = [
 
 /// Built-in services with data in the store, and the first part of their keys.
 const DATA_ROOTS: [(&str, &str); 2] = [("user", "users"), ("chat", "chat")];
+
+/// The services that share the queue and the key of the order chain.
+const ORDER_CHAIN: [&str; 4] = [
+    "catena-order",
+    "catena-inventory",
+    "catena-payment",
+    "catena-notification",
+];
 
 /// The permissions of a role.
 pub(super) type Rights = BTreeMap<KeyRange, Access>;
@@ -128,6 +137,11 @@ impl Service {
         let mut prefixes: Vec<_> = self.layouts.iter().map(registration).collect();
         prefixes.push(self.key("registry-client", ""));
         prefixes.push(self.key("databases", &format!("{name}/")));
+        prefixes.push(self.key("databases", &format!("{name}.queue/")));
+        if ORDER_CHAIN.contains(&name.as_str()) {
+            prefixes.push(self.key("databases", &format!("{}.queue/", chain::SYSTEM)));
+            prefixes.push(self.key(chain::KEY_ROOT, ""));
+        }
         let data = DATA_ROOTS.iter().filter(|(of, _)| *of == name.as_str());
         prefixes.extend(data.map(|(_, root)| self.key(root, "")));
         if self.is_gateway {
@@ -146,7 +160,9 @@ impl Service {
     /// The applications whose documents the service follows, apart from the shared ones.
     fn applications(&self) -> impl Iterator<Item = &str> {
         let name = self.name.as_str();
-        let is_built_in = modules::all().iter().any(|module| module.name() == name);
+        let is_built_in = modules::all()
+            .iter()
+            .any(|module| module.registered_name() == name);
         let applications = [
             Some(name),
             is_built_in.then_some(PROGRAM_APPLICATION),

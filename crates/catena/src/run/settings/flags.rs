@@ -47,7 +47,9 @@ pub(super) struct Flags(pub(super) ArgMatches);
 /// The defaults of the process.
 pub(super) fn defaults() -> Settings {
     // Error texts are in Chinese for clients that send no `Accept-Language`.
-    Settings::new("catena").language(Language::Chinese)
+    Settings::new("catena")
+        .language(Language::Chinese)
+        .with_queue()
 }
 
 /// All settings apart from those of the member, with their defaults.

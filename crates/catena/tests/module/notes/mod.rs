@@ -62,13 +62,12 @@ impl Module for NotesModule {
         vec![Finding::ok("notes", detail)]
     }
 
-    fn command(&self, command: Command) -> Option<Command> {
-        Some(
-            command.subcommand(Command::new("namespace").about("Print the namespace of the notes")),
-        )
+    fn commands(&self) -> Vec<Command> {
+        let namespace = Command::new("namespace").about("Print the namespace of the notes");
+        vec![Command::new("notes").subcommand(namespace)]
     }
 
-    async fn run_command(&self, app: &App, _: &ArgMatches) -> Result<String, StartError> {
+    async fn run_command(&self, app: &App, _: &str, _: &ArgMatches) -> Result<String, StartError> {
         Ok(format!("notes of {}", app.namespace()))
     }
 }

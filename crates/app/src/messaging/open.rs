@@ -1,0 +1,187 @@
+//! Opens the databases and the queue of a process, and closes them at its end.
+
+use std::sync::Arc;
+
+use catena_data::{Admission, Database, IdentityGuard, Shards, Tables};
+use catena_queue::{Messaging, Metrics, Queue};
+use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::MessagingSettings;
+use crate::{App, Health, StartError, settings::parse::without_password};
+
+/// The queue that the services of a process share.
+pub(crate) struct OpenQueue {
+    queue: Arc<dyn Queue>,
+    metrics: Metrics,
+    admission: Admission,
+    /// For each service, what stops it. They must end before the queue is closed.
+    stops: Arc<Mutex<Vec<BoxFuture<'static, ()>>>>,
+}
+
+impl App {
+    /// Opens the database of [`Settings::database`](crate::Settings::database), migrates it, and
+    /// connects it with the queue. Call it once.
+    ///
+    /// The program is not ready while the database is down, or while other instances of the service
+    /// use another database or another SQL queue. Everything is closed at shutdown.
+    pub async fn messaging(&self, tables: &Tables) -> Result<Messaging, StartError> {
+        let urls = &self.messaging_settings()?.databases;
+        let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
+        self.messaging_at(tables, &urls, "--database", tables.owner())
+            .await
+    }
+
+    /// Like [`messaging`](Self::messaging), with the databases that `flag` sets. All services with the
+    /// same `system` must use the same queue.
+    #[doc(hidden)]
+    pub fn messaging_at<'a>(
+        &'a self,
+        tables: &'a Tables,
+        urls: &'a [&str],
+        flag: &'static str,
+        system: &'a str,
+    ) -> BoxFuture<'a, Result<Messaging, StartError>> {
+        Box::pin(async move {
+            let (service, settings) = (tables.owner(), self.messaging_settings()?);
+            catena_data::check_name("name of a service", service)
+                .map_err(|error| StartError::Setting(error.message().to_owned()))?;
+            let unusable = |cause| {
+                StartError::Setting(format!(
+                    "cannot use the database of {service} ({flag}): {cause}"
+                ))
+            };
+            let shards = Shards::connect(urls, tables)
+                .await
+                .map_err(|error| unusable(error.cause()))?;
+            Messaging::prepare(&shards)
+                .await
+                .map_err(|error| unusable(error.cause()))?;
+            let connect = || async {
+                let queue = catena_queue::connect(&settings.queue_url, &settings.options).await;
+                let url = without_password(&settings.queue_url);
+                let queue = queue.map_err(|cause| {
+                    StartError::Setting(format!(
+                        "cannot use the queue {url} (--queue-url): {cause}"
+                    ))
+                })?;
+                self.adopt_queue(queue, system).await
+            };
+            let open = self.inner.queue.get_or_try_init(connect).await?;
+            let guard = self.guard(&shards.databases()[0], service, flag).await?;
+            let messaging = Messaging::start(
+                shards,
+                open.queue.clone(),
+                settings.options.clone(),
+                open.metrics.clone(),
+            );
+            let admissions = [guard.admission(), open.admission.clone()];
+            let check = format!("{service}-database").leak();
+            self.assign_check(check, service);
+            self.health().set(check, admissions[0].check());
+            let readiness = follow_readiness(self.health(), check, messaging.clone(), admissions);
+            let (readiness, stopped) = (
+                AbortOnDropHandle::new(tokio::spawn(readiness)),
+                messaging.clone(),
+            );
+            open.stops.lock().push(Box::pin(async move {
+                drop(readiness);
+                stopped.stop().await;
+                guard.release().await;
+                for database in stopped.shards().databases() {
+                    database.close().await;
+                }
+            }));
+            Ok(messaging)
+        })
+    }
+
+    /// Uses this queue instead of the one in the settings, for tests that inject faults.
+    #[doc(hidden)]
+    pub async fn use_queue(&self, queue: Arc<dyn Queue>, system: &str) -> Result<(), StartError> {
+        let adopt = || self.adopt_queue(queue, system);
+        self.inner.queue.get_or_try_init(adopt).await.map(drop)
+    }
+
+    /// The URL of the queue, with its password.
+    #[doc(hidden)]
+    pub fn queue_url(&self) -> Result<&str, StartError> {
+        Ok(&self.messaging_settings()?.queue_url)
+    }
+
+    async fn adopt_queue(
+        &self,
+        queue: Arc<dyn Queue>,
+        system: &str,
+    ) -> Result<OpenQueue, StartError> {
+        let guard = match queue.database() {
+            Some(database) => Some(
+                self.guard(database, format!("{system}.queue").leak(), "--queue-url")
+                    .await?,
+            ),
+            None => None,
+        };
+        let open = OpenQueue {
+            queue: queue.clone(),
+            metrics: Metrics::register(&self.metrics())?,
+            admission: guard
+                .as_ref()
+                .map_or_else(Admission::always, IdentityGuard::admission),
+            stops: Arc::default(),
+        };
+        let stops = open.stops.clone();
+        self.on_stop(async move {
+            let stops = std::mem::take(&mut *stops.lock());
+            join_all(stops).await;
+            queue.close().await;
+            if let Some(guard) = guard {
+                guard.release().await;
+            }
+        });
+        Ok(open)
+    }
+
+    /// Lets the statements of a database fail while other instances use another one.
+    async fn guard(
+        &self,
+        database: &Database,
+        name: &'static str,
+        flag: &'static str,
+    ) -> Result<IdentityGuard, StartError> {
+        let guard = IdentityGuard::start(database, self.kv(), self.namespace(), name, flag).await;
+        let guard =
+            guard.map_err(|error| StartError::Setting(format!("{flag}: {}", error.cause())))?;
+        database.require(guard.admission());
+        Ok(guard)
+    }
+
+    fn messaging_settings(&self) -> Result<&MessagingSettings, StartError> {
+        let missing = || {
+            StartError::Setting("the program has no database: call `Settings::database`".to_owned())
+        };
+        self.inner.settings.messaging.as_ref().ok_or_else(missing)
+    }
+}
+
+async fn follow_readiness(
+    health: Health,
+    check: &'static str,
+    messaging: Messaging,
+    admissions: [Admission; 2],
+) {
+    let [mut database, mut queue] = admissions;
+    let mut reachable = Ok(());
+    loop {
+        health.set(
+            check,
+            database.check().and(queue.check()).and(reachable.clone()),
+        );
+        tokio::select! {
+            // The causes are not included, because anyone can read `/readyz`.
+            error = messaging.next_database_error() => reachable = error.map_or(Ok(()), |error| Err(error.message().to_owned())),
+            () = database.changed() => {}
+            () = queue.changed() => {}
+        }
+    }
+}

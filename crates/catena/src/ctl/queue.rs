@@ -1,0 +1,246 @@
+//! `catena ctl queue`: inspects and repairs a queue. It opens the queue itself.
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use catena_app::module::{parse::without_password, table};
+use catena_client::{Kv, request};
+use catena_middleware::Error;
+use catena_queue::{Options, Queue, Topic, dead_letters};
+use catena_services::chain::queue_location;
+
+/// The most characters of a payload in a table.
+const PAYLOAD_CHARS_MAX: usize = 80;
+
+/// Arguments of `catena ctl queue`.
+#[derive(clap::Args, Clone, Debug)]
+#[command(next_help_heading = None)]
+pub(super) struct Command {
+    /// URL of the queue [default: that of the order service]
+    #[arg(
+        long,
+        global = true,
+        env = "CATENA_QUEUE_URL",
+        hide_env_values = true,
+        value_name = "URL"
+    )]
+    queue_url: Option<String>,
+
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(clap::Subcommand, Clone, Debug)]
+enum Action {
+    /// List the topics
+    Topics,
+    /// Show how many messages each consumer group has not consumed, and its dead letters
+    Lag,
+    /// List up to 256 dead letters of each group: messages that have failed in all attempts
+    Dead(Selection),
+    /// Give the dead letters to their groups again
+    Replay {
+        #[command(flatten)]
+        selection: Selection,
+        /// Discard the dead letters instead
+        #[arg(long, requires = "topic")]
+        discard: bool,
+    },
+    /// Add partitions to a topic; publishing waits until all groups have consumed the earlier messages
+    Partitions {
+        /// Name of the topic
+        topic: String,
+        /// New number of partitions
+        partitions: u32,
+    },
+    /// Delete a group that has stopped for good, so that its messages can be deleted
+    DeleteGroup {
+        /// Name of the topic
+        topic: String,
+        /// Name of the group
+        group: String,
+    },
+}
+
+#[derive(clap::Args, Clone, Debug, Default)]
+struct Selection {
+    /// Topic that the messages were published to [default: all]
+    topic: Option<String>,
+    /// Consumer group [default: all]
+    group: Option<String>,
+}
+
+impl Command {
+    /// The URL in the flag or the variable.
+    pub(super) fn given_url(&self) -> Option<&str> {
+        self.queue_url
+            .as_deref()
+            .map(catena_text::trim)
+            .filter(|url| !url.is_empty())
+    }
+}
+
+pub(super) async fn run(kv: &dyn Kv, namespace: &str, command: Command) -> Result<()> {
+    let url = match command.given_url() {
+        Some(url) => url.to_owned(),
+        None => announced_url(kv, namespace).await?,
+    };
+    // Opening would create it.
+    if let Some(file) = url
+        .strip_prefix("sqlite:")
+        .and_then(|file| file.trim_start_matches("//").split('?').next())
+    {
+        ensure!(
+            std::path::Path::new(file).exists(),
+            "the queue {file} does not exist on this machine: check --queue-url"
+        );
+    }
+    let mut options = Options::default();
+    // The services know the retention and the size limit.
+    (options.retention, options.max_bytes) = (None, u64::MAX);
+    let queue = catena_queue::connect(&url, &options).await;
+    let queue = queue
+        .map_err(|cause| anyhow!("cannot use the queue {}: {cause}", without_password(&url)))?;
+    let text = act(&*queue, command.action).await;
+    queue.close().await;
+    let text = text.map_err(|error| match error.causes() {
+        Some(causes) => anyhow!("{}: {causes}", error.message()),
+        None => anyhow!("{}", error.message()),
+    })?;
+    crate::print(text.trim_end());
+    Ok(())
+}
+
+async fn announced_url(kv: &dyn Kv, namespace: &str) -> Result<String> {
+    let found = kv.range(request::get(queue_location(namespace))).await?;
+    let found = found
+        .kvs
+        .first()
+        .context("no order service has run in this namespace: name the queue with --queue-url")?;
+    match String::from_utf8_lossy(&found.value()).into_owned() {
+        url if url.contains("***") => {
+            bail!("the queue {url} needs a password: set its URL in CATENA_QUEUE_URL")
+        }
+        url => Ok(url),
+    }
+}
+
+async fn act(queue: &dyn Queue, action: Action) -> Result<String, Error> {
+    let header = |titles: &str| vec![titles.split(',').map(str::to_owned).collect::<Vec<_>>()];
+    let mut rows;
+    match action {
+        Action::Topics => {
+            rows = header("TOPIC,PARTITIONS,STORED,PUBLISHED,GROUPS");
+            for (
+                name,
+                Topic {
+                    partitions, groups, ..
+                },
+            ) in topics(queue).await?
+            {
+                let stored: i64 = partitions
+                    .iter()
+                    .map(|stored| stored.end - stored.start)
+                    .sum();
+                let published: i64 = partitions.iter().map(|stored| stored.end).sum();
+                let groups = groups.into_keys().collect::<Vec<_>>().join(",");
+                rows.push(vec![
+                    name,
+                    partitions.len().to_string(),
+                    stored.to_string(),
+                    published.to_string(),
+                    groups,
+                ]);
+            }
+        }
+        Action::Lag => {
+            rows = header("TOPIC,GROUP,LAG,DEAD");
+            for (topic, group, lag) in groups(queue, &Selection::default()).await? {
+                let dead = dead_letters::count(queue, &topic, &group).await?;
+                rows.push(vec![topic, group, lag.to_string(), dead.to_string()]);
+            }
+        }
+        Action::Dead(selection) => {
+            rows = header("TOPIC,GROUP,KEY,PAYLOAD,ERROR");
+            for (topic, group, _) in groups(queue, &selection).await? {
+                for mut message in dead_letters::list(queue, &topic, &group)
+                    .await?
+                    .into_iter()
+                    .map(|letter| letter.message)
+                {
+                    let payload = String::from_utf8_lossy(&message.payload)
+                        .chars()
+                        .take(PAYLOAD_CHARS_MAX)
+                        .collect();
+                    let error = message
+                        .headers
+                        .remove(dead_letters::ERROR)
+                        .unwrap_or_default();
+                    rows.push(vec![
+                        topic.clone(),
+                        group.clone(),
+                        message.key,
+                        payload,
+                        error,
+                    ]);
+                }
+            }
+        }
+        Action::Replay { selection, discard } => {
+            rows = header(if discard {
+                "TOPIC,GROUP,DISCARDED"
+            } else {
+                "TOPIC,GROUP,REPLAYED"
+            });
+            for (topic, group, _) in groups(queue, &selection).await? {
+                let count = match discard {
+                    true => dead_letters::discard(queue, &topic, &group).await?,
+                    false => dead_letters::replay(queue, &topic, &group).await?,
+                };
+                rows.push(vec![topic, group, count.to_string()]);
+            }
+        }
+        Action::Partitions { topic, partitions } => {
+            queue.set_partitions(&topic, partitions).await?;
+            return Ok(format!("{topic} has {partitions} partitions"));
+        }
+        Action::DeleteGroup { topic, group } => {
+            queue.delete_group(&topic, &group).await?;
+            return Ok(format!("deleted the group {group} of {topic}"));
+        }
+    }
+    Ok(table(&rows))
+}
+
+async fn topics(queue: &dyn Queue) -> Result<Vec<(String, Topic)>, Error> {
+    let mut topics = Vec::new();
+    for name in queue.topic_names().await? {
+        topics.extend(queue.topic(&name).await?.map(|topic| (name, topic)));
+    }
+    Ok(topics)
+}
+
+/// The selected groups, each with its topic before it and its lag after it.
+async fn groups(
+    queue: &dyn Queue,
+    selection: &Selection,
+) -> Result<Vec<(String, String, i64)>, Error> {
+    let is_selected =
+        |wanted: &Option<String>, name: &str| wanted.as_ref().is_none_or(|wanted| wanted == name);
+    let mut groups = Vec::new();
+    for (name, topic) in topics(queue).await? {
+        if is_selected(&selection.topic, &name) && !dead_letters::is_their_topic(&name) {
+            let selected = topic
+                .groups
+                .keys()
+                .filter(|group| is_selected(&selection.group, group));
+            groups.extend(selected.map(|group| (name.clone(), group.clone(), topic.lag(group))));
+        }
+    }
+    match groups.is_empty() && selection.topic.is_some() {
+        true => Err(Error::new(
+            404,
+            "NOT_FOUND",
+            "there is no such topic and group; `catena ctl queue lag` lists them",
+        )),
+        false => Ok(groups),
+    }
+}

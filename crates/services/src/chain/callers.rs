@@ -1,0 +1,79 @@
+//! [`Callers`]: decides for which user a request is made.
+
+use catena_app::{App, Identity, auth::Authenticator};
+use catena_middleware::{
+    Error, Language, Result, reasons,
+    validate::{Checker, Field, Rule},
+};
+use tonic::Request;
+
+/// The user of all requests that name none, without authentication.
+const GUEST: &str = "guest";
+
+const ADMIN: &str = "admin";
+
+/// A user is the key of a message, which has up to 255 bytes.
+const USER_BYTES_MAX: usize = 200;
+
+const USER: Field = Field::new("user", "用户", &[Rule::NotBlank, Rule::Printable]);
+
+#[derive(Clone)]
+pub(crate) struct Callers(Option<Authenticator>);
+
+impl Callers {
+    pub(crate) fn of(app: &App) -> Self {
+        Self(app.authenticator())
+    }
+
+    /// The user for whom a request is made. `named` is its field `user`.
+    pub(crate) fn user(&self, request: &Request<()>, named: &str) -> Result<String> {
+        let own = match self.identity(request)? {
+            // Two issuers can have the same subject.
+            Some((identity, false)) => format!("{}|{}", identity.issuer(), identity.subject()),
+            Some((identity, true)) => identity.subject().to_owned(),
+            None => GUEST.to_owned(),
+        };
+        let user = match named.is_empty() || named == own {
+            true => own,
+            false => self.require_admin(request).map(|()| named.to_owned())?,
+        };
+        let mut checker = Checker::new();
+        checker.text(&USER, Some(&user));
+        if user.len() > USER_BYTES_MAX {
+            checker.wrong_type(
+                &USER,
+                "max_bytes",
+                "不超过200字节的文本",
+                "at most 200 bytes long",
+            );
+        }
+        checker.finish().map(|()| user)
+    }
+
+    /// Checked here and not by an access rule, which a rule for `/{*rest}` would replace.
+    pub(crate) fn require_admin(&self, request: &Request<()>) -> Result<()> {
+        match self.identity(request)? {
+            Some((identity, _)) if !identity.has_scope(ADMIN) => {
+                let text =
+                    Language::current().pick("需要 admin 权限", "the token needs the scope admin");
+                Err(Error::of(&reasons::PERMISSION_DENIED).with_message(text))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The sender, and whether its issuer is the first one. `None` without authentication.
+    fn identity(&self, request: &Request<()>) -> Result<Option<(Identity, bool)>> {
+        // With a token, the gateway probably has authentication, and this service was started without
+        // it by mistake. Then `Identity::of` fails; otherwise every user would be an administrator.
+        if self.0.is_none() && !request.metadata().contains_key("authorization") {
+            return Ok(None);
+        }
+        let identity = Identity::of(request.extensions())?;
+        let is_first = self
+            .0
+            .as_ref()
+            .map_or(Ok(true), |own| own.is_of_first_issuer(&identity))?;
+        Ok(Some((identity, is_first)))
+    }
+}

@@ -1,0 +1,25 @@
+//! What the services of the order chain agree on. They share nothing else.
+//!
+//! ```text
+//!             inventory-commands ──► inventory ──┐
+//! order ──►   payment-commands   ──► payment   ──┴─► order-replies ──► order
+//!             order-results      ──► notification
+//! ```
+
+mod callers;
+mod key;
+mod ledger;
+pub(crate) mod messages;
+mod requests;
+mod setup;
+
+pub(crate) use callers::Callers;
+pub(crate) use key::ChainKey;
+pub use key::{KEY_ROOT, queue_location};
+pub(crate) use ledger::{Ledger, entries};
+pub(crate) use requests::{
+    IDEMPOTENCY_KEY_REUSED, RpcResult, Stream, check_sku, follower_permit, idempotency_key,
+    is_new_request, page_size, parse_id, split, timestamp,
+};
+pub use setup::SYSTEM;
+pub(crate) use setup::{local_database, open, retry_due, service, web_url};

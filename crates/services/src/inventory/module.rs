@@ -1,0 +1,98 @@
+//! The inventory service as a part of the `catena` program.
+
+use std::path::{Path, PathBuf};
+
+use catena_api::{
+    inventory::inventory_server::InventoryServer, ledger::ledger_server::LedgerServer,
+};
+use catena_app::{
+    RunningService, StartError,
+    module::{Context, Key, Module, ModuleSettings, database_key, sqlite_directory},
+};
+use catena_data::Tables;
+
+use super::{
+    products::{self, Products},
+    reservations::{self, Reservations},
+};
+use crate::chain::{self, Callers, ChainKey, Ledger, messages::INVENTORY_COMMANDS};
+
+const TABLES: Tables = Tables::new(
+    "catena-inventory",
+    &[
+        // `received` is all stock that was ever added, for the audit.
+        "CREATE TABLE products (sku {key} NOT NULL PRIMARY KEY, name {text} NOT NULL, price_cents BIGINT NOT NULL,
+            available BIGINT NOT NULL, received BIGINT NOT NULL)",
+        "CREATE TABLE reservations (order_id BIGINT NOT NULL, sku {key} NOT NULL, quantity BIGINT NOT NULL,
+            state BIGINT NOT NULL, PRIMARY KEY (order_id, sku))",
+    ],
+);
+
+/// The inventory service.
+pub struct InventoryModule;
+
+#[tonic::async_trait]
+impl Module for InventoryModule {
+    fn name(&self) -> &'static str {
+        "inventory"
+    }
+
+    fn registered_name(&self) -> &'static str {
+        TABLES.owner()
+    }
+
+    fn title(&self) -> &'static str {
+        "Inventory service"
+    }
+
+    fn serves(&self) -> &'static str {
+        "catena.inventory.v1.Inventory, health, reflection, /readyz, /metrics"
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        let examples = Key::boolean(
+            "examples",
+            "Create the products tea, coffee and cake, if they are missing",
+        );
+        vec![
+            database_key("sqlite:inventory.db").local(),
+            examples.local(),
+        ]
+    }
+
+    fn grpc_services(&self) -> &'static [&'static str] {
+        &["catena.inventory.v1.Inventory"]
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let messaging = chain::open(context, &TABLES, "--inventory-database", "").await?;
+        let database = messaging.database().clone();
+        if context.settings.boolean("examples") {
+            messaging.once("create the example products", products::create_examples);
+        }
+        messaging.consume(INVENTORY_COMMANDS, Reservations)?;
+        let products = Products {
+            database: database.clone(),
+            callers: Callers::of(context.app()),
+        };
+        let ledger = Ledger {
+            database,
+            key: ChainKey::of(context.app()),
+            list: reservations::LIST,
+            audit: reservations::AUDIT,
+        };
+        let service = chain::service(TABLES.owner()).grpc(InventoryServer::new(products));
+        context.serve(service.grpc(LedgerServer::new(ledger))).await
+    }
+
+    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
+        sqlite_directory(settings.text("database"))
+    }
+
+    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
+        vec![
+            chain::local_database(dir, "inventory.db"),
+            ("examples", "true".to_owned()),
+        ]
+    }
+}

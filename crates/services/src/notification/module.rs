@@ -1,0 +1,139 @@
+//! The notification service as a part of the `catena` program.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use catena_api::notification::notifications_server::NotificationsServer;
+use catena_app::{
+    RunningService, StartError,
+    module::{Context, Key, Module, ModuleSettings, database_key, parse, sqlite_directory},
+};
+use catena_data::Tables;
+use catena_queue::Schedule;
+
+use super::{
+    inbox::{self, Expiry, Inbox},
+    streams::Streams,
+    webhooks::{self, Receiver},
+};
+use crate::chain::{self, Callers, messages::ORDER_RESULTS};
+
+const TABLES: Tables = Tables::new(
+    "catena-notification",
+    &[
+        "CREATE TABLE order_notifications (id {serial}, user_name {key} NOT NULL, order_id {key} NOT NULL, state {key} NOT NULL,
+            reason {key} NOT NULL, created_ms BIGINT NOT NULL)",
+        "CREATE INDEX order_notifications_by_user ON order_notifications (user_name, id)",
+        "CREATE INDEX order_notifications_by_time ON order_notifications (created_ms)",
+        // `receiver` is the position of the URL in the settings, so that a wrong URL can be corrected.
+        "CREATE TABLE order_webhooks (id {serial}, receiver BIGINT NOT NULL, event_id {key} NOT NULL, body {bytes} NOT NULL,
+            failures BIGINT NOT NULL, created_ms BIGINT NOT NULL, due_ms BIGINT NOT NULL)",
+        "CREATE INDEX order_webhooks_by_due_time ON order_webhooks (receiver, due_ms)",
+    ],
+);
+
+#[rustfmt::skip]
+const SETTINGS: [Key; 4] = [
+    database_key("sqlite:notifications.db").local(),
+    Key::new("webhooks", "URLS", "URLs that get the result of every order, separated by commas")
+        .parse(webhooks::check_urls).redact(webhooks::without_paths).local(),
+    Key::new("webhook-secret", "SECRET", "Key that signs webhooks: whsec_ and at least 24 bytes in base64")
+        .parse(|text| webhooks::key(text).map(|_| text.to_owned())).redact(parse::hidden).local(),
+    Key::duration("retention", "720h", "How long notifications are kept, and webhooks are repeated").local(),
+];
+
+/// The notification service.
+pub struct NotificationModule;
+
+#[tonic::async_trait]
+impl Module for NotificationModule {
+    fn name(&self) -> &'static str {
+        "notification"
+    }
+
+    fn registered_name(&self) -> &'static str {
+        TABLES.owner()
+    }
+
+    fn title(&self) -> &'static str {
+        "Notification service"
+    }
+
+    fn serves(&self) -> &'static str {
+        "catena.notification.v1.Notifications, health, reflection, /readyz, /metrics"
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        SETTINGS.to_vec()
+    }
+
+    fn grpc_services(&self) -> &'static [&'static str] {
+        &["catena.notification.v1.Notifications"]
+    }
+
+    fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
+        match settings.text("webhooks").is_empty() == settings.text("webhook-secret").is_empty() {
+            true => Ok(()),
+            false => Err("--notification-webhooks and --notification-webhook-secret belong together: set both, or neither".to_owned()),
+        }
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let messaging = chain::open(context, &TABLES, "--notification-database", "").await?;
+        let (app, database, settings) = (context.app(), messaging.database(), &context.settings);
+        let help = "Attempts to deliver a webhook, by their result: delivered or failed.";
+        let attempts =
+            app.metrics()
+                .counters("catena_webhook_attempts_total", help, &["result"])?;
+        let urls: Vec<&str> = catena_text::list(settings.text("webhooks")).collect();
+        for (number, url) in (1..).zip(&urls) {
+            let receiver = Receiver::new(
+                database.clone(),
+                number,
+                url,
+                settings.text("webhook-secret"),
+                attempts.clone(),
+            );
+            let receiver = receiver.map_err(|cause| {
+                StartError::Setting(format!("--notification-webhooks: {cause}"))
+            })?;
+            messaging.repeat(
+                "deliver webhooks",
+                Schedule::Signal(inbox::SIGNAL),
+                Box::new(receiver),
+            );
+        }
+        let retention = settings.duration("retention");
+        let expiry = Expiry {
+            database: database.clone(),
+            retention,
+        };
+        messaging.repeat(
+            "delete old notifications",
+            Schedule::Every(retention.min(Duration::from_secs(60))),
+            Box::new(expiry),
+        );
+        messaging.consume(
+            ORDER_RESULTS,
+            Inbox {
+                receivers: urls.len() as u32,
+            },
+        )?;
+        let streams = Streams::new(database.clone(), Callers::of(app), app.closing());
+        context.spawn(streams.clone().wake_followers());
+        let service = chain::service(TABLES.owner()).grpc(NotificationsServer::new(streams));
+        context
+            .serve(service.without_time_limit("/catena.notification.v1.Notifications/Follow"))
+            .await
+    }
+
+    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
+        sqlite_directory(settings.text("database"))
+    }
+
+    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
+        vec![chain::local_database(dir, "notifications.db")]
+    }
+}

@@ -1,0 +1,244 @@
+//! The order service as a part of the `catena` program.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use catena_api::{
+    inventory::inventory_client::InventoryClient,
+    ledger::ledger_client::LedgerClient,
+    order::{order_operations_server::OrderOperationsServer, orders_server::OrdersServer},
+};
+use catena_app::{
+    App, Outbound, RunningService, StartError, balanced_transport,
+    module::{
+        Context, Examples, Key, Module, ModuleSettings, clap, database_key, parse, shards_key,
+        sqlite_directory,
+    },
+};
+use catena_client::request;
+use catena_data::{Cache, Redis, RedisUrl};
+use catena_queue::Schedule;
+
+use super::{
+    api::Api,
+    book::{OrderBook, TABLES},
+    ctl,
+    operations::Operations,
+    reconciliation::{OverdueSteps, Reconciler, ScheduledRun},
+    saga::Timeouts,
+    stock::{FRESH_FOR, StockCache},
+};
+use crate::chain::{self, Callers, ChainKey, messages::ORDER_REPLIES};
+
+const INVENTORY: &str = "catena-inventory";
+const PAYMENT: &str = "catena-payment";
+
+/// The time limit of the reconciliation's calls.
+const LEDGER_LIMIT: Duration = Duration::from_secs(10);
+
+#[rustfmt::skip]
+const SETTINGS: [Key; 6] = [
+    database_key("sqlite:orders.db").local(),
+    shards_key().local(),
+    Key::new("redis", "URL", "Redis through which the instances share prices and stock")
+        .parse(redis_url).redact(parse::without_password).local(),
+    Key::duration("step-timeout", "30s", "Time after which a step without a reply is repeated; also the interval of the reconciliation").local(),
+    Key::duration("payment-timeout", "15m", "Time after which an order that is not paid is cancelled").local(),
+    Key::duration("manual-after", "24h", "Time in one state after which an order needs a person").local(),
+];
+
+fn redis_url(url: &str) -> Result<String, String> {
+    if !url.is_empty() {
+        RedisUrl::from(url.to_owned())
+            .check()
+            .map_err(|error| error.to_string())?;
+    }
+    Ok(url.to_owned())
+}
+
+/// The order service.
+pub struct OrderModule;
+
+#[tonic::async_trait]
+impl Module for OrderModule {
+    fn name(&self) -> &'static str {
+        "order"
+    }
+
+    fn registered_name(&self) -> &'static str {
+        TABLES.owner()
+    }
+
+    fn title(&self) -> &'static str {
+        "Order service"
+    }
+
+    fn serves(&self) -> &'static str {
+        "catena.order.v1.Orders, health, reflection, /readyz, /metrics"
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        SETTINGS.to_vec()
+    }
+
+    fn grpc_services(&self) -> &'static [&'static str] {
+        &["catena.order.v1.Orders"]
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let (app, settings, metrics) = (context.app(), &context.settings, context.app().metrics());
+        let messaging = chain::open(
+            context,
+            &TABLES,
+            "--order-database and --order-shards",
+            settings.text("shards"),
+        )
+        .await?;
+        let step = settings.duration("step-timeout");
+        let book = OrderBook {
+            shards: messaging.shards().clone(),
+            timeouts: Timeouts {
+                step,
+                payment: settings.duration("payment-timeout"),
+                manual: settings.duration("manual-after"),
+            },
+            transitions: metrics.counters(
+                "catena_order_transitions_total",
+                "Orders that have entered a state in this process.",
+                &["state"],
+            )?,
+        };
+        let ledger = |name| {
+            Ok::<_, StartError>(LedgerClient::new(balanced_transport(
+                app.channel(name)?,
+                &Outbound::new(LEDGER_LIMIT),
+            )))
+        };
+        let reconciler = Reconciler {
+            book: book.clone(),
+            key: ChainKey::of(app),
+            ledgers: [ledger(INVENTORY)?, ledger(PAYMENT)?],
+            findings: metrics.counters(
+                "catena_order_findings_total",
+                "Findings of the reconciliation: repaired or unresolved.",
+                &["result"],
+            )?,
+        };
+        let scheduled = ScheduledRun {
+            reconciler: reconciler.clone(),
+            next_audit: None,
+        };
+        messaging.repeat(
+            "reconcile orders",
+            Schedule::Every(step),
+            Box::new(scheduled),
+        );
+        messaging.repeat(
+            "repeat overdue steps",
+            Schedule::Every(step / 4),
+            Box::new(OverdueSteps(book.clone())),
+        );
+        messaging.consume(ORDER_REPLIES, book.clone())?;
+        let open_orders = metrics.gauges(
+            "catena_orders",
+            "Orders in each state that is not final, in all shards.",
+            &["state"],
+        )?;
+        context.spawn(book.clone().count_open_orders(open_orders));
+        context.spawn(announce_queue(app.clone(), app.queue_url()?.to_owned()));
+        let stock = StockCache {
+            cache: cache(context)?,
+            inventory: InventoryClient::new(app.grpc_client(INVENTORY)?),
+        };
+        let api = Api {
+            book,
+            stock,
+            messaging,
+            callers: Callers::of(app),
+            closing: app.closing(),
+        };
+        let service = chain::service(TABLES.owner())
+            .grpc(OrdersServer::new(api))
+            .grpc(OrderOperationsServer::new(Operations(reconciler)))
+            .without_time_limit("/catena.order.v1.Orders/Follow")
+            .without_time_limit("/catena.order.v1.OrderOperations/");
+        context.serve(service).await
+    }
+
+    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
+        sqlite_directory(settings.text("database"))
+    }
+
+    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
+        vec![chain::local_database(dir, "orders.db")]
+    }
+
+    fn examples(&self, examples: &mut Examples) {
+        let Examples {
+            gateway,
+            curl,
+            token,
+            ..
+        } = &*examples;
+        let headers = "-H 'content-type: application/json' -H 'idempotency-key: first'";
+        let commands = [
+            format!(
+                r#"{curl} -X POST {gateway}/orders{token} {headers} -d '{{"items":[{{"sku":"tea","quantity":2}}]}}'"#
+            ),
+            format!(
+                "{curl} -N {gateway}/orders/latest/events{token} -H 'accept: text/event-stream'"
+            ),
+        ];
+        examples.commands.extend(commands);
+    }
+
+    fn commands(&self) -> Vec<clap::Command> {
+        ctl::commands()
+    }
+
+    async fn run_command(
+        &self,
+        app: &App,
+        command: &str,
+        flags: &clap::ArgMatches,
+    ) -> Result<String, StartError> {
+        ctl::run(app, command, flags).await
+    }
+}
+
+fn cache(context: &Context<'_>) -> Result<Cache, StartError> {
+    let cache = Cache::new(FRESH_FOR);
+    let Some(url) = context.settings.optional("redis") else {
+        return Ok(cache);
+    };
+    let redis = Redis::connect(&url.into())
+        .map_err(|error| StartError::Setting(format!("--order-redis: {error}")))?;
+    Ok(cache.with_redis(
+        redis,
+        &format!("catena:{}:stock:", context.app().namespace()),
+    ))
+}
+
+/// Writes the URL of the queue to the store, so that `catena ctl queue` finds it.
+async fn announce_queue(app: App, url: String) {
+    let file = url
+        .strip_prefix("sqlite:")
+        .and_then(|file| std::path::absolute(file.trim_start_matches("//")).ok());
+    let url = file.map_or_else(
+        || parse::without_password(&url),
+        |file| format!("sqlite:{}", file.display()),
+    );
+    while app
+        .kv()
+        .put(request::put(
+            chain::queue_location(app.namespace()),
+            url.clone(),
+        ))
+        .await
+        .is_err()
+    {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}

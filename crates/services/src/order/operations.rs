@@ -1,0 +1,138 @@
+//! [`Operations`]: the gRPC service `catena.order.v1.OrderOperations`.
+
+use catena_api::order::{
+    self as pb, FindOrdersRequest, ListOrdersResponse, MoveBucketsRequest, ReconcileRequest,
+    Reconciliation, RepairOrderRequest, Shards, State, order_operations_server::OrderOperations,
+};
+use catena_data::{Bucket, now_ms, values};
+use catena_middleware::{Error, Result, reasons, validate::Checker};
+use tonic::{Request, Response};
+
+use super::{
+    api::page,
+    book::not_found,
+    reconciliation::{Mode, Reconciler},
+    saga::{Action, Order, RESOLVED, is_final},
+};
+use crate::chain::{RpcResult, page_size, parse_id, split};
+
+pub(super) struct Operations(pub(super) Reconciler);
+
+#[tonic::async_trait]
+impl OrderOperations for Operations {
+    async fn find(&self, request: Request<FindOrdersRequest>) -> RpcResult<ListOrdersResponse> {
+        let ((call, request), mut checker) = (split(request), Checker::new());
+        self.0.key.check(&call).await?;
+        let (size, before) = (
+            page_size(&mut checker, request.limit),
+            parse_id(&mut checker, "cursor", &request.cursor),
+        );
+        let id = parse_id(&mut checker, "id", &request.id);
+        checker.finish()?;
+        if let Some(id) = id {
+            return Ok(Response::new(page(
+                vec![self.0.book.get(id).await?.ok_or_else(not_found)?],
+                1,
+            )));
+        }
+        let (mut conditions, mut values) = (vec!["id < ?"], values![before.unwrap_or(i64::MAX)]);
+        if request.state() != State::Unspecified {
+            // The index on `due_ms` finds the open orders.
+            conditions.push(if is_final(request.state()) {
+                "state = ?"
+            } else {
+                "state = ? AND id IN (SELECT id FROM orders WHERE due_ms > 0)"
+            });
+            values.push(request.state().as_str_name().into());
+        }
+        if !request.user.is_empty() {
+            conditions.push("user_name = ?");
+            values.push(request.user.into());
+        }
+        let rest = format!(
+            "{} ORDER BY id DESC LIMIT {}",
+            conditions.join(" AND "),
+            size + 1
+        );
+        let mut orders = self.0.book.read_all(&rest, values).await?;
+        orders.reverse();
+        Ok(Response::new(page(orders, size)))
+    }
+
+    async fn repair(&self, request: Request<RepairOrderRequest>) -> RpcResult<pb::Order> {
+        let ((call, request), mut checker) = (split(request), Checker::new());
+        self.0.key.check(&call).await?;
+        let id = parse_id(&mut checker, "id", &request.id);
+        checker.finish()?;
+        let order = self
+            .0
+            .book
+            .change(id.ok_or_else(not_found)?, &|order| {
+                repair(order, request.resolve_as())
+            })
+            .await?;
+        Ok(Response::new(order.into()))
+    }
+
+    async fn reconcile(&self, request: Request<ReconcileRequest>) -> RpcResult<Reconciliation> {
+        let (call, request) = split(request);
+        self.0.key.check(&call).await?;
+        Ok(Response::new(
+            self.0
+                .reconcile(Mode::All {
+                    is_dry_run: request.dry_run,
+                })
+                .await?,
+        ))
+    }
+
+    async fn move_buckets(&self, request: Request<MoveBucketsRequest>) -> RpcResult<Shards> {
+        let ((call, request), shards) = (split(request), &self.0.book.shards);
+        self.0.key.check(&call).await?;
+        let buckets: Option<Vec<Bucket>> = request.buckets.into_iter().map(Bucket::new).collect();
+        let buckets = buckets.ok_or_else(|| {
+            Error::of(&reasons::INVALID_PARAM).with_message("buckets are numbered from 0 to 1023")
+        })?;
+        if !buckets.is_empty() {
+            shards
+                .move_buckets(&buckets, (request.shard as usize).wrapping_sub(1))
+                .await?;
+        }
+        let buckets = shards
+            .buckets()
+            .await?
+            .iter()
+            .map(|buckets| ranges(buckets))
+            .collect();
+        Ok(Response::new(Shards { buckets }))
+    }
+}
+
+fn repair(order: &mut Order, resolve_as: State) -> Result<Action> {
+    let conflict = |text: String| Error::of(&reasons::CONFLICT).with_message(text);
+    match (resolve_as, order.state()) {
+        (State::Unspecified, _) => order
+            .retry(now_ms())
+            .ok_or_else(|| conflict("the order has no step to repeat: resolve it".to_owned())),
+        (State::Confirmed | State::Cancelled, State::Manual) => {
+            order.enter(resolve_as, RESOLVED, now_ms());
+            Ok(Action::Repair)
+        }
+        (State::Confirmed | State::Cancelled, state) => Err(conflict(format!(
+            "the order is {}; only MANUAL orders can be resolved",
+            state.as_str_name()
+        ))),
+        _ => Err(Error::of(&reasons::INVALID_PARAM)
+            .with_message("an order is resolved as CONFIRMED or CANCELLED")),
+    }
+}
+
+/// Writes sorted buckets as `0-511,700`.
+fn ranges(buckets: &[Bucket]) -> String {
+    let runs = buckets.chunk_by(|first, second| first.number() + 1 == second.number());
+    let runs = runs.map(|run| match run {
+        [first, .., last] => format!("{}-{}", first.number(), last.number()),
+        _ => run[0].number().to_string(),
+    });
+    runs.collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,321 @@
+//! [`Order`]: the states of an order. This file reads no database and no clock.
+
+use std::time::Duration;
+
+use catena_api::order::{self as pb, State};
+use catena_data::{Message, millis};
+use catena_middleware::Result;
+
+use crate::chain::{
+    messages::{
+        INVENTORY_COMMANDS, InventoryCommand, ORDER_RESULTS, OrderResult, PAYMENT_COMMANDS,
+        PaymentCommand, Reply,
+    },
+    timestamp,
+};
+
+/// The reason of an order that a person has ended. It is not compared with its charge any more.
+pub(super) const RESOLVED: &str = "RESOLVED";
+
+/// The pause between two repetitions of a step doubles, up to this many times the first one.
+const BACKOFF_MAX: i64 = 10;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timeouts {
+    /// After this time without a reply, a step is repeated.
+    pub(super) step: Duration,
+    /// After this time, an unpaid order is cancelled.
+    pub(super) payment: Duration,
+    /// After this time in one state, an order needs a person.
+    pub(super) manual: Duration,
+}
+
+/// The SKU, the quantity and the price of one unit.
+pub(super) type Item = (String, u32, i64);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Order {
+    pub(super) id: i64,
+    pub(super) user: String,
+    pub(super) items: Vec<Item>,
+    /// Each state and its time. Never empty.
+    pub(super) history: Vec<(State, i64)>,
+    pub(super) reason: String,
+    /// The replies that a cancellation has got.
+    pub(super) is_released: bool,
+    pub(super) is_refunded: bool,
+    /// How often the current step was repeated.
+    pub(super) repeats: i64,
+}
+
+/// What follows a change of an order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Nothing,
+    /// Sends the command of the current state.
+    Step,
+    /// Also makes inventory and payment agree with a final state.
+    Repair,
+}
+
+pub(super) fn is_final(state: State) -> bool {
+    matches!(state, State::Confirmed | State::Rejected | State::Cancelled)
+}
+
+impl Order {
+    pub(super) fn state(&self) -> State {
+        self.history
+            .last()
+            .map_or(State::Unspecified, |(state, _)| *state)
+    }
+
+    /// The state, or the one before `MANUAL`. A late reply still moves such an order on.
+    fn step(&self) -> State {
+        let mut states = self.history.iter().map(|(state, _)| *state);
+        states
+            .rfind(|state| *state != State::Manual)
+            .unwrap_or_default()
+    }
+
+    pub(super) fn total_cents(&self) -> i64 {
+        self.items
+            .iter()
+            .map(|(_, quantity, price)| i64::from(*quantity) * price)
+            .sum()
+    }
+
+    /// An empty `reason` keeps the earlier one.
+    pub(super) fn enter(&mut self, state: State, reason: &str, now: i64) -> Action {
+        self.history.push((state, now));
+        self.repeats = 0;
+        if !reason.is_empty() {
+            reason.clone_into(&mut self.reason);
+        }
+        Action::Step
+    }
+
+    /// Replies that do not fit the state are duplicates, or were overtaken by a cancellation.
+    pub(super) fn on_reply(&mut self, reply: Reply, now: i64) -> Action {
+        match (self.step(), reply) {
+            (State::Pending, Reply::Reserved) => self.enter(State::Reserved, "", now),
+            (State::Pending, Reply::OutOfStock) => self.enter(State::Rejected, "OUT_OF_STOCK", now),
+            (State::Reserved, Reply::Charged) => self.enter(State::Paid, "", now),
+            (State::Reserved, Reply::Declined) => {
+                self.enter(State::Cancelling, "PAYMENT_DECLINED", now)
+            }
+            (State::Paid, Reply::Sold) => self.enter(State::Confirmed, "", now),
+            (State::Cancelling, Reply::Released | Reply::Refunded) => {
+                self.is_released |= reply == Reply::Released;
+                self.is_refunded |= reply == Reply::Refunded;
+                match self.is_released && self.is_refunded {
+                    true => self.enter(State::Cancelled, "", now),
+                    false => Action::Nothing,
+                }
+            }
+            (State::Cancelled | State::Rejected, Reply::Reserved | Reply::Charged) => {
+                Action::Repair
+            }
+            _ => Action::Nothing,
+        }
+    }
+
+    /// `None` if it is too late.
+    pub(super) fn cancel(&mut self, now: i64) -> Option<Action> {
+        match self.step() {
+            State::Pending | State::Reserved | State::Paid => {
+                Some(self.enter(State::Cancelling, "CANCELLED_BY_USER", now))
+            }
+            State::Cancelling | State::Cancelled => Some(Action::Nothing),
+            _ => None,
+        }
+    }
+
+    /// The current step has got no reply in time.
+    pub(super) fn on_overdue(&mut self, timeouts: &Timeouts, now: i64) -> Action {
+        let since = self.history.last().map_or(now, |(_, time)| *time);
+        if is_final(self.state()) || self.state() == State::Manual {
+            Action::Nothing
+        } else if self
+            .payment_deadline(timeouts)
+            .is_some_and(|deadline| now >= deadline)
+        {
+            self.enter(State::Cancelling, "TIMEOUT", now)
+        } else if now - since >= millis(timeouts.manual) {
+            self.enter(State::Manual, "", now)
+        } else {
+            self.repeats += 1;
+            Action::Step
+        }
+    }
+
+    /// Repeats the current step at once. `None` if the order was final before it became `MANUAL`.
+    pub(super) fn retry(&mut self, now: i64) -> Option<Action> {
+        match (self.state(), self.step()) {
+            (State::Manual, step) if is_final(step) => None,
+            (State::Manual, step) => Some(self.enter(step, "", now)),
+            _ => Some(Action::Step),
+        }
+    }
+
+    fn payment_deadline(&self, timeouts: &Timeouts) -> Option<i64> {
+        let (_, placed) = self.history.first()?;
+        matches!(self.state(), State::Pending | State::Reserved)
+            .then(|| placed + millis(timeouts.payment))
+    }
+
+    /// When the order is overdue: 0 if it is final, and the greatest time if it needs a person.
+    pub(super) fn due_ms(&self, timeouts: &Timeouts, now: i64) -> i64 {
+        match self.state() {
+            State::Manual => i64::MAX,
+            state if is_final(state) => 0,
+            _ => {
+                let pause = millis(timeouts.step)
+                    .saturating_mul((1 << self.repeats.min(8)).min(BACKOFF_MAX));
+                now.saturating_add(pause)
+                    .min(self.payment_deadline(timeouts).unwrap_or(i64::MAX - 1))
+            }
+        }
+    }
+
+    /// The messages for an action.
+    pub(super) fn messages(&self, action: Action) -> Result<Vec<Message>> {
+        let inventory = |command| Message::json(INVENTORY_COMMANDS, self.id.to_string(), &command);
+        let payment = |command| Message::json(PAYMENT_COMMANDS, self.id.to_string(), &command);
+        let messages = match (action, self.state()) {
+            (Action::Nothing, _) | (_, State::Manual | State::Unspecified) => Vec::new(),
+            (_, State::Pending) => {
+                let items = self
+                    .items
+                    .iter()
+                    .map(|(sku, quantity, _)| (sku.clone(), *quantity));
+                vec![inventory(InventoryCommand::Reserve(items.collect()))]
+            }
+            (_, State::Reserved) => {
+                let (user, cents) = (self.user.clone(), self.total_cents().unsigned_abs());
+                vec![payment(PaymentCommand::Charge { user, cents })]
+            }
+            (_, State::Paid) => vec![inventory(InventoryCommand::Sell)],
+            (_, State::Cancelling) => vec![
+                inventory(InventoryCommand::Release),
+                payment(PaymentCommand::Refund),
+            ],
+            (Action::Step, _) => vec![self.result()],
+            (Action::Repair, State::Confirmed) => {
+                vec![inventory(InventoryCommand::Sell), self.result()]
+            }
+            (Action::Repair, _) => vec![
+                inventory(InventoryCommand::Release),
+                payment(PaymentCommand::Refund),
+                self.result(),
+            ],
+        };
+        messages.into_iter().collect()
+    }
+
+    /// Its id is always the same, so that the user is notified once.
+    fn result(&self) -> Result<Message> {
+        let result = OrderResult {
+            order_id: self.id.to_string(),
+            user: self.user.clone(),
+            state: self.state().as_str_name().to_owned(),
+            reason: self.reason.clone(),
+            total_cents: self.total_cents(),
+        };
+        let mut message = Message::json(ORDER_RESULTS, &self.user, &result)?;
+        message.id = format!("{}-{}", result.order_id, result.state);
+        Ok(message)
+    }
+
+    /// The order as it was after this many changes.
+    pub(super) fn after(&self, changes: usize) -> pb::Order {
+        let history = &self.history[..changes.min(self.history.len())];
+        let state = history
+            .last()
+            .map_or(State::Unspecified, |(state, _)| *state);
+        let has_reason = !matches!(state, State::Pending | State::Reserved | State::Paid);
+        let item = |(sku, quantity, price_cents): &Item| pb::Item {
+            sku: sku.clone(),
+            quantity: *quantity as i32,
+            price_cents: *price_cents,
+        };
+        let change = |(state, ms): &(State, i64)| pb::Change {
+            state: *state as i32,
+            time: timestamp(*ms),
+        };
+        pb::Order {
+            id: self.id.to_string(),
+            state: state as i32,
+            reason: if has_reason {
+                self.reason.clone()
+            } else {
+                String::new()
+            },
+            user: self.user.clone(),
+            items: self.items.iter().map(item).collect(),
+            total_cents: self.total_cents(),
+            history: history.iter().map(change).collect(),
+        }
+    }
+}
+
+impl From<Order> for pb::Order {
+    fn from(order: Order) -> Self {
+        order.after(usize::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUTS: Timeouts = Timeouts {
+        step: Duration::from_secs(30),
+        payment: Duration::from_secs(900),
+        manual: Duration::from_secs(86_400),
+    };
+
+    fn after(replies: &[Reply]) -> Order {
+        let mut order = Order {
+            history: vec![(State::Pending, 0)],
+            ..Order::default()
+        };
+        for reply in replies {
+            order.on_reply(*reply, 0);
+        }
+        order
+    }
+
+    #[test]
+    fn a_cancellation_wins_until_the_confirmation_is_stored() {
+        let mut order = after(&[Reply::Reserved, Reply::Reserved, Reply::Charged]);
+        assert_eq!(order.cancel(0), Some(Action::Step));
+        for reply in [Reply::Sold, Reply::Refunded, Reply::Refunded] {
+            assert_eq!(order.on_reply(reply, 0), Action::Nothing);
+        }
+        order.on_reply(Reply::Released, 0);
+        assert_eq!(order.state(), State::Cancelled);
+        assert_eq!(order.on_reply(Reply::Charged, 0), Action::Repair);
+        assert_eq!(
+            after(&[Reply::Reserved, Reply::Charged, Reply::Sold]).cancel(0),
+            None
+        );
+    }
+
+    #[test]
+    fn an_order_without_replies_is_repeated_then_cancelled_then_left_to_a_person() {
+        let (mut order, mut now, mut seconds) = (after(&[]), 0, Vec::new());
+        while order.state() != State::Manual {
+            now = order.due_ms(&TIMEOUTS, now);
+            order.on_overdue(&TIMEOUTS, now);
+            seconds.push(now / 1000);
+        }
+        assert_eq!(seconds[..7], [30, 90, 210, 450, 750, 900, 930]);
+        assert_eq!(order.history[1], (State::Cancelling, 900_000));
+        assert!((86_400..86_700).contains(&(now / 1000 - 900)));
+        assert_eq!(order.retry(now), Some(Action::Step));
+        assert_eq!(
+            (order.state(), &*order.reason),
+            (State::Cancelling, "TIMEOUT")
+        );
+    }
+}

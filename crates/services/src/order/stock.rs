@@ -1,0 +1,70 @@
+//! [`StockCache`]: the prices and the stock that the inventory service has reported.
+
+use std::time::Duration;
+
+use catena_api::{
+    inventory::{GetProductRequest, Product, inventory_client::InventoryClient},
+    order::Stock,
+};
+use catena_data::Cache;
+use catena_middleware::{Error, Result, Transport};
+use prost::Message;
+use tonic::Request;
+
+/// For this time, an order can get the previous price.
+pub(super) const FRESH_FOR: Duration = Duration::from_secs(1);
+
+/// The time limit of one call. While an instance hangs, requests wait this long for the next one.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) struct StockCache {
+    pub(super) cache: Cache,
+    pub(super) inventory: InventoryClient<Transport>,
+}
+
+impl StockCache {
+    /// `None` if there is no such product.
+    pub(super) async fn get(&self, sku: &str) -> Result<Option<Stock>> {
+        let load = async {
+            match self.load(sku).await {
+                // Another instance may work.
+                Err(error) if error.code() >= 500 => self.load(sku).await,
+                result => result,
+            }
+        };
+        let cached = self.cache.get(sku, Box::pin(load)).await?;
+        let Some(encoded) = cached.value else {
+            return Ok(None);
+        };
+        let Product {
+            sku,
+            price_cents,
+            available,
+            ..
+        } = Product::decode(&*encoded).map_err(Error::internal)?;
+        Ok(Some(Stock {
+            sku,
+            price_cents,
+            available,
+            stale: cached.is_stale,
+        }))
+    }
+
+    async fn load(&self, sku: &str) -> Result<Option<Vec<u8>>> {
+        let mut request = Request::new(GetProductRequest {
+            sku: sku.to_owned(),
+        });
+        request.set_timeout(CALL_TIMEOUT);
+        match self
+            .inventory
+            .clone()
+            .get_product(request)
+            .await
+            .map_err(Error::from)
+        {
+            Ok(product) => Ok(Some(product.into_inner().encode_to_vec())),
+            Err(error) if error.reason() == "PRODUCT_NOT_FOUND" => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}

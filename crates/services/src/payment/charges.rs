@@ -1,0 +1,171 @@
+//! [`Charges`]: handles the commands of the order service.
+
+use catena_data::{Message, Row, Transaction, now_ms, values};
+use catena_middleware::{Error, Result};
+use catena_queue::Handler;
+
+use super::provider;
+use crate::chain::{
+    entries::{HELD, REFUSED, RETURNED, TAKEN},
+    messages::{PaymentCommand, Reply, order_id},
+};
+
+pub(super) const LIST: &str =
+    "SELECT order_id, state, cents FROM charges WHERE order_id > ? ORDER BY order_id LIMIT ?";
+
+/// The state 2 is `TAKEN`.
+pub(super) const AUDIT: &str = "SELECT b.user_name, deposited, CAST(cents + COALESCE(spent, 0) AS {integer}) FROM balances b
+    LEFT JOIN (SELECT user_name, SUM(cents) AS spent FROM charges WHERE state = 2 AND is_external = 0 GROUP BY user_name) c
+    ON c.user_name = b.user_name WHERE deposited <> cents + COALESCE(spent, 0) LIMIT 100";
+
+pub(super) const READ: &str =
+    "SELECT order_id, user_name, cents, state, is_external, wants_refund, failures FROM charges";
+
+/// A row of `charges`. The state `HELD` is an intent: the provider may or may not have charged.
+pub(super) struct Charge {
+    pub(super) order_id: i64,
+    pub(super) user: String,
+    pub(super) cents: i64,
+    pub(super) state: i64,
+    is_external: bool,
+    pub(super) wants_refund: bool,
+    pub(super) failures: i64,
+}
+
+impl Charge {
+    pub(super) fn from_row(row: &Row) -> Result<Self> {
+        Ok(Self {
+            order_id: row.integer(0)?,
+            user: row.text(1)?,
+            cents: row.integer(2)?,
+            state: row.integer(3)?,
+            is_external: row.integer(4)? != 0,
+            wants_refund: row.integer(5)? != 0,
+            failures: row.integer(6)?,
+        })
+    }
+
+    pub(super) async fn lock(tx: &mut Transaction, id: i64) -> Result<Option<Self>> {
+        let rows = tx
+            .query(
+                &format!("{READ} WHERE order_id = ? {{for update}}"),
+                values![id],
+            )
+            .await?;
+        rows.first().map(Self::from_row).transpose()
+    }
+
+    /// The answer to the last command. `None` while the provider must still be called.
+    pub(super) fn reply(&self) -> Option<Reply> {
+        match (self.state, self.wants_refund) {
+            (TAKEN, false) => Some(Reply::Charged),
+            (REFUSED, false) => Some(Reply::Declined),
+            (REFUSED | RETURNED, _) => Some(Reply::Refunded),
+            _ => None,
+        }
+    }
+
+    /// Stores a change, and either replies or schedules a call to the provider.
+    pub(super) async fn save(&self, tx: &mut Transaction, due_ms: i64) -> Result<()> {
+        let update = "UPDATE charges SET state = ?, wants_refund = ?, failures = ?, due_ms = ? WHERE order_id = ?";
+        let due_ms = if self.reply().is_some() { 0 } else { due_ms };
+        tx.execute(
+            update,
+            values![
+                self.state,
+                self.wants_refund,
+                self.failures,
+                due_ms,
+                self.order_id
+            ],
+        )
+        .await?;
+        self.announce(tx)
+    }
+
+    fn announce(&self, tx: &mut Transaction) -> Result<()> {
+        match self.reply() {
+            Some(reply) => return reply.publish(tx, self.order_id),
+            None => tx.signal(provider::SIGNAL),
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct Charges {
+    pub(super) has_provider: bool,
+}
+
+#[tonic::async_trait]
+impl Handler for Charges {
+    async fn handle(&self, tx: &mut Transaction, message: &Message) -> Result<()> {
+        let (id, command) = (order_id(message)?, message.parse()?);
+        // A refund makes this record too. If the charge is still on its way, it then counts as a duplicate.
+        let is_first = tx.first_time(&format!("charge/{id}")).await?;
+        match command {
+            PaymentCommand::Charge { user, cents } if is_first => {
+                self.charge(tx, id, user, cents.try_into().map_err(Error::internal)?)
+                    .await
+            }
+            PaymentCommand::Charge { .. } => Charge::lock(tx, id)
+                .await?
+                .map_or(Ok(()), |charge| charge.announce(tx)),
+            PaymentCommand::Refund => refund(tx, id).await,
+        }
+    }
+
+    /// A repeated command has a new id, and needs a reply.
+    fn recognises_duplicates(&self) -> bool {
+        true
+    }
+}
+
+impl Charges {
+    async fn charge(
+        &self,
+        tx: &mut Transaction,
+        order_id: i64,
+        user: String,
+        cents: i64,
+    ) -> Result<()> {
+        let is_external = self.has_provider && cents > 0;
+        let take = "UPDATE balances SET cents = cents - ? WHERE user_name = ? AND cents >= ?";
+        let (state, due_ms) = if is_external {
+            (HELD, now_ms())
+        } else if cents == 0 || tx.execute(take, values![cents, &user, cents]).await? > 0 {
+            (TAKEN, 0)
+        } else {
+            (REFUSED, 0)
+        };
+        let insert = "INSERT INTO charges (order_id, user_name, cents, state, is_external, wants_refund, failures, due_ms) VALUES (?, ?, ?, ?, ?, 0, 0, ?)";
+        tx.execute(
+            insert,
+            values![order_id, &user, cents, state, is_external, due_ms],
+        )
+        .await?;
+        let charge = Charge {
+            order_id,
+            user,
+            cents,
+            state,
+            is_external,
+            wants_refund: false,
+            failures: 0,
+        };
+        charge.announce(tx)
+    }
+}
+
+async fn refund(tx: &mut Transaction, id: i64) -> Result<()> {
+    let Some(mut charge) = Charge::lock(tx, id).await? else {
+        return Reply::Refunded.publish(tx, id);
+    };
+    charge.wants_refund = true;
+    if charge.state == TAKEN && !charge.is_external {
+        let give_back = "UPDATE balances SET cents = cents + ? WHERE user_name = ?";
+        tx.execute(give_back, values![charge.cents, &charge.user])
+            .await?;
+        charge.state = RETURNED;
+    }
+    charge.save(tx, now_ms()).await
+}

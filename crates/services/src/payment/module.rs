@@ -1,0 +1,128 @@
+//! The payment service as a part of the `catena` program.
+
+use std::path::{Path, PathBuf};
+
+use catena_api::{ledger::ledger_server::LedgerServer, payment::payments_server::PaymentsServer};
+use catena_app::{
+    RunningService, StartError,
+    module::{Context, Key, Module, ModuleSettings, database_key, parse, sqlite_directory},
+};
+use catena_data::Tables;
+use catena_queue::Schedule;
+
+use super::{
+    balances::{self, Balances},
+    charges::{self, Charges},
+    provider::{self, Provider},
+};
+use crate::chain::{self, Callers, ChainKey, Ledger, messages::PAYMENT_COMMANDS};
+
+const TABLES: Tables = Tables::new(
+    "catena-payment",
+    &[
+        // `deposited` is all money that was ever added, for the audit.
+        "CREATE TABLE balances (user_name {key} NOT NULL PRIMARY KEY, cents BIGINT NOT NULL, deposited BIGINT NOT NULL)",
+        // `due_ms` is the time of the next call to the provider, or 0.
+        "CREATE TABLE charges (order_id {id}, user_name {key} NOT NULL, cents BIGINT NOT NULL, state BIGINT NOT NULL,
+            is_external BIGINT NOT NULL, wants_refund BIGINT NOT NULL, failures BIGINT NOT NULL, due_ms BIGINT NOT NULL)",
+        "CREATE INDEX charges_by_due_time ON charges (due_ms)",
+    ],
+);
+
+#[rustfmt::skip]
+const SETTINGS: [Key; 4] = [
+    database_key("sqlite:payments.db").local(),
+    Key::new("provider", "URL", "HTTP payment provider; without one, orders are paid from balances in the database")
+        .parse(provider::check_url).local(),
+    Key::new("provider-token", "TOKEN", "Bearer token for the payment provider")
+        .parse(provider::check_token).redact(parse::hidden).local(),
+    Key::boolean("examples", "Give the user guest a balance of 100,000 cents, if it has none").local(),
+];
+
+/// The payment service.
+pub struct PaymentModule;
+
+#[tonic::async_trait]
+impl Module for PaymentModule {
+    fn name(&self) -> &'static str {
+        "payment"
+    }
+
+    fn registered_name(&self) -> &'static str {
+        TABLES.owner()
+    }
+
+    fn title(&self) -> &'static str {
+        "Payment service"
+    }
+
+    fn serves(&self) -> &'static str {
+        "catena.payment.v1.Payments, health, reflection, /readyz, /metrics"
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        SETTINGS.to_vec()
+    }
+
+    fn grpc_services(&self) -> &'static [&'static str] {
+        &["catena.payment.v1.Payments"]
+    }
+
+    fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
+        match (settings.text("provider"), settings.text("provider-token")) {
+            ("", token) if !token.is_empty() => {
+                Err("--payment-provider-token needs --payment-provider".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let messaging = chain::open(context, &TABLES, "--payment-database", "").await?;
+        let (database, settings) = (messaging.database().clone(), &context.settings);
+        if settings.boolean("examples") {
+            messaging.once("create the example balance", balances::create_example);
+        }
+        let url = settings.optional("provider");
+        if let Some(url) = &url {
+            let provider =
+                Provider::new(database.clone(), url, settings.optional("provider-token"));
+            let provider = provider
+                .map_err(|cause| StartError::Setting(format!("--payment-provider: {cause}")))?;
+            messaging.repeat(
+                "settle charges",
+                Schedule::Signal(provider::SIGNAL),
+                Box::new(provider),
+            );
+        }
+        messaging.consume(
+            PAYMENT_COMMANDS,
+            Charges {
+                has_provider: url.is_some(),
+            },
+        )?;
+        let balances = Balances {
+            database: database.clone(),
+            callers: Callers::of(context.app()),
+        };
+        let ledger = Ledger {
+            database,
+            key: ChainKey::of(context.app()),
+            list: charges::LIST,
+            audit: charges::AUDIT,
+        };
+        let service = chain::service(TABLES.owner()).grpc(PaymentsServer::new(balances));
+        context.serve(service.grpc(LedgerServer::new(ledger))).await
+    }
+
+    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
+        sqlite_directory(settings.text("database"))
+    }
+
+    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
+        vec![
+            chain::local_database(dir, "payments.db"),
+            ("examples", "true".to_owned()),
+        ]
+    }
+}
