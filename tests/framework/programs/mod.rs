@@ -10,6 +10,7 @@
 //! | go-zero | built from the Go module `tests/peers/go-zero` | go |
 //! | grpcurl 1.9.3 | built from the Go module `tests/peers/grpcurl` | go |
 //! | grpc-gateway 2.29.0 | built from the Go module `tests/peers/grpc-gateway` | go |
+//! | Kafka 4.4.0 | Maven packages, listed in `tests/peers/kafka` | java 17 and mvn |
 //! | programs in `tests/peers/python` | packages of PyPI | python3 with pip |
 //!
 //! Each is installed once, into `target/peers/<name>`; a lock file serialises concurrent test
@@ -20,6 +21,7 @@ mod cargo;
 mod etcd;
 mod go;
 mod install;
+pub mod kafka;
 mod nginx;
 mod python;
 mod tool;
