@@ -1,15 +1,16 @@
-//! Replaces `kafka/` in builds without the feature `kafka`.
+//! The queue in Kafka, through librdkafka.
+//!
+//! A group belongs to one topic, as in the SQL queue, so its id in Kafka is `TOPIC:GROUP`. Most calls
+//! of librdkafka block, also those that destroy a client. They run on threads of their own.
 
-use std::sync::Arc;
+mod address;
+mod cluster;
+mod context;
+mod growth;
+mod queue;
+mod record;
+mod subscription;
+mod threads;
 
-use crate::{Options, Queue};
-
-const NOT_INCLUDED: &str = "this program was built without Kafka; build it with `--features kafka`";
-
-pub(crate) fn check_url(_url: &str) -> Result<(), String> {
-    Err(NOT_INCLUDED.to_owned())
-}
-
-pub(crate) async fn connect(_url: &str, _options: &Options) -> Result<Arc<dyn Queue>, String> {
-    Err(NOT_INCLUDED.to_owned())
-}
+pub(crate) use address::check_url;
+pub(crate) use queue::connect;

@@ -1,0 +1,406 @@
+//! [`Cluster`]: the clients of a Kafka cluster, and the calls that block.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    ops::Range,
+    sync::{Arc, Mutex},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use catena_data::check_name;
+use catena_middleware::{Error, Result, reasons};
+use futures_executor::block_on;
+use rdkafka::{
+    Offset, TopicPartitionList,
+    admin::{AdminClient, AdminOptions, NewTopic, TopicReplication},
+    client::Client,
+    config::FromClientConfigAndContext,
+    consumer::{BaseConsumer, Consumer},
+    error::{KafkaError, RDKafkaErrorCode},
+    producer::{FutureProducer, Producer},
+};
+
+use super::{
+    address::Address,
+    context::{Context, lock},
+    record,
+};
+use crate::{
+    Delivery, Options, Topic,
+    queue::{BATCH_MAX, not_found},
+};
+
+/// The time limit of a request, and of the delivery of a message.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pause before the brokers are asked again for a change.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Kafka's own topics.
+const INTERNAL: [&str; 3] = [
+    "__consumer_offsets",
+    "__share_group_state",
+    "__transaction_state",
+];
+
+pub(super) struct Cluster {
+    address: Address,
+    pub(super) options: Options,
+    pub(super) context: Context,
+    pub(super) clients: Mutex<Clients>,
+    groups: Mutex<Groups>,
+}
+
+/// The clients that stay connected. Each is created when it is first needed.
+#[derive(Default)]
+pub(super) struct Clients {
+    producer: Option<FutureProducer<Context>>,
+    /// By group id, consumers that only ask for offsets. librdkafka needs one for each group.
+    observers: BTreeMap<Option<String>, Arc<BaseConsumer<Context>>>,
+}
+
+/// Ids of groups. They are cached, because the brokers describe all their groups in each answer.
+#[derive(Default)]
+struct Groups {
+    listed: Option<(Instant, BTreeSet<String>)>,
+    /// The groups that this client has joined, which the list may still lack.
+    joined: BTreeSet<String>,
+}
+
+pub(super) fn group_id(topic: &str, group: &str) -> String {
+    format!("{topic}:{group}")
+}
+
+impl Cluster {
+    pub(super) fn new(address: Address, options: Options) -> Self {
+        Self {
+            address,
+            options,
+            context: Context::default(),
+            clients: Mutex::default(),
+            groups: Mutex::default(),
+        }
+    }
+
+    pub(super) fn check<T>(&self, result: Result<T, impl Display>) -> Result<T> {
+        result.map_err(|error| self.context.unavailable(error))
+    }
+
+    fn client<T: FromClientConfigAndContext<Context>>(
+        &self,
+        settings: &[(&str, &str)],
+    ) -> Result<T> {
+        let mut config = self.address.config.clone();
+        config
+            .set("client.id", "catena")
+            .set("allow.auto.create.topics", "false")
+            .set("reconnect.backoff.max.ms", "2000")
+            .set("socket.keepalive.enable", "true")
+            .set_log_level(rdkafka::config::RDKafkaLogLevel::Warning);
+        for (name, value) in settings {
+            config.set(*name, *value);
+        }
+        self.check(config.create_with_context(self.context.for_member()))
+    }
+
+    /// A producer that has had a fatal error is replaced.
+    pub(super) fn producer(&self) -> Result<FutureProducer<Context>> {
+        let mut clients = lock(&self.clients);
+        match &clients.producer {
+            Some(producer) if producer.client().fatal_error().is_none() => Ok(producer.clone()),
+            _ => {
+                let producer = self.client(&[
+                    ("acks", "all"),
+                    ("enable.idempotence", "true"),
+                    ("linger.ms", "1"),
+                    ("message.timeout.ms", &TIMEOUT.as_millis().to_string()),
+                ])?;
+                Ok(clients.producer.insert(producer).clone())
+            }
+        }
+    }
+
+    pub(super) fn consumer<T: FromClientConfigAndContext<Context>>(
+        &self,
+        settings: &[(&str, &str)],
+    ) -> Result<T> {
+        let common = [
+            ("enable.auto.commit", "false"),
+            ("isolation.level", "read_committed"),
+            ("auto.offset.reset", "earliest"),
+            ("queued.max.messages.kbytes", "8192"),
+            ("fetch.queue.backoff.ms", "10"),
+        ];
+        self.client(&[&common[..], settings].concat())
+    }
+
+    pub(super) fn admin(&self) -> Result<(AdminClient<Context>, AdminOptions)> {
+        Ok((self.client(&[])?, admin_options()))
+    }
+
+    fn observer(&self, group_id: Option<&str>) -> Result<Arc<BaseConsumer<Context>>> {
+        let (mut clients, key) = (lock(&self.clients), group_id.map(str::to_owned));
+        if let Some(observer) = clients.observers.get(&key) {
+            // Its errors would pile up otherwise.
+            while observer.poll(Duration::from_millis(1)).is_some() {}
+            return Ok(observer.clone());
+        }
+        let observer = self.consumer(group_id.map(|id| ("group.id", id)).as_slice())?;
+        let observer = Arc::new(observer);
+        clients.observers.insert(key, Arc::clone(&observer));
+        Ok(observer)
+    }
+
+    pub(super) fn brokers(&self, topic: &str) -> Result<Vec<i32>> {
+        let metadata = self.check(self.observer(None)?.fetch_metadata(Some(topic), TIMEOUT))?;
+        Ok(metadata
+            .brokers()
+            .iter()
+            .map(|broker| broker.id())
+            .collect())
+    }
+
+    pub(super) fn topic_names(&self) -> Result<Vec<String>> {
+        let metadata = self.check(self.observer(None)?.fetch_metadata(None, TIMEOUT))?;
+        let names = metadata.topics().iter().map(|topic| topic.name());
+        let names = names.filter(|name| is_usable(name)).map(str::to_owned);
+        Ok(names.collect::<BTreeSet<_>>().into_iter().collect())
+    }
+
+    /// The number of a topic's partitions. The client learns it too.
+    fn partitions(
+        &self,
+        client: &Client<impl rdkafka::ClientContext>,
+        name: &str,
+    ) -> Result<Option<usize>> {
+        let metadata = self.check(client.fetch_metadata(Some(name), TIMEOUT))?;
+        let Some(topic) = metadata.topics().first() else {
+            return Ok(None);
+        };
+        match topic.error().map(RDKafkaErrorCode::from) {
+            None => Ok(Some(topic.partitions().len()).filter(|count| *count > 0)),
+            Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(None),
+            Some(code) => self.check(Err(format!("topic {name}: {code}"))),
+        }
+    }
+
+    /// Creates a topic if it is missing, and returns the number of its partitions.
+    pub(super) fn ensure_topic(
+        &self,
+        producer: &FutureProducer<Context>,
+        name: &str,
+    ) -> Result<usize> {
+        if INTERNAL.contains(&name) {
+            let text = format!("the topic {name} belongs to Kafka");
+            return Err(Error::of(&reasons::INVALID_PARAM).with_message(text));
+        }
+        if let Some(partitions) = self.partitions(producer.client(), name)? {
+            return Ok(partitions);
+        }
+        let replication = TopicReplication::Fixed(self.address.replication_factor.into());
+        // Kafka's retention would delete messages whether or not they are committed.
+        let topic = NewTopic::new(name, self.options.partitions.cast_signed(), replication)
+            .set("cleanup.policy", "delete")
+            .set("retention.ms", "-1")
+            .set("retention.bytes", "-1");
+        let (admin, options) = self.admin()?;
+        match self.check(block_on(admin.create_topics([&topic], &options)))?[..] {
+            [Err((_, code))] if code != RDKafkaErrorCode::TopicAlreadyExists => {
+                self.check(Err(format!("cannot create the topic {name}: {code}")))
+            }
+            _ => self.wait_for("the new topic", || self.partitions(producer.client(), name)),
+        }
+    }
+
+    /// Waits until a change has reached the brokers.
+    pub(super) fn wait_for<T>(&self, what: &str, get: impl Fn() -> Result<Option<T>>) -> Result<T> {
+        let end = Instant::now() + TIMEOUT;
+        while Instant::now() < end {
+            if let Some(value) = get()? {
+                return Ok(value);
+            }
+            sleep(POLL_INTERVAL);
+        }
+        self.check(Err(format!("timed out waiting for {what}")))
+    }
+
+    /// For each partition, the offsets of its stored messages, up to the first open transaction.
+    fn stored(&self, name: &str) -> Result<Option<Vec<Range<i64>>>> {
+        if !is_usable(name) {
+            return Ok(None);
+        }
+        let observer = self.observer(None)?;
+        let Some(count) = self.partitions(observer.client(), name)? else {
+            return Ok(None);
+        };
+        let ask = |end| {
+            let list = self.check(partition_list(name, (0..count).map(|_| end)))?;
+            self.offsets(retry(|| observer.offsets_for_times(list.clone(), TIMEOUT)))
+        };
+        let ranges = ask(Offset::Beginning)?.into_iter().zip(ask(Offset::End)?);
+        Ok(Some(ranges.map(|(start, end)| start..end).collect()))
+    }
+
+    /// The offsets in an answer; 0 for a partition that has none.
+    fn offsets(&self, answer: Result<TopicPartitionList, KafkaError>) -> Result<Vec<i64>> {
+        let list = self.check(answer)?;
+        let offsets = list.elements().into_iter().map(|partition| {
+            self.check(partition.error())?;
+            Ok(partition.offset().to_raw().unwrap_or(0).max(0))
+        });
+        offsets.collect()
+    }
+
+    pub(super) fn note_joined(&self, group_id: String) {
+        lock(&self.groups).joined.insert(group_id);
+    }
+
+    fn group_ids(&self, max_age: Duration) -> Result<BTreeSet<String>> {
+        let cached = lock(&self.groups).listed.clone();
+        let listed = match cached.filter(|(time, _)| time.elapsed() < max_age) {
+            Some((_, listed)) => listed,
+            None => {
+                let observer = self.observer(None)?;
+                let list = self.check(retry(|| observer.fetch_group_list(None, TIMEOUT)))?;
+                let ids = list.groups().iter().map(|group| group.name().to_owned());
+                let ids: BTreeSet<_> = ids.collect();
+                lock(&self.groups).listed = Some((Instant::now(), ids.clone()));
+                ids
+            }
+        };
+        Ok(&listed | &lock(&self.groups).joined)
+    }
+
+    /// The offsets are current. Groups of other clients that are younger than `max_age` can be missing.
+    pub(super) fn topic(&self, name: &str, max_age: Duration) -> Result<Option<Topic>> {
+        let Some(partitions) = self.stored(name)? else {
+            return Ok(None);
+        };
+        let mut groups = BTreeMap::new();
+        for id in self.group_ids(max_age)? {
+            if let Some(group) = id.strip_prefix(&group_id(name, "")) {
+                let all = partitions.iter().map(|_| Offset::Invalid);
+                let list = self.check(partition_list(name, all))?;
+                let observer = self.observer(Some(&id))?;
+                let committed = retry(|| observer.committed_offsets(list.clone(), TIMEOUT));
+                groups.insert(group.to_owned(), self.offsets(committed)?);
+            }
+        }
+        Ok(Some(Topic { partitions, groups }))
+    }
+
+    pub(super) fn existing_topic(&self, name: &str) -> Result<Topic> {
+        self.topic(name, Duration::ZERO)?
+            .ok_or_else(|| not_found("topic", name))
+    }
+
+    pub(super) fn read(&self, name: &str, partition: u32, offset: i64) -> Result<Vec<Delivery>> {
+        let stored = self.stored(name)?.ok_or_else(|| not_found("topic", name))?;
+        let stored = stored.get(partition as usize);
+        let stored = stored.ok_or_else(|| not_found("partition", &partition.to_string()))?;
+        let (start, mut deliveries) = (offset.max(stored.start), Vec::new());
+        if start >= stored.end {
+            return Ok(deliveries);
+        }
+        // librdkafka demands a group, which this consumer never joins.
+        let reader: BaseConsumer<Context> = self.consumer(&[
+            ("group.id", &group_id(name, ".read")),
+            ("enable.partition.eof", "true"),
+            ("fetch.wait.max.ms", "10"),
+        ])?;
+        let mut list = TopicPartitionList::new();
+        let start = Offset::Offset(start);
+        self.check(list.add_partition_offset(name, partition.cast_signed(), start))?;
+        self.check(reader.assign(&list))?;
+        while deliveries.len() < BATCH_MAX {
+            match self.check(reader.poll(TIMEOUT).ok_or("timed out reading messages"))? {
+                Err(KafkaError::PartitionEOF(_)) => break,
+                result => deliveries.push(record::decode(&self.check(result)?)),
+            }
+        }
+        Ok(deliveries)
+    }
+
+    /// Deletes the messages that all groups have committed.
+    pub(super) fn delete_committed(&self, name: &str) -> Result<()> {
+        let topic = self.existing_topic(name)?;
+        let first_needed = |partition| {
+            let committed = topic.groups.values().map(|offsets| offsets[partition]);
+            Offset::Offset(committed.min().unwrap_or(0))
+        };
+        let list = partition_list(name, (0..topic.partitions.len()).map(first_needed));
+        let (admin, options) = self.admin()?;
+        let answer = block_on(admin.delete_records(&self.check(list)?, &options));
+        self.offsets(answer).map(drop)
+    }
+
+    pub(super) fn delete_group(&self, topic: &str, group: &str) -> Result<()> {
+        if check_name("topic", topic).is_err() || check_name("group", group).is_err() {
+            return Err(not_found("group", group));
+        }
+        let (id, (admin, options)) = (group_id(topic, group), self.admin()?);
+        match self.check(block_on(admin.delete_groups(&[&id], &options)))?[..] {
+            [Err((_, RDKafkaErrorCode::GroupIdNotFound))] => Err(not_found("group", group)),
+            [Err((_, RDKafkaErrorCode::NonEmptyGroup))] => Err(Error::of(&reasons::CONFLICT)
+                .with_message(format!("the group {group} has members: stop them first"))),
+            [Err((_, code))] => self.check(Err(format!("cannot delete the group {id}: {code}"))),
+            _ => {
+                let _observer = lock(&self.clients).observers.remove(&Some(id.clone()));
+                let mut groups = lock(&self.groups);
+                groups.listed = None;
+                groups.joined.remove(&id);
+                Ok(())
+            }
+        }
+    }
+}
+
+pub(super) fn admin_options() -> AdminOptions {
+    AdminOptions::new()
+        .request_timeout(Some(TIMEOUT))
+        .operation_timeout(Some(TIMEOUT))
+}
+
+/// Repeats a request while a partition or a group is getting its leader.
+pub(super) fn retry<T>(request: impl Fn() -> Result<T, KafkaError>) -> Result<T, KafkaError> {
+    use RDKafkaErrorCode::{
+        CoordinatorLoadInProgress, CoordinatorNotAvailable, LeaderNotAvailable, NotCoordinator,
+        NotLeaderForPartition,
+    };
+    let end = Instant::now() + TIMEOUT;
+    loop {
+        let result = request();
+        match result
+            .as_ref()
+            .err()
+            .and_then(KafkaError::rdkafka_error_code)
+        {
+            Some(
+                CoordinatorLoadInProgress
+                | CoordinatorNotAvailable
+                | LeaderNotAvailable
+                | NotCoordinator
+                | NotLeaderForPartition,
+            ) if Instant::now() < end => sleep(POLL_INTERVAL),
+            _ => return result,
+        }
+    }
+}
+
+fn is_usable(topic: &str) -> bool {
+    check_name("topic", topic).is_ok() && !INTERNAL.contains(&topic)
+}
+
+/// A list with an offset for each partition, from partition 0 on.
+fn partition_list(
+    topic: &str,
+    offsets: impl Iterator<Item = Offset>,
+) -> Result<TopicPartitionList, KafkaError> {
+    let mut list = TopicPartitionList::new();
+    for (partition, offset) in (0..).zip(offsets) {
+        list.add_partition_offset(topic, partition, offset)?;
+    }
+    Ok(list)
+}

@@ -1,0 +1,308 @@
+//! What only a queue in Kafka does. All cases share one broker.
+
+use std::{
+    any::Any,
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow};
+use catena_middleware::reasons::CONFLICT;
+use catena_queue::{QUEUE_UNAVAILABLE, dead_letters};
+use framework::{
+    Authority, case,
+    programs::{MissingProgram, kafka::Kafka},
+    wait_until,
+};
+use rdkafka::{
+    ClientConfig,
+    admin::{AdminClient, AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier},
+    client::DefaultClientContext,
+    message::{Header, OwnedHeaders},
+    producer::{FutureProducer, FutureRecord, Producer},
+};
+
+use crate::{
+    Case,
+    fixture::{Fixture, WAIT, assert_fails, assert_received, connect, messages_of, receive},
+};
+
+pub(crate) const CASES: &[Case] = &[
+    case!(an_interrupted_growth_is_finished_by_the_next),
+    case!(errors_name_their_cause_but_no_password),
+    case!(logins_work_over_tls),
+    case!(records_of_other_producers_become_valid_messages),
+    case!(transactions_leave_no_lag),
+    case!(discarded_dead_letters_do_not_return),
+];
+
+static BROKER: Mutex<Option<Result<Arc<Kafka>>>> = Mutex::new(None);
+
+pub(crate) fn open() -> Result<(String, Box<dyn Any>)> {
+    Ok((broker()?.url(), Box::new(())))
+}
+
+pub(crate) fn stop() {
+    BROKER.lock().expect("no holder of the lock panics").take();
+}
+
+fn broker() -> Result<Arc<Kafka>> {
+    let start = || {
+        Ok(Arc::new(
+            tokio::runtime::Runtime::new()?.block_on(Kafka::start())?,
+        ))
+    };
+    let mut broker = BROKER.lock().expect("no holder of the lock panics");
+    match broker.get_or_insert_with(start) {
+        Ok(broker) => Ok(broker.clone()),
+        Err(error) => match error.downcast_ref::<MissingProgram>() {
+            Some(missing) => Err(missing.clone().into()),
+            None => Err(anyhow!("{error:#}")),
+        },
+    }
+}
+
+/// The settings of a client that is not Catena.
+fn other_client() -> Result<ClientConfig> {
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", broker()?.address());
+    Ok(config)
+}
+
+/// The settings that a topic has of its own.
+async fn settings(topic: &str) -> Result<BTreeMap<String, String>> {
+    let admin: AdminClient<DefaultClientContext> = other_client()?.create()?;
+    let topic = ResourceSpecifier::Topic(topic);
+    let mut answers = admin
+        .describe_configs([&topic], &AdminOptions::new())
+        .await?;
+    let entries = answers.pop().context("no answer")??.entries.into_iter();
+    let own = entries.filter(|entry| entry.source == ConfigSource::DynamicTopic);
+    Ok(own
+        .filter_map(|entry| Some((entry.name, entry.value?)))
+        .collect())
+}
+
+async fn set_size_limit(topic: &str, bytes: &str) -> Result<()> {
+    let mut wanted = settings(topic).await?;
+    wanted.insert("max.message.bytes".to_owned(), bytes.to_owned());
+    let change = AlterConfig::new(ResourceSpecifier::Topic(topic));
+    let change = wanted
+        .iter()
+        .fold(change, |change, (name, value)| change.set(name, value));
+    let admin: AdminClient<DefaultClientContext> = other_client()?.create()?;
+    admin.alter_configs([&change], &AdminOptions::new()).await?;
+    wait_until("the limit is set", WAIT, async || {
+        (settings(topic).await.ok()? == wanted).then_some(())
+    })
+    .await
+}
+
+async fn an_interrupted_growth_is_finished_by_the_next(f: &Fixture) -> Result<()> {
+    f.publish(0..1, 1).await?;
+    let original = settings(&f.topic).await?;
+    assert_eq!(
+        (&*original["retention.ms"], &*original["retention.bytes"]),
+        ("-1", "-1")
+    );
+
+    set_size_limit(&f.topic, "500000").await?;
+    assert_fails(f.queue.set_partitions(&f.topic, 5).await, &CONFLICT);
+    assert_eq!(settings(&f.topic).await?["max.message.bytes"], "500000");
+
+    // An interrupted run leaves this limit, which refuses even the smallest message.
+    set_size_limit(&f.topic, "80").await?;
+    let mut smallest = [catena_queue::Message::new(&f.topic, "k", "")];
+    smallest[0].id = "1".to_owned();
+    let error = wait_until("a refusal", WAIT, async || {
+        f.queue.publish(&smallest).await.err()
+    })
+    .await?;
+    assert!(
+        error.is(&QUEUE_UNAVAILABLE) && error.message().contains("run it again"),
+        "{error:?}"
+    );
+    f.queue.set_partitions(&f.topic, 4).await?;
+    assert_eq!(settings(&f.topic).await?, original);
+    Ok(f.queue.publish(&smallest).await?)
+}
+
+fn secure_url(password: &str, ca_file: &str, mechanism: &str) -> Result<String> {
+    let broker = broker()?;
+    // An authority writes all files through one temporary file.
+    static ISSUING: Mutex<()> = Mutex::new(());
+    let _issuing = ISSUING.lock();
+    let pair = broker
+        .authority()
+        .issue(&format!("client-{}", rand::random::<u64>()), &[])?;
+    Ok(format!(
+        "kafka://{}:{password}@{}?tls=true&ca-file={ca_file}&cert-file={}&key-file={}{mechanism}",
+        Kafka::USER,
+        broker.secure_address(),
+        pair.certificate,
+        pair.key
+    ))
+}
+
+async fn logins_work_over_tls(f: &Fixture) -> Result<()> {
+    let ca_file = broker()?.authority().path("ca.pem");
+    for mechanism in ["", "&sasl=plain&replication-factor=1"] {
+        let url = secure_url(Kafka::PASSWORD, &ca_file, mechanism)?;
+        let secure = Fixture::new(url, f.topic.clone()).await?;
+        let published = secure.publish(0..5, 5).await?;
+        assert_received(&secure.consume("g", 5).await?, &published);
+        secure.queue.close().await;
+    }
+    Ok(())
+}
+
+async fn errors_name_their_cause_but_no_password(f: &Fixture) -> Result<()> {
+    let (ca_file, stranger) = (
+        broker()?.authority().path("ca.pem"),
+        Authority::new("stranger")?,
+    );
+    let missing = secure_url("wrong-sesame", &stranger.path("missing.pem"), "")?;
+    let error = connect(&missing, |_| ())
+        .await
+        .err()
+        .context("the file is missing")?
+        .to_string();
+    assert!(
+        error.contains("ssl.ca.location") && !error.contains("sesame"),
+        "{error}"
+    );
+
+    let fails_with = async |(url, cause): (String, &str)| {
+        let queue = connect(&url, |_| ()).await?;
+        // On a busy machine, the first error can be a timeout.
+        wait_until(cause, WAIT, async || {
+            let error = queue.publish(&f.messages(0..1, 1)).await.expect_err(cause);
+            let text = format!("{error:?}");
+            assert!(
+                error.is(&QUEUE_UNAVAILABLE) && !text.contains("sesame"),
+                "{text}"
+            );
+            error.message().contains(cause).then_some(())
+        })
+        .await?;
+        queue.close().await;
+        anyhow::Ok(())
+    };
+    // The port is bound, so that no other program gets it, but nothing listens.
+    let closed = tokio::net::TcpSocket::new_v4()?;
+    closed.bind(([127, 0, 0, 1], 0).into())?;
+    let cases = [
+        (
+            secure_url("wrong-sesame", &ca_file, "")?,
+            "Authentication failed",
+        ),
+        (
+            secure_url(Kafka::PASSWORD, &stranger.path("ca.pem"), "")?,
+            "certificate verify failed",
+        ),
+        (
+            format!("kafka://{}", closed.local_addr()?),
+            "Connection refused",
+        ),
+        (
+            format!("{}?replication-factor=3", f.url),
+            "replication factor",
+        ),
+    ];
+    futures_util::future::try_join_all(cases.map(&fails_with))
+        .await
+        .map(drop)
+}
+
+async fn send(producer: &FutureProducer, record: FutureRecord<'_, [u8], [u8]>) -> Result<()> {
+    let sent = producer.send(record.partition(0), Duration::ZERO).await;
+    sent.map(drop).map_err(|(error, _)| error.into())
+}
+
+async fn records_of_other_producers_become_valid_messages(f: &Fixture) -> Result<()> {
+    f.subscribe("g").await?.close().await;
+    let producer: FutureProducer = other_client()?.create()?;
+    let record = || FutureRecord::<[u8], [u8]>::to(&f.topic);
+    let header = |key, value: Option<&[u8]>| OwnedHeaders::new().insert(Header { key, value });
+    for record in [
+        record(),
+        record().key(b"").payload(b"x"),
+        record()
+            .key(b"\xff\0")
+            .headers(header("binary", Some(b"\xff"))),
+        record().key(b"\xff\0").headers(header("catena-id", None)),
+        record().key(&[b'k'; 1000]),
+        record().key(b"text"),
+    ] {
+        send(&producer, record).await?;
+    }
+    let received = f.consume("g", 6).await?;
+    assert_eq!(f.queue.read(&f.topic, 0, 0).await?, received);
+    let messages: Vec<_> = messages_of(&received).collect();
+    for (index, message) in messages.iter().enumerate() {
+        message.check()?;
+        assert!(
+            messages[..index]
+                .iter()
+                .all(|earlier| earlier.id != message.id)
+        );
+    }
+    assert!(messages[0].payload.is_empty() && messages[1].payload == b"x");
+    assert_eq!(messages[2].key, messages[3].key);
+    assert_eq!(messages[5].key, "text");
+    Ok(())
+}
+
+async fn transactions_leave_no_lag(f: &Fixture) -> Result<()> {
+    let mut member = f.subscribe("g").await?;
+    let producer: FutureProducer = other_client()?.set("transactional.id", &f.topic).create()?;
+    producer.init_transactions(WAIT)?;
+    for payload in ["aborted", "committed", "aborted"] {
+        producer.begin_transaction()?;
+        send(
+            &producer,
+            FutureRecord::to(&f.topic).payload(payload.as_bytes()),
+        )
+        .await?;
+        match payload {
+            "committed" => producer.commit_transaction(WAIT)?,
+            _ => producer.abort_transaction(WAIT)?,
+        }
+    }
+    // Each transaction has a record and a marker.
+    f.until("all markers are written", |topic| {
+        topic.partitions[0].end == 6
+    })
+    .await?;
+    let mut received = receive(&mut *member, 1).await?;
+    while f.state().await?.lag("g") > 0 {
+        received.extend(member.receive().await?);
+        member.commit().await?;
+    }
+    assert!(
+        messages_of(&received)
+            .map(|message| &message.payload)
+            .eq([b"committed"])
+    );
+    assert_eq!(f.queue.read(&f.topic, 0, 0).await?, received);
+    member.close().await;
+    Ok(())
+}
+
+async fn discarded_dead_letters_do_not_return(f: &Fixture) -> Result<()> {
+    let (queue, dead) = (&*f.queue, dead_letters::topic_of(&f.topic, "g"));
+    queue
+        .publish(&[catena_queue::Message::new(&dead, "k", "")])
+        .await?;
+    assert_eq!(dead_letters::discard(queue, &f.topic, "g").await?, 1);
+    let forget = async || {
+        queue
+            .delete_group(&dead, dead_letters::REPLAY_GROUP)
+            .await
+            .ok()
+    };
+    wait_until("the offsets are gone", WAIT, forget).await?;
+    assert_eq!(dead_letters::count(queue, &f.topic, "g").await?, 0);
+    Ok(())
+}
