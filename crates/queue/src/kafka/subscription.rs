@@ -1,6 +1,6 @@
 //! [`KafkaSubscription`]: a member of a consumer group.
 
-use std::{mem::take, sync::Arc, time::Duration};
+use std::{collections::HashMap, mem::take, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use catena_middleware::{Error, Result};
@@ -12,16 +12,18 @@ use rdkafka::{
 };
 use tokio::{
     sync::Mutex,
-    time::{Instant, timeout_at},
+    time::{Instant, error::Elapsed, timeout, timeout_at},
 };
 
 use super::{
-    cluster::{Cluster, group_id, retry},
+    cluster::{Cluster, TIMEOUT, group_id, retry},
     context::{Context, lock},
     record,
     threads::{DropOnThread, blocking},
 };
-use crate::{Delivery, PARTITION_LOST, Subscription, dead_letters, queue::BATCH_MAX};
+use crate::{
+    Delivery, PARTITION_LOST, QUEUE_UNAVAILABLE, Subscription, dead_letters, queue::BATCH_MAX,
+};
 
 /// How long `receive` waits for a message.
 const RECEIVE_WAIT: Duration = Duration::from_millis(500);
@@ -34,8 +36,8 @@ struct Member {
     cluster: Arc<Cluster>,
     topic: String,
     is_replay: bool,
-    /// The positions at the last commit.
-    committed: TopicPartitionList,
+    /// The positions at the last commit. A `TopicPartitionList` would keep the consumer from ending.
+    committed: HashMap<(String, i32), Offset>,
     /// An error that ends this subscription. librdkafka would skip messages that it cannot read.
     failure: Option<Error>,
 }
@@ -66,7 +68,7 @@ impl KafkaSubscription {
             cluster: cluster.clone(),
             topic: topic.to_owned(),
             is_replay: group == dead_letters::REPLAY_GROUP && dead_letters::is_their_topic(topic),
-            committed: TopicPartitionList::new(),
+            committed: HashMap::new(),
             failure: None,
         };
         Ok(Self(DropOnThread::new(Arc::new(Mutex::new(member)))))
@@ -110,10 +112,8 @@ impl Member {
         let mut moved = TopicPartitionList::new();
         for position in positions.elements() {
             let (partition, offset) = (position.partition(), position.offset());
-            let before = self.committed.find_partition(&self.topic, partition);
-            if matches!(offset, Offset::Offset(_))
-                && before.is_none_or(|before| before.offset() != offset)
-            {
+            let before = self.committed.get(&(self.topic.clone(), partition));
+            if matches!(offset, Offset::Offset(_)) && before != Some(&offset) {
                 (self.cluster).check(moved.add_partition_offset(&self.topic, partition, offset))?;
             }
         }
@@ -123,7 +123,7 @@ impl Member {
                 Err(error) if is_fenced(&error) => is_refused = true,
                 result => {
                     self.cluster.check(result)?;
-                    self.committed = positions;
+                    self.committed = positions.to_topic_map();
                     self.delete_dead_letters();
                 }
             }
@@ -172,15 +172,26 @@ fn is_fenced(error: &KafkaError) -> bool {
     )
 }
 
+/// A commit of librdkafka has no time limit of its own.
+fn commit_timed_out(_: Elapsed) -> Error {
+    Error::of(&QUEUE_UNAVAILABLE).with_message("Kafka: a commit has timed out")
+}
+
 #[async_trait]
 impl Subscription for KafkaSubscription {
     async fn receive(&mut self) -> Result<Vec<Delivery>> {
-        self.0.lock().await.receive().await
+        let member = timeout(TIMEOUT, self.0.lock()).await;
+        member.map_err(commit_timed_out)?.receive().await
     }
 
     async fn commit(&mut self) -> Result<()> {
-        let mut member = Arc::clone(&self.0).lock_owned().await;
-        blocking(move || member.commit()).await
+        let commit = async {
+            let mut member = Arc::clone(&self.0).lock_owned().await;
+            blocking(move || member.commit()).await
+        };
+        timeout(2 * TIMEOUT, commit)
+            .await
+            .map_err(commit_timed_out)?
     }
 
     async fn close(self: Box<Self>) {

@@ -3,6 +3,7 @@
 use std::{
     any::Any,
     collections::BTreeMap,
+    fs,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -22,6 +23,7 @@ use rdkafka::{
     message::{Header, OwnedHeaders},
     producer::{FutureProducer, FutureRecord, Producer},
 };
+use tokio::runtime::Runtime;
 
 use crate::{
     Case,
@@ -43,16 +45,22 @@ pub(crate) fn open() -> Result<(String, Box<dyn Any>)> {
     Ok((broker()?.url(), Box::new(())))
 }
 
-pub(crate) fn stop() {
-    BROKER.lock().expect("no holder of the lock panics").take();
+/// Stops the broker. Fails if a client of the cases does not end.
+pub(crate) fn stop() -> Result<()> {
+    let _broker = BROKER.lock().expect("no holder of the lock panics").take();
+    let have_ended = async || {
+        let threads = fs::read_dir("/proc/self/task")
+            .into_iter()
+            .flatten()
+            .flatten();
+        let mut names = threads.filter_map(|thread| fs::read(thread.path().join("comm")).ok());
+        names.all(|name| !name.starts_with(b"rdk:")).then_some(())
+    };
+    Runtime::new()?.block_on(wait_until("librdkafka's threads end", WAIT, have_ended))
 }
 
 fn broker() -> Result<Arc<Kafka>> {
-    let start = || {
-        Ok(Arc::new(
-            tokio::runtime::Runtime::new()?.block_on(Kafka::start())?,
-        ))
-    };
+    let start = || Ok(Arc::new(Runtime::new()?.block_on(Kafka::start())?));
     let mut broker = BROKER.lock().expect("no holder of the lock panics");
     match broker.get_or_insert_with(start) {
         Ok(broker) => Ok(broker.clone()),

@@ -47,7 +47,10 @@ fn main() -> ExitCode {
     }
     let code = suite.run();
     #[cfg(feature = "kafka")]
-    kafka::stop();
+    if let Err(error) = kafka::stop() {
+        eprintln!("{error:#}");
+        return ExitCode::FAILURE;
+    }
     code
 }
 
