@@ -17,7 +17,7 @@ use framework::{
     wait_until,
 };
 use rdkafka::{
-    ClientConfig,
+    ClientConfig, Offset, TopicPartitionList,
     admin::{AdminClient, AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier},
     client::DefaultClientContext,
     message::{Header, OwnedHeaders},
@@ -34,6 +34,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(an_interrupted_growth_is_finished_by_the_next),
     case!(errors_name_their_cause_but_no_password),
     case!(logins_work_over_tls),
+    case!(messages_deleted_by_kafka_are_passed),
     case!(records_of_other_producers_become_valid_messages),
     case!(transactions_leave_no_lag),
     case!(discarded_dead_letters_do_not_return),
@@ -154,7 +155,11 @@ fn secure_url(password: &str, ca_file: &str, mechanism: &str) -> Result<String> 
 }
 
 async fn logins_work_over_tls(f: &Fixture) -> Result<()> {
-    let ca_file = broker()?.authority().path("ca.pem");
+    // As an editor on Windows saves it.
+    let pem = fs::read_to_string(broker()?.authority().path("ca.pem"))?;
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, format!("\u{feff}{}", pem.replace('\n', "\r\n")))?;
+    let ca_file = file.path().display().to_string();
     for mechanism in ["", "&sasl=plain&replication-factor=1"] {
         let url = secure_url(Kafka::PASSWORD, &ca_file, mechanism)?;
         let secure = Fixture::new(url, f.topic.clone()).await?;
@@ -181,8 +186,8 @@ async fn errors_name_their_cause_but_no_password(f: &Fixture) -> Result<()> {
         "{error}"
     );
 
-    let fails_with = async |(url, cause): (String, &str)| {
-        let queue = connect(&url, |_| ()).await?;
+    let fails_with = async |url: &str, cause: &str| {
+        let queue = connect(url, |_| ()).await?;
         // On a busy machine, the first error can be a timeout.
         wait_until(cause, WAIT, async || {
             let error = queue.publish(&f.messages(0..1, 1)).await.expect_err(cause);
@@ -218,7 +223,7 @@ async fn errors_name_their_cause_but_no_password(f: &Fixture) -> Result<()> {
             "replication factor",
         ),
     ];
-    futures_util::future::try_join_all(cases.map(&fails_with))
+    futures_util::future::try_join_all(cases.iter().map(|(url, cause)| fails_with(url, cause)))
         .await
         .map(drop)
 }
@@ -312,5 +317,18 @@ async fn discarded_dead_letters_do_not_return(f: &Fixture) -> Result<()> {
     };
     wait_until("the offsets are gone", WAIT, forget).await?;
     assert_eq!(dead_letters::count(queue, &f.topic, "g").await?, 0);
+    Ok(())
+}
+
+async fn messages_deleted_by_kafka_are_passed(f: &Fixture) -> Result<()> {
+    f.publish(0..2, 1).await?;
+    let partition = f.consume("g", 2).await?[0].partition.cast_signed();
+    let published = f.publish(2..10, 1).await?;
+    let mut before = TopicPartitionList::new();
+    before.add_partition_offset(&f.topic, partition, Offset::Offset(6))?;
+    let admin: AdminClient<DefaultClientContext> = other_client()?.create()?;
+    admin.delete_records(&before, &AdminOptions::new()).await?;
+    assert_eq!(f.state().await?.lag("g"), 4);
+    assert_received(&f.consume("g", 4).await?, &published[4..]);
     Ok(())
 }

@@ -96,7 +96,7 @@ async fn concurrent_publishers_lose_nothing(f: &Fixture) -> Result<()> {
         queue.close().await;
         anyhow::Ok(messages)
     };
-    let publishers = try_join_all(["a", "b", "c", "d"].map(&publish));
+    let publishers = try_join_all(["a", "b", "c", "d"].map(publish));
     let (published, received) = try_join!(publishers, f.consume("g", 800))?;
     assert_received(&received, &published.concat());
     assert_eq!(stored(&f.state().await?), 800);
