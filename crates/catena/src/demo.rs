@@ -58,7 +58,7 @@ struct Demo<'a> {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn main(options: &Options) -> Result<ExitCode> {
+pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
     let url = options
         .gateway
         .parse::<Uri>()

@@ -189,7 +189,7 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
         Command::Up(options) => up::main(options),
         Command::Cluster(command) => cluster::main(&command),
         Command::Dev(options) => dev::main(&options),
-        Command::Demo(options) => demo::main(&options),
+        Command::Demo(options) => demo::run(&options),
         Command::Run(options) => run::main(&options),
         Command::Register(options) => {
             variables::warn_about_typos("register");
