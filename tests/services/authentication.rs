@@ -20,7 +20,7 @@ use catena_middleware::Outbound;
 use catena_redis::Redis;
 use catena_registry::config::{Change, ConfigCenter, DocumentName, ExpectedVersion};
 use catena_services::user::{UserOptions, UserService};
-use framework::{Cluster, Setup, Target, programs, skip, wait_until};
+use framework::{Cluster, Setup, Target, programs, programs::RedisServer, skip, wait_until};
 use futures_util::FutureExt;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -29,7 +29,6 @@ use tonic::Code;
 use crate::fixture::{
     full_gateway::FullGateway,
     http_client::{Client, Response, VERSIONS, Version},
-    redis_server::RedisServer,
     testbed::channel,
 };
 

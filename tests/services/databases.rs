@@ -1,166 +1,35 @@
-//! The user service on real MariaDB and PostgreSQL servers: the same users, and statements that end
-//! with their request's deadline.
-//!
-//! Each test starts a server in a directory of its own and connects over a Unix socket, so no port
-//! can be in use.
+//! The user service on real database servers: the same users, and statements that end with their
+//! request's deadline.
 
-use std::{
-    os::unix::{fs::chown, process::CommandExt},
-    path::Path,
-    process::{Child, Command, Stdio},
-    time::Duration,
+use std::time::Duration;
+
+use anyhow::Result;
+use framework::{
+    programs::{DatabaseKind, DatabaseServer},
+    skip, wait_until,
 };
-
-use anyhow::{Context, Result, bail};
-use framework::{skip, wait_until};
 use sqlx::{Connection, MySqlConnection, PgConnection, Row};
-use tempfile::TempDir;
 
 use crate::{
     database_identity,
     fixture::{
-        database_programs::{DatabasePackage, MARIADB, POSTGRES, Programs},
         http_client::{Client, Version},
         testbed::{Testbed, TestbedOptions, Transport},
     },
     users,
 };
 
-/// Time limit for a server to start and for the service to recover, on a busy machine.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time limit for the service to recover, on a busy machine.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// User id of `nobody`, which runs the servers if the tests run as root: PostgreSQL refuses to run
-/// as root.
-const NOBODY: u32 = 65_534;
-
-/// A database server that is killed when the test ends.
-struct Server {
-    child: Child,
-    _directory: TempDir,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // Killing fails only if the process has already exited.
-        let _gone = self.child.kill();
-        let _status = self.child.wait();
-    }
-}
-
-/// The server's programs. If they are missing, reports the skipped test and returns `None`, or an
-/// error where tests must not be skipped.
-fn programs(server: &DatabasePackage, wanted: &[&str]) -> Result<Option<Programs>> {
-    match server.programs(wanted) {
-        Ok(programs) => Ok(Some(programs)),
-        Err(missing) => {
-            skip("the user service on a real database", &missing)?;
-            Ok(None)
+/// Starts a server with an empty database; returns it with its URL. `None` if the test is skipped.
+async fn start(kind: DatabaseKind) -> Result<Option<(DatabaseServer, String)>> {
+    match DatabaseServer::start(kind).await {
+        Ok(server) => server.create_database().map(|url| Some((server, url))),
+        Err(error) => {
+            skip("the user service on a real database", &error.downcast()?).map(|()| None)
         }
     }
-}
-
-/// A command that runs as an unprivileged user in `directory`.
-fn command(programs: &Programs, name: &str, directory: &Path) -> Command {
-    let mut command = programs.command(name);
-    command
-        .current_dir(directory)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    if rustix::process::geteuid().is_root() {
-        command.uid(NOBODY).gid(NOBODY);
-    }
-    command
-}
-
-fn directory() -> Result<TempDir> {
-    let directory = tempfile::tempdir()?;
-    if rustix::process::geteuid().is_root() {
-        chown(directory.path(), Some(NOBODY), Some(NOBODY))?;
-    }
-    Ok(directory)
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let status = command.status().with_context(|| format!("{command:?}"))?;
-    if !status.success() {
-        bail!("{command:?}: {status}");
-    }
-    Ok(())
-}
-
-/// Starts a server with an empty database; returns it with its URL.
-async fn postgres() -> Result<Option<(Server, String)>> {
-    let Some(programs) = programs(&POSTGRES, &["initdb", "postgres"])? else {
-        return Ok(None);
-    };
-    let directory = directory()?;
-    let data = directory.path().join("data");
-    let path = directory.path().display().to_string();
-    run(command(&programs, "initdb", directory.path())
-        .arg("-D")
-        .arg(&data)
-        .args([
-            "-U",
-            "catena",
-            "--auth=trust",
-            "--no-sync",
-            "-E",
-            "UTF8",
-            "--locale=C",
-        ]))?;
-    let child = command(&programs, "postgres", directory.path())
-        .arg("-D")
-        .arg(&data)
-        .args(["-h", "", "-k", &path, "-c", "fsync=off"])
-        .spawn()?;
-    let server = Server {
-        child,
-        _directory: directory,
-    };
-    let url = format!("postgres://catena@localhost/postgres?host={path}");
-    wait_until("PostgreSQL answers", STARTUP_TIMEOUT, async || {
-        PgConnection::connect(&url).await.ok()
-    })
-    .await?;
-    Ok(Some((server, url)))
-}
-
-async fn mariadb() -> Result<Option<(Server, String)>> {
-    let Some(programs) = programs(&MARIADB, &["mariadb-install-db", "mariadbd"])? else {
-        return Ok(None);
-    };
-    // Unpacked programs need the path of their files.
-    let base = programs.unpacked.as_ref();
-    let base = base.map(|dir| format!("--basedir={}", dir.join("usr").display()));
-    let directory = directory()?;
-    let path = directory.path().display().to_string();
-    run(command(&programs, "mariadb-install-db", directory.path())
-        .args(["--no-defaults", "--auth-root-authentication-method=normal"])
-        .args(&base)
-        .arg(format!("--datadir={path}/data")))?;
-    let child = command(&programs, "mariadbd", directory.path())
-        .args([
-            "--no-defaults",
-            "--skip-networking",
-            "--innodb-flush-log-at-trx-commit=0",
-        ])
-        .args(&base)
-        .arg(format!("--datadir={path}/data"))
-        .arg(format!("--socket={path}/socket"))
-        .arg(format!("--pid-file={path}/pid"))
-        .spawn()?;
-    let server = Server {
-        child,
-        _directory: directory,
-    };
-    let url = format!("mariadb://root@localhost/test?socket={path}/socket");
-    let plain = url.replace("mariadb:", "mysql:");
-    wait_until("MariaDB answers", STARTUP_TIMEOUT, async || {
-        MySqlConnection::connect(&plain).await.ok()
-    })
-    .await?;
-    Ok(Some((server, url)))
 }
 
 async fn testbed(url: &str, transport: Transport) -> Testbed {
@@ -190,7 +59,7 @@ async fn check_recovery(testbed: &Testbed) {
     let unknown_user = "/user/9223372036854775807";
     wait_until(
         "the database answers in time",
-        STARTUP_TIMEOUT,
+        RECOVERY_TIMEOUT,
         async || {
             let answer = client.call("GET", unknown_user, None).await;
             let late = matches!(answer.status, 503 | 504);
@@ -204,7 +73,7 @@ async fn check_recovery(testbed: &Testbed) {
 
 #[tokio::test]
 async fn postgres_stores_users_and_respects_deadlines() -> Result<()> {
-    let Some((server, url)) = postgres().await? else {
+    let Some((server, url)) = start(DatabaseKind::Postgres).await? else {
         return Ok(());
     };
     database_identity::check_shared_database(&url).await;
@@ -220,7 +89,7 @@ async fn postgres_stores_users_and_respects_deadlines() -> Result<()> {
     check_read_deadline(&testbed).await;
     wait_until(
         "no statement is blocked in the database",
-        STARTUP_TIMEOUT,
+        RECOVERY_TIMEOUT,
         async || {
             let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
             let count: i64 = sqlx::query(waiting)
@@ -240,7 +109,7 @@ async fn postgres_stores_users_and_respects_deadlines() -> Result<()> {
 
 #[tokio::test]
 async fn mariadb_stores_users_and_respects_deadlines() -> Result<()> {
-    let Some((server, url)) = mariadb().await? else {
+    let Some((server, url)) = start(DatabaseKind::MariaDb).await? else {
         return Ok(());
     };
     database_identity::check_shared_database(&url).await;
@@ -254,7 +123,7 @@ async fn mariadb_stores_users_and_respects_deadlines() -> Result<()> {
         .execute(&mut other)
         .await?;
     check_read_deadline(&testbed).await;
-    wait_until("no statement is blocked in the database", STARTUP_TIMEOUT, async || {
+    wait_until("no statement is blocked in the database", RECOVERY_TIMEOUT, async || {
         let waiting = "SELECT count(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'";
         let count: i64 = sqlx::query(waiting).fetch_one(&mut other).await.ok()?.get(0);
         (count == 0).then_some(())

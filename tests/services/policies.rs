@@ -20,15 +20,12 @@ use catena_gateway::{LiveFeatureSettings, LiveFeatures, UserClient, config_api};
 use catena_middleware::Error;
 use catena_redis::{Redis, Script};
 use catena_registry::config::{Change, ConfigCenter, DocumentName, ExpectedVersion};
-use framework::{Cluster, Setup, Target, wait_until};
+use framework::{Cluster, Setup, Target, programs::RedisServer, wait_until};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tonic::{Code, Status};
 
-use crate::fixture::{
-    http_client::{Client, VERSIONS, Version},
-    redis_server::RedisServer,
-};
+use crate::fixture::http_client::{Client, VERSIONS, Version};
 
 /// Time limit for any step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);

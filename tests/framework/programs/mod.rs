@@ -11,6 +11,8 @@
 //! | grpcurl 1.9.3 | built from the Go module `tests/peers/grpcurl` | go |
 //! | grpc-gateway 2.29.0 | built from the Go module `tests/peers/grpc-gateway` | go |
 //! | Kafka 4.4.0 | Maven packages, listed in `tests/peers/kafka` | java 17 and mvn |
+//! | MariaDB, PostgreSQL, Redis | the installed programs, or Debian's packages | apt-get and dpkg, not root |
+//! | MySQL 8.4.2 | conda-forge | micromamba |
 //! | programs in `tests/peers/python` | packages of PyPI | python3 with pip |
 //!
 //! Each is installed once, into `target/peers/<name>`; a lock file serialises concurrent test
@@ -18,19 +20,24 @@
 //! it are skipped.
 
 mod cargo;
+mod database;
+mod debian;
 mod etcd;
 mod go;
 mod install;
 pub mod kafka;
 mod nginx;
 mod python;
+mod redis;
 mod tool;
 
 pub use cargo::cargo;
+pub use database::{DatabaseKind, DatabaseServer};
 pub use etcd::{Programs, Release};
 pub use go::{RegistryLibrary, etcd_benchmark, grpc_gateway, grpcurl};
 pub use install::{MissingProgram, install_once, peers_dir, run_install_command, target_dir};
 pub(crate) use install::{install_time, installing};
 pub use nginx::Nginx;
 pub use python::{python, python_packages};
+pub use redis::RedisServer;
 pub use tool::{RunningTool, Tool, ToolOutput};
