@@ -128,6 +128,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
         "anyhow",
         &[
             "catena",
+            "data",
             "etcdctl",
             "tests",
             "checker",

@@ -54,7 +54,7 @@ macro_rules! run_statement {
 pub struct Statement {
     /// With `$1`, for SQLite and PostgreSQL.
     pub numbered: &'static str,
-    /// With `?`, for MariaDB.
+    /// With `?`, for MySQL and MariaDB.
     pub positional: &'static str,
 }
 
@@ -90,7 +90,7 @@ impl Connection {
             }
             #[cfg(feature = "database-servers")]
             Self::MySql(connection) => {
-                let statement = crate::servers::mysql_time_limit(remaining);
+                let statement = crate::sql::mysql_time_limit(remaining);
                 sqlx::raw_sql(AssertSqlSafe(statement))
                     .execute(&mut **connection)
                     .await

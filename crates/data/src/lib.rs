@@ -76,6 +76,8 @@ mod open;
 #[doc(hidden)]
 pub mod outbox;
 mod pools;
+#[cfg(feature = "database-servers")]
+mod server_url;
 #[cfg_attr(not(feature = "database-servers"), path = "no_servers.rs")]
 mod servers;
 mod shards;

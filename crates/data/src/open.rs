@@ -85,6 +85,14 @@ pub struct Schema {
     pub postgres: Migrations,
 }
 
+/// What happens if the URL of a server has a parameter without effect.
+#[derive(Clone, Copy)]
+pub(crate) enum UnusedParameters {
+    Refuse,
+    /// For the user service, whose earlier releases accept such URLs.
+    Warn,
+}
+
 /// The kind of database that a URL selects.
 enum Kind<'a> {
     Sqlite,
@@ -120,7 +128,8 @@ impl Database {
     /// Opens an SQL database and migrates its schema.
     #[doc(hidden)]
     pub async fn open(url: &str, schema: &Schema) -> Result<Self, OpenError> {
-        Ok(Self::new(Self::open_pools(url, schema).await?, ""))
+        let pools = Self::open_pools(url, schema, UnusedParameters::Warn).await?;
+        Ok(Self::new(pools, ""))
     }
 
     /// Opens an SQL database for [`connect`](Self::connect).
@@ -131,7 +140,8 @@ impl Database {
             mysql: &[],
             postgres: &[],
         };
-        Ok(Self::new(Self::open_pools(url, &schema).await?, owner))
+        let pools = Self::open_pools(url, &schema, UnusedParameters::Refuse).await?;
+        Ok(Self::new(pools, owner))
     }
 
     /// Checks that a URL selects an SQL database that keeps its data.
@@ -150,13 +160,17 @@ impl Database {
             .ok_or_else(|| OpenError::configuration(text))
     }
 
-    async fn open_pools(url: &str, schema: &Schema) -> Result<Pools, OpenError> {
+    async fn open_pools(
+        url: &str,
+        schema: &Schema,
+        unused: UnusedParameters,
+    ) -> Result<Pools, OpenError> {
         Ok(match Kind::of(url)? {
             Kind::Sqlite => open_sqlite(url, schema.sqlite).await?,
             Kind::MySql(rest) => {
-                servers::open_mysql(&format!("mysql:{rest}"), schema.mysql).await?
+                servers::open_mysql(&format!("mysql:{rest}"), schema.mysql, unused).await?
             }
-            Kind::Postgres => servers::open_postgres(url, schema.postgres).await?,
+            Kind::Postgres => servers::open_postgres(url, schema.postgres, unused).await?,
             Kind::Store => {
                 let text = "`store:` needs a store: open the service with `open_in`";
                 return Err(OpenError::configuration(text));

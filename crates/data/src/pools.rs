@@ -8,7 +8,7 @@ use std::{
 use catena_client::request;
 use catena_middleware::{deadline, error::Result};
 #[cfg(feature = "database-servers")]
-use sqlx::{MySqlPool, PgPool};
+use sqlx::{MySqlPool, PgPool, Pool, pool::PoolConnection};
 
 use super::{
     Admission, Connection, StoreDatabase, database_error, signal::Signals, sql::Dialect,
@@ -18,6 +18,9 @@ use super::{
 /// How long a request waits for a connection.
 pub(super) const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long the start of a service waits for a connection.
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The time limit of a statement, unless the request's deadline is earlier.
 pub(super) const STATEMENT_LIMIT: Duration = Duration::from_secs(5);
 
@@ -26,7 +29,10 @@ const PING_KEY: &str = "/databases/v1/";
 
 /// An open database. Clones share its connections.
 #[derive(Clone, Debug)]
-pub struct Database(pub(super) Pools, Arc<Shared>);
+pub struct Database(pub(super) Pools, Arc<Shared>, AcquireTimeout);
+
+#[derive(Clone, Copy, Debug)]
+struct AcquireTimeout(Duration);
 
 #[derive(Debug)]
 struct Shared {
@@ -69,7 +75,18 @@ impl Database {
             signals: Signals::new(file),
             admission: OnceLock::new(),
         };
-        Self(pools, Arc::new(shared))
+        Self(pools, Arc::new(shared), AcquireTimeout(ACQUIRE_TIMEOUT))
+    }
+
+    /// A clone that waits 30 s for a connection instead of 1 s, for work at the start of a service.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn patient(&self) -> Self {
+        Self(
+            self.0.clone(),
+            self.1.clone(),
+            AcquireTimeout(START_TIMEOUT),
+        )
     }
 
     /// The service that has opened the database, as in its [`Tables`](crate::Tables).
@@ -156,20 +173,28 @@ impl Database {
     }
 
     async fn take_connection(&self, access: Access) -> sqlx::Result<Connection> {
+        let AcquireTimeout(limit) = self.2;
         Ok(match &self.0 {
             Pools::Sqlite { writer, .. } if access == Access::Write => {
-                Connection::Sqlite(writer.acquire(ACQUIRE_TIMEOUT).await?)
+                Connection::Sqlite(writer.acquire(limit).await?)
             }
-            Pools::Sqlite { readers, .. } => {
-                Connection::Sqlite(readers.acquire(ACQUIRE_TIMEOUT).await?)
-            }
+            Pools::Sqlite { readers, .. } => Connection::Sqlite(readers.acquire(limit).await?),
             #[cfg(feature = "database-servers")]
-            Pools::MySql(pool) => Connection::MySql(pool.acquire().await?),
+            Pools::MySql(pool) => Connection::MySql(acquire_within(pool, limit).await?),
             #[cfg(feature = "database-servers")]
-            Pools::Postgres(pool) => Connection::Postgres(pool.acquire().await?),
+            Pools::Postgres(pool) => Connection::Postgres(acquire_within(pool, limit).await?),
             Pools::Store(_) => {
                 return Err(sqlx::Error::Configuration("the store has no SQL".into()));
             }
         })
     }
+}
+
+#[cfg(feature = "database-servers")]
+async fn acquire_within<DB: sqlx::Database>(
+    pool: &Pool<DB>,
+    limit: Duration,
+) -> sqlx::Result<PoolConnection<DB>> {
+    let acquired = tokio::time::timeout(limit, pool.acquire()).await;
+    acquired.unwrap_or(Err(sqlx::Error::PoolTimedOut))
 }

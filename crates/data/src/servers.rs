@@ -1,31 +1,62 @@
 //! Opens databases that run as servers: MySQL, MariaDB and PostgreSQL.
+//!
+//! The first connection is opened without the pool, which would report most failures as a timeout.
+//! It has no limit on the time of statements, so it also runs the migrations of a [`Schema`].
+//!
+//! [`Schema`]: crate::Schema
 
-use std::{str::FromStr, time::Duration};
+use std::{io::ErrorKind, time::Duration};
 
 use sqlx::{
-    AssertSqlSafe, ConnectOptions,
-    mysql::{MySqlConnectOptions, MySqlPoolOptions},
+    AssertSqlSafe, ConnectOptions, Connection,
+    mysql::{MySqlConnectOptions, MySqlPoolOptions, MySqlSslMode},
     pool::PoolOptions,
-    postgres::{PgConnectOptions, PgPoolOptions},
+    postgres::{PgConnectOptions, PgPoolOptions, PgSslMode},
 };
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     OpenError,
-    open::{CONNECTIONS_MAX, MIGRATION_ATTEMPTS, Migrations, migrator},
-    pools::{ACQUIRE_TIMEOUT, Pools, STATEMENT_LIMIT},
+    open::{CONNECTIONS_MAX, MIGRATION_ATTEMPTS, Migrations, UnusedParameters, migrator},
+    pools::{ACQUIRE_TIMEOUT, Pools, START_TIMEOUT, STATEMENT_LIMIT},
+    server_url::{self, ServerUrl},
+    sql::mysql_time_limit,
 };
 
-/// Pause before a migration of MariaDB is tried again, in which another process can finish it.
-const MIGRATION_PAUSE: Duration = Duration::from_millis(250);
+/// Pause before a connection or a migration is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
+/// Requests stop waiting for a connection earlier, by themselves.
 fn pool<DB: sqlx::Database>(options: PoolOptions<DB>) -> PoolOptions<DB> {
     options
         .max_connections(CONNECTIONS_MAX)
-        .acquire_timeout(ACQUIRE_TIMEOUT)
+        .acquire_timeout(START_TIMEOUT)
 }
 
-pub(super) async fn open_mysql(url: &str, migrations: Migrations) -> Result<Pools, OpenError> {
-    let options = MySqlConnectOptions::from_str(url)?.disable_statement_logging();
+pub(super) async fn open_mysql(
+    url: &str,
+    migrations: Migrations,
+    unused: UnusedParameters,
+) -> Result<Pools, OpenError> {
+    let url = ServerUrl::parse(url, server_url::MYSQL, unused)?;
+    let options = MySqlConnectOptions::from_url(&url.url)?.disable_statement_logging();
+    url.check_certificates(matches!(
+        options.get_ssl_mode(),
+        MySqlSslMode::VerifyCa | MySqlSslMode::VerifyIdentity
+    ))?;
+    let mut first = connect(&options, &url).await?;
+    let migrator = migrator(migrations);
+    let mut attempt = 1;
+    while !migrations.is_empty()
+        && let Err(error) = migrator.run_direct(None, &mut first, false).await
+    {
+        if attempt == MIGRATION_ATTEMPTS {
+            return Err(error.into());
+        }
+        attempt += 1;
+        sleep(RETRY_PAUSE).await;
+    }
+    first.close().await?;
     let prepared = MySqlPoolOptions::new().after_connect(|connection, _| {
         Box::pin(async {
             // The default level locks the gaps between rows, which causes deadlocks of inserts.
@@ -35,23 +66,26 @@ pub(super) async fn open_mysql(url: &str, migrations: Migrations) -> Result<Pool
             sqlx::raw_sql(limit).execute(connection).await.map(drop)
         })
     });
-    let pool = pool(prepared).connect_with(options).await?;
-    let migrator = migrator(migrations);
-    let mut attempt = 1;
-    while !migrations.is_empty()
-        && let Err(error) = migrator.run(&pool).await
-    {
-        if attempt == MIGRATION_ATTEMPTS {
-            return Err(error.into());
-        }
-        attempt += 1;
-        tokio::time::sleep(MIGRATION_PAUSE).await;
-    }
-    Ok(Pools::MySql(pool))
+    Ok(Pools::MySql(pool(prepared).connect_with(options).await?))
 }
 
-pub(super) async fn open_postgres(url: &str, migrations: Migrations) -> Result<Pools, OpenError> {
-    let options = PgConnectOptions::from_str(url)?.disable_statement_logging();
+pub(super) async fn open_postgres(
+    url: &str,
+    migrations: Migrations,
+    unused: UnusedParameters,
+) -> Result<Pools, OpenError> {
+    let url = ServerUrl::parse(url, server_url::POSTGRES, unused)?;
+    let options = PgConnectOptions::from_url(&url.url)?.disable_statement_logging();
+    url.check_certificates(matches!(
+        options.get_ssl_mode(),
+        PgSslMode::VerifyCa | PgSslMode::VerifyFull
+    ))?;
+    let mut first = connect(&options, &url).await?;
+    if !migrations.is_empty() {
+        let migrator = migrator(migrations);
+        migrator.run_direct(None, &mut first, false).await?;
+    }
+    first.close().await?;
     let prepared = PgPoolOptions::new().after_connect(|connection, _| {
         let limit = format!("SET statement_timeout = {}", STATEMENT_LIMIT.as_millis());
         Box::pin(async {
@@ -61,20 +95,38 @@ pub(super) async fn open_postgres(url: &str, migrations: Migrations) -> Result<P
                 .map(drop)
         })
     });
-    let pool = pool(prepared).connect_with(options).await?;
-    if !migrations.is_empty() {
-        migrator(migrations).run(&pool).await?;
-    }
-    Ok(Pools::Postgres(pool))
+    Ok(Pools::Postgres(pool(prepared).connect_with(options).await?))
 }
 
-/// The statement that limits the time of later statements. MariaDB executes only the first comment,
-/// and MySQL only the second. MySQL limits only queries, and waits for locks.
-pub(super) fn mysql_time_limit(limit: Duration) -> String {
-    let ms = limit.as_millis().max(1);
-    format!(
-        "SET /*M! max_statement_time = {:.3}, */ /*!80000 max_execution_time = {ms}, */ innodb_lock_wait_timeout = {}",
-        ms as f64 / 1000.0,
-        ms.div_ceil(1000)
-    )
+/// Opens one connection. A server that is starting gets a second to accept it.
+async fn connect<O>(options: &O, url: &ServerUrl) -> Result<O::Connection, OpenError>
+where
+    O: ConnectOptions<Connection: Sized>,
+{
+    let retries_end = Instant::now() + ACQUIRE_TIMEOUT;
+    let cause = loop {
+        match timeout(START_TIMEOUT, options.connect()).await {
+            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Err(error)) if is_starting(&error) && Instant::now() < retries_end => {}
+            Ok(Err(sqlx::Error::Database(error))) => break error.message().to_owned(),
+            Ok(Err(sqlx::Error::Io(error))) => break error.to_string(),
+            Ok(Err(error)) => break error.to_string(),
+            Err(_elapsed) => break format!("no answer within {START_TIMEOUT:?}"),
+        }
+        sleep(RETRY_PAUSE).await;
+    };
+    let advice = match cause.contains("UnknownIssuer") {
+        true => "; set ssl-ca to the certificate of the authority that has signed it",
+        false => "",
+    };
+    let text = format!("cannot connect to {}: {cause}{advice}", url.address());
+    Err(OpenError::configuration(text))
+}
+
+fn is_starting(error: &sqlx::Error) -> bool {
+    match error {
+        sqlx::Error::Io(error) => error.kind() == ErrorKind::ConnectionRefused,
+        sqlx::Error::Database(error) => error.is_transient_in_connect_phase(),
+        _ => false,
+    }
 }

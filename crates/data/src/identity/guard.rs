@@ -117,7 +117,9 @@ impl IdentityGuard {
         service: &'static str,
         flag: &'static str,
     ) -> Result<Self, OpenError> {
-        let record = Record::load(database).await.map_err(load_error)?;
+        let record = Record::load(&database.patient())
+            .await
+            .map_err(load_error)?;
         let (state, receiver) = watch::channel(State::Pending);
         let task = ClaimTask {
             claimant: Claimant::new(kv, namespace, service, &record.identity),

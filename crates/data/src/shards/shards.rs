@@ -43,7 +43,9 @@ pub struct Shards(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     databases: Vec<Database>,
-    ids: Vec<Ids>,
+    /// Leases its worker number in the first database. With a lease in each shard, two processes
+    /// could make the same id for a bucket that is moving.
+    ids: Ids,
     tables: &'static [ShardedTable],
     /// For each bucket, the index of the database that had it last.
     map: Vec<AtomicUsize>,
@@ -65,7 +67,7 @@ impl Shards {
             databases.push(Database::connect(url, tables).await?);
         }
         let shards = Self(Arc::new(Inner {
-            ids: databases.iter().cloned().map(Ids::new).collect(),
+            ids: Ids::new(databases[0].clone()),
             databases,
             tables: tables.sharded,
             map: Bucket::all().map(|_| AtomicUsize::new(0)).collect(),
@@ -83,7 +85,7 @@ impl Shards {
     async fn number_databases(&self) -> Result<()> {
         // New databases get their numbers only when all others have the right ones.
         let mut new = Vec::new();
-        for (number, database) in (1_i64..).zip(self.databases()) {
+        for (number, database) in (1_i64..).zip(self.databases().iter().map(Database::patient)) {
             match database
                 .query(READ_LIST, values![database.owner()])
                 .await?
@@ -108,7 +110,7 @@ impl Shards {
         // A move can end between the reads of two shards.
         let mut problem = None;
         for _ in 0..3 {
-            let lists = self.lists().await?;
+            let lists = self.read_lists(Database::patient).await?;
             let count = |bucket: Bucket, states: &[u8]| {
                 lists
                     .iter()
@@ -150,7 +152,7 @@ impl Shards {
 
     /// A new id for a row of the bucket. See [`Ids::next`].
     pub async fn next_id(&self, bucket: Bucket) -> Result<i64> {
-        self.0.ids[self.index_of(bucket)].next(bucket).await
+        self.0.ids.next(bucket).await
     }
 
     /// Begins a transaction on the shard of a bucket. Waits up to 2 s if the bucket is moving.
@@ -210,9 +212,13 @@ impl Shards {
 
     /// Reads the lists of all shards, and updates the map.
     pub(super) async fn lists(&self) -> Result<Vec<String>> {
+        self.read_lists(Database::clone).await
+    }
+
+    async fn read_lists(&self, handle: fn(&Database) -> Database) -> Result<Vec<String>> {
         let mut lists = Vec::new();
         for database in self.databases() {
-            lists.push(list_of(database).await?);
+            lists.push(list_of(&handle(database)).await?);
         }
         for bucket in Bucket::all() {
             let find = |state| {

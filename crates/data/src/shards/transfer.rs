@@ -9,7 +9,9 @@ use super::{
     Bucket, Shards,
     shards::{ABSENT, LEAVING, MOVE_POLL, OWNED, READ_LIST, list_in, moving, state_of},
 };
-use crate::{ColumnType, Database, Row, ShardedTable, Transaction, Value, outbox, values};
+use crate::{
+    ColumnType, Database, Row, ShardedTable, Transaction, Value, outbox, sql::Dialect, values,
+};
 
 /// The rows that are copied at a time.
 const PAGE_ROWS: usize = 512;
@@ -103,6 +105,11 @@ impl Shards {
 impl LockedList {
     async fn of(database: &Database) -> Result<Self> {
         let mut tx = database.begin().await?;
+        if database.dialect() == Dialect::Postgres {
+            // New shared locks on a row overtake a waiting exclusive one, so it could wait for ever.
+            let lock = "LOCK TABLE catena_shard IN EXCLUSIVE MODE";
+            tx.execute(lock, values![]).await?;
+        }
         let read = format!("{READ_LIST} {{for update}}");
         let list = list_in(&tx.query(&read, values![database.owner()]).await?)?;
         Ok(Self { tx, list })

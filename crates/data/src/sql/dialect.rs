@@ -1,6 +1,6 @@
 //! [`Dialect`]: translates a portable statement for one kind of database.
 
-use std::fmt::Write;
+use std::{fmt::Write, time::Duration};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
@@ -72,6 +72,17 @@ impl Dialect {
             Self::Postgres => "SELECT CAST(EXTRACT(EPOCH FROM clock_timestamp()) * 1000 AS BIGINT)",
         }
     }
+}
+
+/// The statement that limits the time of later statements. MariaDB executes only the first comment,
+/// and MySQL only the second. MySQL limits only queries, and waits for locks on rows and tables.
+pub(crate) fn mysql_time_limit(limit: Duration) -> String {
+    let ms = limit.as_millis().max(1);
+    let (exact, seconds) = (ms as f64 / 1000.0, ms.div_ceil(1000));
+    format!(
+        "SET /*M! max_statement_time = {exact:.3}, */ /*!80000 max_execution_time = {ms}, */ \
+         innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}"
+    )
 }
 
 /// The length of the quoted text or the comment at the start of `sql`; otherwise 1.

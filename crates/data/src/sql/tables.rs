@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use catena_middleware::error::{Error, Result};
+use tokio::time::{Instant, sleep};
 
-use super::{Dialect, statement::Mode};
-use crate::{Database, OpenError, error::is_already_defined, murmur2, values};
+use super::{Dialect, Transaction, mysql_time_limit, statement::Mode};
+use crate::{
+    DB_BUSY, Database, OpenError, error::is_already_defined, murmur2, pools::STATEMENT_LIMIT,
+    values,
+};
 
 /// The time limit of one migration, which may have to index a large table.
 const MIGRATION_LIMIT: Duration = Duration::from_secs(3600);
@@ -97,14 +101,17 @@ impl Database {
     /// Adds the tables of a library to the database.
     #[doc(hidden)]
     pub async fn migrate(&self, tables: &Tables) -> Result<(), OpenError> {
+        let (database, end) = (self.patient(), Instant::now() + MIGRATION_LIMIT);
         let mut attempt = 1;
         loop {
-            match self.try_to_migrate(tables).await {
+            match database.try_to_migrate(tables).await {
                 Ok(()) => return Ok(()),
+                // Another process is migrating.
+                Err(error) if error.is(&DB_BUSY) && Instant::now() < end => {}
                 Err(_) if attempt < ATTEMPTS_MAX => attempt += 1,
                 Err(error) => return Err(OpenError::of(&error)),
             }
-            tokio::time::sleep(Duration::from_millis(50) * attempt).await;
+            sleep(Duration::from_millis(50) * attempt).await;
         }
     }
 
@@ -138,40 +145,72 @@ impl Database {
         Ok(())
     }
 
+    /// The uncommitted record of a migration makes other processes wait for it.
     async fn apply(&self, owner: &str, migrations: &[(i64, &str)]) -> Result<()> {
         let record = "INSERT INTO catena_migrations (owner, version, checksum) VALUES (?, ?, ?)";
-        let mut tx = self.begin().await?;
-        tx.statement_limit = MIGRATION_LIMIT;
-        if self.dialect() == Dialect::Postgres {
-            tx.execute("SET LOCAL statement_timeout = 0", values![])
-                .await?;
-        }
+        let mut tx = self.begin_migration().await?;
         for &(version, sql) in migrations {
-            let failed = |error: Error| {
+            if !tx
+                .insert_new(record, values![owner, version, checksum(sql)])
+                .await?
+            {
+                continue;
+            }
+            let result = match self.dialect() == Dialect::MySql && !changes_rows(sql) {
+                true => self.change_mysql_schema(sql).await,
+                false => tx.execute(sql, Vec::new()).await.map(drop),
+            };
+            result.map_err(|error| {
                 let cause = error.causes().unwrap_or_else(|| error.to_string());
                 Error::internal(format!("migration {version} of {owner} fails: {cause}"))
-            };
-            let values = values![owner, version, checksum(sql)];
-            if self.dialect() == Dialect::MySql && changes_schema(sql) {
-                // MySQL commits such a statement at once, so it cannot be recorded in the same
-                // transaction. If the change exists, a process has made it and not yet recorded it.
-                match tx.run(Mode::Direct, sql, Vec::new()).await {
-                    Err(error) if !is_already_defined(&error) => return Err(failed(error)),
-                    Ok(_) | Err(_) => drop(tx),
-                }
-                return self.insert_new(record, values).await.map(drop);
-            }
-            if tx.insert_new(record, values).await? {
-                tx.execute(sql, Vec::new()).await.map_err(failed)?;
-            }
+            })?;
         }
-        tx.commit().await
+        commit_migration(tx).await
+    }
+
+    /// MySQL commits before it changes the schema, so the change needs a connection of its own. If
+    /// the change exists, a process has made it and has died before it could record it.
+    async fn change_mysql_schema(&self, sql: &str) -> Result<()> {
+        let mut tx = self.begin_migration().await?;
+        match tx.run(Mode::Direct, sql, Vec::new()).await {
+            Ok(_) => commit_migration(tx).await,
+            Err(error) if is_already_defined(&error) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Begins a transaction whose statements may take long.
+    async fn begin_migration(&self) -> Result<Transaction> {
+        let mut tx = self.begin().await?;
+        tx.statement_limit = MIGRATION_LIMIT;
+        tx.is_reusable = false;
+        let limit = match self.dialect() {
+            Dialect::Sqlite => return Ok(tx),
+            Dialect::MySql => mysql_time_limit(MIGRATION_LIMIT),
+            Dialect::Postgres => "SET LOCAL statement_timeout = 0".to_owned(),
+        };
+        tx.run(Mode::Direct, &limit, Vec::new()).await?;
+        Ok(tx)
     }
 }
 
-fn changes_schema(sql: &str) -> bool {
-    let verb = sql.split_whitespace().next().unwrap_or_default();
-    ["CREATE", "ALTER", "DROP", "RENAME"].contains(&&*verb.to_ascii_uppercase())
+async fn commit_migration(mut tx: Transaction) -> Result<()> {
+    if tx.database.dialect() == Dialect::MySql {
+        let limit = mysql_time_limit(STATEMENT_LIMIT);
+        tx.run(Mode::Direct, &limit, Vec::new()).await?;
+    }
+    tx.commit().await
+}
+
+fn changes_rows(sql: &str) -> bool {
+    let lines = sql
+        .lines()
+        .filter(|line| !line.trim_start().starts_with("--"));
+    let verb = lines
+        .flat_map(str::split_whitespace)
+        .next()
+        .unwrap_or_default();
+    ["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH"].contains(&&*verb.to_ascii_uppercase())
 }
 
 /// White space does not count, so a source file may be formatted anew, or get other line endings.

@@ -28,6 +28,8 @@ pub struct Transaction {
     open: Option<OpenTransaction>,
     is_usable: bool,
     pub(super) statement_limit: Duration,
+    /// Whether the connection may return to its pool after a rollback.
+    pub(super) is_reusable: bool,
     messages: Vec<Message>,
     pub(crate) signals: Vec<String>,
     after_commit: Vec<Box<dyn FnOnce() + Send + Sync>>,
@@ -53,6 +55,7 @@ impl Database {
             }),
             is_usable: true,
             statement_limit: STATEMENT_LIMIT,
+            is_reusable: true,
             messages: Vec::new(),
             signals: Vec::new(),
             after_commit: Vec::new(),
@@ -163,7 +166,10 @@ impl Transaction {
 impl Drop for Transaction {
     fn drop(&mut self) {
         // After a failure, a statement may still be running, so the connection is closed instead.
-        let open = self.open.take().filter(|_| self.is_usable);
+        let open = self
+            .open
+            .take()
+            .filter(|_| self.is_usable && self.is_reusable);
         if let (Some(open), Ok(runtime)) = (open, Handle::try_current()) {
             runtime.spawn(open.roll_back());
         }

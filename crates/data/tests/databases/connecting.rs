@@ -1,0 +1,192 @@
+//! Logins, TLS, and the messages of a start that fails.
+
+use std::{net::Ipv4Addr, time::Duration};
+
+use anyhow::Result;
+use catena_data::{DB_NOT_WRITABLE, Database, Schema, Tables, values};
+use framework::{
+    Authority, case, free_port,
+    programs::{DatabaseKind, DatabaseServer},
+};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+};
+
+use crate::{
+    Backend, Case,
+    backend::{ITEMS, check_refused, connect, integers},
+};
+
+pub(crate) const CASES: &[Case] = &[
+    case!(a_slow_server_does_not_fail_the_start),
+    case!(the_first_login_works_with_and_without_tls),
+    case!(the_certificate_of_the_server_is_verified),
+    case!(a_failed_start_names_its_cause),
+    case!(parameters_without_effect_are_refused_except_in_the_user_service),
+    case!(a_read_only_server_is_reported),
+];
+
+const NO_TABLES: Tables = Tables::new("test", &[]);
+
+/// The values of `ssl-mode`: off, required, verifying the authority, and verifying the name too.
+fn tls_modes(backend: &Backend) -> [&'static str; 4] {
+    match backend.kind {
+        Some(DatabaseKind::Postgres) => ["disable", "require", "verify-ca", "verify-full"],
+        _ => ["disabled", "required", "verify_ca", "verify_identity"],
+    }
+}
+
+async fn is_encrypted(backend: &Backend, database: &Database) -> Result<bool> {
+    if backend.kind == Some(DatabaseKind::Postgres) {
+        let count = "SELECT COUNT(*) FROM pg_stat_ssl WHERE ssl AND pid = pg_backend_pid()";
+        return Ok(integers(database, count).await? == [1]);
+    }
+    let rows = database
+        .query("SHOW SESSION STATUS LIKE 'Ssl_cipher'", values![])
+        .await?;
+    Ok(!rows[0].text(1)?.is_empty())
+}
+
+async fn a_slow_server_does_not_fail_the_start(backend: &Backend) -> Result<()> {
+    let (url, port) = (backend.url().await?, backend.server().await?.port());
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    let url = url.replace(
+        &format!("127.0.0.1:{port}"),
+        &listener.local_addr()?.to_string(),
+    );
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_millis(1200)).await;
+                let mut server = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+                client.set_nodelay(true).and(server.set_nodelay(true))?;
+                copy_bidirectional(&mut client, &mut server).await
+            });
+        }
+    });
+    let database = connect(&url, &ITEMS).await?;
+    assert_eq!(
+        integers(&database, "SELECT COUNT(*) FROM items").await?,
+        [0]
+    );
+    Ok(())
+}
+
+/// MySQL sees the password only at a user's first login: through TLS, or encrypted with RSA.
+async fn the_first_login_works_with_and_without_tls(backend: &Backend) -> Result<()> {
+    let [off, required, ..] = tls_modes(backend).map(|mode| format!("?ssl-mode={mode}"));
+    for (parameters, expected) in [(off, false), (required, true), (String::new(), true)] {
+        let database = connect(&(backend.url().await? + &parameters), &NO_TABLES).await?;
+        assert_eq!(
+            is_encrypted(backend, &database).await?,
+            expected,
+            "{parameters}"
+        );
+    }
+    if backend.kind == Some(DatabaseKind::MySql) {
+        let plugins = "SELECT DISTINCT plugin FROM mysql.user WHERE user LIKE 'db%'";
+        assert_eq!(
+            backend.server().await?.execute(plugins)?,
+            "caching_sha2_password"
+        );
+    }
+    Ok(())
+}
+
+async fn the_certificate_of_the_server_is_verified(backend: &Backend) -> Result<()> {
+    let (url, [.., authority_only, full]) = (backend.url().await?, tls_modes(backend));
+    let right = backend.server().await?.authority().display().to_string();
+    let open = async |host: &str, mode: &str, authority: &str| {
+        let url = format!(
+            "{}?ssl-mode={mode}&ssl-ca={authority}",
+            url.replace("127.0.0.1", host)
+        );
+        Database::connect(&url, &NO_TABLES).await
+    };
+    assert!(is_encrypted(backend, &open("127.0.0.1", full, &right).await?.patient()).await?);
+    open("localhost", authority_only, &right).await?;
+    check_refused(open("localhost", full, &right).await, "not valid for name")?;
+    let wrong = Authority::new("another")?;
+    for mode in [authority_only, full] {
+        let refused = open("127.0.0.1", mode, &wrong.path("ca.pem")).await;
+        check_refused(refused, "set ssl-ca to the certificate of the authority")?;
+    }
+    let missing = open("127.0.0.1", full, &wrong.path("missing.pem")).await;
+    check_refused(missing, "cannot read the file in ssl-ca")
+}
+
+async fn a_failed_start_names_its_cause(backend: &Backend) -> Result<()> {
+    let (url, port) = (backend.url().await?, backend.server().await?.port());
+    let (login, database) = match backend.kind {
+        Some(DatabaseKind::Postgres) => ("password authentication failed", "_x\" does not exist"),
+        _ => ("(using password: YES)", "to database"),
+    };
+    let closed = format!("127.0.0.1:{}", free_port());
+    let refused = format!("{closed}: Connection refused");
+    for (url, expected) in [
+        (
+            url.replace(&format!("127.0.0.1:{port}"), &closed),
+            &*refused,
+        ),
+        (url.replace('@', "x@"), login),
+        (url.replace('@', "/x@"), "percent-encoded"),
+        (format!("{url}_x"), database),
+    ] {
+        check_refused(Database::connect(&url, &NO_TABLES).await, expected)?;
+    }
+    Ok(())
+}
+
+async fn parameters_without_effect_are_refused_except_in_the_user_service(
+    backend: &Backend,
+) -> Result<()> {
+    let url = backend.url().await?;
+    let schema = Schema {
+        sqlite: &[],
+        mysql: &[],
+        postgres: &[],
+    };
+    for (parameter, expected) in [
+        (
+            format!("pass={}", DatabaseServer::PASSWORD),
+            "unknown parameter \"pass\"",
+        ),
+        ("ssl-ca=ca.pem".to_owned(), "ssl-ca has no effect"),
+    ] {
+        let url = format!("{url}?{parameter}");
+        check_refused(Database::connect(&url, &NO_TABLES).await, expected)?;
+        Database::open(&url, &schema)
+            .await?
+            .patient()
+            .ping()
+            .await?;
+    }
+    Ok(())
+}
+
+/// As a replica is. A service starts on it, and reads.
+async fn a_read_only_server_is_reported(backend: &Backend) -> Result<()> {
+    let server = DatabaseServer::start(backend.server().await?.kind()).await?;
+    let url = server.create_database()?;
+    connect(&url, &ITEMS).await?;
+    server.execute(match server.kind() {
+        DatabaseKind::Postgres => "ALTER ROLE ALL SET default_transaction_read_only = on",
+        DatabaseKind::MySql | DatabaseKind::MariaDb => "SET GLOBAL read_only = ON",
+    })?;
+    let database = connect(&url, &ITEMS).await?;
+    let refused = database
+        .execute("INSERT INTO items VALUES (1, 0)", values![])
+        .await;
+    assert!(
+        refused
+            .as_ref()
+            .is_err_and(|error| error.is(&DB_NOT_WRITABLE)),
+        "{refused:?}"
+    );
+    assert_eq!(
+        integers(&database, "SELECT COUNT(*) FROM items").await?,
+        [0]
+    );
+    Ok(())
+}
