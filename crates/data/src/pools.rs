@@ -11,7 +11,9 @@ use catena_middleware::{deadline, error::Result};
 use sqlx::{MySqlPool, PgPool, Pool, pool::PoolConnection};
 
 use super::{
-    Admission, Connection, StoreDatabase, database_error, signal::Signals, sql::Dialect,
+    Admission, Connection, StoreDatabase, database_error,
+    signal::Signals,
+    sql::{Dialect, Value, bytes_as_hex},
     sqlite_pool::SqlitePool,
 };
 
@@ -48,7 +50,10 @@ pub(super) enum Pools {
         readers: SqlitePool,
     },
     #[cfg(feature = "database-servers")]
-    MySql(MySqlPool),
+    MySql {
+        pool: MySqlPool,
+        is_sharding_proxy: bool,
+    },
     #[cfg(feature = "database-servers")]
     Postgres(PgPool),
     Store(StoreDatabase),
@@ -101,10 +106,26 @@ impl Database {
     pub(crate) fn dialect(&self) -> Dialect {
         match self.0 {
             #[cfg(feature = "database-servers")]
-            Pools::MySql(_) => Dialect::MySql,
+            Pools::MySql { .. } => Dialect::MySql,
             #[cfg(feature = "database-servers")]
             Pools::Postgres(_) => Dialect::Postgres,
             Pools::Sqlite { .. } | Pools::Store(_) => Dialect::Sqlite,
+        }
+    }
+
+    /// Translates a portable statement, and its parameters if they need it.
+    pub(crate) fn translate(&self, sql: &str, values: &mut [Value]) -> String {
+        let sql = self.dialect().translate(sql);
+        let encodes_bytes = match self.0 {
+            #[cfg(feature = "database-servers")]
+            Pools::MySql {
+                is_sharding_proxy, ..
+            } => is_sharding_proxy,
+            _ => false,
+        };
+        match encodes_bytes {
+            true => bytes_as_hex(&sql, values),
+            false => sql,
         }
     }
 
@@ -151,7 +172,7 @@ impl Database {
                 writer.close().await;
             }
             #[cfg(feature = "database-servers")]
-            Pools::MySql(pool) => pool.close().await,
+            Pools::MySql { pool, .. } => pool.close().await,
             #[cfg(feature = "database-servers")]
             Pools::Postgres(pool) => pool.close().await,
             Pools::Store(_) => {}
@@ -180,7 +201,7 @@ impl Database {
             }
             Pools::Sqlite { readers, .. } => Connection::Sqlite(readers.acquire(limit).await?),
             #[cfg(feature = "database-servers")]
-            Pools::MySql(pool) => Connection::MySql(acquire_within(pool, limit).await?),
+            Pools::MySql { pool, .. } => Connection::MySql(acquire_within(pool, limit).await?),
             #[cfg(feature = "database-servers")]
             Pools::Postgres(pool) => Connection::Postgres(acquire_within(pool, limit).await?),
             Pools::Store(_) => {

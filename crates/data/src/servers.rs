@@ -8,7 +8,7 @@
 use std::{io::ErrorKind, time::Duration};
 
 use sqlx::{
-    AssertSqlSafe, ConnectOptions, Connection,
+    AssertSqlSafe, ConnectOptions, Connection, Row,
     mysql::{MySqlConnectOptions, MySqlPoolOptions, MySqlSslMode},
     pool::PoolOptions,
     postgres::{PgConnectOptions, PgPoolOptions, PgSslMode},
@@ -45,6 +45,10 @@ pub(super) async fn open_mysql(
         MySqlSslMode::VerifyCa | MySqlSslMode::VerifyIdentity
     ))?;
     let mut first = connect(&options, &url).await?;
+    let version = sqlx::raw_sql("SELECT VERSION()")
+        .fetch_one(&mut first)
+        .await?;
+    let is_sharding_proxy = version.try_get::<&str, _>(0)?.contains("ShardingSphere");
     let migrator = migrator(migrations);
     let mut attempt = 1;
     while !migrations.is_empty()
@@ -66,7 +70,11 @@ pub(super) async fn open_mysql(
             sqlx::raw_sql(limit).execute(connection).await.map(drop)
         })
     });
-    Ok(Pools::MySql(pool(prepared).connect_with(options).await?))
+    let pool = pool(prepared).connect_with(options).await?;
+    Ok(Pools::MySql {
+        pool,
+        is_sharding_proxy,
+    })
 }
 
 pub(super) async fn open_postgres(

@@ -13,6 +13,7 @@
 //! | Kafka 4.4.0 | Maven packages, listed in `tests/peers/kafka` | java 17 and mvn |
 //! | MariaDB, PostgreSQL, Redis | the installed programs, or Debian's packages | apt-get and dpkg, not root |
 //! | MySQL 8.4.2 | conda-forge | micromamba |
+//! | ShardingSphere-Proxy 5.1.0 | Maven Central, by `tests/peers/shardingsphere` | java 17, mvn, unshare and ip |
 //! | programs in `tests/peers/python` | packages of PyPI | python3 with pip |
 //!
 //! Each is installed once, into `target/peers/<name>`; a lock file serialises concurrent test
@@ -29,6 +30,7 @@ pub mod kafka;
 mod nginx;
 mod python;
 mod redis;
+mod sharding_proxy;
 mod tool;
 
 pub use cargo::cargo;
@@ -40,4 +42,5 @@ pub(crate) use install::{install_time, installing};
 pub use nginx::Nginx;
 pub use python::{python, python_packages};
 pub use redis::RedisServer;
+pub use sharding_proxy::ShardingProxy;
 pub use tool::{RunningTool, Tool, ToolOutput};

@@ -2,6 +2,8 @@
 
 use std::{fmt::Write, time::Duration};
 
+use super::Value;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Sqlite,
@@ -83,6 +85,27 @@ pub(crate) fn mysql_time_limit(limit: Duration) -> String {
         "SET /*M! max_statement_time = {exact:.3}, */ /*!80000 max_execution_time = {ms}, */ \
          innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}"
     )
+}
+
+/// Replaces each parameter that has bytes by hexadecimal text, which MySQL decodes.
+/// ShardingSphere-Proxy reads all parameters as UTF-8, and would change other bytes silently.
+pub(crate) fn bytes_as_hex(mut sql: &str, values: &mut [Value]) -> String {
+    let (mut changed, mut values) = (String::new(), values.iter_mut());
+    while let Some(start) = sql.find(['?', '\'', '"', '`', '-', '/']) {
+        let (before, rest) = sql.split_at(start);
+        let (mut token, after) = rest.split_at(verbatim_length(rest));
+        if token == "?"
+            && let Some(value) = values.next()
+            && let Value::Bytes(Some(bytes)) = value
+        {
+            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+            let hex = digits.filter_map(|digit| char::from_digit(digit.into(), 16));
+            (token, *value) = ("UNHEX(?)", hex.collect::<String>().into());
+        }
+        changed.extend([before, token]);
+        sql = after;
+    }
+    changed + sql
 }
 
 /// The length of the quoted text or the comment at the start of `sql`; otherwise 1.

@@ -7,7 +7,7 @@ mod tables;
 mod transaction;
 mod value;
 
-pub(crate) use dialect::{Dialect, mysql_time_limit};
+pub(crate) use dialect::{Dialect, bytes_as_hex, mysql_time_limit};
 pub use row::Row;
 pub use tables::{ColumnType, ShardedTable, Tables};
 pub use transaction::Transaction;

@@ -153,13 +153,13 @@ impl Database {
         Ok(oldest.len() == ROWS_MAX)
     }
 
-    async fn run(&self, mode: Mode, sql: &str, values: Vec<Value>) -> Result<Outcome> {
+    async fn run(&self, mode: Mode, sql: &str, mut values: Vec<Value>) -> Result<Outcome> {
         let access = match mode {
             Mode::Query => Access::Read,
             Mode::Execute | Mode::Direct => Access::Write,
         };
         let mut connection = self.admitted_connection(access).await?;
-        let sql = self.dialect().translate(sql);
+        let sql = self.translate(sql, &mut values);
         connection.run(mode, sql, values, STATEMENT_LIMIT).await
     }
 }

@@ -15,6 +15,9 @@ use crate::{Access, Connection, Database, Message, outbox, pools::STATEMENT_LIMI
 /// that few different statements are prepared.
 const INSERT_ROWS_MAX: usize = 64;
 
+/// The most bytes in an `INSERT` of several rows. MariaDB refuses packets above 16 MiB by default.
+const INSERT_BYTES_MAX: usize = 4 << 20;
+
 /// A transaction. Dropping it without [`commit`](Self::commit) rolls it back.
 ///
 /// On SQLite, it holds the only write lock of the file, so it must not wait for other services, and
@@ -96,10 +99,14 @@ impl Transaction {
         let row = format!("({})", vec!["?"; columns].join(","));
         let mut rows = rows.into_iter();
         while rows.len() > 0 {
-            let count = match rows.len() {
+            let mut count = match rows.len() {
                 few @ ..=8 => few,
                 many => INSERT_ROWS_MAX.min(1 << many.ilog2()),
             };
+            let bytes = |rows: &[Vec<Value>]| rows.iter().flatten().map(Value::size).sum::<usize>();
+            while count > 1 && bytes(&rows.as_slice()[..count]) > INSERT_BYTES_MAX {
+                count /= 2;
+            }
             let list = vec![row.as_str(); count].join(",");
             let values = rows.by_ref().take(count).flatten().collect();
             self.execute(&format!("INSERT INTO {table} VALUES {list}"), values)
@@ -145,7 +152,7 @@ impl Transaction {
         &mut self,
         mode: Mode,
         sql: &str,
-        values: Vec<Value>,
+        mut values: Vec<Value>,
     ) -> Result<Outcome> {
         // After some errors, databases roll back by themselves. Further statements would then be
         // committed one by one.
@@ -153,7 +160,7 @@ impl Transaction {
         let open = open
             .ok_or_else(|| Error::internal("an earlier statement of the transaction has failed"))?;
         self.is_usable = false;
-        let sql = self.database.dialect().translate(sql);
+        let sql = self.database.translate(sql, &mut values);
         let outcome = open
             .connection
             .run(mode, sql, values, self.statement_limit)

@@ -15,6 +15,7 @@ use crate::{
 
 pub(crate) const CASES: &[Case] = &[
     case!(the_outbox_keeps_a_message_that_commits_late),
+    case!(a_transaction_publishes_more_than_a_packet_holds),
     case!(one_of_concurrent_transactions_passes_the_barrier),
     case!(only_old_records_of_the_own_barrier_are_trimmed),
     case!(a_lease_passes_on_when_it_is_released_or_expires),
@@ -40,6 +41,17 @@ async fn the_outbox_keeps_a_message_that_commits_late(backend: &Backend) -> Resu
     assert_eq!(outbox::backlog(&database).await?.messages, 1);
     let other_service = connect(&url, &Tables::new("other", &[])).await?;
     assert_eq!(outbox::oldest(&other_service).await?.1, []);
+    Ok(())
+}
+
+async fn a_transaction_publishes_more_than_a_packet_holds(backend: &Backend) -> Result<()> {
+    let database = backend.open(&ITEMS).await?;
+    let mut tx = database.begin().await?;
+    for _ in 0..64 {
+        tx.publish(Message::new("t", "k", vec![255; 256 << 10]))?;
+    }
+    tx.commit().await?;
+    assert_eq!(outbox::backlog(&database).await?.messages, 64);
     Ok(())
 }
 

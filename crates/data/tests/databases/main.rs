@@ -7,6 +7,7 @@ mod cache;
 mod connecting;
 mod coordination;
 mod migrations;
+mod proxy;
 mod shards;
 mod statements;
 
@@ -35,6 +36,7 @@ fn main() -> ExitCode {
         shards::CASES,
     ];
     let groups = [
+        (proxy::CASES.to_vec(), &backend::KINDS[1..2]),
         (everywhere.concat(), &backend::KINDS[..]),
         (connecting::CASES.to_vec(), &backend::KINDS[1..]),
         (cache::CASES.to_vec(), &backend::KINDS[..1]),

@@ -1,0 +1,6 @@
+rules:
+  - !AUTHORITY
+    users:
+      - catena@%:PASSWORD
+    provider:
+      type: ALL_PRIVILEGES_PERMITTED
