@@ -109,7 +109,16 @@ async fn postgres_stores_users_and_respects_deadlines() -> Result<()> {
 
 #[tokio::test]
 async fn mariadb_stores_users_and_respects_deadlines() -> Result<()> {
-    let Some((server, url)) = start(DatabaseKind::MariaDb).await? else {
+    check_mysql_family(DatabaseKind::MariaDb).await
+}
+
+#[tokio::test]
+async fn mysql_stores_users_and_respects_deadlines() -> Result<()> {
+    check_mysql_family(DatabaseKind::MySql).await
+}
+
+async fn check_mysql_family(kind: DatabaseKind) -> Result<()> {
+    let Some((server, url)) = start(kind).await? else {
         return Ok(());
     };
     database_identity::check_shared_database(&url).await;

@@ -1,7 +1,6 @@
 //! The user service and the gateway, from their clients' point of view.
 //!
-//! - [`fixture`]: a gateway with a service or with discovered instances, HTTP clients, database
-//!   servers;
+//! - [`fixture`]: a gateway with a service or with discovered instances, and HTTP clients;
 //! - [`request_table`]: a table of valid and invalid requests, over HTTP/1.1 and HTTP/2;
 //! - [`malformed_http`]: requests that only raw bytes can express;
 //! - [`authentication`]: tokens, logins and scopes;
@@ -18,7 +17,7 @@
 //! - [`respond_async`]: requests that run in the background;
 //! - [`rest_contract`]: envelope, validation messages, routes;
 //! - [`rest_grpc_agreement`]: REST and gRPC return the same results;
-//! - [`users`]: the user API on SQLite; [`databases`]: on MariaDB and PostgreSQL;
+//! - [`users`]: the user API on SQLite; [`databases`]: on database servers;
 //!   [`users_in_store`]: in the store;
 //! - [`database_identity`]: instances of the user service with different databases;
 //! - [`deadlines`]: from the gateway to the database;

@@ -12,13 +12,13 @@ pub(super) const LIST: Statement = Statement {
     positional: "SELECT id, name, email, age FROM users WHERE id > ? ORDER BY id LIMIT ?",
 };
 
-/// MariaDB supports `RETURNING` for inserts.
+/// MySQL does not support `RETURNING`, and reports the new id instead.
 pub(super) const CREATE: Statement = Statement {
     numbered: "INSERT INTO users (name, email, email_key, age) VALUES ($1, $2, $3, $4) RETURNING id, name, email, age",
-    positional: "INSERT INTO users (name, email, email_key, age) VALUES (?, ?, ?, ?) RETURNING id, name, email, age",
+    positional: "INSERT INTO users (name, email, email_key, age) VALUES (?, ?, ?, ?)",
 };
 
-/// MariaDB does not support `RETURNING` for updates, so the user is read afterwards.
+/// MySQL and MariaDB do not support `RETURNING` for updates, so the user is read afterwards.
 pub(super) const UPDATE: Statement = Statement {
     numbered: "UPDATE users SET name = COALESCE($1, name), email = COALESCE($2, email), email_key = COALESCE($3, email_key), age = CASE WHEN $4 THEN NULL ELSE COALESCE($5, age) END WHERE id = $6 RETURNING id, name, email, age",
     positional: "UPDATE users SET name = COALESCE(?, name), email = COALESCE(?, email), email_key = COALESCE(?, email_key), age = CASE WHEN ? THEN NULL ELSE COALESCE(?, age) END WHERE id = ?",

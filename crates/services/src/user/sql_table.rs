@@ -1,4 +1,4 @@
-//! [`SqlTable`]: users in SQLite, MariaDB or PostgreSQL.
+//! [`SqlTable`]: users in SQLite, MySQL, MariaDB or PostgreSQL.
 //!
 //! Writes use `fetch_all`, which waits for the commit: see [`catena_data`].
 
@@ -36,13 +36,31 @@ pub(super) struct SqlTable<'a>(pub(super) &'a Database);
 impl SqlTable<'_> {
     pub(super) async fn insert(&self, user: ValidatedUser) -> Result<User> {
         let mut connection = self.0.acquire(Access::Write).await?;
+        macro_rules! bound {
+            ($query:expr) => {
+                $query
+                    .bind(&user.name)
+                    .bind(&user.email)
+                    .bind(email_key(&user.email))
+                    .bind(user.age)
+            };
+        }
+        #[cfg(feature = "database-servers")]
+        if let Connection::MySql(connection) = &mut connection {
+            let query = bound!(sqlx::query(queries::CREATE.positional));
+            let done = query
+                .execute(&mut **connection)
+                .await
+                .map_err(write_error)?;
+            return Ok(User {
+                id: done.last_insert_id().try_into().map_err(Error::internal)?,
+                name: user.name,
+                email: user.email,
+                age: user.age,
+            });
+        }
         let created = run_statement!(&mut connection, queries::CREATE, |sql, executor| {
-            sqlx::query_as::<_, User>(sql)
-                .bind(&user.name)
-                .bind(&user.email)
-                .bind(email_key(&user.email))
-                .bind(user.age)
-                .fetch_all(executor)
+            bound!(sqlx::query_as::<_, User>(sql)).fetch_all(executor)
         });
         let created = created.map_err(write_error)?.pop();
         created.ok_or_else(|| Error::internal("INSERT has returned no row"))
