@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use catena_data::{Bucket, IdentityGuard, Ids, Lease, Message, Tables, outbox, values};
+use catena_data::{Bucket, Database, IdentityGuard, Ids, Lease, Message, Tables, outbox, values};
 use framework::{Cluster, Setup, Target, case, programs::ShardingProxy, wait_until};
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +35,7 @@ async fn a_service_works_through_the_proxy(backend: &Backend) -> Result<()> {
 async fn use_database(url: &str) -> Result<()> {
     connect(url, &TABLES).await?;
     let database = connect(url, &TABLES).await?;
+    check_rollbacks(&database).await?;
     let message = Message::new("t", "订单", Vec::from_iter(0..=255));
     let id = Ids::new(database.clone()).next(Bucket::default()).await?;
     for (commits, is_first) in [(false, true), (true, true), (true, false)] {
@@ -75,5 +76,20 @@ async fn use_database(url: &str) -> Result<()> {
     })
     .await?;
     assert_eq!(integers(&database, confirmed).await?, [1]);
+    Ok(())
+}
+
+/// The proxy checks a connection that has been idle for half a second. After that check, Connector/J
+/// 8.0.28 would commit the statements of a transaction one by one.
+async fn check_rollbacks(database: &Database) -> Result<()> {
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let mut open = Vec::new();
+    for name in 0..4 {
+        let mut tx = database.begin().await?;
+        assert!(tx.first_time(&name.to_string()).await?);
+        open.push(tx);
+    }
+    let visible = integers(database, "SELECT COUNT(*) FROM catena_barrier").await?;
+    assert_eq!(visible, [0]);
     Ok(())
 }
