@@ -15,6 +15,7 @@
 //! - [`growth`]: cost and memory with many keys, watchers, connections or leases, and a long log;
 //! - [`micro`]: the components of a request;
 //! - [`services`]: the gateway and the user service compared with minimal servers;
+//! - [`orders`]: the order chain and the SQL queue;
 //! - [`proxy`]: the gateway compared with nginx, HAProxy, Envoy and grpc-gateway;
 //! - [`report`]: ratios, tables and plots.
 //!
@@ -24,6 +25,7 @@
 mod wire;
 
 mod histogram;
+mod orders;
 mod process;
 mod scratch;
 
@@ -54,7 +56,7 @@ use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
 
 use crate::{
-    command::{EtcdBenchmark, Full, Growth, Micro, One, Proxy, Quick, Scenarios, Services},
+    command::{EtcdBenchmark, Full, Growth, Micro, One, Orders, Proxy, Quick, Scenarios, Services},
     scratch::Scratch,
 };
 
@@ -94,6 +96,9 @@ enum Command {
     /// Gateway as a reverse proxy compared with nginx, HAProxy, Envoy and grpc-gateway, about 6
     /// minutes; writes the report to benches/results
     Proxy(Proxy),
+    /// Order chain of `catena up` and the SQL queue, about 12 minutes; writes the report to
+    /// benches/results
+    Orders(Orders),
     /// Runs the servers for `services`
     #[command(subcommand, hide = true)]
     ServicesServer(services::Implementation),
@@ -119,6 +124,7 @@ fn main() -> Result<()> {
         Command::Growth(growth) => growth.run(),
         Command::Micro(micro) => micro.run(),
         Command::Services(services) => services.run(),
+        Command::Orders(orders) => orders.run(),
         Command::Proxy(proxy) => proxy.run(),
         Command::ServicesServer(implementation) => services::serve(implementation),
         Command::Baseline => baseline::serve(),
