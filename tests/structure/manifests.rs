@@ -129,6 +129,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
         &[
             "catena",
             "data",
+            "queue",
             "etcdctl",
             "tests",
             "checker",
@@ -242,6 +243,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("app", "catena-data"),
     ("app", "catena-queue"),
     ("queue", "[features]"),
+    ("queue", "futures-executor"),
     ("queue", "rdkafka"),
     ("services", "catena-app"),
     ("tests", "catena-queue"),

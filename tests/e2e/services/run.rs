@@ -233,7 +233,7 @@ async fn startup_errors_name_the_cause_and_the_remedy(f: &Fixture<'_>) -> Result
     let refused: [(&[&str], &[&str]); 7] = [
         (&["run"], &["nothing to run", "catena run user"]),
         (
-            &["run", "order"],
+            &["run", "shop"],
             &["unknown service", "expected gateway, user, chat"],
         ),
         (

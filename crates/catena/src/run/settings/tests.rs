@@ -155,7 +155,7 @@ fn errors_say_what_to_do() {
     #[rustfmt::skip]
     let cases = [
         ("", "", "nothing to run: name a service, as in `catena run user`"),
-        ("order", "", "unknown service \"order\": expected gateway, user, chat"),
+        ("shop", "", "unknown service \"shop\": expected gateway, user, chat"),
         ("user --data-dir=x", "", "--data-dir configures an embedded store member"),
         ("user --registry=embedded --endpoints=http://a:1", "", "--endpoints is for a remote store"),
         ("user --endpoints=a", "", "invalid value \"a\" for --endpoints"),
