@@ -80,15 +80,32 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
     let gateway = operator
         .start("gateway", &["--gateway-redis=redis://127.0.0.1:1"])
         .await?;
-    for service in [&user, &chat, &gateway] {
+    let dir = tempfile::tempdir()?;
+    let flags = ["order-database", "notification-database", "queue-url"];
+    let [orders, notifications, queue] =
+        flags.map(|flag| format!("--{flag}=sqlite:{}/{flag}.db", dir.path().display()));
+    let chain = operator.start("order", &[&orders, &queue]).await?;
+    let notifier = operator
+        .start("notification", &[&notifications, &queue])
+        .await?;
+    let services = [&user, &chat, &gateway, &chain, &notifier];
+    for service in services {
         service.wait_ready().await?;
     }
     create_user(&gateway.address).await?;
     let refused =
         async || (http_get(&gateway.address, "/users").await.ok()?.status == 429).then_some(());
     wait_until("the limit applies", PROPAGATION_TIMEOUT, refused).await?;
-    let services = [&user, &chat, &gateway];
-    // This metric appears last: after the gateway has exchanged its usage with the other gateways.
+    // These metrics appear last: after the gateway has exchanged its usage with the other gateways,
+    // and after the first measurements of the order service.
+    let late = [
+        "policy_limit_gateways",
+        "queue_lag",
+        "queue_dead_letters",
+        "queue_parked",
+        "outbox_age_seconds",
+        "orders",
+    ];
     let text = wait_until(
         "all metrics have samples",
         PROPAGATION_TIMEOUT,
@@ -97,7 +114,8 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
             for service in services {
                 text += &http_get(&service.address, "/metrics").await.ok()?.body;
             }
-            text.contains("catena_policy_limit_gateways{")
+            late.iter()
+                .all(|name| text.contains(&format!("catena_{name}{{")))
                 .then_some(text)
         },
     )
@@ -111,5 +129,7 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
         fs::read_to_string(&path)? == page,
         "metrics.md is out of date; it should be:\n{page}"
     );
-    operator.clean_up(f, vec![gateway, chat, user]).await
+    operator
+        .clean_up(f, vec![gateway, notifier, chain, chat, user])
+        .await
 }

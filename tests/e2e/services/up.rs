@@ -127,11 +127,12 @@ async fn printed_commands_trust_the_certificate(f: &Fixture<'_>) -> Result<()> {
     let printed = running.output();
     let lines = printed.lines().map(str::trim);
     let commands: Vec<&str> = lines.filter(|line| line.starts_with("curl ")).collect();
-    ensure!(commands.len() == 3, "{printed}");
+    ensure!(commands.len() == 5, "{printed}");
     for command in commands {
         ensure!(command.contains(" https://localhost:"), "{command}");
         let answer = Tool::new("/bin/sh".into()).run(&["-c", command])?.ok()?;
-        ensure!(answer.starts_with(r#"{"code":20"#), "{command}: {answer}");
+        let envelope = answer.trim_start_matches("data: ");
+        ensure!(envelope.starts_with(r#"{"code":20"#), "{command}: {answer}");
     }
     let (code, printed) = running.interrupt().await?;
     ensure!(code == 0, "{printed}");
@@ -205,9 +206,9 @@ async fn services_survive_the_kill_of_any_up_process(f: &Fixture<'_>) -> Result<
     }
     let (code, printed) = up.running.interrupt().await?;
     ensure!(code == 0, "{printed}");
-    // All user and chat services deregistered before the store lost its quorum.
+    // The six services of each process deregistered before the store lost its quorum.
     let logs = logs(&up.dir.path().join("data"))?;
-    ensure!(logs.matches("\"deregistered\"").count() == 6, "{logs}");
+    ensure!(logs.matches("\"deregistered\"").count() == 18, "{logs}");
     for late in [
         "expires with its lease",
         "cannot mark this instance as draining",

@@ -156,6 +156,11 @@ impl Messaging {
             parking: Parking::new(self.database().clone(), topic, options.clone()),
             metrics: self.shared.metrics.clone(),
         });
+        // A counter that begins at 0 shows its first increase.
+        consumer
+            .metrics
+            .consumed
+            .with_label_values(&[topic, service]);
         consumers.push(consumer.clone());
         self.tasks
             .spawn(consumer.clone().run(self.queue(), self.tasks.stopping()));

@@ -87,6 +87,7 @@ impl Module for NotificationModule {
         let attempts =
             app.metrics()
                 .counters("catena_webhook_attempts_total", help, &["result"])?;
+        attempts.with_label_values(&["failed"]);
         let urls: Vec<&str> = catena_text::list(settings.text("webhooks")).collect();
         for (number, url) in (1..).zip(&urls) {
             let receiver = Receiver::new(

@@ -126,6 +126,9 @@ impl Module for OrderModule {
                 &["result"],
             )?,
         };
+        // A counter that begins at 0 shows its first increase.
+        book.transitions.with_label_values(&["MANUAL"]);
+        reconciler.findings.with_label_values(&["unresolved"]);
         let scheduled = ScheduledRun {
             reconciler: reconciler.clone(),
             next_audit: None,
