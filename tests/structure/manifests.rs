@@ -76,6 +76,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "api",
             "telemetry",
             "text",
+            "framework",
+            "server",
         ],
     ),
     (
@@ -96,10 +98,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Crate and dependency that only examples and tests of the crate may use. One example has a store
 /// in the same process.
-const ONLY_IN_EXAMPLES: [(&str, &str); 3] = [
+const ONLY_IN_EXAMPLES: [(&str, &str); 5] = [
     ("app", "server"),
     ("data", "framework"),
     ("queue", "framework"),
+    ("services", "framework"),
+    ("services", "server"),
 ];
 
 /// Crates that may depend on every other crate.

@@ -1,0 +1,92 @@
+//! Crashes the order chain at each of its crash points, and checks that no stock is lost or sold
+//! twice, no charge lacks an order, every order reaches a final state, and every user is notified.
+//!
+//! ```text
+//! cargo test -p catena-services --test crash_points                          seed 1
+//! CATENA_CRASH_SEEDS=50 cargo test -p catena-services --test crash_points    seeds 1 to 50
+//! ```
+//!
+//! The seed is the end of a test's name. It selects the orders, the message at which the fault
+//! happens, the payment provider, and which messages are delivered two or three times. It does not
+//! fix the schedule of threads. `CATENA_CRASH_LOG=FILE` writes the log of the services to a file.
+//!
+//! The real services run in this process on SQLite, each on a runtime of its own. They have no fail
+//! points: a trap in the queue or in a mock server stops a task, and the test then drops the
+//! runtime. Steps are repeated only in the cases about the reconciliation, so that it cannot hide a
+//! lost message in the others.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+mod chain;
+mod customers;
+mod faults;
+mod instance;
+mod invariants;
+mod mocks;
+mod operations;
+mod points;
+mod queue;
+
+use std::{env, process::ExitCode, time::Duration};
+
+use framework::Suite;
+use futures_util::future::LocalBoxFuture;
+use tokio::time::{Instant, sleep};
+
+use crate::chain::Chain;
+
+/// Tests at a time. They mostly wait for timers.
+const THREADS: usize = 4;
+
+/// The time limit of each wait.
+const WAIT_LIMIT: Duration = Duration::from_secs(120);
+
+type Case = framework::Case<for<'a> fn(&'a Chain) -> LocalBoxFuture<'a, ()>>;
+
+fn main() -> ExitCode {
+    let seeds = env::var("CATENA_CRASH_SEEDS").map_or(1, |text| {
+        let seeds = text.parse().ok().filter(|seeds| *seeds > 0);
+        seeds.expect("CATENA_CRASH_SEEDS must be a positive number")
+    });
+    let mut suite = Suite::with_threads(THREADS);
+    for seed in 1..=seeds {
+        for case in points::CASES.iter().chain(operations::CASES) {
+            suite.add(format!("{}::seed_{seed:02}", case.name()), move || {
+                run(case, seed);
+                Ok(())
+            });
+        }
+    }
+    suite.run()
+}
+
+fn run(case: &Case, seed: u64) {
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
+    runtime.block_on(async {
+        let chain = Chain::new(case.name(), seed).await;
+        (case.run)(&chain).await;
+        chain.check().await;
+        chain.stop().await;
+    });
+}
+
+/// Repeats an attempt until it succeeds. Panics with its last error at the time limit.
+async fn eventually<T, E: std::fmt::Debug>(
+    what: &str,
+    mut attempt: impl AsyncFnMut() -> Result<T, E>,
+) -> T {
+    let end = Instant::now() + WAIT_LIMIT;
+    loop {
+        match attempt().await {
+            Ok(value) => return value,
+            Err(error) => assert!(Instant::now() < end, "timed out until {what}: {error:?}"),
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Waits for a condition.
+async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    eventually(what, async || condition().await.then_some(()).ok_or(false)).await;
+}

@@ -1,0 +1,106 @@
+//! [`Mocks`]: a payment provider and a receiver of webhooks.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use axum::{
+    Router,
+    extract::{Path, State},
+    routing::post,
+};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use catena_queue::Message;
+use http::{HeaderMap, StatusCode};
+use parking_lot::Mutex;
+use ring::hmac;
+use serde_json::Value;
+use tokio::net::TcpListener;
+
+use crate::{
+    customers::POOR,
+    faults::{Faults, Moment},
+};
+
+/// Signs webhooks, in base64.
+pub(crate) const SECRET: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0IG9mIGNyYXNoZXM=";
+
+/// An executed request.
+#[derive(Clone)]
+pub(crate) struct Call {
+    /// `charges`, `refunds` or `webhooks`.
+    pub(crate) path: String,
+    pub(crate) body: Value,
+    /// How often the request came with the same key.
+    pub(crate) count: usize,
+}
+
+pub(crate) struct Mocks {
+    pub(crate) url: String,
+    faults: Arc<Faults>,
+    /// By idempotency key or id of the webhook.
+    pub(crate) calls: Mutex<BTreeMap<String, Call>>,
+    /// Requests that a real server would refuse.
+    pub(crate) errors: Mutex<Vec<String>>,
+}
+
+impl Mocks {
+    pub(crate) async fn start(faults: Arc<Faults>) -> Arc<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mocks = Arc::new(Self {
+            url: format!("http://{}", listener.local_addr().unwrap()),
+            faults,
+            calls: Mutex::default(),
+            errors: Mutex::default(),
+        });
+        let routes = Router::new().route("/{path}", post(handle));
+        tokio::spawn(axum::serve(listener, routes.with_state(mocks.clone())).into_future());
+        mocks
+    }
+
+    /// The requests for an order that had different keys.
+    pub(crate) fn calls_of(&self, path: &str, order: &str) -> Vec<Call> {
+        let is_wanted = |call: &&Call| call.path == path && call.body["order_id"] == order;
+        let calls = self.calls.lock();
+        calls.values().filter(is_wanted).cloned().collect()
+    }
+}
+
+/// For traps, a request is a message whose topic is its path, and whose key is its order.
+async fn handle(
+    State(mocks): State<Arc<Mocks>>,
+    Path(path): Path<String>,
+    headers: HeaderMap,
+    text: String,
+) -> StatusCode {
+    let header = |name: &str| headers[name].to_str().unwrap().to_owned();
+    let body: Value = serde_json::from_str(&text).unwrap();
+    let order = body["order_id"].as_str().unwrap().to_owned();
+    let message = [Message::new(&path, &order, text.clone())];
+    mocks.faults.pass(Moment::BeforeCall, &message).await;
+    let (key, is_valid) = match &*path {
+        "charges" if body["user"] == POOR => return StatusCode::PAYMENT_REQUIRED,
+        "charges" => (header("idempotency-key"), true),
+        "refunds" => (
+            header("idempotency-key"),
+            !mocks.calls_of("charges", &order).is_empty(),
+        ),
+        _ => {
+            let (id, time) = (header("webhook-id"), header("webhook-timestamp"));
+            let is_valid = header("webhook-signature") == signature(&format!("{id}.{time}.{text}"));
+            (id, is_valid)
+        }
+    };
+    if !is_valid {
+        mocks.errors.lock().push(format!("{path}: {text}"));
+    }
+    let count = 0;
+    let call = Call { path, body, count };
+    mocks.calls.lock().entry(key).or_insert(call).count += 1;
+    mocks.faults.pass(Moment::AfterCall, &message).await;
+    StatusCode::OK
+}
+
+fn signature(signed: &str) -> String {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, &BASE64_STANDARD.decode(SECRET).unwrap());
+    let tag = hmac::sign(&key, signed.as_bytes());
+    format!("v1,{}", BASE64_STANDARD.encode(tag))
+}

@@ -1,0 +1,203 @@
+//! Faults that need an operator, and the limits of the tables.
+
+use catena_api::order::{
+    RepairOrderRequest, State, order_operations_client::OrderOperationsClient,
+};
+use catena_queue::{Message, dead_letters};
+use framework::case;
+
+use crate::{
+    Case,
+    chain::Chain,
+    customers::{USERS, as_operator},
+    eventually,
+    instance::Service::{self, *},
+    invariants::{TAKEN, TOPICS},
+    until,
+};
+
+pub(crate) const CASES: &[Case] = &[
+    case!(a_changed_charge_is_flagged_and_resolved),
+    case!(a_charge_without_an_order_is_reported),
+    case!(a_poison_message_blocks_only_its_key_and_is_replayed),
+    case!(tables_shrink_after_their_retention),
+    case!(a_full_outbox_refuses_orders),
+    case!(a_full_queue_refuses_orders),
+];
+
+async fn a_changed_charge_is_flagged_and_resolved(chain: &Chain) {
+    chain.start().await;
+    let id = chain.place(&chain.basket(USERS[0], 0)).await;
+    chain.settle().await;
+    chain
+        .execute(Payment, "UPDATE charges SET cents = cents + 1")
+        .await;
+    assert!(chain.reconcile(true).await.unresolved > 0);
+    assert_eq!(
+        chain.count(Order, "orders WHERE state = 'CONFIRMED'").await,
+        1
+    );
+    let report = chain.reconcile(false).await;
+    assert!(
+        report.findings[0].starts_with(&format!("order {id} is")),
+        "{report:?}"
+    );
+    let flagged = "orders WHERE state = 'MANUAL' AND reason = 'MISMATCH'";
+    assert_eq!(chain.count(Order, flagged).await, 1);
+    chain
+        .execute(Payment, "UPDATE charges SET cents = cents - 1")
+        .await;
+    let request = RepairOrderRequest {
+        id: id.to_string(),
+        resolve_as: State::Confirmed as i32,
+    };
+    // A call that has timed out may have succeeded, and its repetition is then refused.
+    eventually("the order is resolved", async || {
+        let mut operations = OrderOperationsClient::new(chain.channel(Order));
+        let result = operations.repair(as_operator(request.clone())).await;
+        let resolved = chain.count(Order, "orders WHERE reason = 'RESOLVED'").await;
+        (resolved == 1).then_some(()).ok_or(result)
+    })
+    .await;
+}
+
+async fn a_charge_without_an_order_is_reported(chain: &Chain) {
+    chain.start().await;
+    let id = chain.place(&chain.basket(USERS[0], 0)).await - 1;
+    chain.settle().await;
+    let insert = format!(
+        "INSERT INTO charges (order_id, user_name, cents, state, is_external, wants_refund, failures, due_ms)
+        VALUES ({id}, 'ann', 700, {TAKEN}, 1, 0, 0, 0)"
+    );
+    chain.execute(Payment, &insert).await;
+    let report = chain.reconcile(false).await;
+    let finding = format!(
+        "order {id} does not exist, but its reservation is missing, and its charge is TAKEN 700: needs a person"
+    );
+    assert_eq!((report.findings, report.unresolved), (vec![finding], 1));
+    chain
+        .execute(
+            Payment,
+            &format!("DELETE FROM charges WHERE order_id = {id}"),
+        )
+        .await;
+}
+
+/// The key of a result is its user. A trigger makes the result of a rejected order fail.
+async fn a_poison_message_blocks_only_its_key_and_is_replayed(chain: &Chain) {
+    let (queue, topic, group) = (&*chain.queue, "order-results", "catena-notification");
+    let notified = async || {
+        let read = "SELECT CAST(order_id AS INTEGER) FROM order_notifications ORDER BY id";
+        let rows: Vec<(i64,)> = chain.rows(Notification, read).await;
+        rows.into_iter().map(|(id,)| id).collect::<Vec<_>>()
+    };
+    let place_and_wait = async |user, cakes, table: &str| {
+        let id = chain.place(&chain.basket(user, cakes)).await;
+        let rows = format!("{table} CAST('{id}' AS BLOB)) > 0");
+        until(&rows, async || chain.count(Notification, &rows).await > 0).await;
+        id
+    };
+    chain.set("queue.attempts", "1000000");
+    chain.start().await;
+    let poison =
+        "CREATE TRIGGER poison BEFORE INSERT ON order_notifications WHEN NEW.state = 'REJECTED'
+        BEGIN SELECT RAISE(ABORT, 'poison'); END";
+    chain.execute(Notification, poison).await;
+    let parked = "catena_parked WHERE instr(message,";
+    let failing = place_and_wait(USERS[0], 100, parked).await;
+    let second = place_and_wait(USERS[0], 0, parked).await;
+    let third = place_and_wait(USERS[0], 0, parked).await;
+    let other = chain.place(&chain.basket(USERS[1], 0)).await;
+    until("another user is notified", async || {
+        !notified().await.is_empty()
+    })
+    .await;
+    assert_eq!(notified().await, [other]);
+
+    chain.set("queue.attempts", "2");
+    chain.crash(Notification).await;
+    chain.drain().await;
+    assert_eq!(notified().await, [other, second, third]);
+    let list = async || dead_letters::list(queue, topic, group).await;
+    let letters = eventually("the dead letters are read", list).await;
+    assert!(!letters.is_empty());
+    for letter in letters {
+        assert_eq!(letter.message.id, format!("{failing}-REJECTED"));
+        assert!(letter.message.headers[dead_letters::ERROR].contains("poison"));
+    }
+
+    chain.execute(Notification, "DROP TRIGGER poison").await;
+    let replay = async || dead_letters::replay(queue, topic, group).await;
+    eventually("the dead letters are replayed", replay).await;
+}
+
+/// The retentions are short only after the last copy has arrived.
+async fn tables_shrink_after_their_retention(chain: &Chain) {
+    let sizes = async || {
+        let mut sizes = Vec::new();
+        for (service, topic) in Service::ALL.into_iter().zip(TOPICS) {
+            let topic =
+                eventually("a topic is read", async || chain.queue.topic(topic).await).await;
+            let partitions = topic.unwrap().partitions.into_iter();
+            sizes.push(partitions.map(Iterator::count).sum());
+            // The state of an order is its barrier.
+            if service != Order {
+                sizes.push(chain.count(service, "catena_barrier").await);
+            }
+        }
+        sizes
+    };
+    chain.start().await;
+    chain.shop().await;
+    chain.settle().await;
+    assert!(!sizes().await.contains(&0));
+    chain.set("queue.retention", "1s");
+    chain.set("queue.barrier-retention", "1s");
+    chain.crash_all().await;
+    eventually("the queue and the barriers are empty", async || {
+        let sizes = sizes().await;
+        sizes
+            .iter()
+            .all(|size| *size == 0)
+            .then_some(())
+            .ok_or(sizes)
+    })
+    .await;
+    let database = chain.queue.database().unwrap();
+    let read = async || {
+        database
+            .query("SELECT 1 FROM catena_queue_messages", Vec::new())
+            .await
+    };
+    assert!(eventually("the messages are read", read).await.is_empty());
+}
+
+async fn a_full_outbox_refuses_orders(chain: &Chain) {
+    chain.set("queue.outbox-max", "3");
+    chain.start().await;
+    chain.faults.state().is_queue_down = true;
+    let refused = chain.place_until_refused("OUTBOX_FULL").await;
+    assert!(chain.count(Order, "catena_outbox").await >= 3);
+    chain.faults.state().is_queue_down = false;
+    chain.place(&refused).await;
+}
+
+/// A topic without consumers uses up the budget of the queue.
+async fn a_full_queue_refuses_orders(chain: &Chain) {
+    chain.set("queue.max-bytes", "200000");
+    chain.start().await;
+    chain.place(&chain.basket(USERS[0], 0)).await;
+    let ballast = [Message::new("ballast", "key", vec![0; 200_000])];
+    eventually("the queue is full", async || {
+        chain.queue.publish(&ballast).await
+    })
+    .await;
+    let refused = chain.place_until_refused("QUEUE_FULL").await;
+    eventually("the ballast is consumed", async || {
+        let mut subscription = chain.queue.subscribe("ballast", "test").await?;
+        while subscription.receive().await?.is_empty() {}
+        subscription.commit().await
+    })
+    .await;
+    chain.place(&refused).await;
+}
