@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, time::Duration};
 use axum::Router;
 use catena_api::{example::user_service_server::UserService, user::users_server::Users};
 use catena_app::{
-    App, Outbound, RunningService, StartError, balanced_transport,
+    App, Discovery, Outbound, RunningService, ServiceName, StartError, balanced_transport,
     module::{
         Context, DocumentResult, Examples, Key, Module, ModuleSettings, PortFlag, Reader, parse,
     },
@@ -25,6 +25,9 @@ use crate::{
 };
 
 const NAME: &str = "gateway";
+
+/// How often a gateway that is not ready asks the store for instances of built-in services.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The upper limit of `body-bytes-max`. Each request can use this much memory.
 const BODY_BYTES_MAX: u64 = 64 << 20;
@@ -239,9 +242,13 @@ fn user_client(
                    `catena run user`";
     app.assign_check(DISCOVERY_CHECK, NAME);
     app.health().set(DISCOVERY_CHECK, Err(problem.to_owned()));
+    let modules = context.modules().iter();
+    let routed = modules.filter(|module| !module.grpc_services().is_empty());
+    let routed = routed.map(|module| ServiceName::new(module.registered_name()));
     context.spawn(pass_discovery_check(
         app.clone(),
         channel.clone(),
+        routed.collect::<Result<_, _>>()?,
         has_routes,
     ));
     let client = UserClient::remote(balanced_transport(channel, &outbound));
@@ -249,13 +256,34 @@ fn user_client(
 }
 
 /// Waits for the first instance or route. If all of them leave later, the gateway stays ready.
-async fn pass_discovery_check(app: App, users: Channel, has_routes: CancellationToken) {
+/// `routed` are the other built-in services that have routes.
+async fn pass_discovery_check(
+    app: App,
+    users: Channel,
+    routed: Vec<ServiceName>,
+    has_routes: CancellationToken,
+) {
     let has_instance = async {
         while users.instances().is_empty() {
             tokio::time::sleep(DISCOVERY_INTERVAL).await;
         }
     };
-    has_routes.run_until_cancelled(has_instance).await;
+    let has_routed_instance = async {
+        loop {
+            for service in &routed {
+                let found = app.registry().instances(service).await;
+                if found.is_ok_and(|found| !found.instances.is_empty()) {
+                    return;
+                }
+            }
+            tokio::time::sleep(LOOKUP_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = has_instance => {}
+        () = has_routed_instance => {}
+        () = has_routes.cancelled() => {}
+    }
     app.health().set(DISCOVERY_CHECK, Ok(()));
 }
 
