@@ -1,0 +1,155 @@
+//! The chain with `--auth`.
+
+use anyhow::{Context, Result};
+use catena_api::{
+    ledger::{AuditRequest, ListEntriesRequest, ledger_client::LedgerClient},
+    order::{
+        FindOrdersRequest, MoveBucketsRequest, OrderRequest, ReconcileRequest, RepairOrderRequest,
+        order_operations_client::OrderOperationsClient, orders_client::OrdersClient,
+    },
+};
+use framework::case;
+use serde_json::{Value, json};
+use tonic::{Code, Request, Status, transport::Channel};
+
+use crate::{
+    Case,
+    fixture::Chain,
+    gateway::{Gateway, PRICE, column, items},
+};
+
+pub(crate) const CASES: &[Case] = &[
+    case!(users_reach_only_their_own_data),
+    case!(internal_methods_need_the_key_of_the_chain),
+];
+
+/// Starts the chain. Its client has the scope `admin`.
+async fn start(chain: &mut Chain) -> Result<()> {
+    let file = chain.path("auth.yaml");
+    chain.catena(&format!("ctl auth init {file}")).await?.ok()?;
+    chain.set("auth", &file);
+    chain.gateway = client(chain, "root --scope admin").await?;
+    chain.start_together().await
+}
+
+async fn client(chain: &Chain, subject: &str) -> Result<Gateway> {
+    let command = format!("auth token {subject} --auth {}", chain.path("auth.yaml"));
+    Ok(Gateway {
+        token: chain.ctl(&command).await?.pop(),
+        ..chain.gateway.clone()
+    })
+}
+
+async fn connect(address: &str) -> Result<Channel> {
+    let endpoint = Channel::from_shared(format!("http://{address}"))?;
+    Ok(endpoint.connect().await?)
+}
+
+/// A gRPC request with a client's token, and with a key of the chain.
+fn request<T>(message: T, client: &Gateway, key: Option<&str>) -> Result<Request<T>> {
+    let mut request = Request::new(message);
+    let token = client.token.as_ref().context("no token")?;
+    let metadata = request.metadata_mut();
+    metadata.insert("authorization", format!("Bearer {token}").parse()?);
+    if let Some(key) = key {
+        metadata.insert("catena-chain-key", key.parse()?);
+    }
+    Ok(request)
+}
+
+fn code<T>(result: Result<T, Status>) -> Code {
+    result.map_or_else(|status| status.code(), |_| Code::Ok)
+}
+
+async fn users_reach_only_their_own_data(chain: &mut Chain) -> Result<()> {
+    start(chain).await?;
+    let (ann, bob) = (client(chain, "ann").await?, client(chain, "bob").await?);
+    let (admin, nobody) = (&chain.gateway, Gateway::at(ann.address.clone()));
+    admin.add_product("tea", 10).await?;
+    admin.deposit("ann", 5 * PRICE).await?;
+    let id = ann.place("", "a", 1).await?;
+    assert_eq!(admin.result("ann", &id).await?, "CONFIRMED");
+    let notified = |page: &Value| column(items(&page["notifications"]), "orderId") == [&id];
+    ann.get_until("/notifications", notified).await?;
+    assert_eq!(ann.balance("").await?, 4 * PRICE);
+
+    assert_eq!(bob.balance("").await?, 0);
+    for list in ["orders", "notifications"] {
+        let all = bob.get_all(&format!("/{list}?limit=9"), list).await?;
+        assert!(all.is_empty(), "{all:?}");
+    }
+    let for_ann = json!({"user": "ann", "items": [{"sku": "tea", "quantity": 1}]});
+    let product = json!({"name": "tea", "price_cents": 0});
+    for (method, path, body, status) in [
+        ("GET", "/orders/ID", Value::Null, 404),
+        ("GET", "/orders/ID/events", Value::Null, 404),
+        ("POST", "/orders/ID/cancel", Value::Null, 404),
+        ("GET", "/orders/ID?user=ann", Value::Null, 403),
+        ("GET", "/orders?user=ann", Value::Null, 403),
+        ("GET", "/notifications?user=ann", Value::Null, 403),
+        ("GET", "/notifications/events?user=ann", Value::Null, 403),
+        ("GET", "/admin/balances/ann", Value::Null, 403),
+        ("POST", "/orders", for_ann, 403),
+        ("PUT", "/admin/products/tea", product, 403),
+        (
+            "POST",
+            "/admin/products/tea/stock",
+            json!({"quantity": 1}),
+            403,
+        ),
+        (
+            "POST",
+            "/admin/balances/bob/deposits",
+            json!({"cents": 1}),
+            403,
+        ),
+    ] {
+        let path = path.replace("ID", &id);
+        for (client, status) in [(&bob, status), (&nobody, 401)] {
+            let response = client.call(method, &path, "b", body.clone()).await?;
+            assert_eq!(response.status, status, "{method} {path}: {response:?}");
+        }
+    }
+
+    let mut orders = OrdersClient::new(connect(chain.address("all", "order")).await?);
+    let get = OrderRequest {
+        id,
+        user: String::new(),
+    };
+    let own = orders.get(request(get.clone(), &ann, None)?).await?;
+    assert_eq!(own.into_inner().user, "ann");
+    let foreign = orders.get(request(get.clone(), &bob, None)?).await;
+    assert_eq!(code(foreign), Code::NotFound);
+    assert_eq!(code(orders.get(get).await), Code::Unauthenticated);
+    Ok(())
+}
+
+async fn internal_methods_need_the_key_of_the_chain(chain: &mut Chain) -> Result<()> {
+    start(chain).await?;
+    let report = chain.ctl("reconcile").await?;
+    assert_eq!(report, ["compared orders: 0, findings: 0, for a person: 0"]);
+    let admin = &chain.gateway;
+    for key in [None, Some("wrong")] {
+        let mut orders = OrderOperationsClient::new(connect(chain.address("all", "order")).await?);
+        let find = request(FindOrdersRequest::default(), admin, key)?;
+        let repair = request(RepairOrderRequest::default(), admin, key)?;
+        let reconcile = request(ReconcileRequest::default(), admin, key)?;
+        let move_buckets = request(MoveBucketsRequest::default(), admin, key)?;
+        let mut codes = vec![
+            code(orders.find(find).await),
+            code(orders.repair(repair).await),
+            code(orders.reconcile(reconcile).await),
+            code(orders.move_buckets(move_buckets).await),
+        ];
+        for service in ["inventory", "payment"] {
+            let mut ledger = LedgerClient::new(connect(chain.address("all", service)).await?);
+            let list = request(ListEntriesRequest::default(), admin, key)?;
+            codes.push(code(ledger.list(list).await));
+            codes.push(code(
+                ledger.audit(request(AuditRequest {}, admin, key)?).await,
+            ));
+        }
+        assert_eq!(codes, [Code::PermissionDenied; 8], "{key:?}");
+    }
+    Ok(())
+}

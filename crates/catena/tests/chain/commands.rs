@@ -1,0 +1,186 @@
+//! `catena demo`, and the commands of `catena ctl` for orders and queues.
+
+use anyhow::{Result, anyhow};
+use catena_app::data::{Database, Tables, values};
+use framework::case;
+
+use crate::{Case, fixture::Chain, gateway::PRICE, load::Load};
+
+pub(crate) const CASES: &[Case] = &[
+    case!(buckets_move_under_load),
+    case!(partitions_are_added_under_load),
+    case!(dead_letters_are_replayed_or_their_orders_retried),
+    case!(reconciliation_reports_a_changed_charge),
+    case!(demo_shows_each_kind_of_result),
+];
+
+/// Opens the file of a service, to damage or to inspect it.
+pub(crate) async fn database(chain: &Chain, name: &str) -> Result<Database> {
+    let database = Database::connect(&chain.sqlite(name), &Tables::new("test", &[])).await;
+    database.map_err(|error| anyhow!(error.cause()))
+}
+
+/// The message of a command that must fail.
+async fn refusal(chain: &Chain, args: &str) -> Result<String> {
+    chain.catena(&format!("ctl {args}")).await?.err()
+}
+
+fn has(lines: &[String], begin: &str) -> bool {
+    lines.iter().any(|line| line.starts_with(begin))
+}
+
+async fn buckets_move_under_load(chain: &mut Chain) -> Result<()> {
+    chain.set("order-shards", &chain.sqlite("shard2"));
+    chain.start_separately(&["order2"]).await?;
+    assert_eq!(chain.ctl("order shards").await?[1..], ["1 0-1023", "2"]);
+    let load = Load::prepare(&chain.gateway).await?;
+    load.during(async {
+        let shards = chain.ctl("order move 0-1023 --to 2").await?;
+        assert_eq!(shards[1..], ["1", "2 0-1023"]);
+        load.progress().await?;
+        let shards = chain.ctl("order move 0-339,700 --to 1").await?;
+        assert_eq!(shards[1..], ["1 0-339,700", "2 340-699,701-1023"]);
+        Ok(())
+    })
+    .await?;
+    load.verify(chain).await?;
+
+    let mut stored = 0;
+    for name in ["order", "shard2"] {
+        let shard = database(chain, name).await?;
+        let count = shard.query("SELECT COUNT(*) FROM orders", values![]);
+        let count = count.await?[0].integer(0)?;
+        assert!(count > 0, "{name} has no orders");
+        stored += count as usize;
+    }
+    assert_eq!(
+        chain.ctl("order ls --limit 100000").await?.len(),
+        stored + 1
+    );
+    let message = refusal(chain, "order move 5 --to 3").await?;
+    assert!(message.contains("shard"), "{message}");
+    Ok(())
+}
+
+async fn partitions_are_added_under_load(chain: &mut Chain) -> Result<()> {
+    chain.set("queue-partitions", "2");
+    chain.start_together().await?;
+    let load = Load::prepare(&chain.gateway).await?;
+    load.during(async {
+        assert!(has(&chain.ctl("queue topics").await?, "order-replies 2 "));
+        let done = chain.ctl("queue partitions order-replies 5").await?;
+        assert_eq!(done, ["order-replies has 5 partitions"]);
+        Ok(())
+    })
+    .await?;
+    load.verify(chain).await?;
+    assert!(has(&chain.ctl("queue topics").await?, "order-replies 5 "));
+    let message = refusal(chain, "queue partitions order-replies 3").await?;
+    assert!(message.contains("partitions"), "{message}");
+    let is_idle = |lines: &[String]| lines[1..].iter().all(|line| line.ends_with(" 0 0"));
+    assert_eq!(chain.ctl_until("queue lag", is_idle).await?.len(), 5);
+    Ok(())
+}
+
+async fn dead_letters_are_replayed_or_their_orders_retried(chain: &mut Chain) -> Result<()> {
+    chain.set("queue-attempts", "2");
+    chain.set("queue-retry-pause", "10ms");
+    // Only the commands may repeat a step.
+    chain.set("order-step-timeout", "1h");
+    chain.start_together().await?;
+    let (shop, inventory) = (&chain.gateway, database(chain, "inventory").await?);
+    shop.add_product("tea", 10).await?;
+    shop.deposit("ann", 5 * PRICE).await?;
+    for is_replay in [true, false] {
+        let hide = "ALTER TABLE reservations RENAME TO hidden";
+        inventory.execute(hide, values![]).await?;
+        let id = shop.place("ann", &is_replay.to_string(), 1).await?;
+        let is_dead = |lines: &[String]| has(lines, "inventory-commands catena-inventory 0 1");
+        chain.ctl_until("queue lag", is_dead).await?;
+        let dead = chain.ctl("queue dead").await?;
+        let letter = format!(r#"inventory-commands catena-inventory {id} {{"reserve""#);
+        assert!(has(&dead, &letter), "{dead:?}");
+        assert!(dead[1].contains("no such table"), "{dead:?}");
+        let pending = chain.ctl("order ls --state pending").await?;
+        assert_eq!(pending.len(), 2, "{pending:?}");
+        assert!(has(&pending, &format!("{id} PENDING ann 100 ")));
+
+        let restore = "ALTER TABLE hidden RENAME TO reservations";
+        inventory.execute(restore, values![]).await?;
+        if is_replay {
+            chain.ctl("queue replay").await?;
+        } else {
+            chain
+                .ctl("queue replay inventory-commands --discard")
+                .await?;
+            chain.ctl(&format!("order retry {id}")).await?;
+        }
+        assert_eq!(shop.result("ann", &id).await?, "CONFIRMED");
+        assert_eq!(chain.ctl("queue dead").await?.len(), 1);
+    }
+    assert_eq!(shop.available().await?, 8);
+    Ok(())
+}
+
+async fn reconciliation_reports_a_changed_charge(chain: &mut Chain) -> Result<()> {
+    chain.set("order-step-timeout", "1h");
+    chain.start_together().await?;
+    let shop = &chain.gateway;
+    shop.add_product("tea", 10).await?;
+    shop.deposit("ann", 5 * PRICE).await?;
+    let id = shop.place("ann", "a", 2).await?;
+    assert_eq!(shop.result("ann", &id).await?, "CONFIRMED");
+    let payment = database(chain, "payment").await?;
+    let change = "UPDATE charges SET cents = ?";
+    payment.execute(change, values![1]).await?;
+
+    for (command, state) in [
+        ("reconcile --dry-run", "CONFIRMED"),
+        ("reconcile", "MANUAL"),
+    ] {
+        let report = refusal(chain, command).await?;
+        assert!(
+            report.contains(&format!("order {id} is CONFIRMED")),
+            "{report}"
+        );
+        assert!(report.contains("balance of ann"), "{report}");
+        let shown = chain.ctl(&format!("order show {id}")).await?;
+        assert!(has(&shown, &format!("{id} {state} ")), "{shown:?}");
+        assert!(
+            has(&shown, "tea 2 100") && has(&shown, "PAID 2"),
+            "{shown:?}"
+        );
+    }
+    assert_eq!(chain.ctl("order ls --state manual").await?.len(), 2);
+
+    payment.execute(change, values![2 * PRICE]).await?;
+    chain.ctl(&format!("order resolve {id} cancelled")).await?;
+    shop.get_until("/products/tea", |tea| tea["available"] == "10")
+        .await?;
+    shop.get_until("/balance?user=ann", |ann| ann["cents"] == "500")
+        .await?;
+    let report = chain.ctl("reconcile").await?;
+    assert_eq!(report, ["compared orders: 1, findings: 0, for a person: 0"]);
+    let message = refusal(chain, "order show 1").await?;
+    assert!(message.contains("no such order"), "{message}");
+    Ok(())
+}
+
+async fn demo_shows_each_kind_of_result(chain: &mut Chain) -> Result<()> {
+    chain.start_together().await?;
+    let address = &chain.gateway.address;
+    let demo = format!("demo --orders 10 --rate 100 --gateway http://{address}");
+    let printed = chain.catena(&demo).await?.ok()?;
+    for expected in [
+        "PENDING > RESERVED > PAID > CONFIRMED",
+        "1 CANCELLED (PAYMENT_DECLINED)",
+        "1 REJECTED (OUT_OF_STOCK)",
+    ] {
+        assert!(printed.contains(expected), "{printed}");
+    }
+    assert_eq!(printed.matches("PENDING > ").count(), 10, "{printed}");
+    assert_eq!(chain.ctl("order ls").await?.len(), 11);
+    assert_eq!(chain.ctl("order ls --limit 3").await?.len(), 4);
+    assert_eq!(chain.ctl("order ls --user demo-poor").await?.len(), 2);
+    Ok(())
+}
