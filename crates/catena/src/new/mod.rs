@@ -1,7 +1,7 @@
 //! `catena new`: creates the package of a service on `catena-app`.
 //!
-//! The files in `template` are copied as they are. Only `main.rs` and `Cargo.toml` depend on the
-//! name and on the selected protocols.
+//! The files in `template` are copied as they are, and so is a file of the example `queue`. Only
+//! `main.rs` and `Cargo.toml` depend on the name and on the flags.
 
 use std::{
     fs,
@@ -21,13 +21,17 @@ pub(crate) struct NewOptions {
     /// Name of the service and of its directory, such as greeter
     name: String,
 
-    /// Add REST routes; the default if --grpc is not given
+    /// Add REST routes; the default without --grpc and --queue
     #[arg(long)]
     rest: bool,
 
     /// Add a gRPC service with its .proto file
     #[arg(long)]
     grpc: bool,
+
+    /// Add a database, a route that publishes a message, and a consumer
+    #[arg(long)]
+    queue: bool,
 
     /// Git repository of Catena, or the directory of a checkout
     #[arg(long, value_name = "URL|DIRECTORY")]
@@ -77,14 +81,20 @@ fn files(options: &NewOptions) -> Result<Vec<PackageFile>> {
     if RESERVED_NAMES.contains(&name.as_str()) {
         bail!("cargo does not accept a program with the name {name:?}: choose another name");
     }
-    let rest = options.rest || !options.grpc;
+    let rest = options.rest || !(options.grpc || options.queue);
+    let databases = if options.queue { "/*.db*\n" } else { "" };
     let mut files = vec![
         ("Cargo.toml", manifest(options)?),
-        ("src/main.rs", main_file(name, rest, options.grpc)),
-        (".gitignore", "/target\n".to_owned()),
+        ("src/main.rs", main_file(options, rest)),
+        (".gitignore", format!("/target\n{databases}")),
     ];
     if rest {
         files.push(("src/rest.rs", include_str!("template/rest.rs").to_owned()));
+    }
+    if options.queue {
+        let points = include_str!("../../../app/examples/queue/points.rs");
+        let points = points.replace(r#"Tables::new("points""#, &format!("Tables::new({name:?}"));
+        files.push(("src/points.rs", points));
     }
     if options.grpc {
         files.push((
@@ -117,8 +127,13 @@ fn manifest(options: &NewOptions) -> Result<String> {
             "{repository} is neither a directory ({error}) nor a URL, such as https://host/catena.git or ssh://git@host/catena.git"
         ),
     };
+    let features = if options.queue {
+        ", features = [\"queue\"]"
+    } else {
+        ""
+    };
     let mut text = format!(
-        "[package]\nname = \"{}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\ncatena-app = {{ {source} }}\n",
+        "[package]\nname = \"{}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\ncatena-app = {{ {source}{features} }}\n",
         options.name
     );
     if options.grpc {
@@ -148,25 +163,38 @@ fn toml_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-fn main_file(name: &str, rest: bool, grpc: bool) -> String {
-    let mut modules = String::new();
-    let mut routes = String::new();
-    if grpc {
+fn main_file(options: &NewOptions, rest: bool) -> String {
+    let name = &options.name;
+    let (mut modules, mut routers, mut calls) = (String::new(), Vec::new(), Vec::new());
+    let mut settings = vec![r#".listen("127.0.0.1:8091")"#.to_owned()];
+    if options.grpc {
         modules.push_str("mod greeter;\n");
-        routes.push_str(
-            "\n        .grpc(greeter::service())\n        .descriptors(greeter::DESCRIPTORS)",
-        );
+        calls.push(".grpc(greeter::service())".to_owned());
+        calls.push(".descriptors(greeter::DESCRIPTORS)".to_owned());
+    }
+    if options.queue {
+        modules.push_str("mod points;\n");
+        routers.push("points::start(&app).await?");
+        settings.push(format!(".database(\"sqlite:{name}-data.db\")"));
     }
     if rest {
         modules.push_str("mod rest;\n");
-        // As rustfmt breaks lines.
-        routes.push_str(if grpc { "\n        " } else { "" });
-        routes.push_str(".http(rest::routes())");
+        routers.push("rest::routes()");
     }
+    match routers[..] {
+        [] => {}
+        [only] => calls.push(format!(".http({only})")),
+        [first, second, ..] => calls.push(format!(".http({first}.merge({second}))")),
+    }
+    // As rustfmt breaks lines.
+    let [settings, calls] = [settings, calls].map(|calls| match &calls[..] {
+        [only] => only.clone(),
+        _ => format!("\n        {}", calls.join("\n        ")),
+    });
     format!(
         "//! The service {name}. `cargo run -- --help` lists its settings.\n\n{modules}\nuse catena_app::{{App, Service, Settings, StartError}};\n\n\
-         #[tokio::main]\nasync fn main() -> Result<(), StartError> {{\n    let service = Service::new(\"{name}\"){routes};\n    \
-         let defaults = Settings::new(\"{name}\").listen(\"127.0.0.1:8091\");\n    App::from_args(defaults)?.run(service).await\n}}\n"
+         #[tokio::main]\nasync fn main() -> Result<(), StartError> {{\n    let defaults = Settings::new(\"{name}\"){settings};\n    \
+         let app = App::from_args(defaults)?;\n    let service = Service::new(\"{name}\"){calls};\n    app.run(service).await\n}}\n"
     )
 }
 
@@ -179,6 +207,7 @@ mod tests {
             name: name.to_owned(),
             rest: true,
             grpc,
+            queue: false,
             repository: repository.to_owned(),
         }
     }
@@ -195,6 +224,28 @@ mod tests {
             assert_eq!(manifest["dependencies"].get("tonic").is_some(), grpc);
             assert_eq!(files.iter().any(|(path, _)| *path == "build.rs"), grpc);
         }
+    }
+
+    /// The suite `chain` runs the example.
+    #[test]
+    fn package_with_a_queue_is_the_example() {
+        let mut options = options("points", false, "https://example.com/catena.git");
+        (options.rest, options.queue) = (false, true);
+        let files = files(&options).unwrap();
+        let manifest: toml::Table = toml::from_str(&files[0].1).unwrap();
+        let features = &manifest["dependencies"]["catena-app"]["features"];
+        assert_eq!(features[0].as_str(), Some("queue"));
+        let example = include_str!("../../../app/examples/queue/main.rs");
+        let code = |file: &str| file[file.find("\nmod ").unwrap()..].replace("pub(crate) ", "");
+        assert_eq!(code(&files[1].1), code(example));
+        let (path, points) = &files[3];
+        assert_eq!(*path, "src/points.rs");
+        let handlers = &points[points.find("const TABLES").unwrap()..];
+        assert!(include_str!("../../../../docs/queue.md").contains(handlers));
+
+        options.name = "shop".to_owned();
+        let renamed = &super::files(&options).unwrap()[3].1;
+        assert!(renamed.contains(r#"Tables::new("shop""#), "{renamed}");
     }
 
     #[test]

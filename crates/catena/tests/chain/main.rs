@@ -3,6 +3,7 @@
 mod api;
 mod authentication;
 mod commands;
+mod example;
 mod faults;
 mod fixture;
 mod gateway;
@@ -24,6 +25,7 @@ const CASES: &[&[Case]] = &[
     commands::CASES,
     authentication::CASES,
     api::CASES,
+    example::CASES,
 ];
 
 /// Time limit for each step. It is far above what a step takes, so that no test fails on a busy
@@ -48,6 +50,9 @@ async fn poll<T>(what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> R
 }
 
 fn main() -> ExitCode {
+    if let Some(code) = example::run_if_requested() {
+        return code;
+    }
     let mut suite = Suite::from_args();
     for case in CASES.concat() {
         suite.add(case.name().to_owned(), move || run(case));
