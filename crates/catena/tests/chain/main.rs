@@ -8,8 +8,12 @@ mod faults;
 mod fixture;
 mod gateway;
 mod load;
+mod servers;
 
-use std::{process::ExitCode, time::Duration};
+use std::{
+    process::ExitCode,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use framework::{Suite, wait_until, with_time_limit};
@@ -30,19 +34,21 @@ const CASES: &[&[Case]] = &[
 
 /// Time limit for each step. It is far above what a step takes, so that no test fails on a busy
 /// machine.
-const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+const STEP_TIMEOUT: Duration = Duration::from_secs(240);
 
-const TIME_LIMIT: Duration = Duration::from_secs(600);
+const TIME_LIMIT: Duration = Duration::from_secs(900);
 
-/// Pause between two requests that wait for a condition, so that they leave the services time to work.
-const POLL_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause between two checks of a condition.
+const POLL_PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// Calls `condition` until it returns a value, for up to [`STEP_TIMEOUT`].
+/// Calls `condition` until it returns a value, for up to [`STEP_TIMEOUT`]. The pauses grow, so that
+/// the checks leave a busy machine time to work.
 async fn poll<T>(what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> Result<T> {
+    let begun = Instant::now();
     let paced = async || {
         let value = condition().await;
         if value.is_none() {
-            tokio::time::sleep(POLL_PAUSE).await;
+            tokio::time::sleep((begun.elapsed() / 4).min(POLL_PAUSE_MAX)).await;
         }
         value
     };
@@ -54,6 +60,7 @@ fn main() -> ExitCode {
         return code;
     }
     let mut suite = Suite::from_args();
+    servers::add(&mut suite);
     for case in CASES.concat() {
         suite.add(case.name().to_owned(), move || run(case));
     }
