@@ -1,7 +1,7 @@
 //! `catena demo`, and the commands of `catena ctl` for orders and queues.
 
 use anyhow::{Result, anyhow};
-use catena_app::data::{Database, Tables, values};
+use catena_app::data::{Bucket, Database, Tables, values};
 use framework::case;
 
 use crate::{Case, fixture::Chain, gateway::PRICE, load::Load};
@@ -35,11 +35,11 @@ async fn buckets_move_under_load(chain: &mut Chain) -> Result<()> {
     assert_eq!(chain.ctl("order shards").await?[1..], ["1 0-1023", "2"]);
     let load = Load::prepare(&chain.gateway).await?;
     load.during(async {
-        let shards = chain.ctl("order move 0-1023 --to 2").await?;
-        assert_eq!(shards[1..], ["1", "2 0-1023"]);
+        let [ann, bob] = ["ann", "bob"].map(|user| Bucket::of_user(user).number());
+        chain.ctl(&format!("order move {ann},{bob} --to 2")).await?;
         load.progress().await?;
-        let shards = chain.ctl("order move 0-339,700 --to 1").await?;
-        assert_eq!(shards[1..], ["1 0-339,700", "2 340-699,701-1023"]);
+        let shards = chain.ctl(&format!("order move {bob} --to 1")).await?;
+        assert_eq!(shards[2], format!("2 {ann}"));
         Ok(())
     })
     .await?;
