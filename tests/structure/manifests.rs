@@ -248,6 +248,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("app", "catena-queue"),
     ("queue", "[features]"),
     ("queue", "futures-executor"),
+    ("queue", "percent-encoding"),
     ("queue", "rdkafka"),
     ("services", "catena-app"),
     ("tests", "catena-queue"),
