@@ -25,7 +25,7 @@ const CHANNELS: u32 = 251;
 
 /// The shortest time between two wake-ups of a listener. Work that arrives meanwhile shares one
 /// commit.
-const PACE: Duration = Duration::from_millis(10);
+const PACE: Duration = Duration::from_millis(20);
 
 /// The longest pause of a listener that gets the signals of other processes. A process can die
 /// between its commit and its signal.

@@ -19,6 +19,7 @@ use tonic::{Request, Response};
 
 use super::{
     book::{self, OrderBook, not_found},
+    intake::Intake,
     saga::{Item, Order, is_final},
     stock::StockCache,
 };
@@ -45,6 +46,7 @@ const FOLLOW_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Api {
     pub(super) book: OrderBook,
+    pub(super) intake: Intake,
     pub(super) stock: StockCache,
     pub(super) messaging: Messaging,
     pub(super) callers: Callers,
@@ -220,7 +222,7 @@ impl Api {
             history: vec![(State::Pending, now_ms())],
             ..Order::default()
         };
-        Ok(self.book.insert(&order, key).await?.then_some(order))
+        Ok(self.intake.insert(&order, key).await?.then_some(order))
     }
 
     async fn newest(&self, user: &str, before: Option<i64>, limit: usize) -> Result<Vec<Order>> {

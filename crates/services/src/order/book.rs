@@ -67,7 +67,12 @@ pub(super) struct OrderBook {
 
 impl OrderBook {
     /// Stores a new order with its first command. Returns `false` if its user has used the key before.
-    pub(super) async fn insert(&self, order: &Order, request_key: &str) -> Result<bool> {
+    pub(super) async fn insert(
+        &self,
+        tx: &mut Transaction,
+        order: &Order,
+        request_key: &str,
+    ) -> Result<bool> {
         let bucket = Bucket::of_id(order.id);
         let insert =
             "INSERT INTO orders (state, reason, history, is_released, is_refunded, repeats, due_ms,
@@ -75,12 +80,10 @@ impl OrderBook {
         let items = serde_json::to_string(&order.items).map_err(Error::internal)?;
         let mut values = self.changing_values(order);
         values.extend(values![bucket.number(), &order.user, request_key, items]);
-        let mut tx = self.shards.begin(bucket).await?;
         if !tx.insert_new(insert, values).await? {
             return Ok(false);
         }
-        self.announce(&mut tx, order, Action::Step, true)?;
-        tx.commit().await.map(|()| true)
+        self.announce(tx, order, Action::Step, true).map(|()| true)
     }
 
     /// Reads orders of one bucket. `rest` follows `WHERE`.

@@ -25,6 +25,7 @@ use super::{
     api::Api,
     book::{OrderBook, TABLES},
     ctl,
+    intake::Intake,
     operations::Operations,
     reconciliation::{OverdueSteps, Reconciler, ScheduledRun},
     saga::Timeouts,
@@ -155,7 +156,10 @@ impl Module for OrderModule {
             cache: cache(context)?,
             inventory: InventoryClient::new(app.grpc_client(INVENTORY)?),
         };
+        let (intake, write_orders) = Intake::new(book.clone());
+        context.spawn(write_orders);
         let api = Api {
+            intake,
             book,
             stock,
             messaging,

@@ -1,0 +1,94 @@
+//! [`Intake`]: stores new orders that arrive together in one commit (group commit).
+
+use std::{collections::BTreeMap, time::Duration};
+
+use catena_data::Bucket;
+use catena_middleware::Result;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep_until},
+};
+
+use super::{book::OrderBook, saga::Order};
+
+/// The most orders in one commit, and the most that wait for the next one.
+const BATCH_MAX: usize = 256;
+
+/// The shortest time between two batches. It leaves SQLite's write lock to the relay and the
+/// consumers. An order that arrives after a pause does not wait.
+const PACE: Duration = Duration::from_millis(25);
+
+pub(super) struct Intake {
+    book: OrderBook,
+    sender: mpsc::Sender<Waiting>,
+}
+
+struct Waiting {
+    order: Order,
+    request_key: String,
+    is_new: oneshot::Sender<bool>,
+}
+
+impl Intake {
+    /// Also returns the task that writes the batches.
+    pub(super) fn new(book: OrderBook) -> (Self, impl Future<Output = ()> + Send) {
+        let (sender, receiver) = mpsc::channel(BATCH_MAX);
+        let task = write_batches(book.clone(), receiver);
+        (Self { book, sender }, task)
+    }
+
+    /// Returns `false` if the user has used the key before.
+    pub(super) async fn insert(&self, order: &Order, request_key: &str) -> Result<bool> {
+        let (is_new, result) = oneshot::channel();
+        let waiting = Waiting {
+            order: order.clone(),
+            request_key: request_key.to_owned(),
+            is_new,
+        };
+        if self.sender.send(waiting).await.is_ok()
+            && let Ok(is_new) = result.await
+        {
+            return Ok(is_new);
+        }
+        // The batch has failed. Alone, the order waits for its bucket, and gets its own error.
+        let mut tx = self.book.shards.begin(Bucket::of_id(order.id)).await?;
+        let is_new = self.book.insert(&mut tx, order, request_key).await?;
+        tx.commit().await.map(|()| is_new)
+    }
+}
+
+async fn write_batches(book: OrderBook, mut receiver: mpsc::Receiver<Waiting>) {
+    let mut batch = Vec::new();
+    while receiver.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        let next = Instant::now() + PACE;
+        let mut by_shard: BTreeMap<usize, Vec<Waiting>> = BTreeMap::new();
+        for waiting in batch
+            .drain(..)
+            .filter(|waiting| !waiting.is_new.is_closed())
+        {
+            by_shard
+                .entry(book.shards.index_of(Bucket::of_id(waiting.order.id)))
+                .or_default()
+                .push(waiting);
+        }
+        for (shard, orders) in by_shard {
+            let results = write(&book, shard, &orders).await.unwrap_or_default();
+            for (waiting, is_new) in orders.into_iter().zip(results) {
+                let _client_has_gone = waiting.is_new.send(is_new);
+            }
+        }
+        sleep_until(next).await;
+    }
+}
+
+async fn write(book: &OrderBook, shard: usize, orders: &[Waiting]) -> Result<Vec<bool>> {
+    let (mut tx, mut results) = (book.shards.databases()[shard].begin().await?, Vec::new());
+    for Waiting {
+        order, request_key, ..
+    } in orders
+    {
+        book.shards.lock(&mut tx, Bucket::of_id(order.id)).await?;
+        results.push(book.insert(&mut tx, order, request_key).await?);
+    }
+    tx.commit().await.map(|()| results)
+}
