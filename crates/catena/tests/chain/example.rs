@@ -23,6 +23,10 @@ pub(crate) fn run_if_requested() -> Option<ExitCode> {
     Some(result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
 }
 
+#[allow(
+    clippy::needless_pass_by_ref_mut,
+    reason = "all cases have this signature"
+)]
 async fn each_visit_counts_once(chain: &mut Chain) -> Result<()> {
     let (url, address) = (chain.sqlite("queue"), format!("127.0.0.1:{}", free_port()));
     let program = Tool::new(env::current_exe()?).env(REQUEST, "1");
