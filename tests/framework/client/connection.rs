@@ -17,6 +17,10 @@ use tower::{BoxError, service_fn};
 /// Time limit of a TCP handshake. A TLS handshake has none, since it waits for the member's process.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// h2 closes a connection when its unread small frames, at up to 256 bytes each, exceed half of this
+/// window. With the default of 5 MiB, a test that is 12,000 responses behind would lose its connection.
+const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+
 /// The transport of the stubs.
 pub type Connection = InterceptedService<Channel, Token>;
 
@@ -35,7 +39,8 @@ impl Interceptor for Token {
 
 /// A channel that connects on first use, and again after a failure.
 pub(super) fn channel(url: &str, tls: Option<TlsContext>) -> Result<Channel> {
-    let endpoint = Endpoint::from_shared(url.to_owned())?;
+    let endpoint = Endpoint::from_shared(url.to_owned())?
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     Ok(match tls {
         None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy(),
         Some(tls) => {
