@@ -106,7 +106,7 @@ pub use message::check_name;
 pub use message::{INVALID_MESSAGE, Message};
 pub use open::OpenError;
 #[doc(hidden)]
-pub use open::Schema;
+pub use open::{Schema, sqlite_file};
 #[doc(hidden)]
 pub use pools::Access;
 pub use pools::Database;

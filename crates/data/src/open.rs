@@ -1,7 +1,11 @@
 //! Opening databases, and migrating their schema.
 
 use std::{
-    fs::OpenOptions, os::unix::fs::OpenOptionsExt, path::Path, str::FromStr, sync::Arc,
+    fs::OpenOptions,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    str::FromStr,
+    sync::Arc,
     time::Duration,
 };
 
@@ -148,9 +152,7 @@ impl Database {
     #[doc(hidden)]
     pub fn check_sql_url(url: &str) -> Result<(), OpenError> {
         let is_durable = match Kind::of(url) {
-            Ok(Kind::Sqlite) => {
-                !is_in_memory(url) && !url["sqlite:".len()..].trim_matches('/').is_empty()
-            }
+            Ok(Kind::Sqlite) => sqlite_file(url).is_some(),
             Ok(Kind::MySql(_) | Kind::Postgres) => true,
             Ok(Kind::Store) | Err(_) => false,
         };
@@ -214,8 +216,16 @@ fn create_private_file(path: &Path) {
         .open(path);
 }
 
-fn is_in_memory(url: &str) -> bool {
-    url.contains(":memory:") || url.contains("mode=memory")
+/// The file that an `sqlite:` URL names. `None` for other URLs, and for a database in memory.
+#[doc(hidden)]
+pub fn sqlite_file(url: &str) -> Option<PathBuf> {
+    if !url.starts_with("sqlite:") || url.contains(":memory:") || url.contains("mode=memory") {
+        return None;
+    }
+    // Invalid parameters are reported when the database is opened.
+    let options = SqliteConnectOptions::from_str(url.split('?').next()?).ok()?;
+    let file = options.get_filename();
+    file.file_name().map(|_| file.to_owned())
 }
 
 async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenError> {
@@ -225,8 +235,8 @@ async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenErr
         .synchronous(SqliteSynchronous::Full)
         .busy_timeout(STATEMENT_LIMIT)
         .disable_statement_logging();
-    if !is_in_memory(url) {
-        create_private_file(options.get_filename());
+    if let Some(file) = sqlite_file(url) {
+        create_private_file(&file);
     }
     let writer = SqlitePool::new(options.clone(), 1);
     let mut connection = first_connection(&writer).await?;

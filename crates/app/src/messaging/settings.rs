@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use catena_data::Database;
+use catena_data::{Database, sqlite_file};
 use catena_queue::{Options, PARTITIONS_MAX};
 
 use crate::{
@@ -67,12 +67,7 @@ fn database_url(url: &str) -> Result<String, String> {
 
 /// The directory of an SQLite file.
 pub fn sqlite_directory(url: &str) -> Option<PathBuf> {
-    let file = url
-        .strip_prefix("sqlite:")?
-        .trim_start_matches("//")
-        .split('?')
-        .next()?;
-    (file != ":memory:").then(|| Path::new(file).parent().unwrap_or(Path::new("")).to_owned())
+    sqlite_file(url)?.parent().map(Path::to_owned)
 }
 
 #[derive(Clone)]

@@ -1,6 +1,7 @@
 //! `catena ctl queue`: inspects and repairs a queue. It opens the queue itself.
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use catena_app::data::sqlite_file;
 use catena_app::module::{parse::without_password, table};
 use catena_client::{Kv, request};
 use catena_middleware::Error;
@@ -84,13 +85,11 @@ pub(super) async fn run(kv: &dyn Kv, namespace: &str, command: Command) -> Resul
         None => announced_url(kv, namespace).await?,
     };
     // Opening would create it.
-    if let Some(file) = url
-        .strip_prefix("sqlite:")
-        .and_then(|file| file.trim_start_matches("//").split('?').next())
-    {
+    if let Some(file) = sqlite_file(&url) {
         ensure!(
-            std::path::Path::new(file).exists(),
-            "the queue {file} does not exist on this machine: check --queue-url"
+            file.exists(),
+            "the queue {} does not exist on this machine: check --queue-url",
+            file.display()
         );
     }
     let mut options = Options::default();

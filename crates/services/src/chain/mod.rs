@@ -18,8 +18,8 @@ pub(crate) use key::ChainKey;
 pub use key::{KEY_ROOT, queue_location};
 pub(crate) use ledger::{Ledger, entries};
 pub(crate) use requests::{
-    IDEMPOTENCY_KEY_REUSED, RpcResult, Stream, check_sku, follower_permit, idempotency_key,
-    is_new_request, page_size, parse_id, split, timestamp,
+    IDEMPOTENCY_KEY_REUSED, PRODUCT_NOT_FOUND, RpcResult, Stream, check_sku, follower_permit,
+    idempotency_key, is_new_request, page_size, parse_id, split, timestamp,
 };
 pub use setup::SYSTEM;
 pub(crate) use setup::{local_database, open, retry_due, service, web_url};

@@ -21,6 +21,9 @@ pub(crate) static IDEMPOTENCY_KEY_REUSED: Reason = Reason::new(
     "the idempotency key was used for a different request",
 );
 
+pub(crate) static PRODUCT_NOT_FOUND: Reason =
+    Reason::new(404, "PRODUCT_NOT_FOUND", "商品不存在", "no such product");
+
 const SKU_CHARS_MAX: usize = 64;
 
 /// The open streams of a process. Each of them reads its database every few seconds.

@@ -13,11 +13,9 @@ use futures_util::future::BoxFuture;
 use tonic::{Request, Response};
 
 use crate::chain::{
-    Callers, RpcResult, check_sku, idempotency_key, is_new_request, page_size, split,
+    Callers, PRODUCT_NOT_FOUND, RpcResult, check_sku, idempotency_key, is_new_request, page_size,
+    split,
 };
-
-static PRODUCT_NOT_FOUND: Reason =
-    Reason::new(404, "PRODUCT_NOT_FOUND", "商品不存在", "no such product");
 
 static STOCK_OUT_OF_RANGE: Reason = Reason::new(
     409,

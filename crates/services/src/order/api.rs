@@ -24,8 +24,8 @@ use super::{
     stock::StockCache,
 };
 use crate::chain::{
-    Callers, IDEMPOTENCY_KEY_REUSED, RpcResult, Stream, check_sku, follower_permit,
-    idempotency_key, page_size, parse_id, split,
+    Callers, IDEMPOTENCY_KEY_REUSED, PRODUCT_NOT_FOUND, RpcResult, Stream, check_sku,
+    follower_permit, idempotency_key, page_size, parse_id, split,
 };
 
 static ORDER_NOT_CANCELLABLE: Reason = Reason::new(
@@ -34,9 +34,6 @@ static ORDER_NOT_CANCELLABLE: Reason = Reason::new(
     "订单已结束，无法取消",
     "the order is confirmed or rejected already",
 );
-
-static PRODUCT_NOT_FOUND: Reason =
-    Reason::new(404, "PRODUCT_NOT_FOUND", "商品不存在", "no such product");
 
 const ITEMS_MAX: usize = 50;
 const QUANTITY_MAX: i64 = 10_000;

@@ -18,7 +18,7 @@ use catena_app::{
     },
 };
 use catena_client::request;
-use catena_data::{Cache, Redis, RedisUrl};
+use catena_data::{Cache, Redis, RedisUrl, sqlite_file};
 use catena_queue::Schedule;
 
 use super::{
@@ -230,9 +230,7 @@ fn cache(context: &Context<'_>) -> Result<Cache, StartError> {
 
 /// Writes the URL of the queue to the store, so that `catena ctl queue` finds it.
 async fn announce_queue(app: App, url: String) {
-    let file = url
-        .strip_prefix("sqlite:")
-        .and_then(|file| std::path::absolute(file.trim_start_matches("//")).ok());
+    let file = sqlite_file(&url).and_then(|file| std::path::absolute(file).ok());
     let url = file.map_or_else(
         || parse::without_password(&url),
         |file| format!("sqlite:{}", file.display()),

@@ -11,6 +11,8 @@ use catena_middleware::{Error, Result, Transport};
 use prost::Message;
 use tonic::Request;
 
+use crate::chain::PRODUCT_NOT_FOUND;
+
 /// For this time, an order can get the previous price.
 pub(super) const FRESH_FOR: Duration = Duration::from_secs(1);
 
@@ -63,7 +65,7 @@ impl StockCache {
             .map_err(Error::from)
         {
             Ok(product) => Ok(Some(product.into_inner().encode_to_vec())),
-            Err(error) if error.reason() == "PRODUCT_NOT_FOUND" => Ok(None),
+            Err(error) if error.is(&PRODUCT_NOT_FOUND) => Ok(None),
             Err(error) => Err(error),
         }
     }
