@@ -216,9 +216,14 @@ impl ClaimTask {
 
     async fn refuse(&mut self) {
         let Self { service, flag, .. } = *self;
+        // Services with an outbox cannot keep their data in the store.
+        let or_store = match self.database.owner() {
+            "" => "`store:` or ",
+            _ => "",
+        };
         let message = format!(
             "other instances of the service {service} use another database: restart this instance \
-             with the same {flag} as theirs. Several machines need `store:` or a database server, \
+             with the same {flag} as theirs. Several machines need {or_store}a database server, \
              and cannot share an SQLite file. To change the database, stop all instances first"
         );
         let refused = State::Refused(message.clone());
