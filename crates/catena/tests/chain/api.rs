@@ -188,6 +188,11 @@ async fn openapi_describes_the_routes(chain: &mut Chain) -> Result<()> {
         assert!(operation["responses"][status].is_object(), "{path}");
         let parameters = column(items(&operation["parameters"]), "name");
         assert_eq!(parameters.contains(&"Idempotency-Key"), has_key, "{path}");
+        assert_eq!(operation["responses"]["422"].is_object(), has_key, "{path}");
+        let requires_key = items(&operation["parameters"])
+            .iter()
+            .any(|parameter| parameter["in"] == "header" && parameter["required"] == true);
+        assert_eq!(requires_key, (method, path) == ("post", "/orders"));
     }
     Ok(())
 }

@@ -15,6 +15,10 @@ use super::schema::{
 /// The name of [`HttpBody`].
 const HTTP_BODY: &str = "google.api.HttpBody";
 
+/// Values of `catena.options.IdempotencyKey`.
+const KEY_OPTIONAL: i32 = 1;
+const KEY_REQUIRED: i32 = 2;
+
 /// The message for a file, a page or another body that is not converted.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct HttpBody {
@@ -42,6 +46,7 @@ pub(crate) struct Binding {
     /// The status of a successful response with one message.
     pub(crate) status: StatusCode,
     pub(crate) accepts_idempotency_key: bool,
+    pub(crate) requires_idempotency_key: bool,
     /// The field that a `PATCH` fills with the paths in its body.
     pub(super) update_mask: Option<FieldDescriptor>,
     /// The messages that the paths of field masks can refer to, the most likely one first.
@@ -103,9 +108,11 @@ impl Binding {
             Some(202) => StatusCode::ACCEPTED,
             Some(other) => return Err(format!("http_status is {other}, not 200, 201 or 202")),
         };
+        let key = option(&method, "idempotency_key").and_then(|value| value.as_enum_number());
         Ok(Self {
             status,
-            accepts_idempotency_key: option(&method, "idempotency_key") == Some(Value::Bool(true)),
+            accepts_idempotency_key: matches!(key, Some(KEY_OPTIONAL | KEY_REQUIRED)),
+            requires_idempotency_key: key == Some(KEY_REQUIRED),
             path: path.map_err(|_invalid| "the name of the method is invalid")?,
             follows_annotation: bodies.is_some() && !is_websocket,
             takes_http_body,

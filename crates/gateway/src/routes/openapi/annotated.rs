@@ -13,9 +13,12 @@ use super::{
     messages::{Schemas, comment, described},
     schema::{envelope, text},
 };
-use crate::transcode::{
-    AnnotatedRoute, AnnotatedRoutes,
-    fields::{find, is_well_known_type, resolve},
+use crate::{
+    idempotency::IDEMPOTENCY_KEY_REUSED,
+    transcode::{
+        AnnotatedRoute, AnnotatedRoutes,
+        fields::{find, is_well_known_type, resolve},
+    },
 };
 
 /// The HTTP methods that OpenAPI 3.1 can describe.
@@ -67,7 +70,10 @@ pub(super) fn describe(
             });
         }
         let access = access_of(&path, has_authentication);
-        let errors = [JSON_ERRORS, QUERY_ERRORS, SERVICE_ERRORS].concat();
+        let mut errors = [JSON_ERRORS, QUERY_ERRORS, SERVICE_ERRORS].concat();
+        if route.binding.accepts_idempotency_key {
+            errors.push(&IDEMPOTENCY_KEY_REUSED);
+        }
         let mut operation = operation(
             route,
             parameters,
@@ -124,7 +130,9 @@ fn operation(
         }
     }
     if route.binding.accepts_idempotency_key {
-        parameters.push(described_parameter(&IDEMPOTENCY_KEY));
+        let mut key = described_parameter(&IDEMPOTENCY_KEY);
+        key["required"] = route.binding.requires_idempotency_key.into();
+        parameters.push(key);
     }
     let (status, success) = success(route, schemas);
     responses.insert(status.to_string(), success);
