@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use sqlx::{AssertSqlSafe, Connection as _};
+use sqlx::Connection as _;
 #[cfg(feature = "database-servers")]
-use sqlx::{MySql, Postgres, pool::PoolConnection};
+use sqlx::{AssertSqlSafe, MySql, Postgres, pool::PoolConnection};
 
 use super::{Access, sqlite_pool::PooledConnection};
 
@@ -80,11 +80,7 @@ impl Connection {
             Self::Sqlite(connection) => {
                 connection.set_deadline(deadline);
                 if access == Access::Write {
-                    let statement =
-                        format!("PRAGMA busy_timeout = {}", remaining.as_millis().max(1));
-                    sqlx::raw_sql(AssertSqlSafe(statement))
-                        .execute(connection.start_statement())
-                        .await?;
+                    connection.set_lock_wait(remaining).await?;
                 }
                 Ok(())
             }

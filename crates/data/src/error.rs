@@ -112,6 +112,12 @@ pub(crate) fn is_already_defined(error: &Error) -> bool {
     )
 }
 
+/// Whether a statement has had no effect, because another connection has SQLite's write lock.
+pub(crate) fn is_locked(error: &sqlx::Error) -> bool {
+    let code = error.as_database_error().and_then(|error| error.code());
+    code.is_some_and(|code| code == "5")
+}
+
 /// SQLite's primary result code.
 fn sqlite_code(error: &sqlx::Error) -> Option<u32> {
     let error = error.as_database_error()?;

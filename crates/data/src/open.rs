@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Database, StoreDatabase,
+    error::is_locked,
     pools::{ACQUIRE_TIMEOUT, Pools, STATEMENT_LIMIT},
     servers,
     sqlite_pool::{PooledConnection, SqlitePool},
@@ -31,9 +32,6 @@ pub(super) const CONNECTIONS_MAX: u32 = 10;
 /// Attempts to migrate a database. With SQLite and MariaDB, sqlx does not prevent two processes from
 /// migrating at the same time.
 pub(super) const MIGRATION_ATTEMPTS: u32 = 5;
-
-/// SQLite's result code for a database that another connection has locked.
-const SQLITE_BUSY: &str = "5";
 
 /// Pause before a locked SQLite database is opened again.
 const LOCKED_PAUSE: Duration = Duration::from_millis(10);
@@ -265,9 +263,7 @@ async fn first_connection(pool: &SqlitePool) -> sqlx::Result<PooledConnection> {
     let deadline = Instant::now() + STATEMENT_LIMIT;
     loop {
         match pool.acquire(ACQUIRE_TIMEOUT).await {
-            Err(sqlx::Error::Database(error))
-                if error.code().as_deref() == Some(SQLITE_BUSY) && Instant::now() < deadline =>
-            {
+            Err(error) if is_locked(&error) && Instant::now() < deadline => {
                 sleep(LOCKED_PAUSE).await;
             }
             result => return result,

@@ -16,7 +16,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use sqlx::{ConnectOptions, Connection, SqliteConnection, sqlite::SqliteConnectOptions};
+use sqlx::{
+    AssertSqlSafe, ConnectOptions, Connection, SqliteConnection, sqlite::SqliteConnectOptions,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -43,6 +45,8 @@ struct OpenConnection {
     deadline: Arc<Mutex<Option<Instant>>>,
     /// Whether the last statement has ended without an error.
     is_idle: bool,
+    /// The last value of `busy_timeout` that was set.
+    lock_wait: Option<Duration>,
 }
 
 /// A connection in use. Dropping it returns it to the pool.
@@ -136,6 +140,7 @@ impl OpenConnection {
             connection,
             deadline,
             is_idle: true,
+            lock_wait: None,
         })
     }
 }
@@ -149,6 +154,18 @@ impl PooledConnection {
     pub(super) fn set_deadline(&mut self, deadline: Instant) {
         let shared = &self.open().deadline;
         *shared.lock().unwrap_or_else(PoisonError::into_inner) = Some(deadline);
+    }
+
+    /// Sets how long the following statements wait for the write lock.
+    pub(super) async fn set_lock_wait(&mut self, wait: Duration) -> sqlx::Result<()> {
+        if self.open().lock_wait.take() != Some(wait) {
+            let pragma = format!("PRAGMA busy_timeout = {}", wait.as_millis().max(1));
+            sqlx::raw_sql(AssertSqlSafe(pragma))
+                .execute(self.start_statement())
+                .await?;
+        }
+        self.open().lock_wait = Some(wait);
+        Ok(())
     }
 
     /// The connection, for one statement. The connection counts as busy until

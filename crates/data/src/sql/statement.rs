@@ -11,10 +11,19 @@ use sqlx::AssertSqlSafe;
 use tokio::time::timeout;
 
 use super::{Row, Value, row::Native};
-use crate::{Access, Connection, Database, error::statement_error, pools::STATEMENT_LIMIT};
+use crate::{
+    Access, Connection, Database,
+    error::{is_locked, statement_error},
+    pools::STATEMENT_LIMIT,
+    sqlite_pool::PooledConnection,
+};
 
 /// How much longer than its time limit a statement is awaited, so that the database ends it first.
 const GRACE: Duration = Duration::from_millis(500);
+
+/// How long SQLite waits for its write lock, before the statement is repeated. SQLite's own pauses
+/// grow to 100 ms, so the writer that has waited longest would be the last to get the lock.
+const LOCK_WAIT: Duration = Duration::from_millis(3);
 
 /// How a statement is run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,7 +42,7 @@ pub(super) struct Outcome {
 
 macro_rules! run_prepared {
     ($executor:expr, $native:path, $mode:expr, $sql:expr, $values:expr) => {{
-        let mut query = sqlx::query($sql);
+        let mut query = sqlx::query(AssertSqlSafe($sql));
         for value in $values {
             query = match value {
                 Value::Integer(value) => query.bind(value),
@@ -80,18 +89,15 @@ impl Connection {
         values: Vec<Value>,
         deadline: Instant,
     ) -> sqlx::Result<Outcome> {
-        let sql = AssertSqlSafe(sql);
         Ok(match self {
             Self::Sqlite(connection) => {
-                connection.set_deadline(deadline);
-                let executor = connection.start_statement();
-                let outcome = run_prepared!(executor, Native::Sqlite, mode, sql, values);
-                connection.finish_statement();
-                outcome
+                run_on_sqlite(connection, mode, &sql, &values, deadline).await?
             }
             #[cfg(feature = "database-servers")]
             Self::MySql(connection) if mode == Mode::Direct => {
-                sqlx::raw_sql(sql).execute(&mut **connection).await?;
+                sqlx::raw_sql(AssertSqlSafe(sql))
+                    .execute(&mut **connection)
+                    .await?;
                 Outcome::default()
             }
             #[cfg(feature = "database-servers")]
@@ -103,6 +109,35 @@ impl Connection {
                 run_prepared!(&mut **connection, Native::Postgres, mode, sql, values)
             }
         })
+    }
+}
+
+async fn run_on_sqlite(
+    connection: &mut PooledConnection,
+    mode: Mode,
+    sql: &str,
+    values: &[Value],
+    deadline: Instant,
+) -> sqlx::Result<Outcome> {
+    connection.set_deadline(deadline);
+    // Of several statements, the first may have been committed when the second finds the lock taken.
+    let is_repeatable = !sql.contains(';');
+    if mode != Mode::Query {
+        let rest = deadline.saturating_duration_since(Instant::now());
+        let wait = if is_repeatable { LOCK_WAIT } else { rest };
+        connection.set_lock_wait(wait).await?;
+    }
+    loop {
+        let executor = connection.start_statement();
+        let attempt = async { Ok(run_prepared!(executor, Native::Sqlite, mode, sql, values)) };
+        match attempt.await {
+            Ok(outcome) => {
+                connection.finish_statement();
+                return Ok(outcome);
+            }
+            Err(error) if is_repeatable && is_locked(&error) && Instant::now() < deadline => {}
+            Err(error) => return Err(error),
+        }
     }
 }
 
