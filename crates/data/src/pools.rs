@@ -99,6 +99,12 @@ impl Database {
         self.1.owner
     }
 
+    /// Whether only one transaction can run at a time, in all processes together.
+    #[doc(hidden)]
+    pub fn has_single_writer(&self) -> bool {
+        matches!(self.0, Pools::Sqlite { .. })
+    }
+
     pub(crate) fn signals(&self) -> &Signals {
         &self.1.signals
     }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use catena_data::{Bucket, Message, Shards, Transaction};
+use catena_data::{Bucket, Lease, Message, Shards, Transaction};
 use catena_middleware::{Error, Result, reasons, recover};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -50,6 +50,9 @@ pub(super) struct Consumer {
     pub(super) shards: Shards,
     pub(super) parking: Parking,
     pub(super) metrics: Metrics,
+    /// If there is a lease, only its holder consumes. With SQLite, further instances would only
+    /// compete for the write lock, with smaller batches.
+    pub(super) lease: Option<Lease>,
 }
 
 impl Consumer {
@@ -58,6 +61,9 @@ impl Consumer {
         let mut failures = Failures::new(self.group, &format!("consume the topic {}", self.topic));
         loop {
             let join = async {
+                if let Some(mut lease) = self.lease.clone() {
+                    lease.held().await;
+                }
                 self.parking.check_room().await?;
                 queue.subscribe(&self.topic, self.group).await
             };
@@ -83,10 +89,9 @@ impl Consumer {
         failures: &mut Failures,
     ) -> Result<()> {
         let mut committed = Instant::now();
-        loop {
-            let Some(batch) = stopping.run_until_cancelled(subscription.receive()).await else {
-                return subscription.commit().await;
-            };
+        while self.lease.as_ref().is_none_or(Lease::is_held)
+            && let Some(batch) = stopping.run_until_cancelled(subscription.receive()).await
+        {
             self.process(batch?).await?;
             if committed.elapsed() >= COMMIT_INTERVAL {
                 match subscription.commit().await {
@@ -96,6 +101,7 @@ impl Consumer {
                 failures.on_success();
             }
         }
+        subscription.commit().await
     }
 
     /// Applies or parks each message.

@@ -155,6 +155,10 @@ impl Messaging {
             shards: self.shards().clone(),
             parking: Parking::new(self.database().clone(), topic, options.clone()),
             metrics: self.shared.metrics.clone(),
+            lease: self
+                .database()
+                .has_single_writer()
+                .then(|| self.shared.leases[0].clone()),
         });
         // A counter that begins at 0 shows its first increase.
         consumer
