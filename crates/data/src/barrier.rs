@@ -8,12 +8,12 @@ use crate::{Database, Transaction, now_ms, values};
 const NAME_BYTES_MAX: usize = 512;
 
 impl Transaction {
-    /// Records that the service does the thing with this name, and returns whether that is the first
-    /// time. The record is committed together with the effect, so the effect happens exactly once.
+    /// Records `name` as a deduplication key. Returns `true` if the name is new, and `false` if it is already
+    /// recorded. The record is committed together with the effect, so the effect happens exactly once.
     /// A concurrent transaction with the same name waits for this one.
     ///
-    /// An undo that can overtake its action should call this with the name of the action. Then the
-    /// late action finds the record, and does nothing.
+    /// A compensation, such as a refund, can arrive before the action that it undoes. It should record the
+    /// action's name too, so that the late action counts as a duplicate and does nothing.
     ///
     /// A name has up to 512 bytes. Records are deleted after `--queue-barrier-retention`.
     pub async fn first_time(&mut self, name: &str) -> Result<bool> {

@@ -15,7 +15,7 @@ const KEYS_MAX: usize = 10_000;
 /// The largest value that is cached. With [`KEYS_MAX`], it limits the memory.
 const VALUE_BYTES_MAX: usize = 64 << 10;
 
-/// How long a source that has failed is not asked for a key again.
+/// After a failed load of a key, how long the cache waits before it loads that key again.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 /// How long a value is kept for the case that its source fails.
@@ -24,7 +24,7 @@ const STALE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Caches the values of a source, and the fact that a key has none.
 ///
 /// Concurrent calls for a key share one load. While the source fails, the last value is returned for
-/// up to a day, marked as stale. Values are only replaced when they expire, in all processes alike.
+/// up to a day, marked as stale. There is no invalidation: a value is reloaded only after it expires.
 #[derive(Debug)]
 pub struct Cache {
     fresh_for: Duration,

@@ -41,7 +41,7 @@ struct State {
     worker: i64,
     /// The start of the lease, by the database's clock and by that of the process.
     leased: Option<(i64, Instant)>,
-    /// The last millisecond times [`IDS_PER_MS`], plus its counter.
+    /// The time and the counter of the last id, as `milliseconds * IDS_PER_MS + counter`.
     last: i64,
 }
 

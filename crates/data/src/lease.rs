@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Database, millis, values};
 
-/// Whether this process is elected. A process that was paused can believe so for a moment after
-/// another has taken over, so the work must be safe if two do it.
+/// Whether this process is elected. A paused process can briefly act as the holder after another process
+/// has taken over, so the work must be safe when two processes run it at once.
 #[derive(Clone, Debug)]
 pub struct Lease(watch::Receiver<bool>);
 

@@ -26,7 +26,7 @@ use super::{
 /// Pause before a connection or a migration is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// Requests stop waiting for a connection earlier, by themselves.
+/// The pool uses the long timeout for start-up. Requests apply their own, shorter `ACQUIRE_TIMEOUT`.
 fn pool<DB: sqlx::Database>(options: PoolOptions<DB>) -> PoolOptions<DB> {
     options
         .max_connections(CONNECTIONS_MAX)

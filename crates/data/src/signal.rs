@@ -115,8 +115,8 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Waits for a signal, or at most a second. `has_found_work` is the result of the last look. A
-    /// listener that must poll does so more often after it has found work.
+    /// Waits for a signal, or at most a second. `has_found_work` tells whether the caller's last query
+    /// found work. A listener that gets no signals from other processes polls more often after recent work.
     pub async fn wait(&mut self, has_found_work: bool) {
         if has_found_work {
             self.last_work = Instant::now();

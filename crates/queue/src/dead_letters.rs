@@ -13,7 +13,7 @@ use crate::{Delivery, Message, QUEUE_UNAVAILABLE, Queue, Subscription};
 /// The header with the error of the last attempt.
 pub const ERROR: &str = "catena-error";
 
-/// The header of a replayed message with its group. Other groups of the topic skip the message.
+/// The header that names the group for which a message is replayed. Other groups of the topic skip the message.
 pub(crate) const ONLY_FOR: &str = "catena-only-for";
 
 /// The group whose offsets say which dead letters were replayed or discarded.
@@ -30,8 +30,8 @@ pub fn topic_of(topic: &str, group: &str) -> String {
     format!("{topic}.{group}.dead")
 }
 
-/// Whether a topic has dead letters.
-pub fn is_their_topic(topic: &str) -> bool {
+/// Whether this is the name of a dead-letter topic.
+pub fn is_dead_letter_topic(topic: &str) -> bool {
     topic.ends_with(".dead")
 }
 

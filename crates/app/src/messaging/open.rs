@@ -142,7 +142,7 @@ impl App {
         Ok(open)
     }
 
-    /// Lets the statements of a database fail while other instances use another one.
+    /// Starts an [`IdentityGuard`]. Statements on `database` then fail while other instances use a different database.
     async fn guard(
         &self,
         database: &Database,

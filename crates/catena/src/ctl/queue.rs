@@ -226,7 +226,7 @@ async fn groups(
         |wanted: &Option<String>, name: &str| wanted.as_ref().is_none_or(|wanted| wanted == name);
     let mut groups = Vec::new();
     for (name, topic) in topics(queue).await? {
-        if is_selected(&selection.topic, &name) && !dead_letters::is_their_topic(&name) {
+        if is_selected(&selection.topic, &name) && !dead_letters::is_dead_letter_topic(&name) {
             let selected = topic
                 .groups
                 .keys()

@@ -127,7 +127,10 @@ async fn users_reach_only_their_own_data(chain: &mut Chain) -> Result<()> {
 async fn internal_methods_need_the_key_of_the_chain(chain: &mut Chain) -> Result<()> {
     start(chain).await?;
     let report = chain.ctl("reconcile").await?;
-    assert_eq!(report, ["compared orders: 0, findings: 0, for a person: 0"]);
+    assert_eq!(
+        report,
+        ["compared orders: 0, findings: 0, need manual repair: 0"]
+    );
     let admin = &chain.gateway;
     for key in [None, Some("wrong")] {
         let mut orders = OrderOperationsClient::new(connect(chain.address("all", "order")).await?);

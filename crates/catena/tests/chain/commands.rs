@@ -160,7 +160,10 @@ async fn reconciliation_reports_a_changed_charge(chain: &mut Chain) -> Result<()
     shop.get_until("/balance?user=ann", |ann| ann["cents"] == "500")
         .await?;
     let report = chain.ctl("reconcile").await?;
-    assert_eq!(report, ["compared orders: 1, findings: 0, for a person: 0"]);
+    assert_eq!(
+        report,
+        ["compared orders: 1, findings: 0, need manual repair: 0"]
+    );
     let message = refusal(chain, "order show 1").await?;
     assert!(message.contains("no such order"), "{message}");
     Ok(())

@@ -130,7 +130,7 @@ impl Load {
         }
         assert_eq!(shop.available().await?, STOCK - all_sold);
         let orders = accepted.len();
-        let expected = format!("compared orders: {orders}, findings: 0, for a person: 0");
+        let expected = format!("compared orders: {orders}, findings: 0, need manual repair: 0");
         assert_eq!(chain.ctl("reconcile").await?, [expected]);
         Ok(())
     }

@@ -41,7 +41,7 @@ impl Shards {
             if self.index_of(bucket) == target {
                 continue;
             }
-            // Its writes would stop until the queue is back.
+            // Check first that the relay works. If the queue is down, marking the bucket would block its writes until the queue is back.
             wait_for_relay(source).await?;
             let mut locked = LockedList::of(source).await?;
             // A shard gives up one bucket at a time, because it stores only one target.

@@ -120,7 +120,7 @@ async fn run_on_sqlite(
     deadline: Instant,
 ) -> sqlx::Result<Outcome> {
     connection.set_deadline(deadline);
-    // Of several statements, the first may have been committed when the second finds the lock taken.
+    // SQL with several statements is not retried: an early statement may have committed before a later one finds the lock taken.
     let is_repeatable = !sql.contains(';');
     if mode != Mode::Query {
         let rest = deadline.saturating_duration_since(Instant::now());

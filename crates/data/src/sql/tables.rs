@@ -168,8 +168,8 @@ impl Database {
         commit_migration(tx).await
     }
 
-    /// MySQL commits before it changes the schema, so the change needs a connection of its own. If
-    /// the change exists, a process has made it and has died before it could record it.
+    /// MySQL commits before it changes the schema, so the change needs a connection of its own. An
+    /// "already exists" error counts as success: an earlier process made the change, and died before recording it.
     async fn change_mysql_schema(&self, sql: &str) -> Result<()> {
         let mut tx = self.begin_migration().await?;
         match tx.run(Mode::Direct, sql, Vec::new()).await {

@@ -273,7 +273,8 @@ impl Cluster {
         Ok(&listed | &lock(&self.groups).joined)
     }
 
-    /// The offsets are current. Groups of other clients that are younger than `max_age` can be missing.
+    /// Reads the current offsets. The list of groups is cached for `max_age`, so a group that another client
+    /// has created within that time can be missing.
     pub(super) fn topic(&self, name: &str, max_age: Duration) -> Result<Option<Topic>> {
         let Some(partitions) = self.stored(name)? else {
             return Ok(None);

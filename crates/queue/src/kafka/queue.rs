@@ -131,8 +131,8 @@ impl KafkaQueue {
 
 #[async_trait]
 impl Queue for KafkaQueue {
-    /// A message is sent only when the previous one of its key is acknowledged. Even an idempotent
-    /// producer would append it after that one has timed out or was refused.
+    /// A message is sent only after the previous message with its key is acknowledged. Otherwise, even an
+    /// idempotent producer could append the later message although the earlier message has failed.
     async fn publish(&self, messages: &[Message]) -> Result<()> {
         let (mut rounds, mut counts) = (Vec::<Vec<&Message>>::new(), HashMap::new());
         for message in messages {

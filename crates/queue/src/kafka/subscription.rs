@@ -67,7 +67,8 @@ impl KafkaSubscription {
             consumer,
             cluster: cluster.clone(),
             topic: topic.to_owned(),
-            is_replay: group == dead_letters::REPLAY_GROUP && dead_letters::is_their_topic(topic),
+            is_replay: group == dead_letters::REPLAY_GROUP
+                && dead_letters::is_dead_letter_topic(topic),
             committed: HashMap::new(),
             failure: None,
         };

@@ -17,8 +17,8 @@ const HANDLER_TIMEOUT: Duration = Duration::from_secs(5);
 /// After this time, a transaction takes no further message, because it blocks other writers.
 const TRANSACTION_TIME: Duration = Duration::from_millis(50);
 
-/// The shortest time between two commits of offsets. After a crash, the messages of this time arrive
-/// again.
+/// The shortest time between two commits of offsets. After a crash, the messages received since the last
+/// commit are delivered again.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Handles the messages of a topic.
@@ -135,7 +135,7 @@ impl Consumer {
             {
                 rest = &rest[count..];
             }
-            // One of these has failed, and has rolled back the others.
+            // If messages remain, a batch has failed and was rolled back. Apply them one by one, and park those that fail.
             for &message in rest {
                 if parked_keys.contains(&message.key) {
                     waiting.push(message);

@@ -3,7 +3,7 @@
 //! | file | runs on | does |
 //! |---|---|---|
 //! | `relay.rs` | the elected instance | sends the outbox to the queue |
-//! | `consumer.rs` | every instance | gives messages to a handler, many in one transaction |
+//! | `consumer.rs` | every instance; on SQLite, the elected one | gives messages to a handler, many in one transaction |
 //! | `parking.rs` | the elected instance | repeats failed messages, and makes dead letters |
 //! | `barrier_trim.rs` | the elected instance | deletes old records of the barrier |
 //! | `monitor.rs` | every instance | measures outbox and lag |

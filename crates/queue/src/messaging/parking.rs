@@ -76,7 +76,7 @@ impl Parking {
         }
     }
 
-    /// Those keys of the messages that have parked messages.
+    /// Returns the keys in `messages` for which a message is already parked.
     pub(super) async fn parked_keys(&self, messages: &[&Message]) -> Result<HashSet<String>> {
         if !self.check_room().await? {
             return Ok(HashSet::new());

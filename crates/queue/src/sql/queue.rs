@@ -116,10 +116,10 @@ impl Queue for SqlQueue {
                 .push((&message.key, message.encode()));
         }
         let mut tx = self.database.begin().await?;
-        // A dead letter replaces a message that was accepted.
+        // A batch of only dead letters is exempt from the size limit, because the queue has already accepted the original messages.
         if !by_topic
             .keys()
-            .all(|topic| dead_letters::is_their_topic(topic))
+            .all(|topic| dead_letters::is_dead_letter_topic(topic))
             && topics::total_bytes(&tx.query(TOTAL_BYTES, values![]).await?)?
                 >= self.options.max_bytes
         {

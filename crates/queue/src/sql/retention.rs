@@ -46,7 +46,7 @@ async fn pass(database: &Database, retention: Duration, max_bytes: u64) -> Resul
             continue;
         };
         for (partition, stored) in topic.partitions.iter().enumerate() {
-            // A topic without groups keeps its messages for the first one.
+            // A topic without groups keeps all its messages, so that the first group to subscribe gets them.
             let committed = groups
                 .values()
                 .map(|offsets| offsets.get(partition).copied().unwrap_or(0));

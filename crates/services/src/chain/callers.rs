@@ -64,8 +64,8 @@ impl Callers {
 
     /// The sender, and whether its issuer is the first one. `None` without authentication.
     fn identity(&self, request: &Request<()>) -> Result<Option<(Identity, bool)>> {
-        // With a token, the gateway probably has authentication, and this service was started without
-        // it by mistake. Then `Identity::of` fails; otherwise every user would be an administrator.
+        // If a service without `--auth` gets a token, the flag was probably forgotten. `Identity::of` below refuses
+        // such a request. Accepting it would make every user an administrator.
         if self.0.is_none() && !request.metadata().contains_key("authorization") {
             return Ok(None);
         }

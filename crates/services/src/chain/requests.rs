@@ -113,8 +113,8 @@ pub(crate) fn timestamp(ms: i64) -> Option<Timestamp> {
     })
 }
 
-/// Whether a request that adds an amount to `target` must be executed. It is not if it has an
-/// idempotency key that was used before; with another amount, that is an error.
+/// Whether to execute a request that adds an amount to `target`. Returns `false` if its idempotency key was
+/// used before with the same amount. Fails if the key was used with a different amount.
 pub(crate) async fn is_new_request(
     tx: &mut Transaction,
     key: Option<String>,

@@ -254,7 +254,7 @@ impl Api {
     }
 }
 
-/// The first orders of a list that has one more if there is a next page.
+/// Builds a page from the first `size` orders. If `orders` has more than that, the page gets a `next_cursor`.
 pub(super) fn page(orders: Vec<Order>, size: usize) -> ListOrdersResponse {
     ListOrdersResponse {
         next_cursor: orders

@@ -30,7 +30,7 @@ pub(super) const TABLES: Tables = Tables::new(
         "CREATE INDEX orders_by_user ON orders (user_name, id)",
         "CREATE INDEX orders_by_bucket ON orders (bucket, id)",
         "CREATE INDEX orders_by_due_time ON orders (due_ms)",
-        // All orders up to `last_id` are final, and were compared.
+        // All orders up to `last_id` are final or MANUAL, and were compared.
         "CREATE TABLE order_reconciliations (id {serial}, created_ms BIGINT NOT NULL, last_id BIGINT NOT NULL,
             compared BIGINT NOT NULL, findings {text} NOT NULL)",
     ],

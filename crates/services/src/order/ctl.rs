@@ -235,7 +235,7 @@ impl Ctl {
             .map(|finding| format!("\n{}", catena_text::printable(finding)))
             .collect();
         let text = format!(
-            "compared orders: {orders}, findings: {count}, for a person: {}{lines}",
+            "compared orders: {orders}, findings: {count}, need manual repair: {}{lines}",
             report.unresolved
         );
         match report.unresolved {

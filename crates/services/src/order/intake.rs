@@ -50,7 +50,8 @@ impl Intake {
         {
             return Ok(is_new);
         }
-        // The batch has failed. Alone, the order waits for its bucket, and gets its own error.
+        // The batch has failed. Retry this order in its own transaction, which waits if the bucket is moving,
+        // and returns an error that concerns only this order.
         let mut tx = self.book.shards.begin(Bucket::of_id(order.id)).await?;
         let is_new = self.book.insert(&mut tx, order, request_key).await?;
         tx.commit().await.map(|()| is_new)

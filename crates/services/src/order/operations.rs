@@ -111,9 +111,12 @@ impl OrderOperations for Operations {
 fn repair(order: &mut Order, resolve_as: State) -> Result<Action> {
     let conflict = |text: String| Error::of(&reasons::CONFLICT).with_message(text);
     match (resolve_as, order.state()) {
-        (State::Unspecified, _) => order
-            .retry(now_ms())
-            .ok_or_else(|| conflict("the order has no step to repeat: resolve it".to_owned())),
+        (State::Unspecified, _) => order.retry(now_ms()).ok_or_else(|| {
+            conflict(
+                "the order was final before it became MANUAL: use `catena ctl order resolve`"
+                    .to_owned(),
+            )
+        }),
         (State::Confirmed | State::Cancelled, State::Manual) => {
             order.enter(resolve_as, RESOLVED, now_ms());
             Ok(Action::Repair)

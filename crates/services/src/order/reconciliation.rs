@@ -7,7 +7,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use catena_api::{
-    ledger::{AuditRequest, Entry, ListEntriesRequest, State as Held, ledger_client::LedgerClient},
+    ledger::{
+        AuditRequest, Entry, ListEntriesRequest, State as EntryState, ledger_client::LedgerClient,
+    },
     order::{Reconciliation, State},
 };
 use catena_data::{Ids, millis, now_ms, values};
@@ -227,7 +229,7 @@ impl Run<'_> {
         let holds = entries
             .iter()
             .flatten()
-            .any(|entry| matches!(entry.state(), Held::Held | Held::Taken));
+            .any(|entry| matches!(entry.state(), EntryState::Held | EntryState::Taken));
         let [reservation, charge] = entries.map(|entry| {
             entry.map_or("missing".to_owned(), |entry| {
                 format!("{} {}", entry.state().as_str_name(), entry.amount)
@@ -250,7 +252,7 @@ impl Run<'_> {
         let taken = |amount| {
             Some(Entry {
                 order_id: id,
-                state: Held::Taken as i32,
+                state: EntryState::Taken as i32,
                 amount,
             })
         };

@@ -16,7 +16,7 @@ use crate::chain::PRODUCT_NOT_FOUND;
 /// For this time, an order can get the previous price.
 pub(super) const FRESH_FOR: Duration = Duration::from_secs(1);
 
-/// The time limit of one call. While an instance hangs, requests wait this long for the next one.
+/// The time limit of one call. If an inventory instance hangs, the call is retried once after this time.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct StockCache {
