@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use catena_client::{Kv, request};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, watch},
@@ -296,75 +297,78 @@ impl Registry {
         self.register_as(EntryKind::Copy, instance, options).await
     }
 
-    async fn register_as(
+    // Boxed, so that only this crate compiles the future.
+    fn register_as(
         &self,
         entry_kind: EntryKind,
         mut instance: Instance,
         mut options: RegisterOptions,
-    ) -> Result<Registration> {
-        if self.inner.store.closing.is_cancelled() {
-            return Err(Error::Closed);
-        }
-        // A ULID prints in upper case, and names are in lower case.
-        if instance.id.parse::<Ulid>().is_ok() {
-            instance.id.make_ascii_lowercase();
-        }
-        instance.check()?;
-        if options.layouts.is_empty() {
-            return Err(Error::BadInstance {
-                service: instance.service.to_string(),
-                id: instance.id,
-                reason: "no layout is given".to_owned(),
+    ) -> BoxFuture<'_, Result<Registration>> {
+        Box::pin(async move {
+            if self.inner.store.closing.is_cancelled() {
+                return Err(Error::Closed);
+            }
+            // A ULID prints in upper case, and names are in lower case.
+            if instance.id.parse::<Ulid>().is_ok() {
+                instance.id.make_ascii_lowercase();
+            }
+            instance.check()?;
+            if options.layouts.is_empty() {
+                return Err(Error::BadInstance {
+                    service: instance.service.to_string(),
+                    id: instance.id,
+                    reason: "no layout is given".to_owned(),
+                });
+            }
+            // The store refuses a transaction that writes a key twice.
+            let mut seen = BTreeSet::new();
+            options.layouts.retain(|layout| seen.insert(*layout));
+            if instance.epoch == Ulid::NIL {
+                instance.epoch = Ulid::generate();
+            }
+            if instance.registered_at_ms == 0 {
+                instance.registered_at_ms = catena_runtime::unix_millis();
+            }
+            instance.revision = 0;
+            let (ttl, on_conflict) = (options.ttl, options.on_conflict);
+            let (commands, received) = mpsc::channel(COMMANDS_MAX);
+            let store = self.inner.store.clone();
+            let (task, mut state) =
+                RegistrationTask::new(store, instance.clone(), options, entry_kind, received);
+            self.track(TrackedRegistration {
+                service: instance.service.clone(),
+                id: instance.id.clone(),
+                ttl,
+                state: state.clone(),
             });
-        }
-        // The store refuses a transaction that writes a key twice.
-        let mut seen = BTreeSet::new();
-        options.layouts.retain(|layout| seen.insert(*layout));
-        if instance.epoch == Ulid::NIL {
-            instance.epoch = Ulid::generate();
-        }
-        if instance.registered_at_ms == 0 {
-            instance.registered_at_ms = catena_runtime::unix_millis();
-        }
-        instance.revision = 0;
-        let (ttl, on_conflict) = (options.ttl, options.on_conflict);
-        let (commands, received) = mpsc::channel(COMMANDS_MAX);
-        let store = self.inner.store.clone();
-        let (task, mut state) =
-            RegistrationTask::new(store, instance.clone(), options, entry_kind, received);
-        self.track(TrackedRegistration {
-            service: instance.service.clone(),
-            id: instance.id.clone(),
-            ttl,
-            state: state.clone(),
-        });
-        self.inner.tasks.spawn(task.run());
-        let pending = |state: &RegistrationState| {
-            matches!(state, RegistrationState::Registering { attempt: 0, .. })
-        };
-        let decided = state.wait_for(|state| !pending(state)).await;
-        let decided = decided.map(|state| state.clone());
-        let conflict = match decided.map_err(|_closed| Error::Closed)? {
-            RegistrationState::Conflict {
-                key, holder_epoch, ..
-            } => Some((key, holder_epoch)),
-            RegistrationState::Registering { .. }
-            | RegistrationState::Registered { .. }
-            | RegistrationState::Lost { .. }
-            | RegistrationState::Draining
-            | RegistrationState::Deregistered => None,
-        };
-        if let Some((key, holder_epoch)) = conflict
-            && on_conflict == OnConflict::Fail
-        {
-            return Err(Error::Conflict {
-                service: instance.service.to_string(),
-                id: instance.id,
-                key,
-                holder_epoch,
-            });
-        }
-        Ok(Registration::new(instance, commands, state, self.clone()))
+            self.inner.tasks.spawn(task.run());
+            let pending = |state: &RegistrationState| {
+                matches!(state, RegistrationState::Registering { attempt: 0, .. })
+            };
+            let decided = state.wait_for(|state| !pending(state)).await;
+            let decided = decided.map(|state| state.clone());
+            let conflict = match decided.map_err(|_closed| Error::Closed)? {
+                RegistrationState::Conflict {
+                    key, holder_epoch, ..
+                } => Some((key, holder_epoch)),
+                RegistrationState::Registering { .. }
+                | RegistrationState::Registered { .. }
+                | RegistrationState::Lost { .. }
+                | RegistrationState::Draining
+                | RegistrationState::Deregistered => None,
+            };
+            if let Some((key, holder_epoch)) = conflict
+                && on_conflict == OnConflict::Fail
+            {
+                return Err(Error::Conflict {
+                    service: instance.service.to_string(),
+                    id: instance.id,
+                    key,
+                    holder_epoch,
+                });
+            }
+            Ok(Registration::new(instance, commands, state, self.clone()))
+        })
     }
 }
 

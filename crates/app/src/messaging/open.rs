@@ -29,72 +29,67 @@ impl App {
     pub async fn messaging(&self, tables: &Tables) -> Result<Messaging, StartError> {
         let urls = &self.messaging_settings()?.databases;
         let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
-        self.messaging_at(tables, &urls, "--database", tables.owner())
-            .await
+        Box::pin(self.messaging_at(tables, &urls, "--database", tables.owner())).await
     }
 
     /// Like [`messaging`](Self::messaging), with the databases that `flag` sets. All services with the
     /// same `system` must use the same queue.
     #[doc(hidden)]
-    pub fn messaging_at<'a>(
-        &'a self,
-        tables: &'a Tables,
-        urls: &'a [&str],
+    pub async fn messaging_at(
+        &self,
+        tables: &Tables,
+        urls: &[&str],
         flag: &'static str,
-        system: &'a str,
-    ) -> BoxFuture<'a, Result<Messaging, StartError>> {
-        Box::pin(async move {
-            let (service, settings) = (tables.owner(), self.messaging_settings()?);
-            catena_data::check_name("name of a service", service)
-                .map_err(|error| StartError::Setting(error.message().to_owned()))?;
-            let unusable = |cause| {
-                StartError::Setting(format!(
-                    "cannot use the database of {service} ({flag}): {cause}"
-                ))
-            };
-            let shards = Shards::connect(urls, tables)
-                .await
-                .map_err(|error| unusable(error.cause()))?;
-            Messaging::prepare(&shards)
-                .await
-                .map_err(|error| unusable(error.cause()))?;
-            let connect = || async {
-                let queue = catena_queue::connect(&settings.queue_url, &settings.options).await;
-                let url = without_password(&settings.queue_url);
-                let queue = queue.map_err(|cause| {
-                    StartError::Setting(format!(
-                        "cannot use the queue {url} (--queue-url): {cause}"
-                    ))
-                })?;
-                self.adopt_queue(queue, system).await
-            };
-            let open = self.inner.queue.get_or_try_init(connect).await?;
-            let guard = self.guard(&shards.databases()[0], service, flag).await?;
-            let messaging = Messaging::start(
-                shards,
-                open.queue.clone(),
-                settings.options.clone(),
-                open.metrics.clone(),
-            );
-            let admissions = [guard.admission(), open.admission.clone()];
-            let check = format!("{service}-database").leak();
-            self.assign_check(check, service);
-            self.health().set(check, admissions[0].check());
-            let readiness = follow_readiness(self.health(), check, messaging.clone(), admissions);
-            let (readiness, stopped) = (
-                AbortOnDropHandle::new(tokio::spawn(readiness)),
-                messaging.clone(),
-            );
-            open.stops.lock().push(Box::pin(async move {
-                drop(readiness);
-                stopped.stop().await;
-                guard.release().await;
-                for database in stopped.shards().databases() {
-                    database.close().await;
-                }
-            }));
-            Ok(messaging)
-        })
+        system: &str,
+    ) -> Result<Messaging, StartError> {
+        let (service, settings) = (tables.owner(), self.messaging_settings()?);
+        catena_data::check_name("name of a service", service)
+            .map_err(|error| StartError::Setting(error.message().to_owned()))?;
+        let unusable = |cause| {
+            StartError::Setting(format!(
+                "cannot use the database of {service} ({flag}): {cause}"
+            ))
+        };
+        let shards = Shards::connect(urls, tables)
+            .await
+            .map_err(|error| unusable(error.cause()))?;
+        Messaging::prepare(&shards)
+            .await
+            .map_err(|error| unusable(error.cause()))?;
+        let connect = || async {
+            let queue = catena_queue::connect(&settings.queue_url, &settings.options).await;
+            let url = without_password(&settings.queue_url);
+            let queue = queue.map_err(|cause| {
+                StartError::Setting(format!("cannot use the queue {url} (--queue-url): {cause}"))
+            })?;
+            self.adopt_queue(queue, system).await
+        };
+        let open = self.inner.queue.get_or_try_init(connect).await?;
+        let guard = self.guard(&shards.databases()[0], service, flag).await?;
+        let messaging = Messaging::start(
+            shards,
+            open.queue.clone(),
+            settings.options.clone(),
+            open.metrics.clone(),
+        );
+        let admissions = [guard.admission(), open.admission.clone()];
+        let check = format!("{service}-database").leak();
+        self.assign_check(check, service);
+        self.health().set(check, admissions[0].check());
+        let readiness = follow_readiness(self.health(), check, messaging.clone(), admissions);
+        let (readiness, stopped) = (
+            AbortOnDropHandle::new(tokio::spawn(readiness)),
+            messaging.clone(),
+        );
+        open.stops.lock().push(Box::pin(async move {
+            drop(readiness);
+            stopped.stop().await;
+            guard.release().await;
+            for database in stopped.shards().databases() {
+                database.close().await;
+            }
+        }));
+        Ok(messaging)
     }
 
     /// Uses this queue instead of the one in the settings, for tests that inject faults.

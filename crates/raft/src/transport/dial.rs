@@ -4,6 +4,7 @@ use std::{error::Error, time::Duration};
 
 use catena_runtime::NetError;
 use catena_tls::{Stream, TlsContext, socket_server_name};
+use futures_util::future::BoxFuture;
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -16,25 +17,28 @@ pub(super) fn uses_tls(url: &str) -> bool {
 
 /// Connects to `url`. `socket_timeout` limits the time to open the socket, but not the TLS
 /// handshake. `configure` sets the options of HTTP/2.
-pub(super) async fn dial(
-    url: &str,
-    tls: &TlsContext,
+// Boxed, so that only this crate compiles the future.
+pub(super) fn dial<'a>(
+    url: &'a str,
+    tls: &'a TlsContext,
     socket_timeout: Duration,
     configure: fn(Endpoint) -> Endpoint,
-) -> Result<Channel, NetError> {
-    let connect = async {
-        if !uses_tls(url) {
-            let endpoint = configure(Endpoint::from_shared(url.to_owned())?);
-            return endpoint.connect_timeout(socket_timeout).connect().await;
-        }
-        let (url, tls) = (url.to_owned(), tls.clone());
-        let open = move |_: Uri| open_tls(url.clone(), tls.clone(), socket_timeout);
-        // The connector ignores this URL, and so does the peer.
-        let endpoint = configure(Endpoint::from_static("http://peer"));
-        endpoint.connect_with_connector(service_fn(open)).await
-    };
-    let connected = connect.await;
-    connected.map_err(|error| NetError::Unreachable(format!("{url}: {}", root_cause(&error))))
+) -> BoxFuture<'a, Result<Channel, NetError>> {
+    Box::pin(async move {
+        let connect = async {
+            if !uses_tls(url) {
+                let endpoint = configure(Endpoint::from_shared(url.to_owned())?);
+                return endpoint.connect_timeout(socket_timeout).connect().await;
+            }
+            let (url, tls) = (url.to_owned(), tls.clone());
+            let open = move |_: Uri| open_tls(url.clone(), tls.clone(), socket_timeout);
+            // The connector ignores this URL, and so does the peer.
+            let endpoint = configure(Endpoint::from_static("http://peer"));
+            endpoint.connect_with_connector(service_fn(open)).await
+        };
+        let connected = connect.await;
+        connected.map_err(|error| NetError::Unreachable(format!("{url}: {}", root_cause(&error))))
+    })
 }
 
 async fn open_tls(

@@ -23,10 +23,8 @@ pub(crate) async fn open(
     let urls = [context.settings.text("database")]
         .into_iter()
         .chain(catena_text::list(shards));
-    context
-        .app()
-        .messaging_at(tables, &urls.collect::<Vec<_>>(), flag, SYSTEM)
-        .await
+    let urls: Vec<&str> = urls.collect();
+    Box::pin(context.app().messaging_at(tables, &urls, flag, SYSTEM)).await
 }
 
 /// A gRPC service. The methods that check the chain's key need no token.

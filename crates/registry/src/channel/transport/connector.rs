@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use tokio::time::Instant;
@@ -45,21 +46,27 @@ impl Connector {
         }
     }
 
-    pub(super) async fn connect(&self, endpoint: &Endpoint) -> Result<Stream, String> {
-        let tls = match endpoint.scheme.is_secure() {
-            true => Some(self.tls.as_ref().ok_or(TlsError::Off.to_string())?),
-            false => None,
-        };
-        let uri = Uri::try_from(format!("http://{}", endpoint.address()));
-        let uri = uri.map_err(|error| error_chain(&error))?;
-        let stream = self.tcp.clone().oneshot(uri).await;
-        let stream = stream.map_err(|error| error_chain(&error))?.into_inner();
-        let Some(tls) = tls else {
-            return Ok(Stream::Plain(stream));
-        };
-        let stream = tls.connect(&endpoint.host, stream).await;
-        let stream = stream.map_err(|error| error_chain(&error))?;
-        Ok(Stream::Tls(Box::new(stream)))
+    // Boxed, so that only this crate compiles the future.
+    pub(super) fn connect<'a>(
+        &'a self,
+        endpoint: &'a Endpoint,
+    ) -> BoxFuture<'a, Result<Stream, String>> {
+        Box::pin(async move {
+            let tls = match endpoint.scheme.is_secure() {
+                true => Some(self.tls.as_ref().ok_or(TlsError::Off.to_string())?),
+                false => None,
+            };
+            let uri = Uri::try_from(format!("http://{}", endpoint.address()));
+            let uri = uri.map_err(|error| error_chain(&error))?;
+            let stream = self.tcp.clone().oneshot(uri).await;
+            let stream = stream.map_err(|error| error_chain(&error))?.into_inner();
+            let Some(tls) = tls else {
+                return Ok(Stream::Plain(stream));
+            };
+            let stream = tls.connect(&endpoint.host, stream).await;
+            let stream = stream.map_err(|error| error_chain(&error))?;
+            Ok(Stream::Tls(Box::new(stream)))
+        })
     }
 }
 

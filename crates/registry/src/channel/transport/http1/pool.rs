@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use http::{HeaderValue, Response, Uri, header};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -87,7 +88,7 @@ impl Http1Pool {
     ) -> Result<Response<ReceivedBody>, SendFailure> {
         // Rare steps are boxed, so that the futures of all other calls stay small.
         if attempt.head.headers.contains_key(header::UPGRADE) {
-            return Box::pin(self.send_upgrade(endpoint, attempt)).await;
+            return self.send_upgrade(endpoint, attempt).await;
         }
         let now = Instant::now();
         let idle = self.idle.lock().entry(key).or_default().clone();
@@ -104,29 +105,32 @@ impl Http1Pool {
 
     /// Sends a request for another protocol, such as a WebSocket, on a connection of its own. Only
     /// hyper's client can give the caller that connection with `hyper::upgrade::on`.
-    async fn send_upgrade(
-        &self,
-        endpoint: &Endpoint,
-        attempt: Attempt<'_>,
-    ) -> Result<Response<ReceivedBody>, SendFailure> {
-        let (stream, host) = self.connect(endpoint).await?;
-        let mut request = attempt.into_request();
-        let target = request.uri().path_and_query().cloned();
-        *request.uri_mut() = target.map(Uri::from).unwrap_or_default();
-        request.headers_mut().entry(header::HOST).or_insert(host);
-        let failure = |error: hyper::Error| SendFailure {
-            kind: match error.is_parse() {
-                true => FailureKind::InvalidResponse,
-                false => FailureKind::Lost,
-            },
-            reason: error_chain(&error),
-        };
-        let handshake = http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = handshake.map_err(failure)?;
-        // The task ends with the response, to which it also reports its errors.
-        tokio::spawn(connection.with_upgrades());
-        let response = sender.send_request(request).await.map_err(failure)?;
-        Ok(response.map(|body| ReceivedBody::Hyper(body, None)))
+    // Boxed, so that only this crate compiles the future.
+    fn send_upgrade<'a>(
+        &'a self,
+        endpoint: &'a Endpoint,
+        attempt: Attempt<'a>,
+    ) -> BoxFuture<'a, Result<Response<ReceivedBody>, SendFailure>> {
+        Box::pin(async move {
+            let (stream, host) = self.connect(endpoint).await?;
+            let mut request = attempt.into_request();
+            let target = request.uri().path_and_query().cloned();
+            *request.uri_mut() = target.map(Uri::from).unwrap_or_default();
+            request.headers_mut().entry(header::HOST).or_insert(host);
+            let failure = |error: hyper::Error| SendFailure {
+                kind: match error.is_parse() {
+                    true => FailureKind::InvalidResponse,
+                    false => FailureKind::Lost,
+                },
+                reason: error_chain(&error),
+            };
+            let handshake = http1::handshake(TokioIo::new(stream)).await;
+            let (mut sender, connection) = handshake.map_err(failure)?;
+            // The task ends with the response, to which it also reports its errors.
+            tokio::spawn(connection.with_upgrades());
+            let response = sender.send_request(request).await.map_err(failure)?;
+            Ok(response.map(|body| ReceivedBody::Hyper(body, None)))
+        })
     }
 
     /// Returns a new connection, and the `Host` for it.
