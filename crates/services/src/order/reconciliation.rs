@@ -16,7 +16,7 @@ use catena_data::{Ids, millis, now_ms, values};
 use catena_middleware::{Result, Transport};
 use catena_queue::{Job, Progress};
 use catena_telemetry::metrics::prometheus::IntCounterVec;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::{Extensions, Request, metadata::MetadataMap};
 
 use super::{
@@ -169,6 +169,7 @@ impl Run<'_> {
     /// Compares the ids after `after`, up to `end`. Returns the last id that is done.
     async fn compare(&mut self, mut after: i64, end: i64) -> Result<i64> {
         while after < end {
+            let begun = Instant::now();
             let (records, page_end) = self.read_page(after, end).await?;
             for (id, (order, entries)) in records {
                 // The order may have been stored, or have moved, after its shard was read.
@@ -185,6 +186,10 @@ impl Run<'_> {
                 self.compare_one(id, order, entries).await?;
             }
             after = page_end;
+            // The scheduled run works a fifth of the time, so that new orders do not wait for it.
+            if after < end && matches!(self.mode, Mode::Scheduled { .. }) {
+                sleep(begun.elapsed() * 4).await;
+            }
         }
         Ok(after)
     }
