@@ -36,8 +36,9 @@ pub static DB_BUSY: Reason = Reason::new(503, "DB_BUSY", "数据库繁忙", "the
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The codes with which databases report that a statement has timed out: SQLite interrupted it (9)
-/// or did not get the lock (5, 517), PostgreSQL `query_canceled`, MariaDB `ER_STATEMENT_TIMEOUT`.
-const TIMEOUT_CODES: [&str; 5] = ["9", "5", "517", "57014", "70100"];
+/// or did not get the lock (5, 517), PostgreSQL `query_canceled` and `lock_not_available`,
+/// MariaDB `ER_STATEMENT_TIMEOUT`.
+const TIMEOUT_CODES: [&str; 6] = ["9", "5", "517", "57014", "55P03", "70100"];
 
 /// The first characters of the codes with which servers end statements when they shut down:
 /// PostgreSQL `admin_shutdown`, MariaDB `ER_SERVER_SHUTDOWN`.
@@ -81,8 +82,13 @@ pub fn database_error(error: sqlx::Error) -> Error {
 
 /// Like [`database_error`], for a statement whose wait for a lock is not limited by a deadline.
 pub(crate) fn statement_error(error: sqlx::Error) -> Error {
-    match (sqlite_code(&error), mysql_number(&error)) {
-        (Some(5), _) | (_, Some(1205)) => Error::of(&DB_BUSY)
+    let code = error.as_database_error().and_then(|error| error.code());
+    match (
+        sqlite_code(&error),
+        mysql_number(&error),
+        code.is_some_and(|code| code == "55P03"),
+    ) {
+        (Some(5), _, _) | (_, Some(1205), _) | (_, _, true) => Error::of(&DB_BUSY)
             .with_retry_after(RETRY_AFTER)
             .with_source(error),
         _ => database_error(error),
@@ -200,11 +206,12 @@ mod tests {
             ("57P01", "DB_UNAVAILABLE"),
             ("08S01", "DB_UNAVAILABLE"),
             ("57014", "DEADLINE_EXCEEDED"),
+            ("55P03", "DB_BUSY"),
             ("53100", "DB_NOT_WRITABLE"),
             ("40P01", "DB_BUSY"),
             ("42601", "INTERNAL"),
         ] {
-            let error = database_error(sqlx::Error::Database(Box::new(CodedError(code))));
+            let error = statement_error(sqlx::Error::Database(Box::new(CodedError(code))));
             assert_eq!(error.reason(), reason, "{code}");
         }
     }

@@ -26,6 +26,14 @@ pub(super) const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit of a statement, unless the request's deadline is earlier.
 pub(super) const STATEMENT_LIMIT: Duration = Duration::from_secs(5);
 
+/// How long a statement waits for a lock on a server. It is below [`STATEMENT_LIMIT`], so that the
+/// error tells a locked row from a slow statement.
+pub(super) const LOCK_LIMIT: Duration = Duration::from_secs(4);
+
+/// After this time without a statement, a server ends a transaction. Otherwise, a machine that is
+/// lost would keep its locks until TCP gives up, which takes hours.
+pub(super) const IDLE_LIMIT: Duration = Duration::from_secs(10);
+
 /// The key that is read to check the store. It need not exist.
 const PING_KEY: &str = "/databases/v1/";
 

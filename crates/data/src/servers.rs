@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     OpenError,
     open::{CONNECTIONS_MAX, MIGRATION_ATTEMPTS, Migrations, UnusedParameters, migrator},
-    pools::{ACQUIRE_TIMEOUT, Pools, START_TIMEOUT, STATEMENT_LIMIT},
+    pools::{ACQUIRE_TIMEOUT, IDLE_LIMIT, LOCK_LIMIT, Pools, START_TIMEOUT, STATEMENT_LIMIT},
     server_url::{self, ServerUrl},
     sql::mysql_time_limit,
 };
@@ -70,6 +70,8 @@ pub(super) async fn open_mysql(
             sqlx::raw_sql(limit).execute(connection).await.map(drop)
         })
     });
+    // The pool closes idle connections before the server does. It looks for them at this interval.
+    let prepared = prepared.idle_timeout(IDLE_LIMIT * 2 / 5);
     let pool = pool(prepared).connect_with(options).await?;
     Ok(Pools::MySql {
         pool,
@@ -95,7 +97,9 @@ pub(super) async fn open_postgres(
     }
     first.close().await?;
     let prepared = PgPoolOptions::new().after_connect(|connection, _| {
-        let limit = format!("SET statement_timeout = {}", STATEMENT_LIMIT.as_millis());
+        let limit = format!(
+            "SET statement_timeout = {}; SET lock_timeout = {}; SET idle_in_transaction_session_timeout = {}",
+            STATEMENT_LIMIT.as_millis(), LOCK_LIMIT.as_millis(), IDLE_LIMIT.as_millis());
         Box::pin(async {
             sqlx::raw_sql(AssertSqlSafe(limit))
                 .execute(connection)

@@ -3,6 +3,7 @@
 use std::{fmt::Write, time::Duration};
 
 use super::Value;
+use crate::pools::{IDLE_LIMIT, LOCK_LIMIT, STATEMENT_LIMIT};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
@@ -81,9 +82,15 @@ impl Dialect {
 pub(crate) fn mysql_time_limit(limit: Duration) -> String {
     let ms = limit.as_millis().max(1);
     let (exact, seconds) = (ms as f64 / 1000.0, ms.div_ceil(1000));
+    let locks = match limit <= STATEMENT_LIMIT {
+        true => seconds.min(LOCK_LIMIT.as_secs().into()),
+        false => seconds,
+    };
+    // MySQL has no limit for idle transactions, only one for idle connections.
+    let idle = limit.max(IDLE_LIMIT).as_secs();
     format!(
         "SET /*M! max_statement_time = {exact:.3}, */ /*!80000 max_execution_time = {ms}, */ \
-         innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}"
+         innodb_lock_wait_timeout = {locks}, lock_wait_timeout = {locks}, wait_timeout = {idle}"
     )
 }
 

@@ -187,7 +187,9 @@ impl Database {
         let limit = match self.dialect() {
             Dialect::Sqlite => return Ok(tx),
             Dialect::MySql => mysql_time_limit(MIGRATION_LIMIT),
-            Dialect::Postgres => "SET LOCAL statement_timeout = 0".to_owned(),
+            Dialect::Postgres => {
+                "SELECT set_config('statement_timeout', '0', true), set_config('lock_timeout', '0', true)".to_owned()
+            }
         };
         tx.run(Mode::Direct, &limit, Vec::new()).await?;
         Ok(tx)

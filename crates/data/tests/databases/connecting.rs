@@ -3,7 +3,8 @@
 use std::{net::Ipv4Addr, time::Duration};
 
 use anyhow::Result;
-use catena_data::{DB_NOT_WRITABLE, Database, Schema, Tables, values};
+use catena_data::{DB_BUSY, DB_NOT_WRITABLE, Database, Schema, Tables, values};
+use catena_middleware::{Error, reasons};
 use framework::{
     Authority, case, free_port,
     programs::{DatabaseKind, DatabaseServer},
@@ -25,6 +26,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_failed_start_names_its_cause),
     case!(parameters_without_effect_are_refused_except_in_the_user_service),
     case!(a_read_only_server_is_reported),
+    case!(a_silent_client_loses_its_locks),
 ];
 
 const NO_TABLES: Tables = Tables::new("test", &[]);
@@ -188,5 +190,25 @@ async fn a_read_only_server_is_reported(backend: &Backend) -> Result<()> {
         integers(&database, "SELECT COUNT(*) FROM items").await?,
         [0]
     );
+    Ok(())
+}
+
+/// As a machine that is lost in a transaction. Meanwhile, others get an error that they can repeat.
+async fn a_silent_client_loses_its_locks(backend: &Backend) -> Result<()> {
+    let (database, insert) = (
+        backend.open(&ITEMS).await?,
+        "INSERT INTO items VALUES (1, ?)",
+    );
+    let mut silent = database.begin().await?;
+    silent.execute(insert, values![1]).await?;
+    let mut errors = Vec::new();
+    while let Err(error) = database.insert_new(insert, values![2]).await {
+        errors.push(error);
+    }
+    // On a busy machine, the time limit of the statement can come first.
+    let is_expected = |error: &Error| error.is(&DB_BUSY) || error.is(&reasons::DEADLINE_EXCEEDED);
+    assert!(errors.iter().all(is_expected), "{errors:?}");
+    assert!(silent.commit().await.is_err());
+    assert_eq!(integers(&database, "SELECT amount FROM items").await?, [2]);
     Ok(())
 }

@@ -121,7 +121,7 @@ async fn a_failed_migration_is_named_and_can_be_corrected(backend: &Backend) -> 
     if let Some(DatabaseKind::MySql | DatabaseKind::MariaDb) = backend.kind {
         let limit = "SELECT CAST(@@innodb_lock_wait_timeout AS SIGNED)";
         let limits = try_join_all((0..4).map(|_| integers(&database, limit))).await?;
-        assert_eq!(limits, [[5]; 4], "the limit of migrations has remained");
+        assert_eq!(limits, [[4]; 4], "the limit of migrations has remained");
     }
     Ok(())
 }
