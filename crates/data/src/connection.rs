@@ -20,6 +20,29 @@ pub enum Connection {
     Postgres(PoolConnection<Postgres>),
 }
 
+/// A connection that is closed when it is dropped, unless its work has ended well.
+pub(crate) struct UsedConnection {
+    pub(crate) connection: Connection,
+    pub(crate) is_reusable: bool,
+}
+
+impl UsedConnection {
+    pub(crate) fn new(connection: Connection) -> Self {
+        Self {
+            connection,
+            is_reusable: false,
+        }
+    }
+}
+
+impl Drop for UsedConnection {
+    fn drop(&mut self) {
+        if !self.is_reusable {
+            self.connection.close_on_drop();
+        }
+    }
+}
+
 /// Runs an expression on a connection of any kind, with the statement in the database's syntax.
 /// The calling crate must have a feature `database-servers` that enables the one of this crate.
 #[doc(hidden)]
@@ -104,7 +127,7 @@ impl Connection {
     }
 
     /// Closes the connection when it is dropped, instead of returning it to its pool.
-    pub(super) fn close_on_drop(&mut self) {
+    fn close_on_drop(&mut self) {
         match self {
             Self::Sqlite(connection) => connection.discard(),
             #[cfg(feature = "database-servers")]

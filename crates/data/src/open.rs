@@ -33,6 +33,9 @@ pub(super) const CONNECTIONS_MAX: u32 = 10;
 /// migrating at the same time.
 pub(super) const MIGRATION_ATTEMPTS: u32 = 5;
 
+/// A WAL file that has grown during a long read is cut back to this size.
+const WAL_BYTES_KEPT: u32 = 8 << 20;
+
 /// Pause before a locked SQLite database is opened again.
 const LOCKED_PAUSE: Duration = Duration::from_millis(10);
 
@@ -232,6 +235,7 @@ async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenErr
         .journal_mode(SqliteJournalMode::Wal)
         .synchronous(SqliteSynchronous::Full)
         .busy_timeout(STATEMENT_LIMIT)
+        .pragma("journal_size_limit", WAL_BYTES_KEPT.to_string())
         .disable_statement_logging();
     if let Some(file) = sqlite_file(url) {
         create_private_file(&file);

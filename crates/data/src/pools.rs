@@ -186,9 +186,9 @@ impl Database {
                 writer.close().await;
             }
             #[cfg(feature = "database-servers")]
-            Pools::MySql { pool, .. } => pool.close().await,
+            Pools::MySql { pool, .. } => close_within_limit(pool).await,
             #[cfg(feature = "database-servers")]
-            Pools::Postgres(pool) => pool.close().await,
+            Pools::Postgres(pool) => close_within_limit(pool).await,
             Pools::Store(_) => {}
         }
     }
@@ -232,4 +232,10 @@ async fn acquire_within<DB: sqlx::Database>(
 ) -> sqlx::Result<PoolConnection<DB>> {
     let acquired = tokio::time::timeout(limit, pool.acquire()).await;
     acquired.unwrap_or(Err(sqlx::Error::PoolTimedOut))
+}
+
+/// A connection to a server that cannot be reached may never return to its pool.
+#[cfg(feature = "database-servers")]
+async fn close_within_limit<DB: sqlx::Database>(pool: &Pool<DB>) {
+    let _dropped_otherwise = tokio::time::timeout(STATEMENT_LIMIT, pool.close()).await;
 }

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::{Row, Value, row::Native};
 use crate::{
     Access, Connection, Database,
+    connection::UsedConnection,
     error::{is_locked, statement_error},
     pools::STATEMENT_LIMIT,
     sqlite_pool::PooledConnection,
@@ -193,8 +194,14 @@ impl Database {
             Mode::Query => Access::Read,
             Mode::Execute | Mode::Direct => Access::Write,
         };
-        let mut connection = self.admitted_connection(access).await?;
+        let mut used = UsedConnection::new(self.admitted_connection(access).await?);
         let sql = self.translate(sql, &mut values);
-        connection.run(mode, sql, values, STATEMENT_LIMIT).await
+        let outcome = used
+            .connection
+            .run(mode, sql, values, STATEMENT_LIMIT)
+            .await;
+        // After a failure, the server may be unreachable, or no longer be the primary.
+        used.is_reusable = outcome.is_ok();
+        outcome
     }
 }

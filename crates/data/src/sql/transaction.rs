@@ -9,7 +9,9 @@ use super::{
     Dialect, Row, Value,
     statement::{Mode, Outcome},
 };
-use crate::{Access, Connection, Database, Message, outbox, pools::STATEMENT_LIMIT};
+use crate::{
+    Access, Database, Message, connection::UsedConnection, outbox, pools::STATEMENT_LIMIT,
+};
 
 /// The most rows in one `INSERT`. Longer lists are sent in parts whose lengths are powers of two, so
 /// that few different statements are prepared.
@@ -28,7 +30,7 @@ const INSERT_BYTES_MAX: usize = 4 << 20;
 pub struct Transaction {
     pub(crate) database: Database,
     /// `None` after the commit.
-    open: Option<OpenTransaction>,
+    open: Option<UsedConnection>,
     is_usable: bool,
     pub(super) statement_limit: Duration,
     /// Whether the connection may return to its pool after a rollback.
@@ -40,22 +42,14 @@ pub struct Transaction {
     pub(crate) buckets: Option<String>,
 }
 
-/// A connection that may be in a transaction. It is closed instead of reused, unless the transaction
-/// has ended.
-struct OpenTransaction {
-    connection: Connection,
-    has_ended: bool,
-}
-
 impl Database {
     /// Begins a transaction.
     pub async fn begin(&self) -> Result<Transaction> {
         let mut transaction = Transaction {
             database: self.clone(),
-            open: Some(OpenTransaction {
-                connection: self.admitted_connection(Access::Write).await?,
-                has_ended: false,
-            }),
+            open: Some(UsedConnection::new(
+                self.admitted_connection(Access::Write).await?,
+            )),
             is_usable: true,
             statement_limit: STATEMENT_LIMIT,
             is_reusable: true,
@@ -137,7 +131,7 @@ impl Transaction {
         outbox::store(&mut self, messages).await?;
         self.run(Mode::Direct, "COMMIT", Vec::new()).await?;
         if let Some(mut open) = self.open.take() {
-            open.has_ended = true;
+            open.is_reusable = true;
         }
         for name in &self.signals {
             self.database.signal(name);
@@ -178,25 +172,15 @@ impl Drop for Transaction {
             .take()
             .filter(|_| self.is_usable && self.is_reusable);
         if let (Some(open), Ok(runtime)) = (open, Handle::try_current()) {
-            runtime.spawn(open.roll_back());
+            runtime.spawn(roll_back(open));
         }
     }
 }
 
-impl OpenTransaction {
-    async fn roll_back(mut self) {
-        let sql = "ROLLBACK".to_owned();
-        let rollback = self
-            .connection
-            .run(Mode::Direct, sql, Vec::new(), STATEMENT_LIMIT);
-        self.has_ended = rollback.await.is_ok();
-    }
-}
-
-impl Drop for OpenTransaction {
-    fn drop(&mut self) {
-        if !self.has_ended {
-            self.connection.close_on_drop();
-        }
-    }
+async fn roll_back(mut open: UsedConnection) {
+    let sql = "ROLLBACK".to_owned();
+    let rollback = open
+        .connection
+        .run(Mode::Direct, sql, Vec::new(), STATEMENT_LIMIT);
+    open.is_reusable = rollback.await.is_ok();
 }

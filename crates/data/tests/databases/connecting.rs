@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{
     Backend, Case,
-    backend::{ITEMS, check_refused, connect, integers},
+    backend::{ITEMS, check_refused, connect, integers, retry},
 };
 
 pub(crate) const CASES: &[Case] = &[
@@ -190,6 +190,19 @@ async fn a_read_only_server_is_reported(backend: &Backend) -> Result<()> {
         integers(&database, "SELECT COUNT(*) FROM items").await?,
         [0]
     );
+    // On PostgreSQL, only new connections can write again, as after a failover.
+    server.execute(match server.kind() {
+        DatabaseKind::Postgres => {
+            "BEGIN READ WRITE; ALTER ROLE ALL SET default_transaction_read_only = off; COMMIT"
+        }
+        DatabaseKind::MySql | DatabaseKind::MariaDb => "SET GLOBAL read_only = OFF",
+    })?;
+    retry(async || {
+        database
+            .insert_new("INSERT INTO items VALUES (1, 0)", values![])
+            .await
+    })
+    .await?;
     Ok(())
 }
 
