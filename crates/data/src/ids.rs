@@ -23,12 +23,12 @@ const EPOCH_MS: i64 = 1_735_689_600_000;
 const WORKERS: i64 = 64;
 const IDS_PER_MS: i64 = 64;
 
-/// How long a worker number is leased. It is renewed only when ids are needed.
+/// How long a worker number is leased. A new lease is taken only when ids are needed.
 const LEASE: Duration = Duration::from_secs(10);
 
 /// Makes ids that are unique among the processes of a service that share a database. Each id of a
-/// process is greater than its previous one. Send ids as strings in JSON, because JavaScript would
-/// round them.
+/// process is greater than its previous one, unless the database's clock goes back.
+/// Send ids as strings in JSON, because JavaScript would round them.
 #[derive(Debug)]
 pub struct Ids {
     database: Database,
@@ -81,9 +81,19 @@ impl Ids {
     async fn lease_worker(&self, state: &mut State) -> Result<()> {
         for worker in (state.worker..WORKERS).chain(0..state.worker) {
             let name = format!("{}/ids/{worker}", self.database.owner());
-            if let Some(now) = lease::acquire(&self.database, &name, self.holder, LEASE).await? {
-                if now < EPOCH_MS || now + millis(LEASE) <= state.last / IDS_PER_MS + 1 {
-                    return Err(Error::internal("the clock of the database has gone back"));
+            // Even a lease that ends far ahead counts: its ids exist, if the clock has gone back.
+            let has_ended = |_holder, rest_ms| rest_ms <= 0;
+            if let Some(now) =
+                lease::acquire(&self.database, &name, self.holder, LEASE, &has_ended).await?
+            {
+                if now < EPOCH_MS {
+                    return Err(Error::internal("the clock of the database is before 2025"));
+                }
+                if now + millis(LEASE) <= state.last / IDS_PER_MS + 1 {
+                    tracing::warn!(
+                        "the clock of the database has gone back; new ids are smaller than earlier ones"
+                    );
+                    state.last = 0;
                 }
                 // With a smaller worker number, the same millisecond would give smaller ids.
                 state.last |= IDS_PER_MS - 1;

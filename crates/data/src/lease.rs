@@ -11,6 +11,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Database, millis, values};
 
+/// The longest lease that the settings allow.
+const DURATION_MAX: Duration = Duration::from_secs(300);
+
+/// Whether a lease with this much time left still counts. `own` is the duration of the caller's
+/// leases. A lease that ends later than any can was written before the clock went back.
+pub fn is_running(rest_ms: i64, own: Duration) -> bool {
+    (1..=millis(own.max(DURATION_MAX)) * 2).contains(&rest_ms)
+}
+
 /// Whether this process is elected. A paused process can briefly act as the holder after another process
 /// has taken over, so the work must be safe when two processes run it at once.
 #[derive(Clone, Debug)]
@@ -29,8 +38,10 @@ impl Lease {
             let (name, holder) = (database.owner(), rand::random());
             while !stop.is_cancelled() {
                 // The work that needs the lease reports the errors of the database.
+                let is_free =
+                    |found: i64, rest_ms| found == holder || !is_running(rest_ms, duration);
                 let is_held = matches!(
-                    acquire(&database, name, holder, duration).await,
+                    acquire(&database, name, holder, duration, &is_free).await,
                     Ok(Some(_))
                 );
                 sender.send_replace(is_held);
@@ -59,22 +70,27 @@ impl Lease {
     }
 }
 
-/// Takes or renews a lease. Returns the time at which it begins, or `None` if another process has it.
+/// Takes or renews a lease. Returns the time at which it begins, or `None` if it is not free.
+/// `is_free` gets the present holder, and the milliseconds until the end of its lease.
 pub(crate) async fn acquire(
     database: &Database,
     name: &str,
     holder: i64,
     duration: Duration,
+    is_free: &(dyn Fn(i64, i64) -> bool + Sync),
 ) -> Result<Option<i64>> {
     let now = database.now().await?;
     let end = now + millis(duration);
     let read = "SELECT holder, expires_ms FROM catena_leases WHERE name = ?";
     let is_held = match database.query(read, values![name]).await?.first() {
-        Some(row) if row.integer(0)? != holder && row.integer(1)? > now => false,
-        Some(_) => {
-            let take = "UPDATE catena_leases SET holder = ?, expires_ms = ? WHERE name = ? AND (holder = ? OR expires_ms <= ?)";
+        Some(row) if !is_free(row.integer(0)?, row.integer(1)? - now) => false,
+        Some(row) => {
+            let take = "UPDATE catena_leases SET holder = ?, expires_ms = ? WHERE name = ? AND holder = ? AND expires_ms = ?";
             database
-                .execute(take, values![holder, end, name, holder, now])
+                .execute(
+                    take,
+                    values![holder, end, name, row.integer(0)?, row.integer(1)?],
+                )
                 .await?
                 > 0
         }

@@ -100,7 +100,7 @@ pub use hash::murmur2;
 pub use identity::{Admission, IdentityGuard};
 pub use ids::Ids;
 #[doc(hidden)]
-pub use lease::Lease;
+pub use lease::{Lease, is_running as is_lease_running};
 #[doc(hidden)]
 pub use message::check_name;
 pub use message::{INVALID_MESSAGE, Message};

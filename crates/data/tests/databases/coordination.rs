@@ -20,6 +20,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(only_old_records_of_the_own_barrier_are_trimmed),
     case!(a_lease_passes_on_when_it_is_released_or_expires),
     case!(ids_are_unique_and_increase),
+    case!(work_continues_after_the_clock_has_gone_back),
 ];
 
 async fn the_outbox_keeps_a_message_that_commits_late(backend: &Backend) -> Result<()> {
@@ -105,7 +106,7 @@ async fn a_lease_passes_on_when_it_is_released_or_expires(backend: &Backend) -> 
         (lease, stop, tokio::spawn(task))
     };
     let short = Duration::from_millis(300);
-    let (mut first, stop, task) = compete(10 * TIMEOUT);
+    let (mut first, stop, task) = compete(TIMEOUT);
     first.held().await;
     let (mut second, _, killed) = compete(short);
     assert!(tokio::time::timeout(short, second.held()).await.is_err());
@@ -141,6 +142,28 @@ async fn ids_are_unique_and_increase(backend: &Backend) -> Result<()> {
     assert!(
         all.iter()
             .all(|id| period.contains(id) && Bucket::of_id(*id) == bucket)
+    );
+    Ok(())
+}
+
+/// The leases of a process that has died end a day ahead.
+async fn work_continues_after_the_clock_has_gone_back(backend: &Backend) -> Result<()> {
+    let (database, tomorrow) = (backend.open(&ITEMS).await?, now_ms() + 86_400_000);
+    for name in ["test", "test/ids/0"] {
+        let insert = "INSERT INTO catena_leases VALUES (?, 7, ?)";
+        database.execute(insert, values![name, tomorrow]).await?;
+    }
+    let (mut lease, task) = Lease::new(database.clone(), TIMEOUT, CancellationToken::new());
+    tokio::spawn(task);
+    lease.held().await;
+    Ids::new(database.clone())
+        .next(Bucket::of_user("a"))
+        .await?;
+    let worker = "SELECT holder FROM catena_leases WHERE name = 'test/ids/0'";
+    assert_eq!(
+        integers(&database, worker).await?,
+        [7],
+        "its ids would be made again"
     );
     Ok(())
 }

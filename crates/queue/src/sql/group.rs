@@ -1,8 +1,8 @@
 //! [`Group`]: the state of a consumer group, which its members change under the lock of its row.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use catena_data::{Database, Transaction, values};
+use catena_data::{Database, Transaction, is_lease_running, values};
 use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -74,7 +74,9 @@ impl Group {
         lease_ms: i64,
     ) {
         self.members.insert(member, now + lease_ms);
-        self.members.retain(|_, end| *end > now);
+        let own = Duration::from_millis(lease_ms.unsigned_abs());
+        self.members
+            .retain(|_, end| is_lease_running(*end - now, own));
         let partitions = partitions.max(self.owners.len());
         self.owners.resize(partitions, None);
         self.committed.resize(partitions, 0);
@@ -105,5 +107,6 @@ mod tests {
         assert_eq!(step(2, 3), [Some(1), Some(2), Some(1)]);
         assert_eq!(step(2, 11), [Some(1), Some(2), Some(1)]);
         assert_eq!(step(2, 12), [Some(2); 3]);
+        assert_eq!(step(1, -3_600_000), [Some(1); 3], "the clock has gone back");
     }
 }

@@ -104,10 +104,11 @@ struct Run<'a> {
 impl Reconciler {
     pub(super) async fn reconcile(&self, mode: Mode) -> Result<Reconciliation> {
         let database = &self.book.shards.databases()[0];
+        // Runs from before the clock went back do not count.
         let last_run = database
             .query(
-                "SELECT last_id FROM order_reconciliations ORDER BY id DESC LIMIT 1",
-                values![],
+                "SELECT last_id FROM order_reconciliations WHERE last_id <= ? ORDER BY id DESC LIMIT 1",
+                values![Ids::first_at(now_ms())],
             )
             .await?;
         let mut last_id = last_run.first().map_or(Ok(0), |row| row.integer(0))?;
