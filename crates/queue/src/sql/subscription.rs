@@ -93,14 +93,29 @@ impl SqlSubscription {
         Ok(())
     }
 
-    /// Takes over the partitions that the group assigns to this member, and forgets the others.
+    /// Takes over the partitions that the group assigns to this member, and forgets the others. After
+    /// a restore of the database, offsets are used again, so the member goes back with the group.
     fn follow(&mut self, group: &Group) {
+        // A restored group can have fewer partitions.
+        self.positions
+            .retain(|partition, _| *partition < group.owners.len());
         for (partition, (owner, &committed)) in
             group.owners.iter().zip(&group.committed).enumerate()
         {
             let known = self.positions.remove(&partition);
             if *owner == Some(self.member) {
-                let next = known.map_or(committed, |known| known.next.max(committed));
+                let next = match known {
+                    Some(known) if known.committed > committed => {
+                        tracing::warn!(
+                            topic = self.topic,
+                            partition,
+                            "the queue has gone back to an earlier state; consuming from there"
+                        );
+                        committed
+                    }
+                    Some(known) => known.next.max(committed),
+                    None => committed,
+                };
                 self.positions
                     .insert(partition, Position { committed, next });
             } else if known.is_some_and(|known| known.next > known.committed) {
@@ -153,15 +168,10 @@ impl Subscription for SqlSubscription {
         {
             let mut tx = self.database.begin().await?;
             let mut group = Group::lock(&mut tx, &self.topic, &self.group).await?;
-            for (partition, (owner, committed)) in
-                group.owners.iter().zip(&mut group.committed).enumerate()
-            {
-                if let Some(position) = self
-                    .positions
-                    .get(&partition)
-                    .filter(|_| *owner == Some(self.member))
-                {
-                    *committed = position.next.max(*committed);
+            self.follow(&group);
+            for (partition, committed) in group.committed.iter_mut().enumerate() {
+                if let Some(position) = self.positions.get(&partition) {
+                    *committed = position.next;
                 }
             }
             group.save(tx, &self.topic, &self.group).await?;

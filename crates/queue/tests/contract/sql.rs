@@ -2,7 +2,7 @@
 
 use std::{any::Any, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use catena_queue::{Message, QUEUE_FULL, Topic, dead_letters};
 use framework::{case, wait_until};
 use futures_util::future::try_join_all;
@@ -10,13 +10,14 @@ use tokio::try_join;
 
 use crate::{
     Case,
-    fixture::{Fixture, WAIT, assert_fails, assert_received, connect},
+    fixture::{Fixture, WAIT, assert_fails, assert_received, connect, receive},
 };
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_full_queue_refuses_messages_until_they_are_committed),
     case!(retention_keeps_what_a_group_has_not_committed),
     case!(concurrent_publishers_lose_nothing),
+    case!(a_member_goes_back_with_a_restored_queue),
 ];
 
 pub(crate) fn open_sqlite() -> Result<(String, Box<dyn Any>)> {
@@ -100,5 +101,27 @@ async fn concurrent_publishers_lose_nothing(f: &Fixture) -> Result<()> {
     let (published, received) = try_join!(publishers, f.consume("g", 800))?;
     assert_received(&received, &published.concat());
     assert_eq!(stored(&f.state().await?), 800);
+    Ok(())
+}
+
+async fn a_member_goes_back_with_a_restored_queue(f: &Fixture) -> Result<()> {
+    let database = f.queue.database().context("not SQL")?;
+    let run = async |sql: &str| {
+        for table in ["topics", "messages", "groups"].map(|name| format!("catena_queue_{name}")) {
+            database
+                .execute(&sql.replace("THIS", &table), Vec::new())
+                .await?;
+        }
+        anyhow::Ok(())
+    };
+    let mut member = f.subscribe("g").await?;
+    run("CREATE TABLE THIS_backup AS SELECT * FROM THIS").await?;
+    f.publish(0..5, 1).await?;
+    receive(&mut *member, 5).await?;
+    member.commit().await?;
+    run("DELETE FROM THIS").await?;
+    run("INSERT INTO THIS SELECT * FROM THIS_backup").await?;
+    let published = f.publish(5..8, 1).await?;
+    assert_received(&receive(&mut *member, 3).await?, &published);
     Ok(())
 }
