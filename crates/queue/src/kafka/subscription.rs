@@ -96,10 +96,6 @@ impl Member {
                         return self.cluster.check(Err(error));
                     }
                     _ if is_transient(&error) => {}
-                    Some(Code::NotImplemented) => {
-                        let text = "cannot read a record; zstd compression is not supported";
-                        self.failure = Some(self.cluster.context.unavailable(text));
-                    }
                     _ => self.failure = Some(self.cluster.context.unavailable(error)),
                 },
             }

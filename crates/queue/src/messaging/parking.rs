@@ -205,13 +205,31 @@ impl Retries {
         };
         let attempts = parking.count_attempt(attempts, &message, &error);
         let letter = dead_letters::of(message, consumer.group, &error);
-        // A message of another producer can exceed the limits. It stays here, so that it is not lost.
-        if attempts < parking.options.attempts.into() || letter.check().is_err() {
+        if attempts < parking.options.attempts.into() {
             let update = "UPDATE catena_parked SET attempts = ?, due_ms = ? WHERE id = ?";
             let values = values![attempts, parking.next_due(attempts), id];
             return parking.database.execute(update, values).await.map(drop);
         }
         let (topic, key) = (letter.topic.clone(), letter.key.clone());
+        // A message of another producer can exceed the limits. It is not lost, and its key continues.
+        if let Err(error) = letter.check() {
+            let set_aside = "UPDATE catena_parked SET consumer = ? WHERE id = ?";
+            parking
+                .database
+                .execute(
+                    set_aside,
+                    values![format!("{}/oversized", parking.consumer), id],
+                )
+                .await?;
+            tracing::error!(
+                service = consumer.group,
+                topic,
+                key,
+                ?error,
+                "a message cannot become a dead letter; it stays in the table catena_parked"
+            );
+            return Ok(());
+        }
         let mut tx = parking.database.begin().await?;
         if tx.execute(delete, values![id]).await? > 0 {
             tx.publish(letter)?;

@@ -235,7 +235,7 @@ async fn send(producer: &FutureProducer, record: FutureRecord<'_, [u8], [u8]>) -
 
 async fn records_of_other_producers_become_valid_messages(f: &Fixture) -> Result<()> {
     f.subscribe("g").await?.close().await;
-    let producer: FutureProducer = other_client()?.create()?;
+    let producer: FutureProducer = other_client()?.set("compression.type", "zstd").create()?;
     let record = || FutureRecord::<[u8], [u8]>::to(&f.topic);
     let header = |key, value: Option<&[u8]>| OwnedHeaders::new().insert(Header { key, value });
     for record in [

@@ -20,6 +20,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_changed_charge_is_flagged_and_resolved),
     case!(a_charge_without_an_order_is_reported),
     case!(a_poison_message_blocks_only_its_key_and_is_replayed),
+    case!(an_oversized_message_is_set_aside),
     case!(tables_shrink_after_their_retention),
     case!(a_full_outbox_refuses_orders),
     case!(a_full_queue_refuses_orders),
@@ -129,6 +130,29 @@ async fn a_poison_message_blocks_only_its_key_and_is_replayed(chain: &Chain) {
     chain.execute(Notification, "DROP TRIGGER poison").await;
     let replay = async || dead_letters::replay(queue, topic, group).await;
     eventually("the dead letters are replayed", replay).await;
+}
+
+/// Only another producer of Kafka can send such a message. It is too large for a dead letter.
+async fn an_oversized_message_is_set_aside(chain: &Chain) {
+    chain.set("queue.attempts", "2");
+    chain.start().await;
+    let encoded = Message::new("order-results", USERS[0], vec![0; 300_000]).encode();
+    let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
+    let park = format!(
+        "INSERT INTO catena_parked VALUES (NULL, 'catena-notification/order-results', '{}', 1, 0, 0, X'{hex}')",
+        USERS[0]
+    );
+    chain.execute(Notification, &park).await;
+    chain.place(&chain.basket(USERS[0], 0)).await;
+    until("the user is notified", async || {
+        chain.count(Notification, "order_notifications").await == 1
+    })
+    .await;
+    let kept = "catena_parked WHERE consumer LIKE '%/oversized'";
+    assert_eq!(chain.count(Notification, kept).await, 1);
+    chain
+        .execute(Notification, &format!("DELETE FROM {kept}"))
+        .await;
 }
 
 /// The retentions are short only after the last copy has arrived.
