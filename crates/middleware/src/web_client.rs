@@ -1,21 +1,25 @@
 //! [`WebClient`]: calls URLs outside the registry, over HTTP or HTTPS.
 
-use std::{error::Error, io, iter, sync::Arc};
+use std::{error::Error, io, iter, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use catena_tls::{Trust, handshake_failure};
 use futures_util::future::BoxFuture;
-use http::{HeaderValue, Request, Response, Uri, header, uri::Scheme};
+use http::{HeaderValue, Request, Response, StatusCode, Uri, header, uri::Scheme};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
+    client::legacy::{Client, ResponseFuture, connect::HttpConnector},
     rt::TokioExecutor,
 };
+use tokio::time::timeout;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring};
 
 /// The largest response that is read.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// How long an unused body is read, so that its connection can be reused.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A client for small requests and responses. It follows no redirects, and has no time limit.
 /// Clones share their connections.
@@ -47,12 +51,9 @@ impl WebClient {
     /// which can contain a secret.
     pub fn send(
         &self,
-        mut request: Request<Bytes>,
+        request: Request<Bytes>,
     ) -> BoxFuture<'static, Result<Response<Bytes>, String>> {
-        // Some firewalls refuse requests without a user agent.
-        let agent = HeaderValue::from_static("catena");
-        request.headers_mut().insert(header::USER_AGENT, agent);
-        let response = self.0.request(request.map(Full::new));
+        let response = self.request(request);
         Box::pin(async {
             let response = response.await.map_err(|error| root_cause(&error))?;
             let (head, body) = response.into_parts();
@@ -60,6 +61,29 @@ impl WebClient {
             let body = body.map_err(|error| root_cause(&*error))?;
             Ok(Response::from_parts(head, body.to_bytes()))
         })
+    }
+
+    /// Like [`send`](Self::send), for a caller that needs only the status. The body may be of any
+    /// size, or never end.
+    pub fn status(
+        &self,
+        request: Request<Bytes>,
+    ) -> BoxFuture<'static, Result<StatusCode, String>> {
+        let response = self.request(request);
+        Box::pin(async {
+            let response = response.await.map_err(|error| root_cause(&error))?;
+            let (head, body) = response.into_parts();
+            let body = Limited::new(body, RESPONSE_BYTES_MAX).collect();
+            let _connection_is_closed_otherwise = timeout(DRAIN_TIMEOUT, body).await;
+            Ok(head.status)
+        })
+    }
+
+    fn request(&self, mut request: Request<Bytes>) -> ResponseFuture {
+        // Some firewalls refuse requests without a user agent.
+        let agent = HeaderValue::from_static("catena");
+        request.headers_mut().insert(header::USER_AGENT, agent);
+        self.0.request(request.map(Full::new))
     }
 }
 

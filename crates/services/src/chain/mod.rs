@@ -7,6 +7,7 @@
 //! ```
 
 mod callers;
+mod calls;
 mod key;
 mod ledger;
 pub(crate) mod messages;
@@ -14,6 +15,7 @@ mod requests;
 mod setup;
 
 pub(crate) use callers::Callers;
+pub(crate) use calls::{CALLS_MAX, Calls, Outcome};
 pub(crate) use key::ChainKey;
 pub use key::{KEY_ROOT, queue_location};
 pub(crate) use ledger::{Ledger, entries};

@@ -1,23 +1,14 @@
 //! [`Receiver`]: delivers webhooks to one URL, signed as the Standard Webhooks specification says.
 
-use std::time::Duration;
-
 use base64::{Engine, prelude::BASE64_STANDARD};
 use catena_data::{Database, Row, now_ms, values};
 use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
 use catena_telemetry::metrics::prometheus::IntCounterVec;
-use futures_util::future::join_all;
 use http::{Request, Uri, header};
 use ring::hmac;
-use tokio::time::timeout;
 
-use crate::chain::{retry_due, web_url};
-
-/// The most calls to one receiver at a time.
-const CALLS_MAX: usize = 32;
-
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::chain::{CALLS_MAX, Calls, retry_due, web_url};
 
 const KEY_BYTES_MIN: usize = 24;
 
@@ -66,6 +57,8 @@ pub(super) struct Receiver {
     key: hmac::Key,
     client: WebClient,
     attempts: IntCounterVec,
+    /// With the number of earlier failures of each webhook.
+    calls: Calls<i64>,
 }
 
 impl Receiver {
@@ -85,11 +78,11 @@ impl Receiver {
             key,
             client,
             attempts,
+            calls: Calls::new(),
         })
     }
 
-    /// Returns the cause of a failure.
-    async fn deliver(&self, webhook: &Row) -> Result<Option<String>> {
+    fn start_delivery(&mut self, webhook: &Row) -> Result<()> {
         let (id, body, seconds) = (webhook.text(2)?, webhook.bytes(3)?, now_ms() / 1000);
         let request = Request::post(&self.url)
             .header(header::CONTENT_TYPE, "application/json")
@@ -100,19 +93,10 @@ impl Receiver {
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds)
             .body(body.into());
-        Ok(
-            match timeout(
-                CALL_TIMEOUT,
-                self.client.send(request.map_err(Error::internal)?),
-            )
-            .await
-            {
-                Ok(Ok(response)) if response.status().is_success() => None,
-                Ok(Ok(response)) => Some(format!("the status is {}", response.status())),
-                Ok(Err(cause)) => Some(cause),
-                Err(_elapsed) => Some("no answer in time".to_owned()),
-            },
-        )
+        let call = self.client.status(request.map_err(Error::internal)?);
+        self.calls
+            .start(webhook.integer(0)?, webhook.integer(1)?, call);
+        Ok(())
     }
 }
 
@@ -126,16 +110,22 @@ impl Job for Receiver {
             .database
             .query(&due, values![self.number, now_ms()])
             .await?;
-        if webhooks.is_empty() {
-            return Ok(Progress::Idle);
+        for webhook in &webhooks {
+            if self.calls.admits(webhook.integer(0)?) {
+                self.start_delivery(webhook)?;
+            }
         }
-        let results = join_all(webhooks.iter().map(|webhook| self.deliver(webhook))).await;
+        let results = self.calls.results().await;
+        if results.is_empty() {
+            return Ok(self.calls.progress());
+        }
         let (mut tx, mut last_cause) = (self.database.begin().await?, None);
-        for (webhook, result) in webhooks.iter().zip(results) {
-            let (id, cause) = (
-                webhook.integer(0)?,
-                result.unwrap_or_else(|error| Some(format!("{error:?}"))),
-            );
+        for (id, failures, outcome) in results {
+            let cause = match outcome {
+                Ok(status) if status.is_success() => None,
+                Ok(status) => Some(format!("the status is {status}")),
+                Err(cause) => Some(cause),
+            };
             self.attempts
                 .with_label_values(&[if cause.is_some() {
                     "failed"
@@ -146,8 +136,7 @@ impl Job for Receiver {
             if cause.is_some() {
                 let later =
                     "UPDATE order_webhooks SET failures = failures + 1, due_ms = ? WHERE id = ?";
-                tx.execute(later, values![retry_due(webhook.integer(1)?), id])
-                    .await?;
+                tx.execute(later, values![retry_due(failures), id]).await?;
                 last_cause = cause;
             } else {
                 tx.execute("DELETE FROM order_webhooks WHERE id = ?", values![id])
@@ -162,7 +151,7 @@ impl Job for Receiver {
                 "cannot deliver webhooks; they will be repeated"
             );
         }
-        Ok(Progress::of(webhooks.len(), CALLS_MAX))
+        Ok(Progress::More)
     }
 }
 

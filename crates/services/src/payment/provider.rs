@@ -4,28 +4,20 @@
 //! answers, even if its order was cancelled meanwhile. Only then is it refunded. Otherwise, a request
 //! that was still on its way could charge the user after the refund.
 
-use std::time::Duration;
-
 use catena_data::{Database, now_ms, values};
-use catena_middleware::{Result, web_client::WebClient};
+use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
-use futures_util::future::join_all;
 use http::{Request, StatusCode, header};
 use serde_json::json;
-use tokio::time::timeout;
 
 use super::charges::{Charge, READ};
 use crate::chain::{
+    CALLS_MAX, Calls, Outcome,
     entries::{HELD, REFUSED, RETURNED, TAKEN},
     retry_due, web_url,
 };
 
 pub(super) const SIGNAL: &str = "charges";
-
-/// The most calls at a time.
-const CALLS_MAX: usize = 64;
-
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn check_url(url: &str) -> Result<String, String> {
     match url.is_empty() || web_url(url)?.query().is_none() {
@@ -46,6 +38,8 @@ pub(super) struct Provider {
     client: WebClient,
     url: String,
     token: Option<String>,
+    /// With the state of each charge at the start of its call.
+    calls: Calls<i64>,
 }
 
 impl Provider {
@@ -61,11 +55,12 @@ impl Provider {
             client,
             url,
             token,
+            calls: Calls::new(),
         })
     }
 
-    /// Makes the next call for a charge, and returns its new state.
-    async fn call(&self, charge: &Charge) -> Result<i64, String> {
+    /// Starts the next call for a charge.
+    fn call(&mut self, charge: &Charge) -> Result<()> {
         let (path, id) = (
             if charge.state == HELD {
                 "charges"
@@ -83,17 +78,20 @@ impl Provider {
         let body = json!({"order_id": id.to_string(), "user": charge.user, "cents": charge.cents});
         let request = request
             .body(body.to_string().into())
-            .map_err(|error| error.to_string())?;
-        let response = timeout(CALL_TIMEOUT, self.client.send(request)).await;
-        match (
-            response.map_err(|_| "no answer in time")??.status(),
-            charge.state,
-        ) {
-            (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, HELD) => Ok(TAKEN),
-            (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, _) => Ok(RETURNED),
-            (StatusCode::PAYMENT_REQUIRED, HELD) => Ok(REFUSED),
-            (status, _) => Err(format!("the status is {status}")),
-        }
+            .map_err(Error::internal)?;
+        self.calls
+            .start(id, charge.state, self.client.status(request));
+        Ok(())
+    }
+}
+
+/// The state of a charge after a call.
+fn next_state(state: i64, outcome: Outcome) -> Result<i64, String> {
+    match (outcome?, state) {
+        (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, HELD) => Ok(TAKEN),
+        (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, _) => Ok(RETURNED),
+        (StatusCode::PAYMENT_REQUIRED, HELD) => Ok(REFUSED),
+        (status, _) => Err(format!("the status is {status}")),
     }
 }
 
@@ -101,22 +99,26 @@ impl Provider {
 impl Job for Provider {
     async fn run(&mut self) -> Result<Progress> {
         let due = format!("{READ} WHERE due_ms BETWEEN 1 AND ? ORDER BY due_ms LIMIT {CALLS_MAX}");
-        let rows = self.database.query(&due, values![now_ms()]).await?;
-        let charges: Vec<Charge> = rows.iter().map(Charge::from_row).collect::<Result<_>>()?;
-        if charges.is_empty() {
-            return Ok(Progress::Idle);
+        for row in self.database.query(&due, values![now_ms()]).await? {
+            let charge = Charge::from_row(&row)?;
+            if self.calls.admits(charge.order_id) {
+                self.call(&charge)?;
+            }
         }
-        let results = join_all(charges.iter().map(|charge| self.call(charge))).await;
+        let results = self.calls.results().await;
+        if results.is_empty() {
+            return Ok(self.calls.progress());
+        }
         let mut tx = self.database.begin().await?;
-        for (called, result) in charges.iter().zip(results) {
+        for (id, state, outcome) in results {
             // Another instance may have stored a result meanwhile.
-            let Some(mut charge) = Charge::lock(&mut tx, called.order_id)
+            let Some(mut charge) = Charge::lock(&mut tx, id)
                 .await?
-                .filter(|charge| charge.state == called.state)
+                .filter(|charge| charge.state == state)
             else {
                 continue;
             };
-            let due_ms = match result {
+            let due_ms = match next_state(state, outcome) {
                 Ok(state) => {
                     (charge.state, charge.failures) = (state, 0);
                     now_ms()
@@ -128,12 +130,12 @@ impl Job for Provider {
                         "a call to the payment provider has failed; it will be repeated"
                     );
                     charge.failures += 1;
-                    retry_due(called.failures)
+                    retry_due(charge.failures - 1)
                 }
             };
             charge.save(&mut tx, due_ms).await?;
         }
         tx.commit().await?;
-        Ok(Progress::of(charges.len(), CALLS_MAX))
+        Ok(Progress::More)
     }
 }
