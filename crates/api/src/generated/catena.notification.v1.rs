@@ -40,7 +40,8 @@ pub struct ListNotificationsResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowNotificationsRequest {
-    /// The id of the last notification that the client has; 0 for all. If it is absent, the stream has only new ones.
+    /// The id of the last notification that the client has; 0 for all. If it is absent, the stream has only new ones. The header
+    /// `Last-Event-ID` takes precedence.
     #[prost(int64, optional, tag = "1")]
     pub after: ::core::option::Option<i64>,
     /// Default: the user of the token, or `guest` without authentication. Another user needs the scope `admin`.

@@ -128,6 +128,10 @@ async fn streams_report_states_and_results(chain: &mut Chain) -> Result<()> {
     let listed = shop.get_all("/notifications?limit=2", "notifications");
     assert_eq!(listed.await?, received);
     let resumed = format!("/notifications/events?after={}", text(&received[1]["id"]));
+    let mut again = shop
+        .resume("/notifications/events?after=0", &notifications.last_id)
+        .await?;
+    assert_eq!(again.next().await?.as_ref(), received.last());
     assert_eq!(shop.follow(&resumed).await?.next().await?, received.pop());
     assert_eq!(shop.available().await?, 9);
     assert_eq!(shop.balance("guest").await?, 4 * PRICE);

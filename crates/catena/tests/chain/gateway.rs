@@ -50,7 +50,7 @@ impl Gateway {
         &self,
         method: &str,
         path: &str,
-        header: (&str, &str),
+        headers: &[(&str, &str)],
         body: &str,
     ) -> Result<(u16, Body)> {
         let stream = TcpStream::connect(&self.address).await?;
@@ -62,10 +62,12 @@ impl Gateway {
             ("host", &*self.address),
             ("content-type", "application/json"),
             ("authorization", &bearer.unwrap_or_default()),
-            header,
-        ] {
+        ]
+        .iter()
+        .chain(headers)
+        {
             if !value.is_empty() {
-                request = request.header(name, value);
+                request = request.header(*name, *value);
             }
         }
         let request = request.body(Body::from(body.to_owned()))?;
@@ -81,7 +83,7 @@ impl Gateway {
         key: &str,
         body: &str,
     ) -> Result<Response> {
-        let header = ("idempotency-key", key);
+        let header = &[("idempotency-key", key)];
         let (status, body) = self.send(method, path, header, body).await?;
         let body = serde_json::from_slice(&to_bytes(body, usize::MAX).await?)?;
         Ok(Response { status, body })
@@ -143,14 +145,20 @@ impl Gateway {
 
     /// Opens a stream of server-sent events.
     pub(crate) async fn follow(&self, path: &str) -> Result<Events> {
+        self.resume(path, "").await
+    }
+
+    /// Opens a stream again, as a browser does.
+    pub(crate) async fn resume(&self, path: &str, last_id: &str) -> Result<Events> {
         let body = poll(path, async || {
-            let accept = ("accept", "text/event-stream");
-            let (status, body) = self.send("GET", path, accept, "").await.ok()?;
+            let headers = [("accept", "text/event-stream"), ("last-event-id", last_id)];
+            let (status, body) = self.send("GET", path, &headers, "").await.ok()?;
             (status == 200).then_some(body)
         });
         Ok(Events {
             chunks: body.await?.into_data_stream(),
             received: String::new(),
+            last_id: String::new(),
         })
     }
 
@@ -204,6 +212,8 @@ impl Gateway {
 pub(crate) struct Events {
     chunks: BodyDataStream,
     received: String,
+    /// The last line `id:` that was read. It follows the data of its event.
+    pub(crate) last_id: String,
 }
 
 impl Events {
@@ -218,6 +228,9 @@ impl Events {
             let line: String = self.received.drain(..=end).collect();
             if line == "event: end\n" {
                 return Ok(None);
+            }
+            if let Some(id) = line.strip_prefix("id: ") {
+                id.trim_end().clone_into(&mut self.last_id);
             }
             if let Some(data) = line.strip_prefix("data: ") {
                 let mut envelope: Value = serde_json::from_str(data)?;

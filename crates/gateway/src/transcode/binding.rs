@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{StatusCode, Uri};
-use prost_reflect::{FieldDescriptor, MessageDescriptor, MethodDescriptor, ReflectMessage, Value};
+use prost_reflect::{
+    FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor, ReflectMessage, Value,
+};
 
 use super::schema::{
     any_types::AnyTypes,
@@ -47,6 +49,8 @@ pub(crate) struct Binding {
     pub(crate) status: StatusCode,
     pub(crate) accepts_idempotency_key: bool,
     pub(crate) requires_idempotency_key: bool,
+    /// The field of a stream's messages with the id of their events.
+    pub(super) event_id: Option<FieldDescriptor>,
     /// The field that a `PATCH` fills with the paths in its body.
     pub(super) update_mask: Option<FieldDescriptor>,
     /// The messages that the paths of field masks can refer to, the most likely one first.
@@ -109,8 +113,23 @@ impl Binding {
             Some(other) => return Err(format!("http_status is {other}, not 200, 201 or 202")),
         };
         let key = option(&method, "idempotency_key").and_then(|value| value.as_enum_number());
+        let event_id = match option(&method, "event_id").as_ref().and_then(Value::as_str) {
+            None | Some("") => None,
+            Some(name) => {
+                let is_usable = |field: &FieldDescriptor| {
+                    field.kind() == Kind::Int64
+                        && !field.is_list()
+                        && method.is_server_streaming()
+                        && !is_websocket
+                };
+                Some(find(&output, name).filter(is_usable).ok_or(
+                    "event_id must name an int64 field in the messages of a server stream",
+                )?)
+            }
+        };
         Ok(Self {
             status,
+            event_id,
             accepts_idempotency_key: matches!(key, Some(KEY_OPTIONAL | KEY_REQUIRED)),
             requires_idempotency_key: key == Some(KEY_REQUIRED),
             path: path.map_err(|_invalid| "the name of the method is invalid")?,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `grpc-metadata-NAME` | `NAME`, unless only the gateway may set it |
 //! | `cookie`, `user-agent` and other standard headers | `grpcgateway-cookie`, … |
-//! | `idempotency-key` | the same |
+//! | `idempotency-key`, `last-event-id` | the same |
 //! | `host`, and the client's address | `x-forwarded-host`, `x-forwarded-for` |
 //!
 //! Metadata of the service becomes the headers `grpc-metadata-NAME` and `grpc-trailer-NAME`.
@@ -63,7 +63,7 @@ pub(super) fn of_request(request: &Parts) -> Result<HeaderMap> {
             if !is_reserved(key.as_str()) {
                 metadata.append(key, value.clone());
             }
-        } else if text == idempotency::HEADER {
+        } else if text == idempotency::HEADER || (text == "last-event-id" && is_printable(value)) {
             metadata.append(name, value.clone());
         } else if let Some((_, key)) = STANDARD_HEADERS.iter().find(|(known, _)| *known == text)
             && is_printable(value)

@@ -153,7 +153,12 @@ impl Notifications for Streams {
     ) -> RpcResult<Self::FollowStream> {
         let (call, request) = split(request);
         let (user, permit) = (self.callers.user(&call, &request.user)?, follower_permit()?);
-        let after = match request.after {
+        // A browser that reconnects repeats its URL, and adds this header.
+        let (last, mut checker) = (call.metadata().get("last-event-id"), Checker::new());
+        let last = last.map_or("", |id| id.to_str().unwrap_or("?"));
+        let last = parse_id(&mut checker, "Last-Event-ID", last);
+        checker.finish()?;
+        let after = match last.or(request.after) {
             Some(after) => after,
             None => {
                 let last =

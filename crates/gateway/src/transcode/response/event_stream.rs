@@ -59,7 +59,13 @@ pub(crate) async fn respond(
     let replies = replies.then(move |message| writer.clone().write(message));
     Ok(match as_events {
         true => {
-            let event = |reply: Bytes| Event::default().data(String::from_utf8_lossy(&reply));
+            let event = |(id, reply): (Option<i64>, Bytes)| {
+                let event = Event::default().data(String::from_utf8_lossy(&reply));
+                match id {
+                    Some(id) => event.id(id.to_string()),
+                    None => event,
+                }
+            };
             // A page must close its `EventSource` at this event. Otherwise, the browser repeats
             // the request.
             let end = Event::default().event("end").data("{}");
@@ -70,7 +76,7 @@ pub(crate) async fn respond(
             (UNBUFFERED, metadata, events).into_response()
         }
         false => {
-            let lines = replies.map(|reply| [&reply[..], b"\n"].concat());
+            let lines = replies.map(|(_, reply)| [&reply[..], b"\n"].concat());
             let lines = lines.take_until(closing.cancelled_owned());
             let content_type = [(header::CONTENT_TYPE, "application/x-ndjson")];
             let body = Body::from_stream(lines.map(Ok::<_, Infallible>));
@@ -88,8 +94,12 @@ struct Writer {
 }
 
 impl Writer {
-    /// The JSON of a message or of an error, as in a response of its own.
-    async fn write(self: Arc<Self>, message: Result<Bytes, Status>) -> Bytes {
+    /// The JSON of a message or of an error, as in a response of its own, after the id of its event.
+    async fn write(self: Arc<Self>, message: Result<Bytes, Status>) -> (Option<i64>, Bytes) {
+        let id = message
+            .as_ref()
+            .ok()
+            .and_then(|message| self.format.event_id(message));
         let json = async {
             let error = match message {
                 Ok(message) => match self.format.json(message).await {
@@ -104,8 +114,8 @@ impl Writer {
                 .unwrap_or_default()
         };
         match &self.context {
-            Some(context) => context.clone().scope(json).await,
-            None => json.await,
+            Some(context) => (id, context.clone().scope(json).await),
+            None => (id, json.await),
         }
     }
 }

@@ -145,6 +145,12 @@ impl ResponseFormat {
         Error::from(status).with_grpc_details(json)
     }
 
+    /// The id of the server-sent event for an encoded message, if its method has ids.
+    pub(super) fn event_id(&self, encoded: &Bytes) -> Option<i64> {
+        let field = self.binding.event_id.as_ref()?;
+        self.decode(encoded.clone()).ok()?.get_field(field).as_i64()
+    }
+
     fn decode(&self, encoded: Bytes) -> Result<DynamicMessage> {
         DynamicMessage::decode(self.binding.output.clone(), encoded).map_err(invalid)
     }
