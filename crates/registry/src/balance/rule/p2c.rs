@@ -6,7 +6,8 @@
 //! loser is picked from time to time (a *forced* pick). Two conditions limit this: the loser has
 //! not been picked for a second, as in go-zero (3 seconds in kratos), and at most every 20th pick
 //! is forced. Without the second condition, a caller with many instances and few calls would almost
-//! always pick the loser.
+//! always pick the loser. A loser that has not answered its last call is not forced: that call will
+//! show when it recovers.
 
 use std::time::Duration;
 
@@ -38,7 +39,10 @@ impl P2c {
         let (winner, loser) = if cost(b) < cost(a) { (b, a) } else { (a, b) };
         self.since_forced = self.since_forced.saturating_add(1);
         let unpicked = view.now.saturating_sub(view.states[loser].picked_at);
-        if unpicked > FORCE_AFTER && self.since_forced >= FORCE_EVERY {
+        if unpicked > FORCE_AFTER
+            && self.since_forced >= FORCE_EVERY
+            && !view.states[loser].awaits_last_response()
+        {
             self.since_forced = 0;
             return Some(loser);
         }

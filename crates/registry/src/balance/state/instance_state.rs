@@ -193,6 +193,13 @@ impl InstanceState {
         (count * 2 > self.waiting.len()).then(|| sum / count as f64)
     }
 
+    /// Whether the latest call has no response yet.
+    pub(in crate::balance) fn awaits_last_response(&self) -> bool {
+        self.waiting
+            .back()
+            .is_some_and(|(_, started)| *started == self.picked_at)
+    }
+
     /// Records the start of a call. Returns whether it is the trial after an ejection.
     pub(in crate::balance) fn start_call(&mut self, call: u64, now: Duration) -> bool {
         self.in_flight = self.in_flight.saturating_add(1);

@@ -352,7 +352,7 @@ fn calls_stuck_at_hanging_instance(kind: BalancerKind) -> usize {
 
 #[test]
 fn hanging_instance_is_detected_before_its_calls_end() {
-    assert!(calls_stuck_at_hanging_instance(BalancerKind::Catena(Algorithm::P2cEwma)) < 100);
+    assert!(calls_stuck_at_hanging_instance(BalancerKind::Catena(Algorithm::P2cEwma)) < 5);
     for kind in REFERENCES {
         calls_stuck_at_hanging_instance(kind);
     }
