@@ -25,7 +25,7 @@ impl App {
     /// connects it with the queue. Call it once.
     ///
     /// The program is not ready while the database is down, or while other instances of the service
-    /// use another database or another SQL queue. Everything is closed at shutdown.
+    /// use another database or another queue. Everything is closed at shutdown.
     pub async fn messaging(&self, tables: &Tables) -> Result<Messaging, StartError> {
         let urls = &self.messaging_settings()?.databases;
         let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
@@ -110,19 +110,15 @@ impl App {
         queue: Arc<dyn Queue>,
         system: &str,
     ) -> Result<OpenQueue, StartError> {
+        let (name, flag) = (&*format!("{system}.queue").leak(), "--queue-url");
         let guard = match queue.database() {
-            Some(database) => Some(
-                self.guard(database, format!("{system}.queue").leak(), "--queue-url")
-                    .await?,
-            ),
-            None => None,
+            Some(database) => self.guard(database, name, flag).await?,
+            None => IdentityGuard::for_kafka(self.kv(), self.namespace(), name, flag),
         };
         let open = OpenQueue {
             queue: queue.clone(),
             metrics: Metrics::register(&self.metrics())?,
-            admission: guard
-                .as_ref()
-                .map_or_else(Admission::always, IdentityGuard::admission),
+            admission: guard.admission(),
             stops: Arc::default(),
         };
         let stops = open.stops.clone();
@@ -130,9 +126,7 @@ impl App {
             let stops = std::mem::take(&mut *stops.lock());
             join_all(stops).await;
             queue.close().await;
-            if let Some(guard) = guard {
-                guard.release().await;
-            }
+            guard.release().await;
         });
         Ok(open)
     }

@@ -86,7 +86,8 @@ impl Chain {
         self.wait_until_ready().await
     }
 
-    fn add(&mut self, name: &str, services: &[&str]) -> Result<()> {
+    /// Starts a process, and does not wait for it.
+    pub(crate) fn add(&mut self, name: &str, services: &[&str]) -> Result<()> {
         let mut args = vec![
             "run".to_owned(),
             format!("--endpoints={}", self.store.endpoints()),

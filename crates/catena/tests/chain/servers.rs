@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use catena_app::data::{Database, RedisUrl, Tables};
 use framework::{
-    Suite, Target,
+    Suite, Target, http_get,
     programs::{
         DatabaseKind, DatabaseServer, MissingProgram, RedisServer, Release, ShardingProxy,
         kafka::Kafka,
@@ -81,6 +81,16 @@ async fn mysql_redis_and_kafka() -> Result<()> {
             // The next run uses the same topics, and must not get the messages of this one.
             let is_idle = |lines: &[String]| lines[1..].iter().all(|line| line.ends_with(" 0 0"));
             assert_eq!(chain.ctl_until("queue lag", is_idle).await?.len(), 5);
+
+            chain.set("queue-url", &chain.sqlite("forgotten"));
+            chain.add("payment2", &["payment"])?;
+            poll("an instance with another queue is refused", async || {
+                let ready = http_get(chain.address("payment2", "payment"), "/readyz")
+                    .await
+                    .ok()?;
+                (ready.status == 503 && ready.body.contains("--queue-url")).then_some(())
+            })
+            .await?;
             Ok(())
         });
         let result = run.await;

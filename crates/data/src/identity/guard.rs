@@ -120,10 +120,42 @@ impl IdentityGuard {
         let record = Record::load(&database.patient())
             .await
             .map_err(load_error)?;
+        let claimant = Claimant::new(kv, namespace, service, &record.identity);
+        Ok(Self::spawn(
+            claimant,
+            Some(database.clone()),
+            record,
+            service,
+            flag,
+        ))
+    }
+
+    /// Like [`start`](Self::start), for a queue in Kafka. All Kafka clusters have the same identity.
+    pub fn for_kafka(
+        kv: Arc<dyn Kv>,
+        namespace: &str,
+        service: &'static str,
+        flag: &'static str,
+    ) -> Self {
+        let record = Record {
+            identity: "kafka".to_owned(),
+            verdict: None,
+        };
+        let claimant = Claimant::new(kv, namespace, service, &record.identity);
+        Self::spawn(claimant, None, record, service, flag)
+    }
+
+    fn spawn(
+        claimant: Claimant,
+        database: Option<Database>,
+        record: Record,
+        service: &'static str,
+        flag: &'static str,
+    ) -> Self {
         let (state, receiver) = watch::channel(State::Pending);
         let task = ClaimTask {
-            claimant: Claimant::new(kv, namespace, service, &record.identity),
-            database: database.clone(),
+            claimant,
+            database,
             record,
             service,
             flag,
@@ -131,11 +163,11 @@ impl IdentityGuard {
             session: None,
         };
         let release = CancellationToken::new();
-        Ok(Self {
+        Self {
             admission: Admission(receiver),
             task: AbortOnDropHandle::new(tokio::spawn(task.run(release.clone()))),
             release,
-        })
+        }
     }
 
     /// Tells whether the instance may serve.
@@ -157,7 +189,8 @@ fn load_error(error: Error) -> OpenError {
 
 struct ClaimTask {
     claimant: Claimant,
-    database: Database,
+    /// `None` for Kafka.
+    database: Option<Database>,
     record: Record,
     service: &'static str,
     flag: &'static str,
@@ -217,8 +250,8 @@ impl ClaimTask {
     async fn refuse(&mut self) {
         let Self { service, flag, .. } = *self;
         // Services with an outbox cannot keep their data in the store.
-        let or_store = match self.database.owner() {
-            "" => "`store:` or ",
+        let or_store = match self.database.as_ref().map(Database::owner) {
+            Some("") => "`store:` or ",
             _ => "",
         };
         let message = format!(
@@ -257,7 +290,9 @@ impl ClaimTask {
     }
 
     async fn save(&mut self, verdict: Verdict) {
-        if let Err(error) = self.record.save(&self.database, verdict).await {
+        if let Some(database) = &self.database
+            && let Err(error) = self.record.save(database, verdict).await
+        {
             tracing::warn!(%error, "cannot write to the table catena_identity");
         }
     }
