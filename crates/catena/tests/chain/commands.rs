@@ -2,12 +2,13 @@
 
 use anyhow::{Result, anyhow};
 use catena_app::data::{Bucket, Database, Tables, values};
-use framework::case;
+use framework::{case, http_get};
 
-use crate::{Case, fixture::Chain, gateway::PRICE, load::Load};
+use crate::{Case, fixture::Chain, gateway::PRICE, load::Load, poll};
 
 pub(crate) const CASES: &[Case] = &[
     case!(buckets_move_under_load),
+    case!(an_instance_that_lacks_a_shard_is_not_ready),
     case!(partitions_are_added_under_load),
     case!(dead_letters_are_replayed_or_their_orders_retried),
     case!(reconciliation_reports_a_changed_charge),
@@ -60,6 +61,21 @@ async fn buckets_move_under_load(chain: &mut Chain) -> Result<()> {
     let message = refusal(chain, "order move 5 --to 3").await?;
     assert!(message.contains("shard"), "{message}");
     Ok(())
+}
+
+async fn an_instance_that_lacks_a_shard_is_not_ready(chain: &mut Chain) -> Result<()> {
+    chain.start_together().await?;
+    chain.set("order-shards", &chain.sqlite("shard2"));
+    chain.add("order2", &["order"])?;
+    // Only the new instance accepts the command.
+    chain.ctl("order move 5 --to 2").await?;
+    poll("the old instance is not ready", async || {
+        let ready = http_get(chain.address("all", "order"), "/readyz")
+            .await
+            .ok()?;
+        (ready.status == 503 && ready.body.contains("bucket 5 has moved")).then_some(())
+    })
+    .await
 }
 
 async fn partitions_are_added_under_load(chain: &mut Chain) -> Result<()> {

@@ -210,6 +210,22 @@ impl Shards {
         Ok(self.lists().await?.iter().map(present).collect())
     }
 
+    /// The error for an instance whose settings lack a database that has buckets. During a move, it
+    /// can be returned once without that cause.
+    #[doc(hidden)]
+    pub async fn missing_shard(&self) -> Option<Error> {
+        if self.0.tables.is_empty() {
+            return None;
+        }
+        let lists = self.lists().await.ok()?;
+        let is_missing =
+            |bucket: &Bucket| lists.iter().all(|list| state_of(list, *bucket) == ABSENT);
+        let bucket = Bucket::all().find(is_missing)?.number();
+        Some(moving().with_message(format!(
+            "bucket {bucket} has moved to a database that this instance lacks: restart it with all shards"
+        )))
+    }
+
     /// Reads the lists of all shards, and updates the map.
     pub(super) async fn lists(&self) -> Result<Vec<String>> {
         self.read_lists(Database::clone).await

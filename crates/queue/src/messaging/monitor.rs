@@ -49,7 +49,10 @@ pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
         for database in shared.shards.databases() {
             backlogs.push(outbox::backlog(database).await);
         }
-        let error = backlogs[0].clone().err();
+        let error = match &backlogs[0] {
+            Ok(_) => shared.shards.missing_shard().await,
+            Err(error) => Some(error.clone()),
+        };
         failures = if error.is_some() { failures + 1 } else { 0 };
         let known = || backlogs.iter().flatten();
         let (metrics, service) = (&shared.metrics, [shared.service]);
