@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, anyhow};
 use catena_app::module::{
-    CONFIG_KEY_VARIABLE, Examples, Module, QUEUE_URL, Setting, Source, Values,
+    CONFIG_KEY_VARIABLE, Examples, Module, ModuleSettings, QUEUE_URL, Setting, Source, Values,
 };
 use clap::{Arg, ArgMatches, Command, parser::ValueSource};
 
@@ -57,6 +57,11 @@ impl ServiceFlags {
             }
         }
         values.check().map_err(|error| anyhow!(error))?;
+        for module in modules::all() {
+            module
+                .check(&ModuleSettings::of(*module, &values))
+                .map_err(|error| anyhow!(error))?;
+        }
         Ok(values)
     }
 }

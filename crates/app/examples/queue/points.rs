@@ -1,5 +1,6 @@
 //! Each visit earns a user 10 points, exactly once. Try
-//! `curl -X POST http://127.0.0.1:8091/visits/7`, then `curl http://127.0.0.1:8091/points/7`.
+//! `curl -X POST http://127.0.0.1:8091/visits/7 -H 'content-type: application/json'`, then
+//! `curl http://127.0.0.1:8091/points/7`.
 
 use catena_app::{
     App, Result, StartError, Success,

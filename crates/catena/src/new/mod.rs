@@ -143,6 +143,9 @@ fn manifest(options: &NewOptions) -> Result<String> {
     if options.grpc {
         text.push_str("tonic = \"0.14\"\ntonic-prost = \"0.14\"\n\n[build-dependencies]\nprotox = \"0.10\"\ntonic-prost-build = \"0.14\"\n");
     }
+    if options.queue {
+        text.push_str("\n[features]\ndatabase-servers = [\"catena-app/database-servers\"]\nkafka = [\"catena-app/kafka\"]\n");
+    }
     if is_in_workspace(&std::env::current_dir()?) {
         // Otherwise cargo would expect the package to be a member of that workspace.
         text.push_str("\n[workspace]\n");
@@ -235,6 +238,7 @@ mod tests {
         let manifest: toml::Table = toml::from_str(&files[0].1).unwrap();
         let features = &manifest["dependencies"]["catena-app"]["features"];
         assert_eq!(features[0].as_str(), Some("queue"));
+        assert!(manifest["features"]["kafka"].is_array());
         let example = include_str!("../../../app/examples/queue/main.rs");
         let code = |file: &str| file[file.find("\nmod ").unwrap()..].replace("pub(crate) ", "");
         assert_eq!(code(&files[1].1), code(example));

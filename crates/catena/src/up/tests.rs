@@ -157,6 +157,14 @@ fn port_with_two_uses_is_reported_before_the_start() {
 }
 
 #[test]
+fn settings_that_a_service_refuses_are_reported_before_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = with_flags(dir.path(), &["--notification-webhooks=http://127.0.0.1:1/"]);
+    let error = Plan::new(&options).err().unwrap().to_string();
+    assert!(error.contains("--notification-webhook-secret"), "{error}");
+}
+
+#[test]
 fn port_0_selects_a_free_port_for_each_service() {
     let dir = tempfile::tempdir().unwrap();
     let options = with_flags(dir.path(), &["--http-port=0", "--grpc-port=0"]);
