@@ -1,8 +1,4 @@
-//! Wakes the tasks that wait for a commit.
-//!
-//! Within a process, a signal is a channel. With SQLite on Linux, it also reaches other processes: it
-//! opens and closes a file in the directory `DATABASE-signals`, which inotify reports. Otherwise,
-//! other processes notice a commit by polling.
+//! [`Signals`] and [`Listener`].
 
 use std::{
     fs::{DirBuilder, OpenOptions},
@@ -16,8 +12,8 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep_until, timeout},
 };
-use tokio_util::task::AbortOnDropHandle;
 
+use super::watcher::Watcher;
 use crate::{Database, Transaction, murmur2};
 
 /// Names are hashed to this many channels. A collision only wakes a task without need.
@@ -34,15 +30,14 @@ const POLL_WITH_SIGNALS: Duration = Duration::from_secs(1);
 /// The longest pause of other listeners.
 const POLL_WITHOUT_SIGNALS: Duration = Duration::from_millis(200);
 
-type Channels = Arc<[watch::Sender<()>]>;
+pub(super) type Channels = Arc<[watch::Sender<()>]>;
 
 /// The signals of one database.
 #[derive(Debug)]
 pub(crate) struct Signals {
     channels: Channels,
     directory: Option<PathBuf>,
-    /// Passes on the signals of other processes.
-    watcher: Option<AbortOnDropHandle<()>>,
+    watcher: Option<Arc<Watcher>>,
 }
 
 impl Signals {
@@ -60,7 +55,8 @@ impl Signals {
         });
         let watcher = directory
             .as_deref()
-            .and_then(|directory| watch_directory(directory, channels.clone()));
+            .and_then(|directory| Watcher::start(directory, channels.clone()))
+            .map(Arc::new);
         Self {
             channels,
             directory,
@@ -73,14 +69,17 @@ fn channel(name: &str) -> usize {
     (murmur2(name.as_bytes()) % CHANNELS) as usize
 }
 
+pub(super) fn touch(file: &Path) {
+    let _listeners_also_poll = OpenOptions::new().append(true).create(true).open(file);
+}
+
 impl Database {
     /// Wakes the [listeners](Self::listen) for this name.
     pub fn signal(&self, name: &str) {
         let (signals, channel) = (self.signals(), channel(name));
         signals.channels[channel].send_replace(());
         if let Some(directory) = &signals.directory {
-            let file = directory.join(channel.to_string());
-            let _listeners_also_poll = OpenOptions::new().append(true).create(true).open(file);
+            touch(&directory.join(channel.to_string()));
         }
     }
 
@@ -89,7 +88,11 @@ impl Database {
         let signals = self.signals();
         Listener {
             receiver: signals.channels[channel(name)].subscribe(),
-            hears_other_processes: signals.watcher.is_some(),
+            unwatched: signals
+                .watcher
+                .clone()
+                .map(|watcher| (watcher, channel(name))),
+            hears_other_processes: false,
             woken: Instant::now(),
             last_work: Instant::now(),
         }
@@ -109,6 +112,8 @@ impl Transaction {
 #[derive(Debug)]
 pub struct Listener {
     receiver: watch::Receiver<()>,
+    /// The channel is watched from the first wait on, so that no signal wakes an instance that stands by.
+    unwatched: Option<(Arc<Watcher>, usize)>,
     hears_other_processes: bool,
     woken: Instant,
     last_work: Instant,
@@ -122,6 +127,11 @@ impl Listener {
             self.last_work = Instant::now();
         }
         sleep_until(self.woken + PACE).await;
+        if let Some((watcher, channel)) = self.unwatched.take() {
+            self.hears_other_processes = watcher.watch(channel);
+            // Another process may have committed since the caller's last query.
+            return;
+        }
         let pause = match self.hears_other_processes {
             true => POLL_WITH_SIGNALS,
             false => (self.last_work.elapsed() / 8).min(POLL_WITHOUT_SIGNALS),
@@ -129,40 +139,6 @@ impl Listener {
         let _polls_otherwise = timeout(pause, self.receiver.changed()).await;
         self.woken = Instant::now();
     }
-}
-
-/// `None` if the user's limit of inotify instances is reached.
-#[cfg(target_os = "linux")]
-fn watch_directory(directory: &Path, channels: Channels) -> Option<AbortOnDropHandle<()>> {
-    use rustix::fs::inotify::{self, CreateFlags, Reader, WatchFlags};
-
-    let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok()?;
-    inotify::add_watch(&events, directory, WatchFlags::CLOSE_WRITE).ok()?;
-    #[expect(
-        deprecated,
-        reason = "the replacement is unsafe code, and `OwnedFd` meets its condition"
-    )]
-    let events = tokio::io::unix::AsyncFd::new(events).ok()?;
-    Some(AbortOnDropHandle::new(tokio::spawn(async move {
-        let mut buffer = [std::mem::MaybeUninit::uninit(); 1024];
-        while let Ok(mut ready) = events.readable().await {
-            let mut reader = Reader::new(events.get_ref(), &mut buffer);
-            while let Ok(event) = reader.next() {
-                let name = event.file_name().and_then(|name| name.to_str().ok());
-                if let Some(channel) =
-                    name.and_then(|name| channels.get(name.parse::<usize>().ok()?))
-                {
-                    channel.send_replace(());
-                }
-            }
-            ready.clear_ready();
-        }
-    })))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn watch_directory(_directory: &Path, _channels: Channels) -> Option<AbortOnDropHandle<()>> {
-    None
 }
 
 #[cfg(all(test, target_os = "linux"))]
@@ -177,6 +153,7 @@ mod tests {
         let first = Database::connect(&url, &tables).await.unwrap();
         let second = Database::connect(&url, &tables).await.unwrap();
         let mut listener = second.listen("news");
+        listener.wait(false).await;
         let mut tx = first.begin().await.unwrap();
         tx.signal("news");
         assert!(!listener.receiver.has_changed().unwrap());
