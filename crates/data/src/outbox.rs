@@ -1,7 +1,7 @@
 //! The transactional outbox: a table with the messages that committed transactions have published.
 //!
-//! The relay reads the oldest rows, sends them, and deletes exactly those rows. It keeps no cursor,
-//! which would skip a row with a small id whose transaction commits late.
+//! The relay reads the oldest rows, sends them, and deletes exactly those rows. On a server, it keeps
+//! no cursor, which would skip a row with a small id whose transaction commits late.
 
 use std::time::Duration;
 
@@ -43,10 +43,15 @@ pub(crate) async fn store(tx: &mut Transaction, messages: Vec<Message>) -> Resul
 
 /// The ids of the oldest rows, and their messages.
 pub async fn oldest(database: &Database) -> Result<(Vec<i64>, Vec<Message>)> {
+    after(database, i64::MIN).await
+}
+
+/// Like [`oldest`], for the rows after an id. Only SQLite commits rows in the order of their ids.
+pub async fn after(database: &Database, id: i64) -> Result<(Vec<i64>, Vec<Message>)> {
     let sql = format!(
-        "SELECT id, message FROM catena_outbox WHERE owner = ? ORDER BY id LIMIT {BATCH_MAX}"
+        "SELECT id, message FROM catena_outbox WHERE owner = ? AND id > ? ORDER BY id LIMIT {BATCH_MAX}"
     );
-    let rows = database.query(&sql, values![database.owner()]).await?;
+    let rows = database.query(&sql, values![database.owner(), id]).await?;
     let read = rows
         .iter()
         .map(|row| Ok((row.integer(0)?, Message::decode(&row.bytes(1)?)?)));

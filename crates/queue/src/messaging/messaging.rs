@@ -89,11 +89,7 @@ impl Messaging {
         tasks.spawn_until_stopped(monitor::watch_lag(shared.clone()));
         let this = Self { shared, tasks };
         for (shard, database) in this.shards().databases().iter().enumerate() {
-            let relay = Relay {
-                database: database.clone(),
-                queue: this.queue(),
-                sent: Vec::new(),
-            };
+            let relay = Relay::new(database.clone(), this.queue());
             this.repeat_on(
                 shard,
                 "send the outbox",

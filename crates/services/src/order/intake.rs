@@ -16,7 +16,7 @@ const BATCH_MAX: usize = 256;
 
 /// The shortest time between two batches. It leaves SQLite's write lock to the relay and the
 /// consumers. An order that arrives after a pause does not wait.
-const PACE: Duration = Duration::from_millis(25);
+const PACE: Duration = Duration::from_millis(40);
 
 pub(super) struct Intake {
     book: OrderBook,

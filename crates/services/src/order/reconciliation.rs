@@ -236,16 +236,18 @@ impl Run<'_> {
             .iter()
             .flatten()
             .any(|entry| matches!(entry.state(), EntryState::Held | EntryState::Taken));
-        let [reservation, charge] = entries.map(|entry| {
-            entry.map_or("missing".to_owned(), |entry| {
-                format!("{} {}", entry.state().as_str_name(), entry.amount)
-            })
-        });
-        let found = format!("its reservation is {reservation}, and its charge is {charge}");
+        let found = || {
+            let [reservation, charge] = entries.map(|entry| {
+                entry.map_or("missing".to_owned(), |entry| {
+                    format!("{} {}", entry.state().as_str_name(), entry.amount)
+                })
+            });
+            format!("its reservation is {reservation}, and its charge is {charge}")
+        };
         let Some(order) = order else {
             // It is not refunded: the order service may just have been given an old backup.
             if holds {
-                self.add(format!("order {id} does not exist, but {found}"), None);
+                self.add(format!("order {id} does not exist, but {}", found()), None);
             }
             return Ok(());
         };
@@ -262,7 +264,7 @@ impl Run<'_> {
                 amount,
             })
         };
-        let finding = format!("order {id} is {}; {found}", order.state().as_str_name());
+        let finding = || format!("order {id} is {}; {}", order.state().as_str_name(), found());
         let since = order.history.last().map_or(0, |(_, time)| *time);
         match order.state() {
             State::Confirmed
@@ -279,20 +281,20 @@ impl Run<'_> {
                     })
                     .await?;
                 }
-                self.add(finding, None);
+                self.add(finding(), None);
             }
-            State::Manual => self.add(finding, None),
+            State::Manual => self.add(finding(), None),
             State::Cancelled | State::Rejected if holds => {
                 if !self.is_dry() {
                     book.change(id, &|_| Ok(Action::Repair)).await?;
                 }
-                self.add(finding, Some("return its stock and money"));
+                self.add(finding(), Some("return its stock and money"));
             }
             state if !is_final(state) && now_ms() - since > millis(book.timeouts.step) => {
                 if !self.is_dry() {
                     repeat_step(book, &order).await?;
                 }
-                self.add(finding, Some("repeat its step"));
+                self.add(finding(), Some("repeat its step"));
             }
             _ => {}
         }
