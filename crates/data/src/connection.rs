@@ -21,12 +21,12 @@ pub enum Connection {
 }
 
 /// A connection that is closed when it is dropped, unless its work has ended well.
-pub(crate) struct UsedConnection {
+pub(crate) struct ConnectionGuard {
     pub(crate) connection: Connection,
     pub(crate) is_reusable: bool,
 }
 
-impl UsedConnection {
+impl ConnectionGuard {
     pub(crate) fn new(connection: Connection) -> Self {
         Self {
             connection,
@@ -35,7 +35,7 @@ impl UsedConnection {
     }
 }
 
-impl Drop for UsedConnection {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         if !self.is_reusable {
             self.connection.close_on_drop();

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::{Row, Value, row::Native};
 use crate::{
     Access, Connection, Database,
-    connection::UsedConnection,
+    connection::ConnectionGuard,
     error::{is_locked, statement_error},
     pools::STATEMENT_LIMIT,
     sqlite_pool::PooledConnection,
@@ -194,7 +194,7 @@ impl Database {
             Mode::Query => Access::Read,
             Mode::Execute | Mode::Direct => Access::Write,
         };
-        let mut used = UsedConnection::new(self.admitted_connection(access).await?);
+        let mut used = ConnectionGuard::new(self.admitted_connection(access).await?);
         let sql = self.translate(sql, &mut values);
         let outcome = used
             .connection

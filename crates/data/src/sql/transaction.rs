@@ -10,7 +10,7 @@ use super::{
     statement::{Mode, Outcome},
 };
 use crate::{
-    Access, Database, Message, connection::UsedConnection, outbox, pools::STATEMENT_LIMIT,
+    Access, Database, Message, connection::ConnectionGuard, outbox, pools::STATEMENT_LIMIT,
 };
 
 /// The most rows in one `INSERT`. Longer lists are sent in parts whose lengths are powers of two, so
@@ -30,7 +30,7 @@ const INSERT_BYTES_MAX: usize = 4 << 20;
 pub struct Transaction {
     pub(crate) database: Database,
     /// `None` after the commit.
-    open: Option<UsedConnection>,
+    open: Option<ConnectionGuard>,
     is_usable: bool,
     pub(super) statement_limit: Duration,
     /// Whether the connection may return to its pool after a rollback.
@@ -47,7 +47,7 @@ impl Database {
     pub async fn begin(&self) -> Result<Transaction> {
         let mut transaction = Transaction {
             database: self.clone(),
-            open: Some(UsedConnection::new(
+            open: Some(ConnectionGuard::new(
                 self.admitted_connection(Access::Write).await?,
             )),
             is_usable: true,
@@ -177,7 +177,7 @@ impl Drop for Transaction {
     }
 }
 
-async fn roll_back(mut open: UsedConnection) {
+async fn roll_back(mut open: ConnectionGuard) {
     let sql = "ROLLBACK".to_owned();
     let rollback = open
         .connection
