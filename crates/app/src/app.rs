@@ -5,6 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use catena_auth::Authenticator;
 use catena_client::{Kv, Remote};
 use catena_config::{Config, ConfigOptions, StoreOptions, WatchedValue};
+use catena_exporter::Exporter;
 use catena_middleware::{
     Health, Language, Outbound,
     admit::host::Hosts,
@@ -16,7 +17,10 @@ use catena_registry::{
     Endpoint, Instance, RegisterOptions, Registry, RegistryOptions, Scheme, ServiceName,
     channel::{self, Channel},
 };
-use catena_telemetry::metrics::Registry as MetricsRegistry;
+use catena_telemetry::{
+    metrics::Registry as MetricsRegistry,
+    trace::{Recorder, Tracer},
+};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -54,6 +58,7 @@ pub(crate) struct Inner {
     pub(crate) health: Health,
     metrics: Arc<MetricsRegistry>,
     request_metrics: Arc<RequestMetrics>,
+    pub(crate) recorder: Arc<Recorder>,
     /// Adds deadline, trace, language and authorization to gRPC calls.
     pub(crate) outbound: Outbound,
     pub(crate) registration_check: RegistrationCheck,
@@ -80,6 +85,7 @@ pub(crate) struct Running {
     pub(crate) listeners: Vec<ServerHandle>,
     pub(crate) registrations: Vec<RegistrationHandle>,
     pub(crate) on_stop: Vec<BoxFuture<'static, ()>>,
+    pub(crate) exporter: Option<Exporter>,
 }
 
 impl App {
@@ -150,6 +156,7 @@ impl App {
         });
         Ok(Self {
             inner: Arc::new(Inner {
+                recorder: Recorder::new(settings.traces.sampling),
                 settings,
                 kv,
                 registry,
@@ -212,11 +219,19 @@ impl App {
         let (limits, threads) = (service.connection_limits, service.threads);
         let before_serving = service.before_serving.take();
         service.gate.get_or_insert_with(|| self.inner.gate.clone());
+        let tracer = match service.is_traced {
+            true => self.tracer(&service.name),
+            false => Tracer::off(&service.name),
+        };
+        tracer.set_instance(&id);
+        self.start_exporter()?;
         let started = RunningService {
             address,
             id,
             scheme: schemes.last().copied().unwrap_or(Scheme::Http),
-            routes: service.into_chained(&self.process_state())?,
+            routes: service
+                .into_chained(&self.process_state())?
+                .with_tracer(tracer),
         };
         if let Some(prepare) = before_serving {
             prepare(started.clone()).await;

@@ -75,6 +75,7 @@ mod run;
 mod service;
 mod settings;
 mod tls;
+mod traces;
 mod upstream;
 
 pub use address::{default_route_address, instance_id};

@@ -61,6 +61,7 @@ impl App {
             listeners,
             registrations,
             on_stop,
+            exporter,
         } = std::mem::take(&mut *self.inner.running.lock());
         let delay = self.inner.settings.drain_delay;
         // Load balancers do not read the registry, but check `/readyz`. They send no requests to a
@@ -95,6 +96,9 @@ impl App {
         .await;
         for work in on_stop {
             work.await;
+        }
+        if let Some(exporter) = exporter {
+            Box::pin(exporter.stop()).await;
         }
         let closed = timeout(DEREGISTER_TIMEOUT, self.inner.registry.close());
         if closed.await.is_err() {

@@ -47,6 +47,7 @@ pub struct Service {
     /// The flag that sets the address, for error messages.
     pub(crate) listen_flag: &'static str,
     pub(crate) should_register: bool,
+    pub(crate) is_traced: bool,
     pub(crate) registration: RegistrationSettings,
     pub(crate) gate: Option<Gate>,
     pub(crate) before_serving: Option<BeforeServing>,
@@ -87,6 +88,7 @@ impl Service {
             listen: None,
             listen_flag: "--listen",
             should_register: true,
+            is_traced: true,
             registration: RegistrationSettings::default(),
             gate: None,
             before_serving: None,
@@ -299,6 +301,14 @@ impl Service {
     #[must_use]
     pub fn without_registration(mut self) -> Self {
         self.should_register = false;
+        self
+    }
+
+    /// Records no spans and figures of its requests, for a service that shows those of the others.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_traces(mut self) -> Self {
+        self.is_traced = false;
         self
     }
 

@@ -51,7 +51,10 @@ impl ServiceFlags {
             let settings = module.local_settings(dir).into_iter();
             settings.map(|(key, text)| (format!("{}.{key}", module.name()), text))
         });
-        for (name, text) in own.chain([queue]) {
+        // A developer looks for the trace of a single request, and the collector shares the machine.
+        let traces = [("trace-sampling", "1"), ("trace-rate-max", "20")]
+            .map(|(name, text)| (name.to_owned(), text.to_owned()));
+        for (name, text) in own.chain([queue]).chain(traces) {
             if values.given(&name).is_none() {
                 values.set(&name, &text, Source::Flag, &name);
             }

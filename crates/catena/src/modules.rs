@@ -13,6 +13,7 @@ static MODULES: &[&dyn Module] = &[
     &catena_services::PaymentModule,
     &catena_services::NotificationModule,
     &catena_services::OrderModule,
+    &catena_observe::CollectorModule,
 ];
 
 /// The list of this program. It is global, because clap builds the commands without arguments.

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use catena_middleware::error::{Error, Result};
 use catena_redis::Redis;
+use catena_telemetry::trace::{Attribute, Kind, Operation, Span};
 use futures_util::future::BoxFuture;
 use tokio::{sync::Mutex, time::Instant};
 
@@ -79,22 +80,19 @@ impl Cache {
         let slot = self
             .slots
             .get_or_insert_with(key, || Ok::<_, Error>(Arc::default()))?;
+        // The wait for another caller's load is not the cache's latency.
         let mut slot = slot.lock().await;
-        if let Some(fresh) = slot.younger_than(self.fresh_for, false) {
-            return Ok(fresh);
+        let name = node_name();
+        let lookup = self.trace("GET", &name);
+        let found = self.find(key, &mut slot).await;
+        if let Some(lookup) = lookup {
+            if let Some(span) = lookup.span() {
+                span.set("cache.hit", Attribute::Boolean(found.is_some()));
+            }
+            lookup.finish(None);
         }
-        let recent = slot
-            .failure
-            .as_ref()
-            .filter(|(at, _)| at.elapsed() < PAUSE_AFTER_FAILURE);
-        if let Some((_, error)) = recent {
-            return slot
-                .younger_than(STALE_MAX, true)
-                .ok_or_else(|| error.clone());
-        }
-        self.read_shared(key, &mut slot).await;
-        if let Some(fresh) = slot.younger_than(self.fresh_for, false) {
-            return Ok(fresh);
+        if let Some(found) = found {
+            return found;
         }
         match load.await {
             Ok(value) => {
@@ -112,6 +110,54 @@ impl Cache {
                 slot.younger_than(STALE_MAX, true).ok_or(error)
             }
         }
+    }
+
+    /// Stores a value that the caller has just written to the source.
+    pub fn set(&self, key: &str, value: Vec<u8>) {
+        let name = node_name();
+        let write = self.trace("SET", &name);
+        let slot = Slot {
+            entry: (value.len() <= VALUE_BYTES_MAX).then(|| (now_ms(), Some(value))),
+            failure: None,
+        };
+        self.write_shared(key, &slot);
+        self.slots
+            .insert(key.to_owned(), Arc::new(Mutex::new(slot)));
+        if let Some(write) = write {
+            write.finish(None);
+        }
+    }
+
+    /// The result without a load, if there is one.
+    async fn find(&self, key: &str, slot: &mut Slot) -> Option<Result<Cached>> {
+        if let Some(fresh) = slot.younger_than(self.fresh_for, false) {
+            return Some(Ok(fresh));
+        }
+        if let Some((at, error)) = &slot.failure
+            && at.elapsed() < PAUSE_AFTER_FAILURE
+        {
+            return Some(
+                slot.younger_than(STALE_MAX, true)
+                    .ok_or_else(|| error.clone()),
+            );
+        }
+        self.read_shared(key, slot).await;
+        slot.younger_than(self.fresh_for, false).map(Ok)
+    }
+
+    /// Begins a span. It does not have the key, which can be a secret.
+    fn trace<'a>(&self, command: &str, name: &'a str) -> Option<Operation<'a>> {
+        let operation = Operation::start(Kind::Cache, name, "")?;
+        if let Some(span) = operation.span() {
+            let system = if self.redis.is_some() {
+                "redis"
+            } else {
+                "memory"
+            };
+            span.set_name(&format!("{command} cache"));
+            span.set("db.system.name", system.into());
+        }
+        Some(operation)
     }
 
     /// In Redis, a value follows the time of its load, as a big-endian `i64`.
@@ -136,6 +182,12 @@ impl Cache {
             tokio::spawn(async move { redis.set(&key, &shared, STALE_MAX).await });
         }
     }
+}
+
+/// The name of the current service's caches in the topology.
+fn node_name() -> String {
+    let name = |span: Span| format!("cache:{}", span.tracer().origin().service());
+    Span::current().map(name).unwrap_or_default()
 }
 
 impl Slot {

@@ -58,7 +58,8 @@
 //! Database servers need the feature `database-servers`, because they take a minute to
 //! compile.
 //!
-//! Statements are not logged; the log line of their request covers them.
+//! Statements are not logged; the log line of their request covers them. Their spans have the SQL
+//! without its values.
 //!
 //! Items that this documentation does not show are for the built-in services, and may change.
 
@@ -72,6 +73,7 @@ mod identity;
 mod ids;
 mod lease;
 mod message;
+mod message_trace;
 mod open;
 #[doc(hidden)]
 pub mod outbox;
@@ -104,6 +106,8 @@ pub use lease::{Lease, is_running as is_lease_running};
 #[doc(hidden)]
 pub use message::check_name;
 pub use message::{INVALID_MESSAGE, Message};
+#[doc(hidden)]
+pub use message_trace::QUEUE;
 pub use open::OpenError;
 #[doc(hidden)]
 pub use open::{Schema, sqlite_file};
@@ -112,6 +116,8 @@ pub use pools::Access;
 pub use pools::Database;
 pub use shards::{BUCKET_MOVING, Bucket, Shards};
 pub use signal::Listener;
+#[doc(hidden)]
+pub use sql::StatementTrace;
 pub use sql::{ColumnType, Row, ShardedTable, Tables, Transaction, Value};
 #[doc(hidden)]
 pub use store::StoreDatabase;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use catena_middleware::error::{Error, Reason, Result};
+use catena_telemetry::trace::Span;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::now_ms;
+use crate::{message_trace, now_ms};
 
 /// A message breaks a limit, or its payload cannot be read.
 pub static INVALID_MESSAGE: Reason = Reason::new(
@@ -48,16 +49,20 @@ pub struct Message {
 }
 
 impl Message {
-    /// A message with a new id.
+    /// A message with a new id. Within a request or a handler, its headers have the trace.
     pub fn new(topic: &str, key: impl Into<String>, payload: impl Into<Vec<u8>>) -> Self {
-        Self {
+        let mut message = Self {
             // The time comes first, so that new rows of the barrier are next to each other.
             id: format!("{:011x}{:016x}", now_ms(), rand::random::<u64>()),
             topic: topic.to_owned(),
             key: key.into(),
             payload: payload.into(),
             headers: BTreeMap::new(),
+        };
+        if let Some(span) = Span::current() {
+            message.set_trace(&span);
         }
+        message
     }
 
     /// A message whose payload is a value as JSON.
@@ -87,10 +92,20 @@ impl Message {
             .headers
             .iter()
             .filter(|(name, _)| !["catena-error", "catena-only-for"].contains(&name.as_str()));
-        let headers = headers.map(|(name, text)| name.len() + text.len());
+        let bytes = |is_trace: bool| -> usize {
+            let headers = headers.clone();
+            let headers = headers
+                .filter(|(name, _)| message_trace::HEADERS.contains(&name.as_str()) == is_trace);
+            headers.map(|(name, text)| name.len() + text.len()).sum()
+        };
         for (field, bytes, max) in [
             ("payload", self.payload.len(), PAYLOAD_BYTES_MAX),
-            ("headers", headers.sum(), HEADER_BYTES_MAX),
+            ("headers", bytes(false), HEADER_BYTES_MAX),
+            (
+                "trace headers",
+                bytes(true),
+                message_trace::HEADER_BYTES_MAX,
+            ),
         ] {
             if bytes > max {
                 return Err(invalid(format!(

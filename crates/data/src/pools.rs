@@ -47,6 +47,7 @@ struct AcquireTimeout(Duration);
 #[derive(Debug)]
 struct Shared {
     owner: &'static str,
+    name: String,
     signals: Signals,
     admission: OnceLock<Admission>,
 }
@@ -67,6 +68,31 @@ pub(super) enum Pools {
     Store(StoreDatabase),
 }
 
+impl Pools {
+    /// The name in the topology. It has neither user nor password.
+    fn name(&self) -> String {
+        match self {
+            Self::Sqlite { writer, .. } => {
+                let file = writer.path().file_name().unwrap_or_default();
+                format!("sqlite:{}", file.display())
+            }
+            #[cfg(feature = "database-servers")]
+            Self::MySql { pool, .. } => {
+                let url = pool.connect_options();
+                let (host, name) = (url.get_host(), url.get_database().unwrap_or_default());
+                format!("mysql:{host}:{}/{name}", url.get_port())
+            }
+            #[cfg(feature = "database-servers")]
+            Self::Postgres(pool) => {
+                let url = pool.connect_options();
+                let (host, name) = (url.get_host(), url.get_database().unwrap_or_default());
+                format!("postgres:{host}:{}/{name}", url.get_port())
+            }
+            Self::Store(_) => "store".to_owned(),
+        }
+    }
+}
+
 /// Whether a statement reads or writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -85,6 +111,7 @@ impl Database {
         };
         let shared = Shared {
             owner,
+            name: pools.name(),
             signals: Signals::new(file),
             admission: OnceLock::new(),
         };
@@ -111,6 +138,10 @@ impl Database {
     #[doc(hidden)]
     pub fn has_single_writer(&self) -> bool {
         matches!(self.0, Pools::Sqlite { .. })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.1.name
     }
 
     pub(crate) fn signals(&self) -> &Signals {

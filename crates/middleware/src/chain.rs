@@ -27,6 +27,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use axum::body::{Body, HttpBody};
+use catena_telemetry::trace::Tracer;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, Version, header};
 use tonic::Code;
@@ -211,6 +212,7 @@ impl<S> Layer<S> for Chain {
                 cors: Cors::default(),
                 find_rules: None,
                 trusted_proxies: None,
+                tracer: Tracer::default(),
             }),
             inner: Inner::Service(inner),
         }
@@ -256,6 +258,7 @@ struct Steps {
     cors: Cors,
     find_rules: Option<FindRules>,
     trusted_proxies: Option<TrustedProxies>,
+    tracer: Tracer,
 }
 
 impl<S> ChainService<S> {
@@ -279,6 +282,14 @@ impl<S> ChainService<S> {
     #[must_use]
     pub fn with_trusted_proxies(mut self, proxies: Option<TrustedProxies>) -> Self {
         Arc::make_mut(&mut self.steps).trusted_proxies = proxies;
+        self
+    }
+
+    /// Sets the tracer that records the spans of requests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_tracer(mut self, tracer: Tracer) -> Self {
+        Arc::make_mut(&mut self.steps).tracer = tracer;
         self
     }
 
@@ -335,7 +346,7 @@ impl Steps {
             Some(_) => GrpcWebCall::begin(&mut request),
             None => None,
         };
-        let context = RequestContext::new(&request);
+        let context = RequestContext::with_tracer(&request, &self.tracer);
         let cors = self.cors.check(&request);
         let peer = request.extensions().get().copied();
         let observer = RequestObserver::start(context.clone(), self.chain.metrics.clone(), peer);
@@ -468,6 +479,9 @@ impl Steps {
                 .limits
                 .for_path(request.uri().path(), limits.route),
         };
+        if rules.is_none() && route_limit.is_none() {
+            context.set_long();
+        }
         let limit = requested.into_iter().chain(route_limit).min();
         Ok(limit.and_then(|limit| Deadline::after(context.started(), limit)))
     }

@@ -29,7 +29,8 @@ impl App {
     pub async fn messaging(&self, tables: &Tables) -> Result<Messaging, StartError> {
         let urls = &self.messaging_settings()?.databases;
         let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
-        Box::pin(self.messaging_at(tables, &urls, "--database", tables.owner())).await
+        let name = &self.inner.settings.name;
+        Box::pin(self.open_messaging(tables, &urls, ("--database", tables.owner()), name)).await
     }
 
     /// Like [`messaging`](Self::messaging), with the databases that `flag` sets. All services with the
@@ -41,6 +42,18 @@ impl App {
         urls: &[&str],
         flag: &'static str,
         system: &str,
+    ) -> Result<Messaging, StartError> {
+        self.open_messaging(tables, urls, (flag, system), tables.owner())
+            .await
+    }
+
+    /// `traced_as` is the name of the service in traces.
+    async fn open_messaging(
+        &self,
+        tables: &Tables,
+        urls: &[&str],
+        (flag, system): (&'static str, &str),
+        traced_as: &str,
     ) -> Result<Messaging, StartError> {
         let (service, settings) = (tables.owner(), self.messaging_settings()?);
         catena_data::check_name("name of a service", service)
@@ -71,6 +84,7 @@ impl App {
             open.queue.clone(),
             settings.options.clone(),
             open.metrics.clone(),
+            self.tracer(traced_as),
         );
         let admissions = [guard.admission(), open.admission.clone()];
         let check = format!("{service}-database").leak();

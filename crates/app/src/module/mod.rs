@@ -21,6 +21,7 @@ mod log_levels;
 #[expect(clippy::module_inception, reason = "a file is named after its type")]
 mod module;
 mod settings;
+mod shared_key;
 mod table;
 
 pub use catena_config::{Reader, Result as DocumentResult};
@@ -30,6 +31,7 @@ pub use finding::{Finding, Severity};
 pub use host::{Context, Host, Local};
 pub use module::{Examples, Module, PortFlag};
 pub use settings::{ModuleSettings, check, declare};
+pub use shared_key::SharedKey;
 pub use table::table;
 
 #[cfg(feature = "queue")]

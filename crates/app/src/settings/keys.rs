@@ -70,7 +70,7 @@ static SERVICE: [Field; 5] = [
 
 /// The settings of the process.
 #[rustfmt::skip]
-static PROCESS: [Field; 23] = [
+static PROCESS: [Field; 27] = [
     Field { topic: "Instance", key: Key::new("service-version", "VERSION", "Version of this program, in any format. Routes and callers can select instances by it"),
         get: |s| s.attributes.version.clone().unwrap_or_default(), set: |s, text| s.attributes.version = optional(text) },
     Field { topic: "Instance", key: Key::new(LABELS, "NAME=VALUE,…", "Labels of this instance, such as track=canary. Routes, callers and gray rules can select instances by them")
@@ -127,6 +127,17 @@ static PROCESS: [Field; 23] = [
             .parse(|text| parse::one_of(text, &["json", "console"])),
         get: |s| match s.log.format { Format::Json => "json", Format::Console => "console" }.to_owned(),
         set: |s, text| s.log.format = if text == "console" { Format::Console } else { Format::Json } },
+    Field { topic: "Traces", key: Key::new("trace-sampling", "RATIO", "Share of new traces that is recorded, from 0 to 1")
+            .parse(ratio).local(),
+        get: |s| s.traces.sampling.ratio.to_string(), set: |s, text| s.traces.sampling.ratio = text.parse().unwrap_or_default() },
+    Field { topic: "Traces", key: Key::new("trace-rate-max", "NUMBER", "Most new traces that this process records in a second; 0 records no spans")
+            .parse(|text| parse::number(text, "a whole number", 0..=100_000)).local(),
+        get: |s| s.traces.sampling.rate_max.to_string(), set: |s, text| s.traces.sampling.rate_max = text.parse().unwrap_or_default() },
+    Field { topic: "Traces", key: Key::duration("trace-slow", "", "A request that takes this long keeps its own span, even if its trace is not recorded").local(),
+        get: |s| format!("{:?}", s.traces.sampling.slow), set: |s, text| s.traces.sampling.slow = catena_text::duration(text).unwrap_or_default() },
+    Field { topic: "Traces", key: Key::new("skywalking", "URL", "HTTP address of a SkyWalking server that gets the spans too, such as http://127.0.0.1:12800")
+            .parse(catena_exporter::check_url).redact(parse::without_password).local(),
+        get: |s| s.traces.skywalking.clone(), set: |s, text| s.traces.skywalking = text.to_owned() },
 ];
 
 impl Settings {
@@ -184,6 +195,16 @@ pub(crate) fn is_process_setting(name: &str) -> bool {
 
 fn optional(text: &str) -> Option<String> {
     Some(text.to_owned()).filter(|text| !text.is_empty())
+}
+
+fn ratio(text: &str) -> Result<String, String> {
+    let ratio = text
+        .parse::<f64>()
+        .ok()
+        .filter(|it| (0.0..=1.0).contains(it));
+    ratio
+        .map(|ratio| ratio.to_string())
+        .ok_or_else(|| "expected a number from 0 to 1, such as 0.1".to_owned())
 }
 
 fn ttl(text: &str) -> Result<String, String> {

@@ -3,6 +3,7 @@
 use std::{fmt, path::PathBuf, time::Duration};
 
 use catena_config::Keyring;
+use catena_exporter::TraceSettings;
 use catena_middleware::{Language, client_address::TrustedProxies, lifecycle::PROPAGATION};
 use catena_registry::Layout;
 use catena_telemetry::log::LogConfig;
@@ -45,6 +46,7 @@ pub struct Settings {
     pub(crate) ttl: Duration,
     pub(crate) language: Language,
     pub(crate) log: LogConfig,
+    pub(crate) traces: TraceSettings,
     pub(crate) drain_delay: Duration,
     pub(crate) config: Value,
     pub(crate) layouts: Option<Vec<Layout>>,
@@ -96,6 +98,7 @@ impl Settings {
             ttl: Duration::from_secs(10),
             language: Language::English,
             log: LogConfig::default(),
+            traces: TraceSettings::from_environment(),
             drain_delay: PROPAGATION,
             config: Value::Object(serde_json::Map::new()),
             layouts: None,

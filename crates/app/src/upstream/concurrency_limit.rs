@@ -1,7 +1,8 @@
 //! [`ConcurrencyLimit`]: limits how many calls wait for a service at the same time.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use catena_telemetry::trace::Span;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::timeout,
@@ -24,10 +25,14 @@ impl ConcurrencyLimit {
     pub(super) async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
         match self.0.try_acquire() {
             Ok(permit) => Some(permit),
-            Err(_busy) => Box::pin(timeout(WAIT_MAX, self.0.acquire()))
-                .await
-                .ok()?
-                .ok(),
+            Err(_busy) => {
+                let started = Instant::now();
+                let permit = Box::pin(timeout(WAIT_MAX, self.0.acquire())).await;
+                if let Some(span) = Span::current() {
+                    span.waited("waited for the concurrency limit", started.elapsed());
+                }
+                permit.ok()?.ok()
+            }
         }
     }
 }

@@ -4,11 +4,13 @@ mod dialect;
 mod row;
 mod statement;
 mod tables;
+mod trace;
 mod transaction;
 mod value;
 
 pub(crate) use dialect::{Dialect, bytes_as_hex, mysql_time_limit};
 pub use row::Row;
 pub use tables::{ColumnType, ShardedTable, Tables};
+pub use trace::StatementTrace;
 pub use transaction::Transaction;
 pub use value::Value;

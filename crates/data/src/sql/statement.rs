@@ -189,7 +189,14 @@ impl Database {
         Ok(oldest.len() == ROWS_MAX)
     }
 
-    async fn run(&self, mode: Mode, sql: &str, mut values: Vec<Value>) -> Result<Outcome> {
+    async fn run(&self, mode: Mode, sql: &str, values: Vec<Value>) -> Result<Outcome> {
+        let trace = self.trace(sql);
+        let outcome = self.run_untraced(mode, sql, values).await;
+        trace.finish(&outcome);
+        outcome
+    }
+
+    async fn run_untraced(&self, mode: Mode, sql: &str, mut values: Vec<Value>) -> Result<Outcome> {
         let access = match mode {
             Mode::Query => Access::Read,
             Mode::Execute | Mode::Direct => Access::Write,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use catena_middleware::error::{Error, Result};
+use catena_telemetry::trace::{Span, SpanKind};
 use tokio::runtime::Handle;
 
 use super::{
@@ -10,7 +11,7 @@ use super::{
     statement::{Mode, Outcome},
 };
 use crate::{
-    Access, Database, Message, connection::ConnectionGuard, outbox, pools::STATEMENT_LIMIT,
+    Access, Database, Message, QUEUE, connection::ConnectionGuard, outbox, pools::STATEMENT_LIMIT,
 };
 
 /// The most rows in one `INSERT`. Longer lists are sent in parts whose lengths are powers of two, so
@@ -45,6 +46,13 @@ pub struct Transaction {
 impl Database {
     /// Begins a transaction.
     pub async fn begin(&self) -> Result<Transaction> {
+        let trace = self.trace("BEGIN");
+        let transaction = self.begin_untraced().await;
+        trace.finish(&transaction);
+        transaction
+    }
+
+    async fn begin_untraced(&self) -> Result<Transaction> {
         let mut transaction = Transaction {
             database: self.clone(),
             open: Some(ConnectionGuard::new(
@@ -63,7 +71,9 @@ impl Database {
             Dialect::Sqlite => "BEGIN IMMEDIATE",
             Dialect::MySql | Dialect::Postgres => "BEGIN",
         };
-        transaction.run(Mode::Direct, begin, Vec::new()).await?;
+        transaction
+            .run_untraced(Mode::Direct, begin, Vec::new())
+            .await?;
         Ok(transaction)
     }
 }
@@ -111,7 +121,12 @@ impl Transaction {
 
     /// Publishes a message if the transaction commits. It is stored in the outbox, from which the
     /// relay of `catena-queue` sends it. Fails if the message is invalid.
-    pub fn publish(&mut self, message: Message) -> Result<()> {
+    pub fn publish(&mut self, mut message: Message) -> Result<()> {
+        if let Some(span) = Span::current().and_then(|span| span.child(SpanKind::Producer)) {
+            message.describe(&span, "publish");
+            span.set("peer.service", QUEUE.into());
+            message.set_trace(&span);
+        }
         message.check()?;
         self.messages.push(message);
         Ok(())
@@ -143,6 +158,19 @@ impl Transaction {
     }
 
     pub(super) async fn run(
+        &mut self,
+        mode: Mode,
+        sql: &str,
+        values: Vec<Value>,
+    ) -> Result<Outcome> {
+        let database = self.database.clone();
+        let trace = database.trace(sql);
+        let outcome = self.run_untraced(mode, sql, values).await;
+        trace.finish(&outcome);
+        outcome
+    }
+
+    async fn run_untraced(
         &mut self,
         mode: Mode,
         sql: &str,

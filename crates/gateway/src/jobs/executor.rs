@@ -41,6 +41,7 @@ pub(super) struct Executor {
     pub(super) routing: Routing,
     pub(super) policies: Policies,
     pub(super) authenticator: Option<Authenticator>,
+    pub(super) tracer: catena_telemetry::trace::Tracer,
 }
 
 impl Executor {
@@ -60,7 +61,7 @@ impl Executor {
             Ok(request) => request,
             Err(error) => return JobResponse::read(error.into_response()).await,
         };
-        let context = RequestContext::new(&request);
+        let context = RequestContext::with_tracer(&request, &self.tracer);
         let work = async {
             match recover::catch(self.call(job, lease, request)).await {
                 Ok(Ok(response)) => response,
@@ -68,12 +69,21 @@ impl Executor {
             }
         };
         let response = context.clone().scope(work).await;
-        // The middleware writes no log line for the request of a job.
+        // The middleware neither describes the span of a job nor writes its log line.
+        context.span().set_name(&format!(
+            "job {} {}",
+            context.method(),
+            context.route_name()
+        ));
+        if response.head.status >= 500 {
+            context.span().fail(&response.head.status.to_string());
+        }
         if response.head.status >= 500
             && let Some(error) = context.error()
         {
             tracing::warn!(
                 job = job.head.id.as_str(),
+                trace_id = %context.trace().id(),
                 reason = error.reason.as_str(),
                 cause = error.causes.as_deref(),
                 "the request of a job has failed"

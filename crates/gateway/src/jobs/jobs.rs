@@ -107,6 +107,7 @@ impl Jobs {
             routing: self.0.routing.clone(),
             policies,
             authenticator: self.0.authenticator.clone(),
+            tracer: app.tracer("gateway"),
         };
         let runner = Runner::new(self.0.store.clone(), executor);
         let (is_configured, closing) = (self.0.is_configured.clone(), app.closing());

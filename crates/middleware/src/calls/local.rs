@@ -5,12 +5,13 @@
 
 use std::{future::Future, pin::pin, sync::Arc, time::Instant};
 
+use catena_telemetry::trace::{Kind, Operation, Span, SpanKind, Tracer};
 use tonic::{Response, Status};
 
 use crate::{
     deadline::{self, Deadline},
-    error::Result,
-    observe::{RequestMetrics, RequestObserver},
+    error::{Result, table::http_from_grpc},
+    observe::{RequestMetrics, RequestObserver, span::describe},
     outbound::Outbound,
     recover,
     request::RequestContext,
@@ -21,12 +22,41 @@ use crate::{
 pub struct LocalCalls {
     metrics: Arc<RequestMetrics>,
     outbound: Outbound,
+    /// The tracer of the called service.
+    tracer: Tracer,
 }
 
 impl LocalCalls {
     /// Calls are counted in `metrics`, and have the time limit of `outbound`.
     pub fn new(metrics: Arc<RequestMetrics>, outbound: Outbound) -> Self {
-        Self { metrics, outbound }
+        Self {
+            metrics,
+            outbound,
+            tracer: Tracer::default(),
+        }
+    }
+
+    /// Sets the tracer of the called service.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_tracer(mut self, tracer: Tracer) -> Self {
+        self.tracer = tracer;
+        self
+    }
+
+    /// Begins the caller's span, and the span of the called service.
+    fn start_spans(&self, method: &'static str) -> (Option<Operation<'_>>, Span) {
+        let callee = self.tracer.origin();
+        let call = Operation::start(Kind::Call, callee.service(), callee.instance());
+        let parent = match call.as_ref().and_then(Operation::span) {
+            Some(span) => {
+                describe(span, "", method);
+                Some(span.as_parent(callee.service()))
+            }
+            None => Span::current().map(|span| span.context().clone()),
+        };
+        let parent = parent.filter(|parent| parent.trace != 0);
+        (call, self.tracer.accept(parent, SpanKind::Server))
     }
 
     /// Runs `work` as a call to `method`, which is the gRPC name: `example.UserService/GetUser`.
@@ -37,7 +67,8 @@ impl LocalCalls {
     ) -> Result<Response<T>, Status> {
         let limit = deadline::outbound_timeout(self.outbound.limit())?;
         let deadline = Deadline::after(Instant::now(), limit);
-        let context = RequestContext::for_local_call(method);
+        let (call, span) = self.start_spans(method);
+        let context = RequestContext::for_local_call(method, span);
         let observer = RequestObserver::start(context.clone(), self.metrics.clone(), None);
         let work = pin!(work);
         let work = pin!(context.scope(async {
@@ -50,8 +81,14 @@ impl LocalCalls {
             observer.finish_local(result.as_ref().err());
             result
         }));
-        let result = recover::catch(work).await;
-        result.map_err(Status::from).flatten()
+        let result = recover::catch(work).await.map_err(Status::from).flatten();
+        if let Some(call) = call {
+            let has_failed = result
+                .as_ref()
+                .is_err_and(|it| http_from_grpc(it.code()) >= 500);
+            call.finish(has_failed.then_some("CALL_FAILED"));
+        }
+        result
     }
 }
 

@@ -6,13 +6,13 @@ use super::Outcome;
 use crate::request::RequestContext;
 
 /// The first status of server errors.
-const SERVER_ERROR_MIN: u16 = 500;
+pub(super) const SERVER_ERROR_MIN: u16 = 500;
 
 /// Writes the log line. It has neither bodies nor headers, which may contain secrets of the client.
 pub(super) fn write(context: &RequestContext, outcome: &Outcome, peer: Option<SocketAddr>) {
     let error = context.error();
-    let route = context.route();
-    let route = route.as_deref().unwrap_or("unmatched");
+    let route = context.route_name();
+    let service = Some(context.span().tracer().origin().service()).filter(|name| !name.is_empty());
     let reason = error.as_ref().map(|error| error.reason.as_str());
     let cause = error.as_ref().and_then(|error| error.causes.as_deref());
     let protocol = context.protocol().name();
@@ -33,6 +33,7 @@ pub(super) fn write(context: &RequestContext, outcome: &Outcome, peer: Option<So
                 span_id = %trace.span_id(),
                 parent_id = trace.parent_id().map(tracing::field::display),
                 peer = peer.map(tracing::field::display),
+                service,
                 $message
             )
         };

@@ -146,7 +146,7 @@ impl RequestMetrics {
 }
 
 /// The label of a method. Clients can send any method, so unknown ones share a label.
-fn method_name(method: &Method) -> &'static str {
+pub(super) fn method_name(method: &Method) -> &'static str {
     match *method {
         Method::GET => "GET",
         Method::HEAD => "HEAD",

@@ -8,6 +8,7 @@
 mod log;
 mod metrics;
 mod observer;
+pub(crate) mod span;
 
 pub use metrics::RequestMetrics;
 pub(crate) use observer::{Outcome, RequestObserver};

@@ -14,7 +14,7 @@ use http::{Response, StatusCode};
 use http_body::{Body as _, Frame, SizeHint};
 use tonic::{Code, Status};
 
-use super::{RequestMetrics, log};
+use super::{RequestMetrics, log, span};
 use crate::{
     error::{Error, table},
     protocol::{Protocol, grpc_code, http_status},
@@ -59,6 +59,8 @@ pub(crate) struct RequestObserver {
     is_nested: bool,
     /// The bytes of the response body that were sent.
     bytes: u64,
+    /// The time until the head of a response whose body follows later.
+    latency: Option<Duration>,
     reported: bool,
 }
 
@@ -75,6 +77,7 @@ impl RequestObserver {
             context,
             metrics,
             bytes: 0,
+            latency: None,
             reported: false,
         }
     }
@@ -96,6 +99,7 @@ impl RequestObserver {
             self.report(status, grpc);
             return Response::from_parts(head, body);
         }
+        self.latency = Some(self.context.started().elapsed());
         let body = Body::new(ObservedBody {
             body,
             status: head.status,
@@ -131,6 +135,8 @@ impl RequestObserver {
             duration: self.context.started().elapsed(),
         };
         self.metrics.finish(&self.context, &outcome);
+        let latency = self.latency.unwrap_or(outcome.duration);
+        span::finish(&self.context, &outcome, latency, self.peer);
         if !self.is_nested {
             log::write(&self.context, &outcome, self.peer);
         }

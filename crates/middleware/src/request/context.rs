@@ -13,14 +13,19 @@ use std::{
     time::Instant,
 };
 
+use catena_telemetry::trace::{Span, SpanKind, Tracer};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 
-use super::{Language, Protocol, Trace};
+use super::{Language, Protocol, Trace, trace};
 use crate::error::Error;
 
 /// The header of responses that contain cached data, because a call to another service has failed. Its
 /// value is `1`.
 pub const STALE: HeaderName = HeaderName::from_static("x-stale");
+
+/// The paths of health checks and other routes for tools, which are not traced.
+const UNTRACED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+const UNTRACED_PREFIXES: [&str; 2] = ["/grpc.health.v1.", "/grpc.reflection."];
 
 tokio::task_local! {
     static CURRENT: Arc<RequestContext>;
@@ -33,11 +38,14 @@ pub struct RequestContext {
     method: Method,
     started: Instant,
     trace: Trace,
+    span: Span,
     language: Language,
     route: OnceLock<Arc<str>>,
     /// The `Authorization` header that calls to other services pass on.
     authorization: OnceLock<HeaderValue>,
     is_stale: AtomicBool,
+    /// Whether the route is for streams or long polls, whose duration is no latency.
+    is_long: AtomicBool,
     /// For a call within this process: the request that makes the call.
     caller: Option<Arc<Self>>,
     /// The last error that was sent.
@@ -56,24 +64,32 @@ pub struct LoggedError {
 impl RequestContext {
     /// The context of a request that was just received.
     pub fn new<B>(request: &Request<B>) -> Arc<Self> {
+        Self::with_tracer(request, &Tracer::default())
+    }
+
+    /// Like [`new`](Self::new), with a span of this tracer.
+    #[doc(hidden)]
+    pub fn with_tracer<B>(request: &Request<B>, tracer: &Tracer) -> Arc<Self> {
+        let span = server_span(request.uri().path(), request.headers(), tracer);
         Arc::new(Self {
             protocol: Protocol::of(request),
             method: request.method().clone(),
             started: Instant::now(),
-            trace: Trace::begin(request.headers()),
+            trace: Trace::of(&span),
+            span,
             language: Language::of(request.headers()),
             route: OnceLock::new(),
             authorization: OnceLock::new(),
             is_stale: AtomicBool::new(false),
+            is_long: AtomicBool::new(false),
             caller: None,
             error: Mutex::new(None),
         })
     }
 
-    /// The context of a call within this process. It belongs to the trace of the current request.
-    pub(crate) fn for_local_call(method: &'static str) -> Arc<Self> {
+    /// The context of a call within this process.
+    pub(crate) fn for_local_call(method: &'static str, span: Span) -> Arc<Self> {
         let caller = Self::current();
-        let trace = caller.as_ref().map(|caller| caller.trace.child());
         let caller_authorization = caller
             .as_ref()
             .map(|caller| caller.authorization.clone())
@@ -82,13 +98,15 @@ impl RequestContext {
             protocol: Protocol::Grpc,
             method: Method::POST,
             started: Instant::now(),
-            trace: trace.unwrap_or_else(|| Trace::begin(&HeaderMap::new())),
+            trace: Trace::of(&span),
+            span,
             language: caller
                 .as_ref()
                 .map_or_else(Language::of_process, |caller| caller.language),
             route: OnceLock::from(Arc::from(method)),
             authorization: caller_authorization,
             is_stale: AtomicBool::new(false),
+            is_long: AtomicBool::new(false),
             caller,
             error: Mutex::new(None),
         })
@@ -101,7 +119,8 @@ impl RequestContext {
 
     /// Runs a future with this as the current context.
     pub fn scope<F: Future>(self: Arc<Self>, future: F) -> impl Future<Output = F::Output> {
-        CURRENT.scope(self, future)
+        let span = self.span.clone();
+        CURRENT.scope(self, span.scope(future))
     }
 
     /// The protocol of the request.
@@ -122,6 +141,25 @@ impl RequestContext {
     /// The span of the request.
     pub fn trace(&self) -> &Trace {
         &self.trace
+    }
+
+    #[doc(hidden)]
+    pub fn span(&self) -> &Span {
+        &self.span
+    }
+
+    /// The route for logs and spans.
+    #[doc(hidden)]
+    pub fn route_name(&self) -> &str {
+        self.route.get().map_or("unmatched", |route| route)
+    }
+
+    pub(crate) fn set_long(&self) {
+        self.is_long.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_long(&self) -> bool {
+        self.is_long.load(Relaxed)
     }
 
     /// The language of texts for people.
@@ -180,6 +218,14 @@ impl RequestContext {
     }
 }
 
+fn server_span(path: &str, headers: &HeaderMap, tracer: &Tracer) -> Span {
+    let parent = trace::parent(headers);
+    match UNTRACED.contains(&path) || UNTRACED_PREFIXES.iter().any(|it| path.starts_with(it)) {
+        true => Tracer::off(tracer.origin().service()).accept(parent, SpanKind::Server),
+        false => tracer.accept(parent, SpanKind::Server),
+    }
+}
+
 /// Adds trace, language and authorization of the current request to an outgoing call. An
 /// `Authorization` that the call has already is kept.
 pub fn inject_headers(headers: &mut HeaderMap) {
@@ -195,5 +241,8 @@ pub fn inject_headers(headers: &mut HeaderMap) {
                 .entry(http::header::AUTHORIZATION)
                 .or_insert_with(|| authorization.clone());
         }
+    } else if let Some(span) = Span::current().filter(|span| span.context().trace != 0) {
+        // The handler of a message makes the call.
+        Trace::of(&span).inject(headers);
     }
 }

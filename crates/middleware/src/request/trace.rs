@@ -10,11 +10,13 @@
 //!              │  trace id                         parent span id   flags
 //!              version
 //! ```
+//!
+//! Without `traceparent`, the headers of Zipkin (B3) and SkyWalking (`sw8`) are read.
 
 use std::fmt;
 
+use catena_telemetry::trace::{Span, SpanContext, SpanKind, Tracer};
 use http::{HeaderMap, HeaderName, HeaderValue};
-use rand::Rng;
 
 /// The header that identifies trace and parent span.
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
@@ -30,9 +32,6 @@ pub const TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
 const TRACESTATE_BYTES_MAX: usize = 512;
 
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
-
-/// The flag for a sampled trace.
-const SAMPLED: u8 = 1;
 
 /// A span of a trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,32 +75,18 @@ impl fmt::Display for SpanId {
 impl Trace {
     /// The span of a request with these headers.
     pub fn begin(headers: &HeaderMap) -> Self {
-        let mut rng = rand::rng();
-        let span = rng.random_range(1..=u64::MAX);
-        match TraceParent::of(headers) {
-            Some(parent) => Self {
-                trace: parent.trace,
-                span,
-                parent: Some(parent.span),
-                flags: parent.flags,
-                state: trace_state(headers),
-            },
-            None => Self {
-                trace: rng.random_range(1..=u128::MAX),
-                span,
-                parent: None,
-                flags: SAMPLED,
-                state: None,
-            },
-        }
+        Self::of(&Tracer::default().accept(parent(headers), SpanKind::Server))
     }
 
-    /// A child span.
-    pub(crate) fn child(&self) -> Self {
+    /// The ids of a span.
+    pub(crate) fn of(span: &Span) -> Self {
+        let context = span.context();
         Self {
-            span: rand::rng().random_range(1..=u64::MAX),
-            parent: Some(self.span),
-            ..self.clone()
+            trace: context.trace,
+            span: context.span,
+            parent: span.parent(),
+            flags: context.flags,
+            state: context.state.as_deref().and_then(|it| it.try_into().ok()),
         }
     }
 
@@ -158,43 +143,30 @@ fn trace_state(headers: &HeaderMap) -> Option<HeaderValue> {
     is_short.then(|| HeaderValue::from_bytes(&joined).ok())?
 }
 
-/// A parsed `traceparent`.
-struct TraceParent {
-    trace: u128,
-    span: u64,
-    flags: u8,
-}
-
-impl TraceParent {
-    fn of(headers: &HeaderMap) -> Option<Self> {
-        let mut values = headers.get_all(TRACEPARENT).iter();
+/// The span of the caller.
+pub(crate) fn parent(headers: &HeaderMap) -> Option<SpanContext> {
+    const B3: HeaderName = HeaderName::from_static("b3");
+    const B3_TRACE: HeaderName = HeaderName::from_static("x-b3-traceid");
+    const SW8: HeaderName = HeaderName::from_static("sw8");
+    let header = |name: HeaderName| {
+        let mut values = headers.get_all(name).iter();
         let text = values.next()?.to_str().ok()?;
-        if values.next().is_some() {
-            return None;
+        values.next().is_none().then_some(text)
+    };
+    let w3c = header(TRACEPARENT).and_then(SpanContext::from_traceparent);
+    let w3c = w3c.map(|parent| SpanContext {
+        state: trace_state(headers).and_then(|state| Some(state.to_str().ok()?.into())),
+        ..parent
+    });
+    let b3 = || {
+        if let Some(text) = header(B3) {
+            return SpanContext::from_b3(text);
         }
-        let mut parts = text.split('-');
-        let version = hex(parts.next()?, 2)?;
-        let trace = hex(parts.next()?, 32)?;
-        let span = hex(parts.next()?, 16)?;
-        let flags = hex(parts.next()?, 2)?;
-        // Later versions may append parts; version 0 must not have any.
-        let complete = version != 0 || parts.next().is_none();
-        let parent = Self {
-            trace,
-            span: u64::try_from(span).ok()?,
-            flags: u8::try_from(flags).ok()?,
-        };
-        (complete && version != 0xff && parent.trace != 0 && parent.span != 0).then_some(parent)
-    }
-}
-
-/// Parses exactly `digits` lower-case hexadecimal digits.
-fn hex(text: &str, digits: usize) -> Option<u128> {
-    let valid = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-    if text.len() != digits || !text.bytes().all(valid) {
-        return None;
-    }
-    u128::from_str_radix(text, 16).ok()
+        let trace = header(B3_TRACE)?;
+        let span = header(HeaderName::from_static("x-b3-spanid"))?;
+        SpanContext::from_b3_parts(trace, span, header(HeaderName::from_static("x-b3-sampled")))
+    };
+    SpanContext::with_sw8(w3c.or_else(b3), header(SW8))
 }
 
 #[cfg(test)]

@@ -5,10 +5,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use catena_data::{Bucket, Lease, Message, Shards, Transaction};
 use catena_middleware::{Error, Result, reasons, recover};
+use catena_telemetry::trace::Tracer;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Failures, Metrics, parking::Parking};
+use super::{Failures, Metrics, delivery_trace::DeliveryTrace, parking::Parking};
 use crate::{Delivery, PARTITION_LOST, Queue, Subscription, dead_letters::ONLY_FOR};
 
 /// The time limit of a handler.
@@ -50,6 +51,7 @@ pub(super) struct Consumer {
     pub(super) shards: Shards,
     pub(super) parking: Parking,
     pub(super) metrics: Metrics,
+    pub(super) tracer: Tracer,
     /// If there is a lease, only its holder consumes. With SQLite, further instances would only
     /// compete for the write lock, with smaller batches.
     pub(super) lease: Option<Lease>,
@@ -156,36 +158,68 @@ impl Consumer {
 
     /// Applies the first messages in one transaction, and returns their number.
     pub(super) async fn apply(&self, messages: &[&Message]) -> Result<usize> {
-        let mut tx = self.shards.databases()[self.shard_of(messages[0])]
-            .begin()
-            .await?;
-        let (begun, mut count) = (Instant::now(), 0);
-        for message in messages {
-            if let Some(bucket) = self.handler.bucket(message) {
-                self.shards.lock(&mut tx, bucket).await?;
-            }
-            if self.handler.recognises_duplicates()
-                || tx
-                    .first_time(&format!("{}/{}", self.topic, message.id))
-                    .await?
-            {
-                let handled = timeout(
-                    HANDLER_TIMEOUT,
-                    recover::catch(self.handler.handle(&mut tx, message)),
-                )
-                .await;
-                handled.map_err(|_elapsed| Error::of(&reasons::DEADLINE_EXCEEDED))???;
-            }
-            count += 1;
-            if begun.elapsed() > TRANSACTION_TIME {
-                break;
+        let mut traces = vec![DeliveryTrace::start(&self.tracer, messages[0])];
+        let result = self.apply_traced(messages, &mut traces).await;
+        let count = traces.len();
+        for trace in traces {
+            match &result {
+                // Each message of a failed batch is tried again on its own.
+                Err(_) if messages.len() > 1 => trace.roll_back(),
+                result => trace.finish(result.as_ref().err()),
             }
         }
-        tx.commit().await?;
+        result?;
         self.metrics
             .consumed
             .with_label_values(&[&self.topic, self.group])
             .inc_by(count as u64);
         Ok(count)
+    }
+
+    /// Adds a trace for each message after the first.
+    async fn apply_traced<'a>(
+        &self,
+        messages: &[&'a Message],
+        traces: &mut Vec<DeliveryTrace<'a>>,
+    ) -> Result<()> {
+        let database = &self.shards.databases()[self.shard_of(messages[0])];
+        let mut tx = traces[0].span.clone().scope(database.begin()).await?;
+        let begun = Instant::now();
+        for (index, message) in messages.iter().enumerate() {
+            if index > 0 {
+                traces.push(DeliveryTrace::start(&self.tracer, message));
+            }
+            traces[index]
+                .span
+                .clone()
+                .scope(self.handle(&mut tx, message))
+                .await?;
+            if begun.elapsed() > TRANSACTION_TIME {
+                break;
+            }
+        }
+        // The shared commit appears in the first trace that is sampled.
+        let sampled = traces.iter().find(|trace| trace.span.is_recording());
+        let span = sampled.unwrap_or(&traces[0]).span.clone();
+        span.scope(tx.commit()).await
+    }
+
+    async fn handle(&self, tx: &mut Transaction, message: &Message) -> Result<()> {
+        if let Some(bucket) = self.handler.bucket(message) {
+            self.shards.lock(tx, bucket).await?;
+        }
+        if self.handler.recognises_duplicates()
+            || tx
+                .first_time(&format!("{}/{}", self.topic, message.id))
+                .await?
+        {
+            let handled = timeout(
+                HANDLER_TIMEOUT,
+                recover::catch(self.handler.handle(tx, message)),
+            )
+            .await;
+            handled.map_err(|_elapsed| Error::of(&reasons::DEADLINE_EXCEEDED))???;
+        }
+        Ok(())
     }
 }

@@ -7,6 +7,7 @@ use std::{
 
 use catena_data::{Database, Lease, OpenError, Shards, check_name, outbox};
 use catena_middleware::{Error, Result, reasons};
+use catena_telemetry::trace::Tracer;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
@@ -38,6 +39,7 @@ pub(super) struct Shared {
     pub(super) queue: Arc<dyn Queue>,
     pub(super) options: Options,
     pub(super) metrics: Metrics,
+    tracer: Tracer,
     pub(super) status: watch::Sender<Status>,
     /// One for each database.
     leases: Vec<Lease>,
@@ -67,6 +69,7 @@ impl Messaging {
         queue: Arc<dyn Queue>,
         options: Options,
         metrics: Metrics,
+        tracer: Tracer,
     ) -> Self {
         let tasks = Arc::new(Tasks::default());
         let compete = |database: &Database| {
@@ -81,6 +84,7 @@ impl Messaging {
             queue,
             options,
             metrics,
+            tracer,
             status: watch::Sender::default(),
             consumers: Mutex::default(),
         });
@@ -89,7 +93,7 @@ impl Messaging {
         tasks.spawn_until_stopped(monitor::watch_lag(shared.clone()));
         let this = Self { shared, tasks };
         for (shard, database) in this.shards().databases().iter().enumerate() {
-            let relay = Relay::new(database.clone(), this.queue());
+            let relay = Relay::new(database.clone(), this.queue(), this.shared.tracer.clone());
             this.repeat_on(
                 shard,
                 "send the outbox",
@@ -151,6 +155,7 @@ impl Messaging {
             shards: self.shards().clone(),
             parking: Parking::new(self.database().clone(), topic, options.clone()),
             metrics: self.shared.metrics.clone(),
+            tracer: self.shared.tracer.clone(),
             lease: self
                 .database()
                 .has_single_writer()

@@ -10,6 +10,7 @@
 
 mod barrier_trim;
 mod consumer;
+mod delivery_trace;
 mod failures;
 mod job;
 #[expect(clippy::module_inception, reason = "a file is named after its type")]

@@ -148,6 +148,7 @@ impl Parking {
             topic = message.topic,
             key = message.key,
             attempt,
+            trace_id = message.trace().map(|it| format!("{:032x}", it.trace)),
             ?error,
             "cannot handle a message"
         );

@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use catena_data::{Database, outbox};
+use catena_data::{Database, Message, QUEUE, outbox};
 use catena_middleware::Result;
+use catena_telemetry::trace::{Kind, Tracer};
 use tokio::time::Instant;
 
 use super::{Job, Progress};
@@ -20,6 +21,7 @@ const DELETE_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) struct Relay {
     database: Database,
     queue: Arc<dyn Queue>,
+    tracer: Tracer,
     /// Rows that were sent, and not deleted yet. A database that is full or read-only must not make
     /// the relay send them again and again.
     sent: Vec<i64>,
@@ -27,10 +29,11 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    pub(super) fn new(database: Database, queue: Arc<dyn Queue>) -> Self {
+    pub(super) fn new(database: Database, queue: Arc<dyn Queue>, tracer: Tracer) -> Self {
         Self {
             database,
             queue,
+            tracer,
             sent: Vec::new(),
             deleted_at: Instant::now(),
         }
@@ -39,6 +42,20 @@ impl Relay {
     /// Whether the sent rows may stay, while later ones are sent.
     fn may_keep_sent(&self) -> bool {
         self.database.has_single_writer() && self.sent.len() < outbox::BATCH_MAX
+    }
+
+    async fn publish(&self, messages: &[Message]) -> Result<()> {
+        let started = Instant::now();
+        let result = self.queue.publish(messages).await;
+        let latency = Some(started.elapsed());
+        for message in messages {
+            self.tracer.count(
+                (Kind::Publish, QUEUE, &message.topic),
+                latency,
+                result.is_err(),
+            );
+        }
+        result
     }
 
     async fn delete_sent(&mut self) -> Result<()> {
@@ -61,7 +78,7 @@ impl Job for Relay {
             }
         };
         if !messages.is_empty() {
-            self.queue.publish(&messages).await?;
+            self.publish(&messages).await?;
         }
         self.sent.extend(ids);
         if !self.may_keep_sent() || self.deleted_at.elapsed() >= DELETE_INTERVAL {

@@ -118,6 +118,11 @@ impl Call {
         }
     }
 
+    /// The number of attempts so far.
+    pub fn attempts(&self) -> usize {
+        self.history.lock().used.len()
+    }
+
     pub(super) fn is_first_attempt(&self) -> bool {
         self.history.lock().used.is_empty()
     }

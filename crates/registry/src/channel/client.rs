@@ -1,8 +1,9 @@
 //! [`Client`]: the part of a [`Channel`](super::Channel) or an [`HttpClient`](super::HttpClient) that
 //! does not depend on the protocol.
 
-use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
+use std::{collections::HashSet, fmt::Display, pin::pin, sync::Arc, time::Duration};
 
+use catena_telemetry::trace::Span;
 use futures_util::stream::BoxStream;
 use http::{Method, Request, Response};
 use tokio::{
@@ -13,7 +14,9 @@ use tonic::body::Body;
 
 use super::{
     Attempts, Call, CallOptions, ChannelOptions, Error, ResponseBody,
+    attempt_trace::AttemptTrace,
     error::INVALID_RESPONSE,
+    response_body::failed_status,
     retry,
     shared_balancer::{self, CallGuard, PickedInstance, SharedBalancer},
     timeout::Protocol,
@@ -130,7 +133,12 @@ impl Client {
         if remaining.is_some_and(|remaining| remaining.is_zero()) {
             return Err(Error::Deadline);
         }
+        guard.trace = AttemptTrace::start(call, &picked, self.protocol);
         let attempt = Attempt {
+            trace: guard
+                .trace
+                .as_ref()
+                .map_or_else(Vec::new, AttemptTrace::headers),
             head: call.head(),
             body,
             timeout: remaining.map(|remaining| self.protocol.header(remaining)),
@@ -147,6 +155,9 @@ impl Client {
                 guard.answered();
                 call.record(picked.key, None);
                 let (protocol, deadline) = (self.protocol, call.deadline);
+                if let Some(status) = failed_status(protocol, &head) {
+                    log_failure(call, &picked, &status);
+                }
                 return Ok(ResponseBody::start(head, picked, guard, protocol, deadline));
             }
             Ok(Err(failure)) => report_failure(call, failure, &picked, guard),
@@ -155,6 +166,7 @@ impl Client {
                 Error::Deadline
             }
         };
+        log_failure(call, &picked, &error);
         call.record(picked.key, Some(&error));
         Err(error)
     }
@@ -181,6 +193,20 @@ impl Client {
                 return call.pick(&self.balancer);
             }
         }
+    }
+}
+
+/// Logs a failed attempt of a request or a message. Background tasks log their own errors.
+#[cold]
+fn log_failure(call: &Call, picked: &PickedInstance, error: &dyn Display) {
+    if Span::current().is_some() && !call.has_body_failed() {
+        tracing::info!(
+            callee = picked.instance.service.as_str(),
+            instance = picked.instance.id,
+            attempt = call.attempts(),
+            %error,
+            "a call has failed"
+        );
     }
 }
 

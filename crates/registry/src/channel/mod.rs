@@ -53,6 +53,7 @@
 //! including the response's messages and trailers. Each attempt sends the remaining time to the
 //! instance. A call that exceeds its deadline or is dropped resets its stream.
 
+mod attempt_trace;
 mod call;
 mod client;
 mod error;

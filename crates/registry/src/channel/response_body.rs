@@ -184,6 +184,16 @@ impl Drop for ResponseBody {
     }
 }
 
+/// Describes the status in the head of a response, if it is a failure of the instance.
+pub(super) fn failed_status<B>(protocol: Protocol, head: &http::Response<B>) -> Option<String> {
+    if head.status().is_server_error() {
+        return Some(format!("the status is {}", head.status()));
+    }
+    let is_failure = trailers_outcome(protocol, head.headers())?.class == Class::Failure;
+    let code = header_number(head.headers(), &GRPC_STATUS).filter(|_| is_failure)?;
+    Some(format!("the gRPC status is {code}"))
+}
+
 /// The outcome according to the response head. `None` if the trailers will contain it.
 fn head_outcome(protocol: Protocol, status: StatusCode, headers: &HeaderMap) -> Option<Outcome> {
     match protocol {

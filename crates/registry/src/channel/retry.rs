@@ -6,6 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use catena_client::Backoff;
+use catena_telemetry::trace::Span;
 use http::{HeaderMap, header};
 use tokio::time::sleep;
 
@@ -49,6 +50,9 @@ pub async fn retry<A: Attempts>(call: &Call, attempts: &A) -> A::Output {
         };
         drop(output);
         sleep(wait).await;
+        if let Some(span) = Span::current() {
+            span.waited("retry", wait);
+        }
         retries += 1;
     }
 }

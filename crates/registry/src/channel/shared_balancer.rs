@@ -16,7 +16,7 @@ use rand::{SeedableRng, rngs::SmallRng};
 use tokio::{sync::watch, time::Instant};
 use tracing::{debug, warn};
 
-use super::{Error, Preferences, preferences::FollowedPreferences};
+use super::{Error, Preferences, attempt_trace::AttemptTrace, preferences::FollowedPreferences};
 use crate::{
     Change, ClientSlot, Endpoint, Instance, Scheme, ServiceName,
     balance::{
@@ -127,6 +127,7 @@ impl SharedBalancer {
             balancer: Arc::clone(self),
             token: Some(token),
             started: self.origin + now,
+            trace: None,
         };
         Ok((picked, guard))
     }
@@ -263,6 +264,7 @@ pub(super) struct CallGuard {
     balancer: Arc<SharedBalancer>,
     token: Option<Token>,
     started: Instant,
+    pub(super) trace: Option<AttemptTrace>,
 }
 
 impl CallGuard {
@@ -271,6 +273,9 @@ impl CallGuard {
         if let Some(token) = &mut self.token {
             let now = self.balancer.now();
             self.balancer.state.lock().balancer.answered(token, now);
+            if let Some(trace) = &mut self.trace {
+                trace.latency = Some((self.balancer.origin + now) - self.started);
+            }
         }
     }
 
@@ -289,6 +294,9 @@ impl CallGuard {
     }
 
     fn end(&mut self, outcome: Outcome) {
+        if let Some(trace) = self.trace.take() {
+            trace.finish(outcome.class, self.started);
+        }
         if let Some(token) = self.token.take() {
             let now = self.balancer.now();
             self.balancer

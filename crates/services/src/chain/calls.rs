@@ -2,8 +2,11 @@
 
 use std::{collections::HashSet, time::Duration};
 
+use bytes::Bytes;
+use catena_middleware::web_client::WebClient;
 use catena_queue::Progress;
-use http::StatusCode;
+use catena_telemetry::trace::{Attribute, Kind, Operation, Span, SpanContext, SpanKind, Tracer};
+use http::{Request, StatusCode};
 use tokio::{task::JoinSet, time::timeout};
 
 /// The most calls to one server at a time. A query for this many due rows finds work for all free places.
@@ -17,17 +20,41 @@ const RESULT_WAIT: Duration = Duration::from_millis(100);
 /// The status of a response, or the cause of a failure.
 pub(crate) type Outcome = Result<StatusCode, String>;
 
+/// The trace of the current span, for a row that a job will work on later.
+pub(crate) fn stored_trace() -> String {
+    let headers = Span::current().map(|span| span.as_parent("").headers());
+    let headers = headers.unwrap_or_default().into_iter();
+    headers
+        .filter(|(name, _)| *name != "tracestate")
+        .map(|(_, text)| text)
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
 /// The running calls of a job. Each belongs to a row, and `T` is what the job has read from it.
 pub(crate) struct Calls<T> {
     rows: HashSet<i64>,
-    running: JoinSet<(i64, T, Outcome)>,
+    running: JoinSet<Finished<T>>,
+    tracer: Tracer,
+    /// The name of the calls' spans.
+    work: &'static str,
+}
+
+/// A call that has ended. Its span lasts until the job has stored the outcome.
+pub(crate) struct Finished<T> {
+    pub(crate) row: i64,
+    pub(crate) read: T,
+    pub(crate) outcome: Outcome,
+    pub(crate) span: Span,
 }
 
 impl<T: Send + 'static> Calls<T> {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(tracer: Tracer, work: &'static str) -> Self {
         Self {
             rows: HashSet::new(),
             running: JoinSet::new(),
+            tracer,
+            work,
         }
     }
 
@@ -36,25 +63,35 @@ impl<T: Send + 'static> Calls<T> {
         self.rows.len() < CALLS_MAX && !self.rows.contains(&row)
     }
 
+    /// `trace` is the row's [`stored_trace`].
     pub(crate) fn start(
         &mut self,
         row: i64,
         read: T,
+        trace: &str,
         call: impl Future<Output = Outcome> + Send + 'static,
     ) {
+        let (traceparent, sw8) = trace.split_once(' ').unwrap_or((trace, ""));
+        let parent = SpanContext::with_sw8(SpanContext::from_traceparent(traceparent), Some(sw8));
+        let span = self.tracer.accept(parent, SpanKind::Internal);
+        span.set_name(self.work);
+        let call = span.clone().scope(async {
+            let outcome = timeout(CALL_TIMEOUT, call).await;
+            outcome.unwrap_or_else(|_| Err("no answer in time".to_owned()))
+        });
         self.rows.insert(row);
         self.running.spawn(async move {
-            let outcome = timeout(CALL_TIMEOUT, call).await;
-            (
+            Finished {
                 row,
                 read,
-                outcome.unwrap_or_else(|_| Err("no answer in time".to_owned())),
-            )
+                outcome: call.await,
+                span,
+            }
         });
     }
 
     /// Waits briefly for the first result, and returns all that there are.
-    pub(crate) async fn results(&mut self) -> Vec<(i64, T, Outcome)> {
+    pub(crate) async fn results(&mut self) -> Vec<Finished<T>> {
         let first = timeout(RESULT_WAIT, self.running.join_next()).await;
         let others = std::iter::from_fn(|| self.running.try_join_next());
         let results: Vec<_> = first
@@ -64,7 +101,7 @@ impl<T: Send + 'static> Calls<T> {
             .chain(others)
             .flatten()
             .collect();
-        for (row, ..) in &results {
+        for Finished { row, .. } in &results {
             self.rows.remove(row);
         }
         results
@@ -79,6 +116,31 @@ impl<T: Send + 'static> Calls<T> {
     }
 }
 
+/// Makes a call. Its span has only the host, because the path of a webhook is often its password.
+pub(crate) async fn send(client: WebClient, mut request: Request<Bytes>) -> Outcome {
+    let host = request
+        .uri()
+        .authority()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let call = Operation::start(Kind::Call, &host, "");
+    if let Some(span) = call.as_ref().and_then(Operation::span) {
+        span.set_name("POST");
+        span.set("server.address", Attribute::Text(&host));
+        if let Ok(parent) = span.context().traceparent().try_into() {
+            request.headers_mut().insert("traceparent", parent);
+        }
+    }
+    let outcome = client.status(request).await;
+    if let Some(call) = call {
+        call.finish(match &outcome {
+            Ok(status) => Some(status.as_str()).filter(|_| status.is_server_error()),
+            Err(_) => Some("UNREACHABLE"),
+        });
+    }
+    outcome
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};
@@ -87,15 +149,25 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_call_that_hangs_delays_only_its_own_row() {
-        let mut calls = Calls::new();
-        calls.start(1, (), pending());
+        let mut calls = Calls::new(Tracer::default(), "test");
+        calls.start(1, (), "", pending());
         for row in 2..5 {
-            calls.start(row, (), ready(Ok(StatusCode::OK)));
-            assert_eq!(calls.results().await, [(row, (), Ok(StatusCode::OK))]);
+            calls.start(row, (), "", ready(Ok(StatusCode::OK)));
+            let results = calls.results().await;
+            assert!(
+                matches!(results[..], [Finished { row: ended, outcome: Ok(StatusCode::OK), .. }] if ended == row)
+            );
             assert!(calls.admits(row) && !calls.admits(1));
         }
         tokio::time::sleep(CALL_TIMEOUT).await;
-        assert!(matches!(calls.results().await[..], [(1, (), Err(_))]));
+        assert!(matches!(
+            calls.results().await[..],
+            [Finished {
+                row: 1,
+                outcome: Err(_),
+                ..
+            }]
+        ));
         assert_eq!(calls.progress(), Progress::Idle);
     }
 }

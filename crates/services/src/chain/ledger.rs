@@ -3,18 +3,19 @@
 use catena_api::ledger::{
     AuditRequest, AuditResponse, Entry, ListEntriesRequest, ListEntriesResponse, ledger_server,
 };
+use catena_app::module::SharedKey;
 use catena_data::{Database, Row, values};
 use catena_middleware::Result;
 use tonic::{Request, Response};
 
-use super::{ChainKey, RpcResult, requests::split};
+use super::{RpcResult, requests::split};
 
 /// The most entries in one response.
 const ENTRIES_MAX: i32 = 1000;
 
 pub(crate) struct Ledger {
     pub(crate) database: Database,
-    pub(crate) key: ChainKey,
+    pub(crate) key: SharedKey,
     /// A query for order id, state and amount. Its parameters are the id after which it begins, and
     /// the number of rows.
     pub(crate) list: &'static str,

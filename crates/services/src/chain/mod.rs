@@ -15,9 +15,9 @@ mod requests;
 mod setup;
 
 pub(crate) use callers::Callers;
-pub(crate) use calls::{CALLS_MAX, Calls, Outcome};
-pub(crate) use key::ChainKey;
-pub use key::{KEY_ROOT, queue_location};
+pub(crate) use calls::{CALLS_MAX, Calls, Finished, Outcome, send, stored_trace};
+
+pub use key::{KEY_ROOT, chain_key, queue_location};
 pub(crate) use ledger::{Ledger, entries};
 pub(crate) use requests::{
     IDEMPOTENCY_KEY_REUSED, PRODUCT_NOT_FOUND, RpcResult, Stream, check_sku, follower_permit,

@@ -15,7 +15,7 @@ use super::{
     products::{self, Products},
     reservations::{self, Reservations},
 };
-use crate::chain::{self, Callers, ChainKey, Ledger, messages::INVENTORY_COMMANDS};
+use crate::chain::{self, Callers, Ledger, chain_key, messages::INVENTORY_COMMANDS};
 
 const TABLES: Tables = Tables::new(
     "catena-inventory",
@@ -77,7 +77,7 @@ impl Module for InventoryModule {
         };
         let ledger = Ledger {
             database,
-            key: ChainKey::of(context.app()),
+            key: chain_key(context.app()),
             list: reservations::LIST,
             audit: reservations::AUDIT,
         };

@@ -6,7 +6,7 @@ use catena_data::{Database, Message, Transaction, millis, now_ms, values};
 use catena_middleware::Result;
 use catena_queue::{Handler, Job, Progress};
 
-use crate::chain::messages::OrderResult;
+use crate::chain::{messages::OrderResult, stored_trace};
 
 /// Follows a commit with notifications.
 pub(super) const SIGNAL: &str = "notifications";
@@ -32,11 +32,20 @@ impl Handler for Inbox {
         let insert = "INSERT INTO order_notifications (user_name, order_id, state, reason, created_ms) VALUES (?, ?, ?, ?, ?)";
         tx.execute(insert, values![user, order_id, state, reason, now])
             .await?;
-        let webhooks = (1..=self.receivers)
-            .map(|receiver| values![receiver, &message.id, &message.payload[..], 0, now, now]);
+        let webhooks = (1..=self.receivers).map(|receiver| {
+            values![
+                receiver,
+                &message.id,
+                &message.payload[..],
+                0,
+                now,
+                now,
+                stored_trace()
+            ]
+        });
         tx.signal(SIGNAL);
         tx.insert_rows(
-            "order_webhooks (receiver, event_id, body, failures, created_ms, due_ms)",
+            "order_webhooks (receiver, event_id, body, failures, created_ms, due_ms, trace)",
             webhooks.collect(),
         )
         .await

@@ -31,6 +31,7 @@ const TABLES: Tables = Tables::new(
         "CREATE TABLE order_webhooks (id {serial}, receiver BIGINT NOT NULL, event_id {key} NOT NULL, body {bytes} NOT NULL,
             failures BIGINT NOT NULL, created_ms BIGINT NOT NULL, due_ms BIGINT NOT NULL)",
         "CREATE INDEX order_webhooks_by_due_time ON order_webhooks (receiver, due_ms)",
+        "ALTER TABLE order_webhooks ADD COLUMN trace {text}",
     ],
 );
 
@@ -96,6 +97,7 @@ impl Module for NotificationModule {
                 url,
                 settings.text("webhook-secret"),
                 attempts.clone(),
+                context.app().tracer(TABLES.owner()),
             );
             let receiver = receiver.map_err(|cause| {
                 StartError::Setting(format!("--notification-webhooks: {cause}"))

@@ -4,11 +4,11 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use catena_data::{Database, Row, now_ms, values};
 use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
-use catena_telemetry::metrics::prometheus::IntCounterVec;
+use catena_telemetry::{metrics::prometheus::IntCounterVec, trace::Tracer};
 use http::{Request, Uri, header};
 use ring::hmac;
 
-use crate::chain::{CALLS_MAX, Calls, retry_due, web_url};
+use crate::chain::{CALLS_MAX, Calls, Finished, retry_due, send, web_url};
 
 const KEY_BYTES_MIN: usize = 24;
 
@@ -68,6 +68,7 @@ impl Receiver {
         url: &str,
         secret: &str,
         attempts: IntCounterVec,
+        tracer: Tracer,
     ) -> Result<Self, String> {
         let (url, key) = (web_url(url)?, key(secret)?);
         let client = WebClient::new(&url)?;
@@ -78,7 +79,7 @@ impl Receiver {
             key,
             client,
             attempts,
-            calls: Calls::new(),
+            calls: Calls::new(tracer, "deliver webhook"),
         })
     }
 
@@ -93,9 +94,13 @@ impl Receiver {
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds)
             .body(body.into());
-        let call = self.client.status(request.map_err(Error::internal)?);
-        self.calls
-            .start(webhook.integer(0)?, webhook.integer(1)?, call);
+        let call = send(self.client.clone(), request.map_err(Error::internal)?);
+        self.calls.start(
+            webhook.integer(0)?,
+            webhook.integer(1)?,
+            &webhook.text(4)?,
+            call,
+        );
         Ok(())
     }
 }
@@ -104,7 +109,7 @@ impl Receiver {
 impl Job for Receiver {
     async fn run(&mut self) -> Result<Progress> {
         let due = format!(
-            "SELECT id, failures, event_id, body FROM order_webhooks WHERE receiver = ? AND due_ms <= ? ORDER BY due_ms LIMIT {CALLS_MAX}"
+            "SELECT id, failures, event_id, body, COALESCE(trace, '') FROM order_webhooks WHERE receiver = ? AND due_ms <= ? ORDER BY due_ms LIMIT {CALLS_MAX}"
         );
         let webhooks = self
             .database
@@ -120,7 +125,13 @@ impl Job for Receiver {
             return Ok(self.calls.progress());
         }
         let (mut tx, mut last_cause) = (self.database.begin().await?, None);
-        for (id, failures, outcome) in results {
+        for Finished {
+            row: id,
+            read: failures,
+            outcome,
+            ..
+        } in results
+        {
             let cause = match outcome {
                 Ok(status) if status.is_success() => None,
                 Ok(status) => Some(format!("the status is {status}")),

@@ -18,7 +18,7 @@ use catena_middleware::{Error, Outbound, Transport};
 use tonic::{Extensions, Request, Status, metadata::MetadataMap};
 
 use super::book::TABLES;
-use crate::chain::ChainKey;
+use crate::chain::chain_key;
 
 /// The time limit of commands that read or move all orders, and that of the others.
 const LONG_LIMIT: Duration = Duration::from_secs(3600);
@@ -102,7 +102,7 @@ pub(super) async fn run(
             app.channel(TABLES.owner())?,
             &Outbound::new(limit),
         )),
-        metadata: ChainKey::of(app).metadata().await?,
+        metadata: chain_key(app).metadata().await?,
     };
     match action {
         "reconcile" => ctl.reconcile(flags.get_flag("dry-run")).await,

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use catena_data::Bucket;
 use catena_middleware::Result;
+use catena_telemetry::trace::Span;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep_until},
@@ -27,6 +28,8 @@ struct Waiting {
     order: Order,
     request_key: String,
     is_new: oneshot::Sender<bool>,
+    /// The span of the request.
+    span: Option<Span>,
 }
 
 impl Intake {
@@ -44,6 +47,7 @@ impl Intake {
             order: order.clone(),
             request_key: request_key.to_owned(),
             is_new,
+            span: Span::current(),
         };
         if self.sender.send(waiting).await.is_ok()
             && let Ok(is_new) = result.await
@@ -73,7 +77,12 @@ async fn write_batches(book: OrderBook, mut receiver: mpsc::Receiver<Waiting>) {
                 .push(waiting);
         }
         for (shard, orders) in by_shard {
-            let results = write(&book, shard, &orders).await.unwrap_or_default();
+            // The shared statements appear in the first trace that is sampled.
+            let spans = || orders.iter().filter_map(|waiting| waiting.span.clone());
+            let span = spans().find(Span::is_recording).or_else(|| spans().next());
+            let results = Span::scope_of(span, write(&book, shard, &orders))
+                .await
+                .unwrap_or_default();
             for (waiting, is_new) in orders.into_iter().zip(results) {
                 let _client_has_gone = waiting.is_new.send(is_new);
             }
@@ -85,11 +94,14 @@ async fn write_batches(book: OrderBook, mut receiver: mpsc::Receiver<Waiting>) {
 async fn write(book: &OrderBook, shard: usize, orders: &[Waiting]) -> Result<Vec<bool>> {
     let (mut tx, mut results) = (book.shards.databases()[shard].begin().await?, Vec::new());
     for Waiting {
-        order, request_key, ..
+        order,
+        request_key,
+        span,
+        ..
     } in orders
     {
         book.shards.lock(&mut tx, Bucket::of_id(order.id)).await?;
-        results.push(book.insert(&mut tx, order, request_key).await?);
+        results.push(Span::scope_of(span.clone(), book.insert(&mut tx, order, request_key)).await?);
     }
     tx.commit().await.map(|()| results)
 }

@@ -31,7 +31,7 @@ use super::{
     saga::Timeouts,
     stock::{FRESH_FOR, StockCache},
 };
-use crate::chain::{self, Callers, ChainKey, messages::ORDER_REPLIES};
+use crate::chain::{self, Callers, chain_key, messages::ORDER_REPLIES};
 
 const INVENTORY: &str = "catena-inventory";
 const PAYMENT: &str = "catena-payment";
@@ -119,7 +119,7 @@ impl Module for OrderModule {
         };
         let reconciler = Reconciler {
             book: book.clone(),
-            key: ChainKey::of(app),
+            key: chain_key(app),
             ledgers: [ledger(INVENTORY)?, ledger(PAYMENT)?],
             findings: metrics.counters(
                 "catena_order_findings_total",

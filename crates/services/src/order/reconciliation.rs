@@ -12,6 +12,7 @@ use catena_api::{
     },
     order::{Reconciliation, State},
 };
+use catena_app::module::SharedKey;
 use catena_data::{Ids, millis, now_ms, values};
 use catena_middleware::{Result, Transport};
 use catena_queue::{Job, Progress};
@@ -23,7 +24,6 @@ use super::{
     book::OrderBook,
     saga::{Action, Order, RESOLVED, is_final},
 };
-use crate::chain::ChainKey;
 
 /// The orders, reservations and charges that are read at a time.
 const PAGE: usize = 500;
@@ -72,7 +72,7 @@ async fn repeat_step(book: &OrderBook, seen: &Order) -> Result<()> {
 #[derive(Clone)]
 pub(super) struct Reconciler {
     pub(super) book: OrderBook,
-    pub(super) key: ChainKey,
+    pub(super) key: SharedKey,
     /// Inventory and payment.
     pub(super) ledgers: [LedgerClient<Transport>; 2],
     /// Counts findings by whether they were repaired.

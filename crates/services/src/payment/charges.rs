@@ -1,13 +1,17 @@
 //! [`Charges`]: handles the commands of the order service.
 
-use catena_data::{Message, Row, Transaction, now_ms, values};
+use std::{sync::Arc, time::Duration};
+
+use catena_data::{Cache, Message, Row, Transaction, now_ms, values};
 use catena_middleware::{Error, Result};
 use catena_queue::Handler;
+use catena_telemetry::trace::Span;
 
 use super::provider;
 use crate::chain::{
     entries::{HELD, REFUSED, RETURNED, TAKEN},
     messages::{PaymentCommand, Reply, order_id},
+    stored_trace,
 };
 
 pub(super) const LIST: &str =
@@ -18,8 +22,7 @@ pub(super) const AUDIT: &str = "SELECT b.user_name, deposited, CAST(cents + COAL
     LEFT JOIN (SELECT user_name, SUM(cents) AS spent FROM charges WHERE state = 2 AND is_external = 0 GROUP BY user_name) c
     ON c.user_name = b.user_name WHERE deposited <> cents + COALESCE(spent, 0) LIMIT 100";
 
-pub(super) const READ: &str =
-    "SELECT order_id, user_name, cents, state, is_external, wants_refund, failures FROM charges";
+pub(super) const READ: &str = "SELECT order_id, user_name, cents, state, is_external, wants_refund, failures, COALESCE(trace, '') FROM charges";
 
 /// A row of `charges`. The state `HELD` is an intent: the provider may or may not have charged.
 pub(super) struct Charge {
@@ -30,6 +33,8 @@ pub(super) struct Charge {
     is_external: bool,
     pub(super) wants_refund: bool,
     pub(super) failures: i64,
+    /// The trace that calls to the provider belong to.
+    pub(super) trace: String,
 }
 
 impl Charge {
@@ -42,6 +47,7 @@ impl Charge {
             is_external: row.integer(4)? != 0,
             wants_refund: row.integer(5)? != 0,
             failures: row.integer(6)?,
+            trace: row.text(7)?,
         })
     }
 
@@ -92,8 +98,14 @@ impl Charge {
     }
 }
 
+/// How long the reply to a completed charge is cached. After a refund, it is like a late copy of the
+/// first reply, which the order service expects anyway.
+const REPLY_CACHED_FOR: Duration = Duration::from_secs(60);
+
 pub(super) struct Charges {
-    pub(super) has_provider: bool,
+    has_provider: bool,
+    /// The replies to completed charges, so that a repeated command locks no row.
+    replies: Arc<Cache>,
 }
 
 #[tonic::async_trait]
@@ -107,9 +119,7 @@ impl Handler for Charges {
                 self.charge(tx, id, user, cents.try_into().map_err(Error::internal)?)
                     .await
             }
-            PaymentCommand::Charge { .. } => Charge::lock(tx, id)
-                .await?
-                .map_or(Ok(()), |charge| charge.announce(tx)),
+            PaymentCommand::Charge { .. } => self.repeat_reply(tx, id).await,
             PaymentCommand::Refund => refund(tx, id).await,
         }
     }
@@ -121,6 +131,43 @@ impl Handler for Charges {
 }
 
 impl Charges {
+    pub(super) fn new(has_provider: bool) -> Self {
+        let replies = Arc::new(Cache::new(REPLY_CACHED_FOR));
+        Self {
+            has_provider,
+            replies,
+        }
+    }
+
+    async fn repeat_reply(&self, tx: &mut Transaction, id: i64) -> Result<()> {
+        let cached = self
+            .replies
+            .get(&id.to_string(), Box::pin(async { Ok(None) }))
+            .await?;
+        match cached
+            .value
+            .and_then(|reply| serde_json::from_slice::<Reply>(&reply).ok())
+        {
+            Some(reply) => reply.publish(tx, id),
+            None => Charge::lock(tx, id)
+                .await?
+                .map_or(Ok(()), |charge| charge.announce(tx)),
+        }
+    }
+
+    fn cache_after_commit(&self, tx: &mut Transaction, id: i64, reply: Reply) -> Result<()> {
+        let (replies, span) = (self.replies.clone(), Span::current());
+        let reply = serde_json::to_vec(&reply).map_err(Error::internal)?;
+        tx.after_commit(move || {
+            let set = || replies.set(&id.to_string(), reply);
+            match span {
+                Some(span) => span.in_scope(set),
+                None => set(),
+            }
+        });
+        Ok(())
+    }
+
     async fn charge(
         &self,
         tx: &mut Transaction,
@@ -137,10 +184,15 @@ impl Charges {
         } else {
             (REFUSED, 0)
         };
-        let insert = "INSERT INTO charges (order_id, user_name, cents, state, is_external, wants_refund, failures, due_ms) VALUES (?, ?, ?, ?, ?, 0, 0, ?)";
+        let insert = "INSERT INTO charges (order_id, user_name, cents, state, is_external, wants_refund, failures, due_ms, trace) VALUES (?, ?, ?, ?, ?, 0, 0, ?, ?)";
+        let trace = if is_external {
+            stored_trace()
+        } else {
+            String::new()
+        };
         tx.execute(
             insert,
-            values![order_id, &user, cents, state, is_external, due_ms],
+            values![order_id, &user, cents, state, is_external, due_ms, &trace],
         )
         .await?;
         let charge = Charge {
@@ -151,7 +203,11 @@ impl Charges {
             is_external,
             wants_refund: false,
             failures: 0,
+            trace,
         };
+        if let Some(reply) = charge.reply() {
+            self.cache_after_commit(tx, order_id, reply)?;
+        }
         charge.announce(tx)
     }
 }

@@ -15,7 +15,7 @@ use super::{
     charges::{self, Charges},
     provider::{self, Provider},
 };
-use crate::chain::{self, Callers, ChainKey, Ledger, messages::PAYMENT_COMMANDS};
+use crate::chain::{self, Callers, Ledger, chain_key, messages::PAYMENT_COMMANDS};
 
 const TABLES: Tables = Tables::new(
     "catena-payment",
@@ -26,6 +26,7 @@ const TABLES: Tables = Tables::new(
         "CREATE TABLE charges (order_id {id}, user_name {key} NOT NULL, cents BIGINT NOT NULL, state BIGINT NOT NULL,
             is_external BIGINT NOT NULL, wants_refund BIGINT NOT NULL, failures BIGINT NOT NULL, due_ms BIGINT NOT NULL)",
         "CREATE INDEX charges_by_due_time ON charges (due_ms)",
+        "ALTER TABLE charges ADD COLUMN trace {text}",
     ],
 );
 
@@ -85,8 +86,12 @@ impl Module for PaymentModule {
         }
         let url = settings.optional("provider");
         if let Some(url) = &url {
-            let provider =
-                Provider::new(database.clone(), url, settings.optional("provider-token"));
+            let provider = Provider::new(
+                database.clone(),
+                url,
+                settings.optional("provider-token"),
+                context.app().tracer(TABLES.owner()),
+            );
             let provider = provider
                 .map_err(|cause| StartError::Setting(format!("--payment-provider: {cause}")))?;
             messaging.repeat(
@@ -95,19 +100,14 @@ impl Module for PaymentModule {
                 Box::new(provider),
             );
         }
-        messaging.consume(
-            PAYMENT_COMMANDS,
-            Charges {
-                has_provider: url.is_some(),
-            },
-        )?;
+        messaging.consume(PAYMENT_COMMANDS, Charges::new(url.is_some()))?;
         let balances = Balances {
             database: database.clone(),
             callers: Callers::of(context.app()),
         };
         let ledger = Ledger {
             database,
-            key: ChainKey::of(context.app()),
+            key: chain_key(context.app()),
             list: charges::LIST,
             audit: charges::AUDIT,
         };

@@ -7,14 +7,15 @@
 use catena_data::{Database, now_ms, values};
 use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
+use catena_telemetry::trace::Tracer;
 use http::{Request, StatusCode, header};
 use serde_json::json;
 
 use super::charges::{Charge, READ};
 use crate::chain::{
-    CALLS_MAX, Calls, Outcome,
+    CALLS_MAX, Calls, Finished, Outcome,
     entries::{HELD, REFUSED, RETURNED, TAKEN},
-    retry_due, web_url,
+    retry_due, send, web_url,
 };
 
 pub(super) const SIGNAL: &str = "charges";
@@ -47,6 +48,7 @@ impl Provider {
         database: Database,
         url: &str,
         token: Option<String>,
+        tracer: Tracer,
     ) -> Result<Self, String> {
         let client = WebClient::new(&web_url(url)?)?;
         let url = url.trim_end_matches('/').to_owned();
@@ -55,7 +57,7 @@ impl Provider {
             client,
             url,
             token,
-            calls: Calls::new(),
+            calls: Calls::new(tracer, "settle charge"),
         })
     }
 
@@ -79,8 +81,12 @@ impl Provider {
         let request = request
             .body(body.to_string().into())
             .map_err(Error::internal)?;
-        self.calls
-            .start(id, charge.state, self.client.status(request));
+        self.calls.start(
+            id,
+            charge.state,
+            &charge.trace,
+            send(self.client.clone(), request),
+        );
         Ok(())
     }
 }
@@ -110,7 +116,13 @@ impl Job for Provider {
             return Ok(self.calls.progress());
         }
         let mut tx = self.database.begin().await?;
-        for (id, state, outcome) in results {
+        for Finished {
+            row: id,
+            read: state,
+            outcome,
+            span,
+        } in results
+        {
             // Another instance may have stored a result meanwhile.
             let Some(mut charge) = Charge::lock(&mut tx, id)
                 .await?
@@ -133,7 +145,7 @@ impl Job for Provider {
                     retry_due(charge.failures - 1)
                 }
             };
-            charge.save(&mut tx, due_ms).await?;
+            span.scope(charge.save(&mut tx, due_ms)).await?;
         }
         tx.commit().await?;
         Ok(Progress::More)

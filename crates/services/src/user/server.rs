@@ -11,7 +11,7 @@ use catena_data::{Database, IdentityGuard, OpenError};
 use catena_middleware::{
     Health, LocalCalls, Outbound, admit::host::Hosts, chain::ChainService, observe::RequestMetrics,
 };
-use catena_telemetry::metrics::Registry;
+use catena_telemetry::{metrics::Registry, trace::Tracer};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{LocalUsers, UserStore, sql_table::SCHEMA};
@@ -53,6 +53,7 @@ pub struct UserService {
     app: ChainService<Router>,
     store: UserStore,
     metrics: Arc<RequestMetrics>,
+    tracer: Tracer,
     identity: Option<IdentityGuard>,
     _database_check: AbortOnDropHandle<()>,
 }
@@ -84,7 +85,10 @@ impl UserService {
         let identity =
             IdentityGuard::start(&database, app.kv(), namespace, NAME, DATABASE_FLAG).await?;
         let store = UserStore::new(database, identity.admission(), age_min);
-        Ok(Self::new(store, Some(identity), options))
+        Ok(Self {
+            tracer: app.tracer(NAME),
+            ..Self::new(store, Some(identity), options)
+        })
     }
 
     fn new(store: UserStore, identity: Option<IdentityGuard>, options: UserOptions) -> Self {
@@ -105,6 +109,7 @@ impl UserService {
             app,
             store,
             metrics: options.metrics,
+            tracer: Tracer::default(),
             identity,
             _database_check: AbortOnDropHandle::new(database_check),
         }
@@ -124,7 +129,8 @@ impl UserService {
     pub fn local(&self, outbound: &Outbound) -> LocalUsers {
         LocalUsers {
             store: self.store.clone(),
-            calls: LocalCalls::new(self.metrics.clone(), outbound.clone()),
+            calls: LocalCalls::new(self.metrics.clone(), outbound.clone())
+                .with_tracer(self.tracer.clone()),
         }
     }
 

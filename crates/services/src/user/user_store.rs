@@ -10,6 +10,7 @@ use catena_middleware::{
 use super::{
     USER_NOT_FOUND, cursor,
     kv_table::KvTable,
+    queries,
     sql_table::{SCHEMA, SqlTable},
     table::{Changes, ValidatedUser},
 };
@@ -62,12 +63,15 @@ pub struct UserStore {
 
 /// Calls a method of the table that the database has, if this instance may serve.
 macro_rules! call_table {
-    ($users:ident.$method:ident($($argument:expr),*)) => {{
+    ($users:ident.$method:ident($($argument:expr),*), $statement:ident) => {{
         $users.admission.admit().await?;
-        match $users.database.store() {
+        let trace = $users.database.trace(queries::$statement.positional);
+        let result = match $users.database.store() {
             Some(store) => store.limited(KvTable(store).$method($($argument),*)).await,
             None => SqlTable(&$users.database).$method($($argument),*).await,
-        }
+        };
+        trace.finish(&result);
+        result
     }};
 }
 
@@ -99,12 +103,12 @@ impl UserStore {
     /// Creates a user.
     pub async fn create(&self, input: UserFields) -> Result<User> {
         let user = self.check(input)?;
-        call_table!(self.insert(user))
+        call_table!(self.insert(user), CREATE)
     }
 
     /// Returns a user.
     pub async fn get(&self, id: i64) -> Result<User> {
-        call_table!(self.get(id))?.ok_or_else(not_found)
+        call_table!(self.get(id), GET)?.ok_or_else(not_found)
     }
 
     /// Returns a page of users, sorted by id, and the cursor of the next page. The cursor is empty
@@ -115,7 +119,7 @@ impl UserStore {
         checker.finish()?;
         let (after, limit) = (cursor::read(cursor)?, limit.unwrap_or(LIST_DEFAULT));
         // One user more than requested shows whether there is another page.
-        let mut users = call_table!(self.list(after, limit + 1))?;
+        let mut users = call_table!(self.list(after, limit + 1), LIST)?;
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let more = users.len() > limit;
         users.truncate(limit);
@@ -129,18 +133,18 @@ impl UserStore {
     /// Replaces all fields of a user.
     pub async fn update(&self, id: i64, input: UserFields) -> Result<User> {
         let user = self.check(input)?;
-        call_table!(self.update(id, user.into()))?.ok_or_else(not_found)
+        call_table!(self.update(id, user.into()), UPDATE)?.ok_or_else(not_found)
     }
 
     /// Changes some fields of a user.
     pub async fn patch(&self, id: i64, patch: UserPatch) -> Result<User> {
         let changes = self.check_patch(patch)?;
-        call_table!(self.update(id, changes))?.ok_or_else(not_found)
+        call_table!(self.update(id, changes), UPDATE)?.ok_or_else(not_found)
     }
 
     /// Deletes a user. The id is not reused.
     pub async fn delete(&self, id: i64) -> Result<()> {
-        let has_existed = call_table!(self.delete(id))?;
+        let has_existed = call_table!(self.delete(id), DELETE)?;
         has_existed.then_some(()).ok_or_else(not_found)
     }
 

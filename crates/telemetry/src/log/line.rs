@@ -8,6 +8,8 @@ use tracing::{
     field::{Field, Visit},
 };
 
+use crate::trace::Span;
+
 /// An event, split into its parts.
 pub(super) struct Line<'a> {
     metadata: &'a Metadata<'static>,
@@ -24,6 +26,9 @@ impl<'a> Line<'a> {
     pub(super) fn new(event: &'a Event<'_>, since_epoch: Duration, message: &'a str) -> Self {
         let mut fields = Fields::default();
         event.record(&mut fields);
+        if let Some(span) = Span::current() {
+            fields.add_span(&span);
+        }
         Self {
             metadata: event.metadata(),
             since_epoch,
@@ -91,7 +96,7 @@ impl<'a> Line<'a> {
 ///
 /// Cargo compiles the crates of a program with relative paths, and those of libraries with absolute
 /// ones.
-pub(super) fn is_library(metadata: &Metadata<'_>) -> bool {
+pub(crate) fn is_library(metadata: &Metadata<'_>) -> bool {
     let target = metadata.target();
     let is_program = metadata.module_path() == Some(target)
         && metadata.file().is_some_and(|file| !file.starts_with('/'));
@@ -147,6 +152,18 @@ fn push_field(out: &mut String, before: &str, name: &str, value: &Value) {
 }
 
 impl Fields {
+    /// Adds the trace and the service, unless the event has such fields itself.
+    fn add_span(&mut self, span: &Span) {
+        let trace = Some(span.context().trace).filter(|id| *id != 0);
+        let trace = trace.map(|id| format!("{id:032x}")).unwrap_or_default();
+        let service = span.tracer().origin().service();
+        for (name, text) in [("trace_id", &*trace), ("service", service)] {
+            if !text.is_empty() && self.0.iter().all(|(own, _)| *own != name) {
+                self.0.push((name, text.into()));
+            }
+        }
+    }
+
     fn push(&mut self, field: &Field, value: Value) {
         if field.name() != "message" {
             self.0.push((field.name(), value));

@@ -66,7 +66,8 @@ pub fn init_with_writers(
         .unwrap_or_else(PoisonError::into_inner);
     sinks.extend(writers.into_iter().map(Sink::Writer));
     let layer = layer.with_filter(filter);
-    tracing_subscriber::registry().with(layer).try_init()?;
+    let subscriber = tracing_subscriber::registry().with(layer);
+    subscriber.with(crate::trace::layer()).try_init()?;
     Ok(LevelControl { filter: handle })
 }
 

@@ -3,6 +3,7 @@
 use std::{mem, pin::pin, sync::Arc, time::Duration};
 
 use catena_middleware::{Deadline, Error, Reason, Result, protocol::Protocol, reasons};
+use catena_telemetry::trace::Span;
 use http::Response;
 use tonic::body::Body;
 
@@ -101,6 +102,9 @@ impl Attempt {
         let now = method.service.clock.now();
         let permit = method.breaker.admit(now, rand::random).map_err(|after| {
             method.counters.count_refusal(Refusal::Breaker);
+            if let Some(span) = Span::current() {
+                span.event("circuit breaker open", &[]);
+            }
             let cause = format!("{} of the service {}", method.name, method.service.name);
             let error = Error::of(&BREAKER_OPEN).with_source(cause);
             error.with_retry_after(after)

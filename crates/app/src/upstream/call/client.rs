@@ -4,6 +4,7 @@ use std::task::{Context, Poll};
 
 use catena_middleware::{Error, RequestContext, Result, context::STALE, protocol::Protocol};
 use catena_registry::channel::{Call, CallOptions};
+use catena_telemetry::trace::{Span, SpanKind};
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use tonic::body::Body;
@@ -67,13 +68,27 @@ impl<S: RequestSender> ProtectedClient<S> {
             level,
             response_deadline,
         };
-        let response = match &method.cache {
-            // After a failed write, a cached response would report a success.
-            Some(cache) if level == IdempotencyLevel::ReadOnly => {
-                Box::pin(call.with_fallback(cache)).await?
+        let parent = Span::current();
+        let span = parent
+            .as_ref()
+            .and_then(|span| span.child(SpanKind::Internal));
+        let response = Span::scope_of(span.clone().or(parent), async {
+            match &method.cache {
+                // After a failed write, a cached response would report a success.
+                Some(cache) if level == IdempotencyLevel::ReadOnly => {
+                    Box::pin(call.with_fallback(cache)).await
+                }
+                Some(_) | None => call.with_retries().await,
             }
-            Some(_) | None => call.with_retries().await?,
-        };
+        });
+        if let Some(span) = &span {
+            span.set_name(&format!("call {}", method.service.name));
+        }
+        let response = response.await;
+        if let (Some(span), Err(error)) = (span, &response) {
+            span.fail(error.reason());
+        }
+        let response = response?;
         if response.headers().contains_key(STALE)
             && let Some(context) = RequestContext::current()
         {

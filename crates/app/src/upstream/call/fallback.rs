@@ -41,6 +41,9 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
         match last {
             Some(last) => {
                 self.method.counters.count_stale_answer();
+                if let Some(span) = catena_telemetry::trace::Span::current() {
+                    span.event("cached response returned", &[]);
+                }
                 Ok(last.to_response())
             }
             None => failure,

@@ -113,6 +113,7 @@ impl Service {
             "/microservices/".to_owned(),
             "/services/".to_owned(),
             self.key("auth", "revoked/"),
+            self.key("observe", "ingest-key"),
         ];
         let go_zero = |service| Layout::GoZero.prefix(&self.namespace, service);
         prefixes.extend(self.discovered.iter().map(go_zero));

@@ -96,6 +96,9 @@ impl Pool {
         let _waiting = QueueGuard { pool: self, id };
         let turn = timeout(WAIT_MAX, turn).await;
         self.queue_seconds.observe(start.elapsed().as_secs_f64());
+        if let Some(span) = catena_telemetry::trace::Span::current() {
+            span.waited("waited for a worker", start.elapsed());
+        }
         turn.ok().and_then(Result::ok).ok_or(NoWorker::Timeout)
     }
 

@@ -19,6 +19,8 @@ pub(in crate::channel) struct Attempt<'a> {
     pub(in crate::channel) body: RequestBody,
     /// The header with the remaining time. It replaces the header of that name in `head`.
     pub(in crate::channel) timeout: Option<(HeaderName, HeaderValue)>,
+    /// The trace headers of this attempt, which also replace those in `head`.
+    pub(in crate::channel) trace: Vec<(HeaderName, HeaderValue)>,
 }
 
 impl Attempt<'_> {
@@ -28,7 +30,7 @@ impl Attempt<'_> {
         *request.method_mut() = self.head.method.clone();
         *request.uri_mut() = self.head.uri.clone();
         *request.headers_mut() = self.head.headers.clone();
-        if let Some((name, value)) = self.timeout {
+        for (name, value) in self.timeout.into_iter().chain(self.trace) {
             request.headers_mut().insert(name, value);
         }
         request

@@ -29,6 +29,7 @@ pub(super) fn write_head(
         head,
         body,
         timeout,
+        trace,
     }: Attempt<'_>,
     host: &HeaderValue,
     output: &mut Vec<u8>,
@@ -43,17 +44,18 @@ pub(super) fn write_head(
     output.extend_from_slice(b" HTTP/1.1\r\n");
     let host = head.headers.get(header::HOST).unwrap_or(host);
     write_field(&header::HOST, host, output);
+    let replacements = || timeout.iter().chain(&trace);
     let (mut declared, mut is_chunked) = (None, false);
     for (name, value) in &head.headers {
         match *name {
             header::HOST => {}
             header::CONTENT_LENGTH => declared = Some(value),
             header::TRANSFER_ENCODING => is_chunked = true,
-            _ if timeout.as_ref().is_some_and(|(own, _)| own == name) => {}
+            _ if replacements().any(|(own, _)| own == name) => {}
             _ => write_field(name, value, output),
         }
     }
-    if let Some((name, value)) = &timeout {
+    for (name, value) in replacements() {
         write_field(name, value, output);
     }
     if body.is_end_stream() {
@@ -198,6 +200,7 @@ mod tests {
         let frames: Vec<_> = frames.map(Ok::<_, Infallible>).collect();
         let body = tonic::body::Body::new(StreamBody::new(stream::iter(frames)));
         let attempt = Attempt {
+            trace: Vec::new(),
             head: &head,
             body: RequestBody::single_use(body),
             timeout: None,

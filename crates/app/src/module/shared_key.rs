@@ -1,0 +1,127 @@
+//! [`SharedKey`]: a secret that built-in services share through the store.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catena_client::{
+    Kv,
+    pb::TxnRequest,
+    request::{self, Operation},
+};
+use catena_middleware::{Error, Result, reasons};
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use ring::digest::{SHA256, digest};
+use tonic::{Request, metadata::MetadataMap};
+
+use crate::App;
+
+/// A random secret in the store, which authenticates calls that no user makes, such as those of
+/// `catena ctl`. Services cannot sign tokens.
+#[derive(Clone)]
+pub struct SharedKey {
+    kv: Arc<dyn Kv>,
+    name: String,
+    header: &'static str,
+    owner: &'static str,
+    /// The last value that was read.
+    known: Arc<Mutex<Option<Bytes>>>,
+}
+
+impl SharedKey {
+    /// The secret is at `name` in the store, and in `header` of calls. `owner` completes "the key of".
+    pub fn new(app: &App, name: String, header: &'static str, owner: &'static str) -> Self {
+        Self {
+            kv: app.kv(),
+            name,
+            header,
+            owner,
+            known: Arc::default(),
+        }
+    }
+
+    /// The secret. Creates it if the store has none.
+    pub fn value(&self) -> BoxFuture<'_, Result<Bytes>> {
+        Box::pin(async {
+            match self.read().await? {
+                Some(key) => Ok(key),
+                None => self.create().await,
+            }
+        })
+    }
+
+    /// The metadata for gRPC calls.
+    pub async fn metadata(&self) -> Result<MetadataMap> {
+        let mut metadata = MetadataMap::new();
+        let key = self.value().await?;
+        metadata.insert(self.header, key.try_into().map_err(Error::internal)?);
+        Ok(metadata)
+    }
+
+    /// Fails unless a gRPC call has the key.
+    pub async fn check(&self, request: &Request<()>) -> Result<()> {
+        let given = request.metadata().get(self.header);
+        self.check_value(given.map(|it| it.as_bytes())).await
+    }
+
+    /// Fails unless the value of a request's header is the key.
+    pub fn check_value<'a>(&'a self, given: Option<&'a [u8]>) -> BoxFuture<'a, Result<()>> {
+        // The time of this comparison reveals nothing about the key.
+        let matches = move |key: Option<Bytes>| {
+            let hash = |text: &[u8]| digest(&SHA256, text);
+            key.zip(given)
+                .is_some_and(|(key, given)| hash(&key).as_ref() == hash(given).as_ref())
+        };
+        Box::pin(async move {
+            let known = self.known.lock().clone();
+            if matches(known) || (given.is_some() && matches(self.read().await?)) {
+                return Ok(());
+            }
+            let (owner, header) = (self.owner, self.header);
+            let message = format!("the call needs the key of {owner} in the header {header}");
+            Err(Error::of(&reasons::PERMISSION_DENIED).with_message(message))
+        })
+    }
+
+    async fn read(&self) -> Result<Option<Bytes>> {
+        let found = self
+            .kv
+            .range(request::get(self.name.clone()))
+            .await
+            .map_err(|error| self.unavailable(error))?;
+        let key = found
+            .kvs
+            .first()
+            .map(|found| Bytes::copy_from_slice(&found.value()));
+        self.known.lock().clone_from(&key);
+        Ok(key)
+    }
+
+    async fn create(&self) -> Result<Bytes> {
+        let create = TxnRequest {
+            compare: vec![request::absent(self.name.clone())],
+            success: vec![
+                request::put(
+                    self.name.clone(),
+                    format!("{:032x}", rand::random::<u128>()),
+                )
+                .op(),
+            ],
+            failure: Vec::new(),
+        };
+        self.kv
+            .txn(create)
+            .await
+            .map_err(|error| self.unavailable(error))?;
+        self.read()
+            .await?
+            .ok_or_else(|| Error::of(&reasons::UNAVAILABLE))
+    }
+
+    fn unavailable(&self, error: catena_client::Error) -> Error {
+        let message = format!("cannot read the key of {} in the store", self.owner);
+        Error::of(&reasons::UNAVAILABLE)
+            .with_message(message)
+            .with_source(error)
+    }
+}

@@ -1,0 +1,45 @@
+//! The tracers of a process's services, and the start of their exporter.
+
+use catena_exporter::{Exporter, Process};
+use catena_registry::channel::ChannelOptions;
+use catena_telemetry::trace::Tracer;
+
+use crate::{App, StartError};
+
+impl App {
+    /// The tracer of a service of this process.
+    #[doc(hidden)]
+    pub fn tracer(&self, service: &str) -> Tracer {
+        self.inner.recorder.tracer(service)
+    }
+
+    /// The options of calls to other services, with the certificates in the settings.
+    #[doc(hidden)]
+    pub fn channel_options(&self) -> ChannelOptions {
+        self.inner.settings.tls.channel_options()
+    }
+
+    /// Starts the exporter with the first service. A program that serves nothing has no spans.
+    pub(crate) fn start_exporter(&self) -> Result<(), StartError> {
+        let (inner, mut running) = (&self.inner, self.inner.running.lock());
+        if running.exporter.is_none() && !inner.draining.is_cancelled() {
+            let process = Process {
+                recorder: inner.recorder.clone(),
+                registry: self.registry(),
+                channel_options: self.channel_options(),
+                kv: self.kv(),
+                namespace: self.namespace().to_owned(),
+                version: inner
+                    .settings
+                    .attributes
+                    .version
+                    .clone()
+                    .unwrap_or_default(),
+                metrics: self.metrics(),
+            };
+            let exporter = Exporter::start(&inner.settings.traces, process);
+            running.exporter = Some(exporter.map_err(StartError::Setting)?);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,1 @@
+//! Internal: the web console. Only the `catena` program depends on this crate.

@@ -1,0 +1,265 @@
+//! [`Exporter`]: the tasks that take spans and figures from the recorder.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use catena_client::Kv;
+use catena_registry::{Registry, channel::ChannelOptions};
+use catena_telemetry::{
+    metrics::{self, prometheus::IntCounterVec},
+    trace::{Attribute, FinishedSpan, Recorder, attribute},
+};
+use parking_lot::Mutex;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+use crate::{
+    CollectorClient, Instance, REPORTS_ATTRIBUTE, Report, TraceSettings,
+    collector::Collector,
+    destination::{BATCH_MAX, Destination, Queue},
+    ingest_key_name,
+    otlp::{Otlp, Resources},
+    report,
+    skywalking::SkyWalking,
+};
+
+/// How often spans are taken. A process that is killed loses the spans of this time.
+const SPAN_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The time between two reports, until the collector asks for another one within these limits.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL_MS: (u64, u64) = (100, 60_000);
+
+/// How long a process that stops waits for its last export.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the exporter needs from its process.
+pub struct Process {
+    /// The source of spans and figures.
+    pub recorder: Arc<Recorder>,
+    /// The registry, in which the collector is found.
+    pub registry: Registry,
+    /// The options of calls to the collector.
+    pub channel_options: ChannelOptions,
+    /// The store, which has the collector's key.
+    pub kv: Arc<dyn Kv>,
+    /// The namespace in the store.
+    pub namespace: String,
+    /// The version of the program, or empty.
+    pub version: String,
+    /// The metrics of the process.
+    pub metrics: Arc<metrics::Registry>,
+}
+
+/// Exports until it is stopped or dropped.
+pub struct Exporter {
+    stopping: CancellationToken,
+    task: AbortOnDropHandle<()>,
+}
+
+impl Exporter {
+    /// Starts the tasks. The recorder stays off until there is a destination.
+    pub fn start(settings: &TraceSettings, process: Process) -> Result<Self, String> {
+        for problem in &settings.problems {
+            tracing::error!("{problem}");
+        }
+        let counters = |name, help| {
+            let counters = process.metrics.counters(name, help, &["destination"]);
+            counters.map_err(|error| error.to_string())
+        };
+        let mut export = Export {
+            counters: [
+                counters(
+                    "catena_spans_exported_total",
+                    "Spans that a destination has accepted.",
+                )?,
+                counters(
+                    "catena_spans_dropped_total",
+                    "Spans that were dropped, because a destination was slow, full or absent.",
+                )?,
+            ],
+            settings: settings.clone(),
+            process: Arc::new(process),
+            queues: Vec::new(),
+            senders: JoinSet::new(),
+        };
+        let stopping = CancellationToken::new();
+        if settings.is_off {
+            let task = AbortOnDropHandle::new(tokio::spawn(async {}));
+            return Ok(Self { stopping, task });
+        }
+        export.add_outside_destinations()?;
+        let task = AbortOnDropHandle::new(tokio::spawn(export.run(stopping.clone())));
+        Ok(Self { stopping, task })
+    }
+
+    /// Sends the last spans.
+    pub async fn stop(self) {
+        self.stopping.cancel();
+        let _dropped_otherwise = timeout(STOP_TIMEOUT, self.task).await;
+    }
+}
+
+struct Export {
+    settings: TraceSettings,
+    process: Arc<Process>,
+    /// Of exported and of dropped spans.
+    counters: [IntCounterVec; 2],
+    queues: Vec<Queue>,
+    senders: JoinSet<()>,
+}
+
+impl Export {
+    fn add_outside_destinations(&mut self) -> Result<(), String> {
+        if let Some(otlp) = self.settings.otlp.clone() {
+            let resources = Resources {
+                service_name: self
+                    .settings
+                    .service_name
+                    .clone()
+                    .zip(Some(self.process.recorder.clone())),
+                ..self.resources()
+            };
+            self.add("otlp", Arc::new(Otlp::new(otlp, resources)?));
+        }
+        if !self.settings.skywalking.is_empty() {
+            self.add(
+                "skywalking",
+                Arc::new(SkyWalking::new(&self.settings.skywalking)?),
+            );
+            self.process.recorder.start_sw8();
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, name: &'static str, destination: Arc<dyn Destination>) {
+        let counters = self
+            .counters
+            .each_ref()
+            .map(|it| it.with_label_values(&[name]));
+        let queue = Queue::start(name, destination, counters, &mut self.senders);
+        self.queues.push(queue);
+        self.process.recorder.start_spans();
+    }
+
+    fn resources(&self) -> Resources {
+        let own = [
+            ("telemetry.sdk.name", "catena"),
+            ("telemetry.sdk.language", "rust"),
+            ("service.version", &self.process.version),
+        ];
+        let own = own.into_iter().filter(|(_, text)| !text.is_empty());
+        let given = self
+            .settings
+            .resource
+            .iter()
+            .map(|(key, text)| (&**key, &**text));
+        Resources {
+            service_name: None,
+            attributes: own
+                .chain(given)
+                .map(|(key, text)| attribute(key, text.into()))
+                .collect(),
+        }
+    }
+
+    /// The collector, and a token that is cancelled once it is registered.
+    fn collector(&self) -> (Arc<Collector>, CancellationToken) {
+        let (process, found) = (&self.process, CancellationToken::new());
+        let (registry, options, token) = (
+            process.registry.clone(),
+            process.channel_options.clone(),
+            found.clone(),
+        );
+        let client = CollectorClient::new(registry, options, move |change| {
+            if !change.all.is_empty() {
+                token.cancel();
+            }
+        });
+        let mut resources = self.resources();
+        resources
+            .attributes
+            .push(attribute(REPORTS_ATTRIBUTE, Attribute::Boolean(true)));
+        let collector = Collector {
+            client,
+            resources,
+            kv: process.kv.clone(),
+            key_name: ingest_key_name(&process.namespace),
+            key: Mutex::default(),
+        };
+        (Arc::new(collector), found)
+    }
+
+    async fn run(mut self, stopping: CancellationToken) {
+        let (collector, found) = self.collector();
+        let started = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let mut reports = None;
+        while !stopping.is_cancelled() {
+            tokio::select! {
+                () = found.cancelled(), if reports.is_none() => {
+                    self.add("collector", collector.clone());
+                    self.process.recorder.start_figures();
+                    let task = send_reports(self.process.clone(), collector.clone(), started);
+                    reports = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+                }
+                () = sleep(SPAN_INTERVAL), if !self.queues.is_empty() => self.take_spans(),
+                () = stopping.cancelled() => {}
+            }
+        }
+        self.take_spans();
+        self.queues.clear();
+        while self.senders.join_next().await.is_some() {}
+    }
+
+    fn take_spans(&self) {
+        let (spans, dropped) = self.process.recorder.take_spans();
+        let mut spans = spans.into_iter();
+        while spans.len() > 0 {
+            let batch: Arc<[FinishedSpan]> = spans.by_ref().take(BATCH_MAX).collect();
+            self.queues.iter().for_each(|queue| queue.push(&batch));
+        }
+        self.queues
+            .iter()
+            .for_each(|queue| queue.dropped.inc_by(dropped));
+    }
+}
+
+/// A report that fails is not repeated: late figures would look like a peak of load.
+async fn send_reports(process: Arc<Process>, collector: Arc<Collector>, started: Duration) {
+    let mut interval = REPORT_INTERVAL;
+    loop {
+        sleep(interval).await;
+        let instances = process
+            .recorder
+            .origins()
+            .into_iter()
+            .map(|origin| Instance {
+                service: origin.service().to_owned(),
+                id: origin.instance().to_owned(),
+                version: process.version.clone(),
+                started_ms: started.as_millis() as i64,
+            });
+        let report = Report {
+            instances: instances.filter(|it| !it.id.is_empty()).collect(),
+            series: report::series(process.recorder.take_figures()),
+            metrics: report::metrics(&process.metrics.render().unwrap_or_default()),
+        };
+        match collector.report(&report).await {
+            Ok(receipt) => {
+                let (min, max) = REPORT_INTERVAL_MS;
+                interval = Duration::from_millis(receipt.interval_ms.clamp(min, max));
+            }
+            Err(failure) => tracing::debug!(
+                cause = failure.cause,
+                "cannot send a report to the collector"
+            ),
+        }
+    }
+}

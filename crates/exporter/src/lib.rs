@@ -1,0 +1,25 @@
+//! Internal: sends the spans and figures of a process to their destinations. Only `catena-app` and the
+//! collector depend on this crate.
+//!
+//! | destination | chosen by | gets |
+//! |---|---|---|
+//! | the built-in collector | its registration as [`COLLECTOR`] | spans, and [`Report`]s |
+//! | an OTLP endpoint | the `OTEL_*` variables | spans |
+//! | SkyWalking | `--skywalking` | spans, as segments |
+//!
+//! Requests never wait for an export. Each destination has a bounded queue and a task of its own.
+//! Spans that do not fit, or that the destination refuses, are dropped and counted.
+
+mod collector;
+mod destination;
+mod exporter;
+mod otlp;
+mod report;
+mod server;
+mod settings;
+mod skywalking;
+
+pub use collector::{COLLECTOR, CollectorClient, KEY_HEADER, REPORTS_ATTRIBUTE, ingest_key_name};
+pub use exporter::{Exporter, Process};
+pub use report::{Figures, Instance, Kind, Metric, Receipt, Report, Series, SeriesKey};
+pub use settings::{TraceSettings, check_url};

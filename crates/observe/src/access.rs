@@ -1,0 +1,49 @@
+//! Who may send to the collector, and who may query it.
+//!
+//! With authentication, both need a key from the store, because services cannot sign tokens. Every
+//! service can read the key for sending. Only the console and operators can read the key for queries.
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    middleware::{Next, from_fn_with_state},
+    response::Response,
+};
+use catena_app::{App, module::SharedKey};
+use catena_exporter::{KEY_HEADER, ingest_key_name};
+use catena_middleware::Result;
+
+use crate::KEY_ROOT;
+
+/// The key for sending spans and reports.
+pub(crate) fn ingest_key(app: &App) -> SharedKey {
+    let name = ingest_key_name(app.namespace());
+    SharedKey::new(app, name, KEY_HEADER, "the collector")
+}
+
+/// The key for queries and changes.
+pub(crate) fn query_key(app: &App) -> SharedKey {
+    let name = format!("/{KEY_ROOT}/v1/{}/query-key", app.namespace());
+    SharedKey::new(app, name, KEY_HEADER, "the collector")
+}
+
+/// With authentication, requires a key for the routes of a router.
+pub(crate) fn protect(router: Router, app: &App, key: SharedKey) -> Router {
+    match app.authenticator() {
+        Some(_) => router.route_layer(from_fn_with_state(key, check)),
+        None => router,
+    }
+}
+
+async fn check(State(key): State<SharedKey>, request: Request, next: Next) -> Result<Response> {
+    let given = request.headers().get(KEY_HEADER).cloned();
+    let checked = key
+        .check_value(given.as_ref().map(|it| it.as_bytes()))
+        .await;
+    if checked.is_err() {
+        // The caller reads the key after this refusal, and may have no right to create it.
+        key.value().await?;
+    }
+    checked?;
+    Ok(next.run(request).await)
+}

@@ -1,0 +1,29 @@
+//! [`Bucket`]: the figures of a period.
+
+use std::{collections::HashMap, sync::Arc};
+
+use catena_exporter::{Figures, SeriesKey};
+
+/// The most series in a bucket. Further series are not kept.
+pub(super) const SERIES_MAX: usize = 20_000;
+
+/// The figures of a period. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Bucket {
+    pub(crate) start_ms: i64,
+    pub(crate) end_ms: i64,
+    pub(crate) series: HashMap<Arc<SeriesKey>, Figures>,
+}
+
+impl Bucket {
+    pub(crate) fn add(&mut self, key: &Arc<SeriesKey>, figures: &Figures) {
+        if self.series.len() < SERIES_MAX || self.series.contains_key(key) {
+            self.series.entry(key.clone()).or_default().add(figures);
+        }
+    }
+
+    /// The length of the period.
+    pub(crate) fn seconds(&self) -> f64 {
+        (self.end_ms - self.start_ms).max(1) as f64 / 1000.0
+    }
+}

@@ -1,0 +1,261 @@
+//! [`History`]: the buckets in memory.
+
+use std::{
+    collections::{BTreeMap, HashSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use catena_data::millis;
+use catena_exporter::{Instance, Metric, Report, SeriesKey};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::{Bucket, bucket::SERIES_MAX};
+
+/// The length of a coarse bucket, and how long both kinds are kept, in fine buckets.
+const COARSE: i64 = 30;
+const FINE_KEPT: i64 = 360;
+const COARSE_KEPT: i64 = 96 * COARSE;
+
+/// The most figures in all fine buckets together. In a large system, the oldest buckets go earlier.
+const FINE_FIGURES_MAX: usize = 500_000;
+
+/// The most processes whose last report is kept.
+const PROCESSES_MAX: usize = 5000;
+
+/// The longest name in a series.
+const NAME_BYTES_MAX: usize = 512;
+
+/// The last report of a process.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ProcessReport {
+    /// When it has arrived, in milliseconds since 1970.
+    pub received_ms: i64,
+    /// The services of the process.
+    pub instances: Vec<Instance>,
+    /// Its gauges, and its CPU time.
+    pub metrics: Vec<Metric>,
+}
+
+/// The figures of the last hours. Clones share them.
+#[derive(Clone)]
+pub(crate) struct History {
+    resolution: Duration,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The names of the series, so that buckets share them.
+    keys: HashSet<Arc<SeriesKey>>,
+    fine: VecDeque<Arc<Bucket>>,
+    coarse: VecDeque<Arc<Bucket>>,
+    /// The coarse buckets of earlier runs and of other instances, by their rows.
+    stored: BTreeMap<i64, Arc<Bucket>>,
+    /// By the service and id of their first instance.
+    processes: BTreeMap<(String, String), Arc<ProcessReport>>,
+}
+
+impl History {
+    pub(crate) fn new(resolution: Duration) -> Self {
+        let state = Arc::default();
+        Self { resolution, state }
+    }
+
+    /// The length of a fine bucket.
+    pub(crate) fn resolution(&self) -> Duration {
+        self.resolution
+    }
+
+    /// How long figures are kept.
+    pub(crate) fn retention_ms(&self) -> i64 {
+        COARSE_KEPT * millis(self.resolution)
+    }
+
+    /// How often processes should report.
+    pub(crate) fn report_interval(&self) -> Duration {
+        (self.resolution / 5).max(Duration::from_millis(100))
+    }
+
+    /// Adds a report that has arrived at `now_ms`.
+    pub(crate) fn add(&self, report: Report, now_ms: i64) {
+        let (state, length) = (&mut *self.state.lock(), millis(self.resolution));
+        let is_new = advance(&mut state.fine, now_ms, length);
+        advance(&mut state.coarse, now_ms, COARSE * length);
+        if is_new {
+            state.trim(now_ms, length);
+        }
+        for (key, figures) in report.series {
+            let names = [&key.service, &key.instance, &key.peer, &key.detail];
+            if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
+                continue;
+            }
+            let key = state
+                .keys
+                .get(&key)
+                .cloned()
+                .unwrap_or_else(|| Arc::new(key));
+            if state.keys.len() < 2 * SERIES_MAX {
+                state.keys.insert(key.clone());
+            }
+            for bucket in [state.fine.back_mut(), state.coarse.back_mut()]
+                .into_iter()
+                .flatten()
+            {
+                Arc::make_mut(bucket).add(&key, &figures);
+            }
+        }
+        if let Some(first) = report.instances.first() {
+            let name = (first.service.clone(), first.id.clone());
+            if state.processes.len() < PROCESSES_MAX || state.processes.contains_key(&name) {
+                let process = ProcessReport {
+                    received_ms: now_ms,
+                    instances: report.instances,
+                    metrics: report.metrics,
+                };
+                state.processes.insert(name, Arc::new(process));
+            }
+        }
+    }
+
+    /// The fine buckets, the oldest first. The last one may not have ended. A period without reports
+    /// has no bucket.
+    pub(crate) fn fine(&self) -> Vec<Arc<Bucket>> {
+        self.state.lock().fine.iter().cloned().collect()
+    }
+
+    /// The coarse buckets of this run, the oldest first.
+    pub(super) fn coarse(&self) -> Vec<Arc<Bucket>> {
+        self.state.lock().coarse.iter().cloned().collect()
+    }
+
+    /// Adds or replaces a bucket from the file.
+    pub(super) fn restore(&self, row: i64, bucket: Bucket) {
+        self.state.lock().stored.insert(row, Arc::new(bucket));
+    }
+
+    /// The buckets that overlap the time from `since_ms` on. Together, they have each report once.
+    pub(crate) fn since(&self, since_ms: i64) -> Vec<Arc<Bucket>> {
+        let (state, length) = (self.state.lock(), millis(self.resolution));
+        let start = |buckets: &VecDeque<Arc<Bucket>>| buckets.front().map(|it| it.start_ms);
+        // Long periods use the coarse buckets, which are fewer.
+        let is_short = state
+            .fine
+            .back()
+            .is_some_and(|last| last.end_ms - since_ms <= 4 * COARSE * length);
+        let is_covered = start(&state.fine) <= start(&state.coarse).max(Some(since_ms));
+        let own = if is_short && is_covered {
+            &state.fine
+        } else {
+            &state.coarse
+        };
+        let all = state.stored.values().chain(own);
+        all.filter(|it| it.end_ms > since_ms).cloned().collect()
+    }
+
+    /// The sum of the buckets from `since_ms` until `now_ms`. Its period begins with its first bucket.
+    pub(crate) fn sum(&self, since_ms: i64, now_ms: i64) -> Bucket {
+        let mut sum = Bucket {
+            start_ms: now_ms,
+            end_ms: now_ms,
+            ..Bucket::default()
+        };
+        for bucket in self.since(since_ms) {
+            sum.start_ms = sum.start_ms.min(bucket.start_ms);
+            bucket.series.iter().for_each(|(key, it)| sum.add(key, it));
+        }
+        sum
+    }
+
+    /// The last reports of the processes that still send reports.
+    pub(crate) fn processes(&self, now_ms: i64) -> Vec<Arc<ProcessReport>> {
+        let oldest = now_ms - (5 * millis(self.report_interval())).max(3000);
+        let state = self.state.lock();
+        let processes = state.processes.values();
+        processes
+            .filter(|it| it.received_ms >= oldest)
+            .cloned()
+            .collect()
+    }
+}
+
+/// Begins a bucket if the last one has ended, and returns whether it has. Buckets end at multiples of
+/// their length. The first one begins with the first report, so that its rates are right.
+fn advance(buckets: &mut VecDeque<Arc<Bucket>>, now_ms: i64, length: i64) -> bool {
+    let has_ended = buckets.back().is_none_or(|last| now_ms >= last.end_ms);
+    if has_ended {
+        let start_ms = now_ms - now_ms % length;
+        buckets.push_back(Arc::new(Bucket {
+            start_ms: if buckets.is_empty() { now_ms } else { start_ms },
+            end_ms: start_ms + length,
+            ..Bucket::default()
+        }));
+    }
+    has_ended
+}
+
+impl State {
+    fn trim(&mut self, now_ms: i64, length: i64) {
+        let mut figures: usize = self.fine.iter().map(|it| it.series.len()).sum();
+        while let Some(oldest) = self.fine.front()
+            && (oldest.end_ms < now_ms - FINE_KEPT * length || figures > FINE_FIGURES_MAX)
+        {
+            figures -= oldest.series.len();
+            self.fine.pop_front();
+        }
+        let is_kept = |bucket: &Arc<Bucket>| bucket.end_ms >= now_ms - COARSE_KEPT * length;
+        self.coarse.retain(is_kept);
+        self.stored.retain(|_, bucket| is_kept(bucket));
+        self.keys.retain(|key| Arc::strong_count(key) > 1);
+        self.processes
+            .retain(|_, it| it.received_ms >= now_ms - COARSE * length);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use catena_exporter::{Figures, Kind};
+
+    use super::*;
+
+    #[test]
+    fn short_and_long_periods_have_the_same_rate_and_old_figures_go() {
+        let history = History::new(Duration::from_secs(10));
+        let key = SeriesKey {
+            service: "a".to_owned(),
+            instance: "1".to_owned(),
+            kind: Kind::Request,
+            peer: String::new(),
+            detail: "GET /".to_owned(),
+        };
+        let figures = Figures {
+            count: 6,
+            ..Figures::default()
+        };
+        let (start_ms, end_ms) = (1_234_000, 1_234_000 + 10 * 3_600_000);
+        for now_ms in (start_ms..end_ms).step_by(2000) {
+            let series = vec![(key.clone(), figures.clone())];
+            history.add(
+                Report {
+                    series,
+                    ..Report::default()
+                },
+                now_ms,
+            );
+        }
+        for (minutes, longest) in [(1, 70), (15, 910), (60, 3900), (6000, 8 * 3600 + 310)] {
+            let sum = history.sum(end_ms - minutes * 60_000, end_ms);
+            assert!(
+                sum.seconds() <= f64::from(longest),
+                "{minutes}: {}",
+                sum.seconds()
+            );
+            assert_eq!(
+                sum.series[&key].count as f64 / sum.seconds(),
+                3.0,
+                "{minutes}"
+            );
+        }
+    }
+}

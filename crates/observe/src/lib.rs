@@ -1,0 +1,24 @@
+//! Internal: the collector of spans and figures, the topology, and alerts. Only the console and the
+//! `catena` program depend on this crate.
+//!
+//! ```text
+//!   processes ── spans (OTLP) ──► traces ─────────────────────┐
+//!             └─ reports ───────► history ─┬─► topology ──────┼─► Client: `catena ctl`, the console
+//!                                          └─► alerts ────────┘
+//! ```
+//!
+//! The collector is a built-in service ([`CollectorModule`]). Its data is in one SQLite file, and
+//! never in the replicated store. Its queries are JSON over HTTP, below `/v1/`.
+
+mod access;
+mod client;
+mod history;
+mod module;
+pub mod topology;
+
+pub use client::Client;
+pub use history::ProcessReport;
+pub use module::CollectorModule;
+
+/// The first part of the collector's keys in the store.
+pub const KEY_ROOT: &str = "observe";

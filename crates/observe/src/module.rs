@@ -1,0 +1,122 @@
+//! The collector as a part of the `catena` program.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use catena_app::{
+    Access, App, RunningService, Service, StartError,
+    module::{Context, Key, Module, ModuleSettings, clap, sqlite_directory},
+};
+use catena_data::{Database, Tables, sqlite_file};
+use catena_exporter::COLLECTOR;
+
+use crate::{
+    Client,
+    access::{ingest_key, protect, query_key},
+    history::{self, History},
+    topology,
+};
+
+#[rustfmt::skip]
+const SETTINGS: [Key; 2] = [
+    Key::new("database", "URL", "SQLite file for spans, figures and alerts").default("sqlite:traces.db").parse(sqlite_url).local(),
+    Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. The windows of alerts are multiples of it, so only tests should change it")
+        .parse(resolution).local(),
+];
+
+fn sqlite_url(url: &str) -> Result<String, String> {
+    let is_file = url.starts_with("sqlite:") && sqlite_file(url).is_some();
+    (is_file.then(|| url.to_owned())).ok_or_else(|| "expected sqlite:FILE".to_owned())
+}
+
+fn resolution(text: &str) -> Result<String, String> {
+    let time = catena_text::duration(text).map_err(|error| error.to_string())?;
+    match (Duration::from_millis(100)..=Duration::from_secs(60)).contains(&time) {
+        true => Ok(text.to_owned()),
+        false => Err("expected 100ms to 1m".to_owned()),
+    }
+}
+
+/// The collector.
+pub struct CollectorModule;
+
+#[tonic::async_trait]
+impl Module for CollectorModule {
+    fn name(&self) -> &'static str {
+        "collector"
+    }
+
+    fn registered_name(&self) -> &'static str {
+        COLLECTOR
+    }
+
+    fn title(&self) -> &'static str {
+        "Collector"
+    }
+
+    fn serves(&self) -> &'static str {
+        "OTLP over gRPC and HTTP, /readyz, /metrics"
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        SETTINGS.to_vec()
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let (app, settings) = (context.app(), &context.settings);
+        let database = open(settings, &history::TABLES).await?;
+        let history = History::new(settings.duration("resolution"));
+        context.spawn(history::keep(history.clone(), database.clone()));
+        context.after_shutdown(async move { database.close().await });
+        let ingest = history::ingest_routes(&history);
+        let queries = topology::routes(&history);
+        let routes =
+            protect(ingest, app, ingest_key(app)).merge(protect(queries, app, query_key(app)));
+        let service = Service::new(COLLECTOR)
+            .http(routes)
+            .access("/v1/{*rest}", Access::Public)
+            .without_traces();
+        context.serve(service).await
+    }
+
+    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
+        sqlite_directory(settings.text("database"))
+    }
+
+    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
+        vec![(
+            "database",
+            format!("sqlite:{}", dir.join("traces.db").display()),
+        )]
+    }
+
+    fn commands(&self) -> Vec<clap::Command> {
+        vec![topology::command()]
+    }
+
+    async fn run_command(
+        &self,
+        app: &App,
+        command: &str,
+        flags: &clap::ArgMatches,
+    ) -> Result<String, StartError> {
+        let client = Client::new(app);
+        Ok(match command {
+            "topology" => topology::run_command(&client, flags).await?,
+            _ => String::new(),
+        })
+    }
+}
+
+/// Opens the collector's file, and migrates these tables.
+async fn open(settings: &ModuleSettings, tables: &Tables) -> Result<Database, StartError> {
+    let database = Box::pin(Database::connect(settings.text("database"), tables)).await;
+    database.map_err(|error| {
+        StartError::Setting(format!(
+            "cannot use --collector-database: {}",
+            error.cause()
+        ))
+    })
+}

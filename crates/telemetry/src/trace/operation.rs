@@ -1,0 +1,66 @@
+//! [`Operation`]: a call to a database, a cache or another server, with its span and its figures.
+
+use std::time::{Duration, Instant};
+
+use super::{Kind, Span, SpanKind};
+
+/// An operation that is dropped after this time counts as failed: its caller has given up waiting.
+/// An earlier drop is rather the caller's own doing.
+const ABANDONED_AFTER: Duration = Duration::from_millis(100);
+
+/// A running call. It is counted and its span ends when it is dropped.
+#[derive(Debug)]
+pub struct Operation<'a> {
+    parent: Span,
+    span: Option<Span>,
+    series: (Kind, &'a str, &'a str),
+    started: Instant,
+    /// `None` until the operation has a result.
+    has_failed: Option<bool>,
+}
+
+impl<'a> Operation<'a> {
+    /// Begins a call below the current span. `None` if nothing is recorded.
+    pub fn start(kind: Kind, peer: &'a str, detail: &'a str) -> Option<Self> {
+        let parent = Span::current().filter(|span| span.tracer().is_on())?;
+        let span = parent.child(SpanKind::Client);
+        if let Some(span) = &span {
+            span.set("peer.service", peer.into());
+        }
+        Some(Self {
+            parent,
+            span,
+            series: (kind, peer, detail),
+            started: Instant::now(),
+            has_failed: None,
+        })
+    }
+
+    /// The span, if the trace is sampled.
+    pub fn span(&self) -> Option<&Span> {
+        self.span.as_ref()
+    }
+
+    /// Ends the call. `failure` is the reason of an error that the caller has not caused.
+    pub fn finish(mut self, failure: Option<&str>) {
+        self.has_failed = Some(failure.is_some());
+        if let (Some(span), Some(reason)) = (&self.span, failure) {
+            span.fail(reason);
+        }
+    }
+}
+
+impl Drop for Operation<'_> {
+    fn drop(&mut self) {
+        let latency = self.started.elapsed();
+        let is_abandoned = self.has_failed.is_none() && latency >= ABANDONED_AFTER;
+        let has_failed = self.has_failed.unwrap_or(is_abandoned);
+        (self.parent.tracer()).count(self.series, Some(latency), has_failed);
+        if let Some(span) = &self.span {
+            if is_abandoned {
+                span.fail("CANCELLED");
+            }
+            span.end();
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! [`Span`]: one operation of a trace.
+
+use std::{
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering::Relaxed},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+use rand::Rng;
+
+use super::{
+    FinishedSpan, SpanContext, SpanKind, Sw8, Tracer,
+    otlp::{
+        common::v1::{AnyValue, KeyValue, any_value::Value},
+        trace::v1::{self as otlp, span::Event, status::StatusCode},
+    },
+};
+
+/// The limits of one span. Further attributes and events are counted, and longer texts are cut.
+const ATTRIBUTES_MAX: usize = 64;
+const EVENTS_MAX: usize = 32;
+const TEXT_BYTES_MAX: usize = 2048;
+
+/// The value of an attribute.
+#[derive(Clone, Copy, Debug)]
+pub enum Attribute<'a> {
+    /// A text.
+    Text(&'a str),
+    /// A whole number.
+    Integer(i64),
+    /// Any other number.
+    Real(f64),
+    /// True or false.
+    Boolean(bool),
+}
+
+impl<'a> From<&'a str> for Attribute<'a> {
+    fn from(text: &'a str) -> Self {
+        Self::Text(text)
+    }
+}
+
+/// An attribute in the form of OTLP.
+pub fn attribute(key: &str, value: Attribute<'_>) -> KeyValue {
+    let value = Some(match value {
+        Attribute::Text(text) => {
+            Value::StringValue(text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned())
+        }
+        Attribute::Integer(number) => Value::IntValue(number),
+        Attribute::Real(number) => Value::DoubleValue(number),
+        Attribute::Boolean(value) => Value::BoolValue(value),
+    });
+    KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue { value }),
+        ..KeyValue::default()
+    }
+}
+
+/// An operation of a trace. It ends with [`end`](Self::end), or when its last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct Span(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    tracer: Tracer,
+    context: SpanContext,
+    parent: Option<u64>,
+    kind: SpanKind,
+    /// `None` if the span is not recorded.
+    record: Option<Box<Record>>,
+}
+
+#[derive(Debug)]
+struct Record {
+    started: Instant,
+    /// `None` after the end.
+    span: Mutex<Option<otlp::Span>>,
+}
+
+impl Span {
+    pub(super) fn new(
+        tracer: Tracer,
+        context: SpanContext,
+        parent: Option<u64>,
+        kind: SpanKind,
+        is_recording: bool,
+    ) -> Self {
+        let mut inner = Inner {
+            tracer,
+            context,
+            parent,
+            kind,
+            record: None,
+        };
+        if is_recording {
+            inner.start_record(Instant::now());
+        }
+        Self(Arc::new(inner))
+    }
+
+    /// The tracer of the span's service.
+    pub fn tracer(&self) -> &Tracer {
+        &self.0.tracer
+    }
+
+    /// The ids of the span.
+    pub fn context(&self) -> &SpanContext {
+        &self.0.context
+    }
+
+    /// The id of the parent span.
+    pub fn parent(&self) -> Option<u64> {
+        self.0.parent
+    }
+
+    /// Whether the span is recorded. If not, its attributes and events are discarded.
+    pub fn is_recording(&self) -> bool {
+        self.0.record.is_some()
+    }
+
+    /// Begins a child span, if this span is recorded. The child has no name yet.
+    pub fn child(&self, kind: SpanKind) -> Option<Self> {
+        self.0.record.as_ref()?;
+        let context = SpanContext {
+            span: rand::rng().random_range(1..=u64::MAX),
+            ..self.0.context.clone()
+        };
+        let parent = Some(self.0.context.span);
+        Some(Self::new(
+            self.0.tracer.clone(),
+            context,
+            parent,
+            kind,
+            true,
+        ))
+    }
+
+    /// The span to describe at the end of a request: this one if it is recorded, or a recorded copy if
+    /// the request has failed or was slow.
+    pub fn kept(
+        &self,
+        started: Instant,
+        latency: Option<Duration>,
+        has_failed: bool,
+    ) -> Option<Self> {
+        if self.is_recording() {
+            return Some(self.clone());
+        }
+        let sampler = &self.0.tracer.recorder()?.sampler;
+        let is_slow = latency.is_some_and(|latency| latency >= sampler.settings.slow);
+        if !((has_failed || is_slow) && sampler.keeps()) {
+            return None;
+        }
+        let mut inner = Inner {
+            tracer: self.0.tracer.clone(),
+            context: self.0.context.clone(),
+            record: None,
+            ..*self.0
+        };
+        inner.start_record(started);
+        let span = Self(Arc::new(inner));
+        span.set("catena.sampled", Attribute::Boolean(false));
+        Some(span)
+    }
+
+    /// Sets the name.
+    pub fn set_name(&self, name: &str) {
+        self.0.change(&mut |span| span.name = name.to_owned());
+    }
+
+    /// Sets an attribute.
+    pub fn set(&self, key: &str, value: Attribute<'_>) {
+        self.0.change(&mut |span| {
+            span.attributes.retain(|known| known.key != key);
+            match span.attributes.len() < ATTRIBUTES_MAX {
+                true => span.attributes.push(attribute(key, value)),
+                false => span.dropped_attributes_count += 1,
+            }
+        });
+    }
+
+    /// Records that something has happened now.
+    pub fn event(&self, name: &str, attributes: &[(&str, Attribute<'_>)]) {
+        self.0.change(&mut |span| {
+            if span.events.len() >= EVENTS_MAX {
+                span.dropped_events_count = span.dropped_events_count.saturating_add(1);
+                return;
+            }
+            let attributes = attributes.iter();
+            span.events.push(Event {
+                time_unix_nano: span.start_time_unix_nano + self.0.elapsed(),
+                name: name.to_owned(),
+                attributes: attributes.map(|(key, it)| attribute(key, *it)).collect(),
+                ..Event::default()
+            });
+        });
+    }
+
+    /// Records that the operation has waited for something until now.
+    pub fn waited(&self, event: &str, time: Duration) {
+        let millis = time.as_micros() as f64 / 1000.0;
+        self.event(event, &[("wait_ms", Attribute::Real(millis))]);
+    }
+
+    /// Marks the operation as failed. `reason` is a code such as `DB_BUSY`: the text of an error can
+    /// contain secrets.
+    pub fn fail(&self, reason: &str) {
+        self.set("error.type", reason.into());
+        self.0.change(&mut |span| {
+            span.status = Some(otlp::Status {
+                message: reason.to_owned(),
+                code: StatusCode::Error.into(),
+            });
+        });
+    }
+
+    /// Ends the span. Later changes have no effect.
+    pub fn end(&self) {
+        self.0.end();
+    }
+
+    /// The context with which this span is the parent of a span in the service `peer`.
+    pub fn as_parent(&self, peer: &str) -> SpanContext {
+        let (context, origin) = (&self.0.context, self.0.tracer.origin());
+        let (recorder, mut sw8) = (self.0.tracer.recorder(), None);
+        if recorder.is_some_and(|recorder| recorder.sends_sw8.load(Relaxed)) {
+            self.0.change(&mut |span| {
+                let trace = context.sw8.as_ref().map(|sw8| sw8.trace.clone());
+                sw8 = Some(Arc::new(Sw8 {
+                    is_sampled: true,
+                    trace: trace.unwrap_or_else(|| format!("{:032x}", context.trace)),
+                    segment: format!("{:016x}", context.span),
+                    span: 0,
+                    service: origin.service().to_owned(),
+                    instance: origin.instance().to_owned(),
+                    endpoint: span.name.clone(),
+                    address: peer.to_owned(),
+                }));
+            });
+        }
+        SpanContext {
+            sw8,
+            ..context.clone()
+        }
+    }
+}
+
+impl Inner {
+    fn start_record(&mut self, started: Instant) {
+        let start = (SystemTime::now() - started.elapsed()).duration_since(UNIX_EPOCH);
+        let (context, parent) = (&self.context, self.parent.map(u64::to_be_bytes));
+        let sw8 = context.sw8.iter();
+        let sw8 = sw8.map(|sw8| attribute("sw8", Attribute::Text(&sw8.header())));
+        let span = otlp::Span {
+            trace_id: context.trace.to_be_bytes().to_vec(),
+            span_id: context.span.to_be_bytes().to_vec(),
+            parent_span_id: parent.map(Vec::from).unwrap_or_default(),
+            trace_state: context.state.as_deref().unwrap_or_default().to_owned(),
+            flags: context.flags.into(),
+            kind: self.kind.into(),
+            start_time_unix_nano: start.unwrap_or_default().as_nanos() as u64,
+            attributes: sw8.collect(),
+            ..otlp::Span::default()
+        };
+        let span = Mutex::new(Some(span));
+        self.record = Some(Box::new(Record { started, span }));
+    }
+
+    /// Nanoseconds since the start, by a clock that does not jump.
+    fn elapsed(&self) -> u64 {
+        let record = self.record.as_ref();
+        record.map_or(0, |record| record.started.elapsed().as_nanos() as u64)
+    }
+
+    fn change(&self, change: &mut dyn FnMut(&mut otlp::Span)) {
+        if let Some(record) = &self.record
+            && let Some(span) = &mut *record.span.lock().unwrap_or_else(PoisonError::into_inner)
+        {
+            change(span);
+        }
+    }
+
+    fn end(&self) {
+        let Some(record) = &self.record else { return };
+        let span = (record.span.lock().unwrap_or_else(PoisonError::into_inner)).take();
+        if let (Some(mut span), Some(recorder)) = (span, self.tracer.recorder()) {
+            span.end_time_unix_nano = span.start_time_unix_nano + self.elapsed();
+            let origin = self.tracer.origin().clone();
+            recorder.add(FinishedSpan { origin, span });
+        }
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
