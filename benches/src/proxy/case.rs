@@ -55,7 +55,14 @@ impl Case {
         match self {
             Case::Token | Case::TokenLarge => &[Proxy::Catena, Proxy::Nginx],
             Case::RestToGrpc => &[Proxy::Catena, Proxy::GrpcGateway],
-            Case::Small | Case::Large | Case::Tls | Case::Http2 | Case::Grpc => {
+            Case::Small => &[
+                Proxy::Catena,
+                Proxy::Traced,
+                Proxy::Nginx,
+                Proxy::Haproxy,
+                Proxy::Envoy,
+            ],
+            Case::Large | Case::Tls | Case::Http2 | Case::Grpc => {
                 &[Proxy::Catena, Proxy::Nginx, Proxy::Haproxy, Proxy::Envoy]
             }
         }

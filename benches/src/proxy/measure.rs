@@ -83,6 +83,9 @@ pub(crate) fn measure(
     }
     let mut outcomes: Vec<_> = running.into_iter().map(|(.., outcome)| outcome).collect();
     outcomes.sort_by_key(|outcome| outcome.proxy);
+    if proxies.contains(&Proxy::Traced) {
+        testbed.check_traces()?;
+    }
     if let Some(program) = &testbed.programs.counting_catena
         && let Some(catena) = outcomes.iter_mut().find(|it| it.proxy == Proxy::Catena)
     {

@@ -23,6 +23,8 @@ pub(crate) fn method(plan: Plan) -> String {
 - The HTTP upstream is one nginx with two addresses, and the gRPC upstream is one service in Go. Neither uses TLS.
 - Catena has a `service:` route to registered instances, and its default settings: trace ids, metrics, the sampled request log, and
   protection of upstreams. Its token is signed with the key of `catena ctl auth init`.
+- Only \"Catena with traces\" uses a collector, with the default sampling. The collector shares the cores, so its work counts in the
+  throughput, but not in the CPU time.
 - nginx, HAProxy and Envoy have one thread for each core, keep their upstream connections, add forwarding headers and a request id, and
   write no request log. nginx gets the same token, but neither checks it nor limits the rate. grpc-gateway has its default options.
 - Memory is the growth of a new proxy's anonymous resident memory with {IDLE_CONNECTIONS} connections, each idle after one response. It excludes
@@ -37,18 +39,36 @@ pub(crate) fn tables(outcomes: &[Outcome]) -> String {
     let goals = Case::value_variants().iter();
     let goals: String = goals.filter_map(|case| goal_row(outcomes, *case)).collect();
     let results: String = outcomes.iter().map(|it| result_row(outcomes, it)).collect();
+    let traces = traces(outcomes).unwrap_or_default();
     format!(
         "## Goals
 
 | CPU time per request | compared with | goal | ratio | |
 | --- | --- | --: | --: | --- |
-{goals}
+{goals}{traces}
 ## Results
 
 | case | proxy | CPU per request, µs | Catena's ratio | requests/s | p99, ms | KiB per idle connection | allocations per request |
 | --- | --- | --: | --: | --: | --: | --: | --: |
 {results}"
     )
+}
+
+/// The cost of traces, if it was measured.
+fn traces(outcomes: &[Outcome]) -> Option<String> {
+    const GOAL: f64 = 0.95;
+    let ratio = compare(outcomes, Case::Small, Proxy::Traced, |plain, traced| {
+        traced.load.requests_per_sec / plain.load.requests_per_sec
+    })?;
+    let verdict = if ratio.median >= GOAL {
+        "met"
+    } else {
+        "**missed**"
+    };
+    Some(format!(
+        "\nWith traces, the throughput for small JSON is {} of that without. The goal of {GOAL} is {verdict}.\n",
+        shown(ratio)
+    ))
 }
 
 fn goal_row(outcomes: &[Outcome], case: Case) -> Option<String> {
@@ -90,10 +110,20 @@ fn result_row(outcomes: &[Outcome], outcome: &Outcome) -> String {
 
 /// Catena's CPU time per request divided by that of a peer, if both were measured.
 fn ratio(outcomes: &[Outcome], case: Case, peer: Proxy) -> Option<Spread> {
+    compare(outcomes, case, peer, |own, peer| own.cpu_us / peer.cpu_us)
+}
+
+/// Compares each round of Catena with the same round of a peer.
+fn compare(
+    outcomes: &[Outcome],
+    case: Case,
+    peer: Proxy,
+    ratio: fn(&Round, &Round) -> f64,
+) -> Option<Spread> {
     let rounds = |proxy| {
         let mut of_case = outcomes.iter().filter(|outcome| outcome.case == case);
         Some(&of_case.find(|outcome| outcome.proxy == proxy)?.rounds)
     };
     let pairs = rounds(Proxy::Catena)?.iter().zip(rounds(peer)?);
-    Spread::of(pairs.map(|(own, peer)| own.cpu_us / peer.cpu_us).collect())
+    Spread::of(pairs.map(|(own, peer)| ratio(own, peer)).collect())
 }

@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use framework::{Cluster, Tool, free_port, wait_until};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -24,6 +24,9 @@ use super::{
     daemon::Daemon,
 };
 use crate::{process::allow_files, services::AUTH_FILE, system::System};
+
+/// Keeps a gateway from using the collector.
+const WITHOUT_TRACES: &str = "OTEL_SDK_DISABLED";
 
 /// All servers except the proxies. Dropping it ends the processes and deletes their files.
 #[derive(Debug)]
@@ -70,7 +73,13 @@ impl<'a> Testbed<'a> {
     }
 
     fn start_upstreams(&self) -> Result<Vec<Daemon>> {
-        let mut commands = Vec::new();
+        let mut collector = Command::new(self.program(Proxy::Catena)?);
+        collector.args(["run", "collector", "--endpoints", &self.store.endpoints()]);
+        collector.arg(format!(
+            "--collector-database=sqlite:{}",
+            self.file("traces.db").display()
+        ));
+        let mut commands = vec![collector];
         if self.programs.of(Proxy::Nginx).is_some() {
             let config = config::upstream(&self.http_upstreams);
             commands.push(self.nginx(&self.write("upstream.conf", config)?)?);
@@ -127,7 +136,8 @@ impl<'a> Testbed<'a> {
         let site = self.site(case)?;
         let mut command = Command::new(self.program(proxy)?);
         match proxy {
-            Proxy::Catena => self.configure_gateway(&mut command, site)?,
+            Proxy::Catena => self.configure_gateway(command.env(WITHOUT_TRACES, "true"), site)?,
+            Proxy::Traced => self.configure_gateway(&mut command, site)?,
             Proxy::Nginx => {
                 command = self.nginx(&self.write("nginx.conf", config::nginx(site))?)?
             }
@@ -159,6 +169,7 @@ impl<'a> Testbed<'a> {
     ) -> Result<(Daemon, Target)> {
         let site = self.site(case)?;
         let mut command = Command::new(program);
+        command.env(WITHOUT_TRACES, "true");
         command.env("ALLOCATIONS_ADDRESS", counter.to_string());
         self.configure_gateway(&mut command, site)?;
         self.start_at(&mut command, site)
@@ -201,6 +212,16 @@ impl<'a> Testbed<'a> {
             command.arg("--gateway-tls-cert").arg(certificate);
             command.arg("--gateway-tls-key").arg(self.file(KEY_FILE));
         }
+        Ok(())
+    }
+
+    /// Fails unless the collector has traces of the gateway.
+    pub(super) fn check_traces(&self) -> Result<()> {
+        let traces = self.ctl(&["trace", "ls", "--service", "gateway"], "")?;
+        ensure!(
+            traces.contains("GET /api"),
+            "the collector has no trace of the gateway: {traces}"
+        );
         Ok(())
     }
 

@@ -36,6 +36,7 @@ use crate::{
     authentication::Authentication,
     gate::Gate,
     registration::{Registrant, RegistrationCheck, RegistrationHandle},
+    resource_gauges::ResourceGauges,
     service::RegistrationSettings,
     upstream::Upstreams,
 };
@@ -58,6 +59,7 @@ pub(crate) struct Inner {
     pub(crate) health: Health,
     metrics: Arc<MetricsRegistry>,
     request_metrics: Arc<RequestMetrics>,
+    pub(crate) resources: ResourceGauges,
     pub(crate) recorder: Arc<Recorder>,
     /// Adds deadline, trace, language and authorization to gRPC calls.
     pub(crate) outbound: Outbound,
@@ -149,6 +151,9 @@ impl App {
         let upstreams = Upstreams::default();
         let known_upstreams = upstreams.clone();
         metrics.add_writer(move |text| known_upstreams.write_metrics(text));
+        let resources = ResourceGauges::default();
+        let known_resources = resources.clone();
+        metrics.add_writer(move |text| known_resources.write(text));
         let health = Health::new();
         let authentication = settings.auth.clone().map(|source| {
             let authenticator = Authenticator::new(kv.clone(), &settings.namespace);
@@ -165,6 +170,7 @@ impl App {
                 health,
                 channels,
                 upstreams,
+                resources,
                 config: OnceCell::new(),
                 authentication,
                 request_metrics: Arc::new(RequestMetrics::register(&metrics)?),
@@ -182,7 +188,7 @@ impl App {
     /// Starts a service: listens, and registers the instance in the background. The store need not
     /// answer yet.
     pub async fn start(&self, mut service: Service) -> Result<RunningService, StartError> {
-        let tls = self.inner.settings.tls.server(service.tls.take())?;
+        let (tls, tls_files) = self.inner.settings.tls.server(service.tls.take())?.unzip();
         let listen = service.listen.as_ref();
         let listen = listen.unwrap_or(&self.inner.settings.listen);
         let listener = self.listen(listen, service.listen_flag).await?;
@@ -221,10 +227,13 @@ impl App {
         service.gate.get_or_insert_with(|| self.inner.gate.clone());
         let tracer = match service.is_traced {
             true => self.tracer(&service.name),
-            false => Tracer::off(&service.name),
+            false => Tracer::quiet(&service.name),
         };
         tracer.set_instance(&id);
         self.start_exporter()?;
+        if let Some(files) = tls_files {
+            self.inner.resources.add_certificate(&service.name, files);
+        }
         let started = RunningService {
             address,
             id,

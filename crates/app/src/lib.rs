@@ -70,6 +70,7 @@ pub mod module;
 mod plain_errors;
 mod process_state;
 mod registration;
+mod resource_gauges;
 mod routes;
 mod run;
 mod service;

@@ -304,7 +304,8 @@ impl Service {
         self
     }
 
-    /// Records no spans and figures of its requests, for a service that shows those of the others.
+    /// For a service that is polled for the spans and figures of the others. Its own requests have
+    /// neither, and are only logged if they fail.
     #[doc(hidden)]
     #[must_use]
     pub fn without_traces(mut self) -> Self {

@@ -44,12 +44,14 @@ impl TlsSettings {
     pub(crate) fn server(
         &self,
         own: Option<ServerTlsFiles>,
-    ) -> Result<Option<ServerTls>, StartError> {
+    ) -> Result<Option<(ServerTls, ServerTlsFiles)>, StartError> {
         let files = match own {
             Some(files) => Some(files),
             None => self.server_files()?,
         };
-        let tls = files.map(ServerTls::open).transpose();
+        let tls = files
+            .map(|files| ServerTls::open(files.clone()).map(|tls| (tls, files)))
+            .transpose();
         tls.map_err(|error| StartError::Setting(format!("cannot serve with TLS: {error}")))
     }
 

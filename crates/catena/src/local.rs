@@ -54,6 +54,8 @@ impl ServiceFlags {
         // A developer looks for the trace of a single request, and the collector shares the machine.
         let traces = [("trace-sampling", "1"), ("trace-rate-max", "20")]
             .map(|(name, text)| (name.to_owned(), text.to_owned()));
+        let has_sampler = std::env::var_os("OTEL_TRACES_SAMPLER").is_some_and(|it| !it.is_empty());
+        let traces = traces.into_iter().skip(has_sampler.into());
         for (name, text) in own.chain([queue]).chain(traces) {
             if values.given(&name).is_none() {
                 values.set(&name, &text, Source::Flag, &name);

@@ -67,6 +67,12 @@ pub trait Queue: Send + Sync + 'static {
     /// Closes the connections.
     async fn close(&self);
 
+    /// The bytes in an SQL queue, and their limit.
+    #[doc(hidden)]
+    async fn size(&self) -> Result<Option<(u64, u64)>> {
+        Ok(None)
+    }
+
     /// The database of an SQL queue.
     #[doc(hidden)]
     fn database(&self) -> Option<&Database> {

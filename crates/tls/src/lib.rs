@@ -36,3 +36,5 @@ pub use identity::{parse_identity, read_identity};
 pub use pem::{read_certificates, read_key};
 pub use reloader::Reloader;
 pub use trust::{Trust, read_roots, unverified_client_config};
+#[doc(hidden)]
+pub use validity::expiry;

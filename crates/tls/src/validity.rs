@@ -1,8 +1,10 @@
 //! [`Validity`]: the time in which a certificate is valid.
 
+use std::path::Path;
+
 use tokio_rustls::rustls::pki_types::UnixTime;
 
-use crate::{der::take_any, x509::Fields};
+use crate::{der::take_any, read_certificates, x509::Fields};
 
 /// Tags of the times with two and with four digits for the year.
 const UTC_TIME: u8 = 0x17;
@@ -45,6 +47,14 @@ impl Validity {
             _ => None,
         }
     }
+}
+
+/// The earliest end of the certificates in a file, in seconds since 1970.
+#[doc(hidden)]
+pub fn expiry(path: &Path) -> Option<u64> {
+    let certificates = read_certificates(path).ok()?;
+    let validities = certificates.iter().filter_map(|it| Validity::of(it));
+    validities.map(|it| it.end).min()?.try_into().ok()
 }
 
 fn now() -> i64 {

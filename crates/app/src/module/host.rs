@@ -73,6 +73,10 @@ impl Host {
             settings: ModuleSettings::of(module, &self.values),
         };
         let running = module.start(&context).await?;
+        if let Some(directory) = module.data_directory(&context.settings) {
+            let resources = &self.app.inner.resources;
+            resources.add_directory(module.registered_name(), &directory);
+        }
         Ok(format!("{}://{}", running.scheme.as_str(), running.address))
     }
 

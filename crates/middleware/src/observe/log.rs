@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use super::Outcome;
 use crate::request::RequestContext;
 
-/// The first status of server errors.
+/// The first status of client errors, and of server errors.
+const CLIENT_ERROR_MIN: u16 = 400;
 pub(super) const SERVER_ERROR_MIN: u16 = 500;
 
 /// Writes the log line. It has neither bodies nor headers, which may contain secrets of the client.
@@ -40,7 +41,7 @@ pub(super) fn write(context: &RequestContext, outcome: &Outcome, peer: Option<So
     }
     if outcome.status >= SERVER_ERROR_MIN {
         line!(warn, "request failed");
-    } else {
+    } else if outcome.status >= CLIENT_ERROR_MIN || !context.span().tracer().is_quiet() {
         line!(info, "request");
     }
 }

@@ -200,8 +200,9 @@ impl http_body::Body for ObservedBody {
             return Poll::Ready(Some(Err(error)));
         }
         // Streams are produced after the handler has returned, so they need the same protection
-        // from panics.
-        let polled = recover::catch_poll(|| Pin::new(&mut this.body).poll_frame(cx));
+        // from panics, and the same span.
+        let poll = || recover::catch_poll(|| Pin::new(&mut this.body).poll_frame(cx));
+        let polled = this.observer.context.span().in_scope(poll);
         let frame = match polled {
             Ok(polled) => ready!(polled),
             Err(error) => {

@@ -63,6 +63,12 @@ impl ServerTlsFiles {
         }
     }
 
+    /// When the certificate or one of its chain expires, in seconds since 1970. Reads the file.
+    #[doc(hidden)]
+    pub fn expiry(&self) -> Option<u64> {
+        catena_tls::expiry(&self.certificate)
+    }
+
     fn paths(&self) -> Vec<PathBuf> {
         let files = [&self.certificate, &self.key].into_iter();
         files.chain(&self.client_ca).cloned().collect()

@@ -14,6 +14,10 @@ pub struct Metrics {
     pub(super) dead: IntGaugeVec,
     pub(super) outbox: IntGaugeVec,
     pub(super) outbox_age: IntGaugeVec,
+    pub(super) outbox_max: IntGaugeVec,
+    /// Without labels. Kafka has no values.
+    pub(super) size: IntGaugeVec,
+    pub(super) budget: IntGaugeVec,
 }
 
 impl Metrics {
@@ -43,6 +47,20 @@ impl Metrics {
             outbox: of_service(
                 "catena_outbox_messages",
                 "Messages that wait in the outboxes of a service.",
+            )?,
+            outbox_max: of_service(
+                "catena_outbox_messages_max",
+                "Messages in an outbox at which a service refuses new work.",
+            )?,
+            size: registry.gauges(
+                "catena_queue_size_bytes",
+                "Size of the messages in the SQL queue.",
+                &[],
+            )?,
+            budget: registry.gauges(
+                "catena_queue_budget_bytes",
+                "Size at which the SQL queue is full.",
+                &[],
             )?,
             outbox_age: of_service(
                 "catena_outbox_age_seconds",

@@ -43,6 +43,11 @@ impl Status {
 }
 
 pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
+    let outbox_max = shared
+        .metrics
+        .outbox_max
+        .with_label_values(&[shared.service]);
+    outbox_max.set(shared.options.outbox_max.try_into().unwrap_or(i64::MAX));
     let mut failures = 0;
     loop {
         let mut backlogs = Vec::new();
@@ -90,6 +95,13 @@ pub(super) async fn watch_lag(shared: Arc<Shared>) {
     let (queue, metrics) = (&*shared.queue, &shared.metrics);
     loop {
         sleep(CAPACITY_INTERVAL).await;
+        if let Ok(Some((size, budget))) = queue.size().await {
+            for (gauge, bytes) in [(&metrics.size, size), (&metrics.budget, budget)] {
+                gauge
+                    .with_label_values(&[""; 0])
+                    .set(bytes.try_into().unwrap_or(i64::MAX));
+            }
+        }
         for consumer in shared.consumers() {
             let labels @ [topic, group] = [consumer.topic.as_str(), consumer.group];
             if let Ok(Some(topic)) = queue.topic(topic).await {

@@ -228,8 +228,12 @@ impl Queue for SqlQueue {
     }
 
     async fn is_full(&self) -> Result<bool> {
+        Ok(self.size().await?.is_some_and(|(bytes, max)| bytes >= max))
+    }
+
+    async fn size(&self) -> Result<Option<(u64, u64)>> {
         let rows = self.database.query(TOTAL_BYTES, values![]).await?;
-        Ok(topics::total_bytes(&rows)? >= self.options.max_bytes)
+        Ok(Some((topics::total_bytes(&rows)?, self.options.max_bytes)))
     }
 
     async fn close(&self) {

@@ -43,6 +43,7 @@ pub struct Tracer(Arc<Inner>);
 struct Inner {
     origin: Arc<Origin>,
     recorder: Option<Arc<Recorder>>,
+    is_quiet: bool,
 }
 
 /// A tracer without a name that records nothing.
@@ -54,12 +55,30 @@ impl Default for Tracer {
 
 impl Tracer {
     pub(super) fn new(origin: Arc<Origin>, recorder: Option<Arc<Recorder>>) -> Self {
-        Self(Arc::new(Inner { origin, recorder }))
+        Self(Arc::new(Inner {
+            origin,
+            recorder,
+            is_quiet: false,
+        }))
     }
 
     /// A tracer that records nothing. Its spans only give ids and the service's name to log lines.
     pub fn off(service: &str) -> Self {
         Self::new(Origin::new(service), None)
+    }
+
+    /// Like [`off`](Self::off), for a service whose successful requests are not logged either.
+    pub fn quiet(service: &str) -> Self {
+        Self(Arc::new(Inner {
+            origin: Origin::new(service),
+            recorder: None,
+            is_quiet: true,
+        }))
+    }
+
+    /// Whether the tracer is [`quiet`](Self::quiet).
+    pub fn is_quiet(&self) -> bool {
+        self.0.is_quiet
     }
 
     /// The service and its instance.

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod traces;
+
 use std::{
     net::SocketAddr,
     sync::{

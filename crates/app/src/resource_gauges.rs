@@ -1,0 +1,60 @@
+//! [`ResourceGauges`]: the metrics of certificates and disks, which run out over time.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use catena_middleware::serve::ServerTlsFiles;
+use catena_telemetry::metrics::write_samples;
+use parking_lot::Mutex;
+
+/// The certificates and data directories of a process's services. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct ResourceGauges(Arc<Mutex<Resources>>);
+
+#[derive(Default)]
+struct Resources {
+    certificates: Vec<(String, ServerTlsFiles)>,
+    directories: Vec<(String, PathBuf)>,
+}
+
+impl ResourceGauges {
+    pub(crate) fn add_certificate(&self, service: &str, files: ServerTlsFiles) {
+        self.0.lock().certificates.push((service.to_owned(), files));
+    }
+
+    pub(crate) fn add_directory(&self, service: &str, directory: &Path) {
+        // The directory of a file without a path is empty.
+        let directory = Path::new(".").join(directory);
+        self.0
+            .lock()
+            .directories
+            .push((service.to_owned(), directory));
+    }
+
+    /// Reads the current values. A file that cannot be read has none.
+    pub(crate) fn write(&self, text: &mut String) {
+        let resources = self.0.lock();
+        let (mut expiries, mut free, mut sizes) = (Vec::new(), Vec::new(), Vec::new());
+        for (service, files) in &resources.certificates {
+            expiries.extend(files.expiry().map(|time| ([("service", &**service)], time)));
+        }
+        for (service, directory) in &resources.directories {
+            if let Ok(disk) = rustix::fs::statvfs(directory) {
+                let (labels, block) = ([("service", &**service)], disk.f_frsize);
+                free.push((labels, disk.f_bavail.saturating_mul(block)));
+                sizes.push((labels, disk.f_blocks.saturating_mul(block)));
+            }
+        }
+        #[rustfmt::skip]
+        let gauges = [
+            ("catena_certificate_expiry_timestamp_seconds", "When the first certificate in a service's chain expires, in seconds since 1970.", expiries),
+            ("catena_disk_free_bytes", "Free space on the disk with a service's data.", free),
+            ("catena_disk_size_bytes", "Size of the disk with a service's data.", sizes),
+        ];
+        for (name, help, samples) in gauges {
+            write_samples(text, name, help, samples);
+        }
+    }
+}
