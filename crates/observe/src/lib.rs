@@ -15,6 +15,7 @@ mod client;
 mod history;
 mod module;
 pub mod topology;
+pub mod traces;
 
 pub use client::Client;
 pub use history::ProcessReport;

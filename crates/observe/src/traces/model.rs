@@ -1,0 +1,197 @@
+//! Traces as the collector returns them. Ids are hexadecimal, and times are in microseconds.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+/// The most traces in the result of a search.
+pub const RESULTS_MAX: usize = 1000;
+
+/// A search. A trace matches if one span meets all conditions but `attributes`, and each attribute
+/// is on any of its spans. Empty texts are no conditions.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Search {
+    /// The name of the span's service.
+    pub service: String,
+    /// A part of the span's name, in any letter case, such as a route.
+    pub name: String,
+    /// Whether the span has failed. `Ok` finds traces without a failed span.
+    pub status: Option<Status>,
+    /// The shortest duration of the span; of the trace, without `service` and `name`.
+    pub min_duration: Option<Duration>,
+    /// The longest duration, likewise.
+    pub max_duration: Option<Duration>,
+    /// Keys and values of attributes of a span or its resource.
+    pub attributes: Vec<(String, String)>,
+    /// The trace has begun within this time before now.
+    pub period: Option<Duration>,
+    /// The most results, up to [`RESULTS_MAX`]. Default: 20.
+    pub limit: Option<usize>,
+}
+
+/// The outcome that a search asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Status {
+    /// No span has failed.
+    Ok,
+    /// A span has failed.
+    Error,
+}
+
+/// A trace in the result of a search.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct TraceSummary {
+    /// The id, with 32 digits.
+    pub id: String,
+    /// The service of the root span, or of the earliest span if the root is missing.
+    pub service: String,
+    /// The name of that span.
+    pub name: String,
+    /// When the earliest span has begun, since 1970.
+    pub start_us: i64,
+    /// The time until the end of the last span.
+    pub duration_us: i64,
+    /// The number of spans.
+    pub spans: u64,
+    /// The number of failed spans.
+    pub errors: u64,
+}
+
+/// A trace, as a waterfall.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Trace {
+    /// The id, with 32 digits.
+    pub id: String,
+    /// When the earliest span has begun, since 1970.
+    pub start_us: i64,
+    /// The time until the end of the last span.
+    pub duration_us: i64,
+    /// The spans in tree order: each is followed by its descendants, the earliest child first.
+    pub rows: Vec<Row>,
+    /// The number of spans that were refused, because the trace had too many.
+    pub dropped: u64,
+}
+
+/// A span in a waterfall.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Row {
+    /// The id of the span, with 16 digits.
+    pub id: String,
+    /// The number of its ancestors.
+    pub depth: u32,
+    /// The name of its service.
+    pub service: String,
+    /// Its name.
+    pub name: String,
+    /// Its role.
+    pub kind: SpanKind,
+    /// The time from the start of the trace to its start. Never negative.
+    pub offset_us: i64,
+    /// Its duration. Never negative.
+    pub duration_us: i64,
+    /// The part of its duration in which none of its children ran.
+    pub self_us: i64,
+    /// The reason if it has failed, which can be empty.
+    pub error: Option<String>,
+    /// The names of its first events, separated by `, `. Empty without events.
+    pub events: String,
+    /// Whether its parent is missing, for example after a crash. Its depth is then 0.
+    pub is_orphan: bool,
+}
+
+/// The role of a span.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SpanKind {
+    /// Work within a service.
+    #[default]
+    Internal,
+    /// A request that is handled.
+    Server,
+    /// A call to a service, a database or a cache.
+    Client,
+    /// A message that is published.
+    Producer,
+    /// A message that is handled.
+    Consumer,
+}
+
+impl SpanKind {
+    /// The name in lower case.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Internal => "internal",
+            Self::Server => "server",
+            Self::Client => "client",
+            Self::Producer => "producer",
+            Self::Consumer => "consumer",
+        }
+    }
+
+    /// The kind with this number in OTLP.
+    pub(super) fn of(number: i64) -> Self {
+        match number {
+            2 => Self::Server,
+            3 => Self::Client,
+            4 => Self::Producer,
+            5 => Self::Consumer,
+            _ => Self::Internal,
+        }
+    }
+}
+
+/// Attributes, with their values as text. Lists and maps are JSON.
+pub type Attributes = BTreeMap<String, String>;
+
+/// All that is known about a span.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct SpanDetails {
+    /// The id of the span.
+    pub id: String,
+    /// The id of its parent.
+    pub parent: Option<String>,
+    /// The name of its service.
+    pub service: String,
+    /// Its name.
+    pub name: String,
+    /// Its role.
+    pub kind: SpanKind,
+    /// When it has begun, since 1970.
+    pub start_us: i64,
+    /// Its duration.
+    pub duration_us: i64,
+    /// The reason if it has failed, which can be empty.
+    pub error: Option<String>,
+    /// Its attributes.
+    pub attributes: Attributes,
+    /// Its events, in the order of their recording.
+    pub events: Vec<Event>,
+    /// The spans that it refers to.
+    pub links: Vec<Link>,
+    /// The attributes of its process.
+    pub resource: Attributes,
+}
+
+/// Something that has happened during a span.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Event {
+    /// The name.
+    pub name: String,
+    /// The time since the start of the span.
+    pub offset_us: i64,
+    /// The attributes.
+    pub attributes: Attributes,
+}
+
+/// A reference to another span.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Link {
+    /// The id of its trace.
+    pub trace: String,
+    /// The id of the span.
+    pub span: String,
+    /// The attributes of the link.
+    pub attributes: Attributes,
+}
