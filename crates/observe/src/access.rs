@@ -11,7 +11,8 @@ use axum::{
 };
 use catena_app::{App, module::SharedKey};
 use catena_exporter::{KEY_HEADER, ingest_key_name};
-use catena_middleware::Result;
+use catena_middleware::{RequestContext, Result, protocol::Protocol};
+use http::HeaderValue;
 
 use crate::KEY_ROOT;
 
@@ -35,8 +36,15 @@ pub(crate) fn protect(router: Router, app: &App, key: SharedKey) -> Router {
     }
 }
 
-async fn check(State(key): State<SharedKey>, request: Request, next: Next) -> Result<Response> {
-    let given = request.headers().get(KEY_HEADER).cloned();
+async fn check(State(key): State<SharedKey>, request: Request, next: Next) -> Response {
+    let protocol = RequestContext::current().map_or(Protocol::Http, |it| it.protocol());
+    match admit(&key, request.headers().get(KEY_HEADER).cloned()).await {
+        Ok(()) => next.run(request).await,
+        Err(error) => protocol.error_response(error),
+    }
+}
+
+async fn admit(key: &SharedKey, given: Option<HeaderValue>) -> Result<()> {
     let checked = key
         .check_value(given.as_ref().map(|it| it.as_bytes()))
         .await;
@@ -44,6 +52,5 @@ async fn check(State(key): State<SharedKey>, request: Request, next: Next) -> Re
         // The caller reads the key after this refusal, and may have no right to create it.
         key.value().await?;
     }
-    checked?;
-    Ok(next.run(request).await)
+    checked
 }

@@ -7,7 +7,7 @@ use std::{
 
 use catena_app::{
     Access, App, RunningService, Service, StartError,
-    module::{Context, Key, Module, ModuleSettings, clap, sqlite_directory},
+    module::{Context, Examples, Key, Module, ModuleSettings, PortFlag, clap, sqlite_directory},
 };
 use catena_data::{Database, Tables, sqlite_file};
 use catena_exporter::COLLECTOR;
@@ -16,7 +16,7 @@ use crate::{
     Client,
     access::{ingest_key, protect, query_key},
     history::{self, History},
-    topology,
+    topology, traces,
 };
 
 #[rustfmt::skip]
@@ -61,11 +61,15 @@ impl Module for CollectorModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        SETTINGS.to_vec()
+        [&SETTINGS[..], &traces::SETTINGS].concat()
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
+        let spans = match open(settings, &traces::TABLES).await {
+            Ok(database) => database,
+            Err(error) => return traces::without_file(context, error).await,
+        };
         let database = open(settings, &history::TABLES).await?;
         let history = History::new(settings.duration("resolution"));
         context.spawn(history::keep(history.clone(), database.clone()));
@@ -78,11 +82,25 @@ impl Module for CollectorModule {
             .http(routes)
             .access("/v1/{*rest}", Access::Public)
             .without_traces();
+        let service = traces::add_to(service, context, spans, history);
         context.serve(service).await
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
         sqlite_directory(settings.text("database"))
+    }
+
+    fn port_flag(&self) -> Option<PortFlag> {
+        Some(PortFlag {
+            name: "collector-port",
+            default: 0,
+        })
+    }
+
+    fn examples(&self, examples: &mut Examples) {
+        let address = &examples.address;
+        let line = format!("Spans of other programs (OTLP over gRPC or HTTP): http://{address}");
+        examples.pages.push(line);
     }
 
     fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
@@ -93,7 +111,7 @@ impl Module for CollectorModule {
     }
 
     fn commands(&self) -> Vec<clap::Command> {
-        vec![topology::command()]
+        vec![topology::command(), traces::command()]
     }
 
     async fn run_command(
@@ -105,6 +123,7 @@ impl Module for CollectorModule {
         let client = Client::new(app);
         Ok(match command {
             "topology" => topology::run_command(&client, flags).await?,
+            "trace" => traces::run_command(app, &client, flags).await?,
             _ => String::new(),
         })
     }

@@ -33,7 +33,11 @@ const GATEWAY_ROOTS: [&str; 6] = [
 ];
 
 /// Built-in services with data in the store, and the first part of their keys.
-const DATA_ROOTS: [(&str, &str); 2] = [("user", "users"), ("chat", "chat")];
+const DATA_ROOTS: [(&str, &str); 3] = [
+    ("user", "users"),
+    ("chat", "chat"),
+    ("catena-collector", catena_observe::KEY_ROOT),
+];
 
 /// The services that share the queue and the key of the order chain.
 const ORDER_CHAIN: [&str; 4] = [
