@@ -81,14 +81,20 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
         .start("gateway", &["--gateway-redis=redis://127.0.0.1:1"])
         .await?;
     let dir = tempfile::tempdir()?;
-    let flags = ["order-database", "notification-database", "queue-url"];
-    let [orders, notifications, queue] =
+    let flags = [
+        "order-database",
+        "notification-database",
+        "queue-url",
+        "collector-database",
+    ];
+    let [orders, notifications, queue, traces] =
         flags.map(|flag| format!("--{flag}=sqlite:{}/{flag}.db", dir.path().display()));
     let chain = operator.start("order", &[&orders, &queue]).await?;
     let notifier = operator
         .start("notification", &[&notifications, &queue])
         .await?;
-    let services = [&user, &chat, &gateway, &chain, &notifier];
+    let collector = operator.start("collector", &[&traces]).await?;
+    let services = [&user, &chat, &gateway, &chain, &notifier, &collector];
     for service in services {
         service.wait_ready().await?;
     }
@@ -105,6 +111,7 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
         "queue_parked",
         "outbox_age_seconds",
         "orders",
+        "spans_exported_total",
     ];
     let text = wait_until(
         "all metrics have samples",
@@ -130,6 +137,6 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
         "metrics.md is out of date; it should be:\n{page}"
     );
     operator
-        .clean_up(f, vec![gateway, notifier, chain, chat, user])
+        .clean_up(f, vec![gateway, notifier, chain, chat, user, collector])
         .await
 }

@@ -104,7 +104,7 @@ async fn up_and_run() -> Result<()> {
         dir.path().display()
     );
     let up = catena.spawn(&words(&line))?;
-    up.wait_for_output("catena-order, notes").await?;
+    up.wait_for_output(", notes").await?;
     wait_for_note(gateway, "Ann").await?;
     // The gateway balances between this instance and that of `up`.
     let run = catena.spawn(&words("run notes --notes-signature=Cy"))?;
