@@ -15,8 +15,7 @@ use catena_runtime::{Disk, SystemDisk};
 use super::{
     UpOptions,
     certificate::DevelopmentCertificate,
-    ports::member_ports,
-    report::has_column,
+    ports::{free_listener, member_ports},
     spec::{MemberSpec, ProcessSpec, ServiceSpec, StoreKind},
     store_tls::StoreTls,
 };
@@ -347,8 +346,7 @@ fn services(options: &UpOptions, count: u8, data_dir: &Path) -> Result<Vec<Servi
     let mut listeners = Vec::new();
     let mut port = |first: u16, index: u8| -> Result<u16> {
         if first == 0 {
-            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-            let listener = listener.context("cannot find a free port")?;
+            let listener = free_listener().context("cannot find a free port")?;
             let port = listener.local_addr()?.port();
             listeners.push(listener);
             return Ok(port);
@@ -364,7 +362,7 @@ fn services(options: &UpOptions, count: u8, data_dir: &Path) -> Result<Vec<Servi
         let ports = modules::all()
             .iter()
             .map(|module| match options.services.port(*module) {
-                0 if !has_column(*module) => Ok(0),
+                0 if module.port_flag().is_none() => Ok(0),
                 first => port(first, index),
             });
         Ok(ServiceSpec {

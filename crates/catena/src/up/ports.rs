@@ -1,4 +1,10 @@
-//! The ports of the members.
+//! The ports of the members, and free ports for services.
+
+use std::{
+    hash::{BuildHasher, RandomState},
+    io,
+    net::{Ipv4Addr, TcpListener},
+};
 
 use anyhow::{Result, ensure};
 
@@ -11,6 +17,20 @@ const PORT_STEP: u32 = 10_000;
 
 /// Distance used when the usual ports run out: room for a client port and a peer port.
 const SPARE_STEP: u32 = 2;
+
+/// The first port above the range from which Linux assigns port 0, and how many are used.
+const UNASSIGNED_MIN: u16 = 61_000;
+const UNASSIGNED_COUNT: u16 = 2000;
+
+/// Listens on a free port. It is outside the range for port 0 if possible, so that no other service
+/// gets it before its own service has started.
+pub(super) fn free_listener() -> io::Result<TcpListener> {
+    let random = |attempt| RandomState::new().hash_one(attempt) as u16;
+    let ports = (0..20).map(|attempt| UNASSIGNED_MIN + random(attempt) % UNASSIGNED_COUNT);
+    let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
+    let found = ports.map(bind).find(Result::is_ok);
+    found.unwrap_or_else(|| bind(0))
+}
 
 /// The client port of each member, and a remark if some ports are unusual. The usual ports are the
 /// first one, 20000 above it, and every 10000 from there up to the highest port. Further members

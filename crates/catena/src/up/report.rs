@@ -168,7 +168,7 @@ fn examples(services: &ServiceSpec, endpoints: String, commands: Vec<String>) ->
 }
 
 /// Whether the table shows the addresses of a service: it does if they are fixed by default.
-pub(super) fn has_column(module: &dyn Module) -> bool {
+fn has_column(module: &dyn Module) -> bool {
     module.port_flag().is_some_and(|flag| flag.default != 0)
 }
 
