@@ -1,7 +1,7 @@
 //! Who may send to the collector, and who may query it.
 //!
 //! With authentication, both need a key from the store, because services cannot sign tokens. Every
-//! service can read the key for sending. Only the console and operators can read the key for queries.
+//! service can read the key for sending. Only operators can read the key for queries.
 
 use axum::{
     Router,

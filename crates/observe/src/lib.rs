@@ -1,10 +1,9 @@
-//! Internal: the collector of spans and figures, the topology, and alerts. Only the console and the
-//! `catena` program depend on this crate.
+//! Internal: the collector of spans and figures, and the topology. Only the `catena` program depends
+//! on this crate.
 //!
 //! ```text
-//!   processes ── spans (OTLP) ──► traces ─────────────────────┐
-//!             └─ reports ───────► history ─┬─► topology ──────┼─► Client: `catena ctl`, the console
-//!                                          └─► alerts ────────┘
+//!   processes ── spans (OTLP) ──► traces ────────────────┬─► Client: `catena ctl`
+//!             └─ reports ───────► history ─► topology ───┘
 //! ```
 //!
 //! The collector is a built-in service ([`CollectorModule`]). Its data is in one SQLite file, and

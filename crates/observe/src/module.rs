@@ -21,8 +21,8 @@ use crate::{
 
 #[rustfmt::skip]
 const SETTINGS: [Key; 2] = [
-    Key::new("database", "URL", "SQLite file for spans, figures and alerts").default("sqlite:traces.db").parse(sqlite_url).local(),
-    Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. The windows of alerts are multiples of it, so only tests should change it")
+    Key::new("database", "URL", "SQLite file for spans and figures").default("sqlite:traces.db").parse(sqlite_url).local(),
+    Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. They are kept for 2,880 buckets")
         .parse(resolution).local(),
 ];
 

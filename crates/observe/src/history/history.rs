@@ -119,12 +119,6 @@ impl History {
         }
     }
 
-    /// The fine buckets, the oldest first. The last one may not have ended. A period without reports
-    /// has no bucket.
-    pub(crate) fn fine(&self) -> Vec<Arc<Bucket>> {
-        self.state.lock().fine.iter().cloned().collect()
-    }
-
     /// The coarse buckets of this run, the oldest first.
     pub(super) fn coarse(&self) -> Vec<Arc<Bucket>> {
         self.state.lock().coarse.iter().cloned().collect()

@@ -137,7 +137,7 @@ impl Store {
     async fn make_room(&self) -> Result<()> {
         while self.bytes("page_count - freelist_count").await? > self.bytes_max - RESERVE_BYTES {
             if !self.delete_oldest(i64::MAX).await? {
-                return Err(self.failure("figures and alerts fill it; raise --collector-size-mib"));
+                return Err(self.failure("the figures fill it; raise --collector-size-mib"));
             }
         }
         Ok(())

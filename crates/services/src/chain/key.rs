@@ -10,7 +10,7 @@ pub fn queue_location(namespace: &str) -> String {
     format!("/{KEY_ROOT}/v1/{namespace}/queue")
 }
 
-/// The secret for the calls of the reconciliation, of `catena ctl` and of the console.
+/// The secret for the calls of the reconciliation and of `catena ctl`.
 pub fn chain_key(app: &App) -> SharedKey {
     let name = format!("/{KEY_ROOT}/v1/{}/key", app.namespace());
     SharedKey::new(app, name, "catena-chain-key", "the order chain")

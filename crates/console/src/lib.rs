@@ -1,1 +1,0 @@
-//! Internal: the web console. Only the `catena` program depends on this crate.
