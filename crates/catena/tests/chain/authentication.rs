@@ -32,7 +32,7 @@ async fn start(chain: &mut Chain) -> Result<()> {
     chain.start_together().await
 }
 
-async fn client(chain: &Chain, subject: &str) -> Result<Gateway> {
+pub(crate) async fn client(chain: &Chain, subject: &str) -> Result<Gateway> {
     let command = format!("auth token {subject} --auth {}", chain.path("auth.yaml"));
     Ok(Gateway {
         token: chain.ctl(&command).await?.pop(),

@@ -23,6 +23,8 @@ pub(crate) struct Chain {
     processes: BTreeMap<String, Process>,
     /// Flags without their dashes. A process does not get those of services that it does not run.
     flags: BTreeMap<String, String>,
+    /// Environment variables of the processes that are started later.
+    pub(crate) variables: Vec<(&'static str, String)>,
     pub(crate) gateway: Gateway,
     pub(crate) store: Cluster,
     dir: TempDir,
@@ -45,6 +47,7 @@ impl Chain {
         let mut chain = Self {
             processes: BTreeMap::new(),
             flags: BTreeMap::new(),
+            variables: Vec::new(),
             gateway: Gateway::at(format!("127.0.0.1:{}", free_port())),
             store: Cluster::start(Setup::new(registry, 1).placements(vec![placement])).await?,
             dir: tempfile::tempdir()?,
@@ -103,7 +106,7 @@ impl Chain {
         }
         for (flag, value) in &self.flags {
             let owner = flag.split('-').next().unwrap_or_default();
-            if services.contains(&owner) || !SERVICES.contains(&owner) {
+            if services.contains(&owner) || !(SERVICES.contains(&owner) || owner == "collector") {
                 args.push(format!("--{flag}={value}"));
             }
         }
@@ -119,7 +122,11 @@ impl Chain {
     /// Starts a process that was killed, at the same addresses.
     pub(crate) fn start(&mut self, name: &str) -> Result<()> {
         let process = self.processes.get_mut(name).context("no such process")?;
-        process.running = Some(Tool::new(BINARY.into()).spawn(&process.args)?);
+        let variables = self.variables.iter();
+        let tool = variables.fold(Tool::new(BINARY.into()), |tool, (name, text)| {
+            tool.env(name, text)
+        });
+        process.running = Some(tool.spawn(&process.args)?);
         Ok(())
     }
 

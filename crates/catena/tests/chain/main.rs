@@ -9,6 +9,9 @@ mod fixture;
 mod gateway;
 mod load;
 mod servers;
+mod skywalking;
+mod trace_peers;
+mod traces;
 
 use std::{
     process::ExitCode,
@@ -26,6 +29,8 @@ type Case = framework::Case<for<'a> fn(&'a mut Chain) -> LocalBoxFuture<'a, Resu
 /// The cases that take longest come first.
 const CASES: &[&[Case]] = &[
     faults::CASES,
+    traces::CASES,
+    trace_peers::CASES,
     commands::CASES,
     authentication::CASES,
     api::CASES,
@@ -61,6 +66,7 @@ fn main() -> ExitCode {
     }
     let mut suite = Suite::from_args();
     servers::add(&mut suite);
+    skywalking::add(&mut suite);
     for case in CASES.concat() {
         suite.add(case.name().to_owned(), move || run(case));
     }

@@ -1,0 +1,1 @@
+{Unknown: {id: 0}, Component-Server-Mappings: {}}
