@@ -58,16 +58,22 @@ fn segment(FinishedSpan { origin, span }: &FinishedSpan) -> Value {
         .map_or_else(|| hex(&span.trace_id), |sw8| sw8.trace.clone());
     let (kind, layer) = match span.kind() {
         SpanKind::Server => ("Entry", protocol(span)),
-        SpanKind::Consumer => ("Entry", "MQ"),
+        // With the layer `MQ`, the edge would come from the queue, and not from the publisher.
+        SpanKind::Consumer => ("Entry", "Unknown"),
         SpanKind::Client => ("Exit", protocol(span)),
         SpanKind::Producer => ("Exit", "MQ"),
         SpanKind::Internal | SpanKind::Unspecified => ("Local", "Unknown"),
+    };
+    // SkyWalking takes this address as another name of the service, which the queue is not.
+    let address = |sw8: &Sw8| match span.kind() {
+        SpanKind::Consumer => origin.service().to_owned(),
+        _ => sw8.address.clone(),
     };
     let reference = match sw8 {
         Some(sw8) if kind == "Entry" => Some(json!({
             "refType": "CrossProcess", "traceId": trace, "parentTraceSegmentId": sw8.segment, "parentSpanId": sw8.span,
             "parentService": sw8.service, "parentServiceInstance": sw8.instance, "parentEndpoint": sw8.endpoint,
-            "networkAddressUsedAtPeer": sw8.address,
+            "networkAddressUsedAtPeer": address(&sw8),
         })),
         // Without the name of the caller, SkyWalking shows the request as one of a user.
         _ if kind == "Entry" || span.parent_span_id.is_empty() => None,
