@@ -16,6 +16,7 @@
 //! - [`micro`]: the components of a request;
 //! - [`services`]: the gateway and the user service compared with minimal servers;
 //! - [`orders`]: the order chain and the SQL queue;
+//! - [`collector`]: the collector under a stream of spans;
 //! - [`proxy`]: the gateway compared with nginx, HAProxy, Envoy and grpc-gateway;
 //! - [`report`]: ratios, tables and plots.
 //!
@@ -24,6 +25,7 @@
 
 mod wire;
 
+mod collector;
 mod histogram;
 mod orders;
 mod process;
@@ -56,7 +58,9 @@ use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
 
 use crate::{
-    command::{EtcdBenchmark, Full, Growth, Micro, One, Orders, Proxy, Quick, Scenarios, Services},
+    command::{
+        EtcdBenchmark, Full, Growth, Micro, One, Orders, Proxy, Quick, Scenarios, Services, Spans,
+    },
     scratch::Scratch,
 };
 
@@ -99,6 +103,8 @@ enum Command {
     /// Order chain of `catena up` and the SQL queue, about 12 minutes; writes the report to
     /// benches/results
     Orders(Orders),
+    /// Collector at 5,000 spans per second, about 5 minutes; writes the report to benches/results
+    Spans(Spans),
     /// Runs the servers for `services`
     #[command(subcommand, hide = true)]
     ServicesServer(services::Implementation),
@@ -125,6 +131,7 @@ fn main() -> Result<()> {
         Command::Micro(micro) => micro.run(),
         Command::Services(services) => services.run(),
         Command::Orders(orders) => orders.run(),
+        Command::Spans(spans) => spans.run(),
         Command::Proxy(proxy) => proxy.run(),
         Command::ServicesServer(implementation) => services::serve(implementation),
         Command::Baseline => baseline::serve(),

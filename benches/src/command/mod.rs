@@ -10,6 +10,7 @@ mod proxy;
 mod quick;
 mod scenarios;
 mod services;
+mod spans;
 
 pub(crate) use etcd_benchmark::EtcdBenchmark;
 pub(crate) use full::Full;
@@ -21,3 +22,4 @@ pub(crate) use proxy::Proxy;
 pub(crate) use quick::Quick;
 pub(crate) use scenarios::Scenarios;
 pub(crate) use services::Services;
+pub(crate) use spans::Spans;
