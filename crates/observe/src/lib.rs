@@ -11,6 +11,7 @@
 //! never in the replicated store. Its queries are JSON over HTTP, below `/v1/`.
 
 mod access;
+pub mod alerts;
 mod client;
 mod history;
 mod module;
