@@ -7,23 +7,28 @@ use std::{
 
 use catena_app::{
     Access, App, RunningService, Service, StartError,
-    module::{Context, Key, Module, ModuleSettings, clap, sqlite_directory},
+    module::{
+        Context, DocumentResult, Key, Module, ModuleSettings, Reader, clap, sqlite_directory,
+    },
 };
 use catena_data::{Database, Tables, sqlite_file};
-use catena_exporter::COLLECTOR;
+use catena_exporter::{COLLECTOR, check_url};
 
 use crate::{
     Client,
     access::{ingest_key, protect, query_key},
+    alerts::{self, Alerts, Objectives, Protocol, Receiver},
     history::{self, History},
     topology,
 };
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 2] = [
+const SETTINGS: [Key; 4] = [
     Key::new("database", "URL", "SQLite file for spans, figures and alerts").default("sqlite:traces.db").parse(sqlite_url).local(),
     Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. The windows of alerts are multiples of it, so only tests should change it")
         .parse(resolution).local(),
+    Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(alerts::without_secret).local(),
+    Key::new("alertmanager", "URL", "Alertmanager that gets alerts and silences, such as http://127.0.0.1:9093").parse(check_url).local(),
 ];
 
 fn sqlite_url(url: &str) -> Result<String, String> {
@@ -64,21 +69,33 @@ impl Module for CollectorModule {
         SETTINGS.to_vec()
     }
 
+    fn tables(&self) -> &'static [&'static str] {
+        &["objectives"]
+    }
+
+    fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
+        Objectives::read(documents).map(drop)
+    }
+
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
         let database = open(settings, &history::TABLES).await?;
         let history = History::new(settings.duration("resolution"));
         context.spawn(history::keep(history.clone(), database.clone()));
         context.after_shutdown(async move { database.close().await });
+        let alerts = Box::pin(start_alerts(context, &history)).await?;
         let ingest = history::ingest_routes(&history);
-        let queries = topology::routes(&history);
+        let queries = topology::routes(&history).merge(alerts::routes(&alerts));
         let routes =
             protect(ingest, app, ingest_key(app)).merge(protect(queries, app, query_key(app)));
         let service = Service::new(COLLECTOR)
             .http(routes)
             .access("/v1/{*rest}", Access::Public)
             .without_traces();
-        context.serve(service).await
+        let served = context.serve_with_documents(service, Objectives::read, move |_, it| {
+            alerts.set_objectives(it.tables.clone());
+        });
+        served.await
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
@@ -93,7 +110,7 @@ impl Module for CollectorModule {
     }
 
     fn commands(&self) -> Vec<clap::Command> {
-        vec![topology::command()]
+        vec![topology::command(), alerts::command()]
     }
 
     async fn run_command(
@@ -105,9 +122,30 @@ impl Module for CollectorModule {
         let client = Client::new(app);
         Ok(match command {
             "topology" => topology::run_command(&client, flags).await?,
+            "alerts" => alerts::run_command(&client, flags).await?,
             _ => String::new(),
         })
     }
+}
+
+/// Starts the evaluation and the delivery of alerts.
+async fn start_alerts(context: &Context<'_>, history: &History) -> Result<Alerts, StartError> {
+    let database = open(&context.settings, &alerts::TABLES).await?;
+    let alerts = Alerts::new(history.clone(), database.clone());
+    context.after_shutdown(async move { database.close().await });
+    context.spawn(alerts.clone().evaluate(context.app().clone()));
+    for (name, protocol) in [
+        ("webhook", Protocol::Webhook),
+        ("alertmanager", Protocol::Alertmanager),
+    ] {
+        if let Some(url) = context.settings.optional(name) {
+            let receiver = Receiver::new(protocol, &url);
+            let unusable =
+                |cause| StartError::Setting(format!("cannot use --collector-{name}: {cause}"));
+            context.spawn(receiver.map_err(unusable)?.deliver(alerts.clone()));
+        }
+    }
+    Ok(alerts)
 }
 
 /// Opens the collector's file, and migrates these tables.

@@ -14,3 +14,4 @@ mod rights;
 mod store;
 
 pub(crate) use command::run;
+pub(crate) use quota::size_and_quota;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use catena_api::etcd::etcdserverpb::{StatusRequest, maintenance_client::MaintenanceClient};
 use catena_app::module::Finding;
-use catena_client::Retry;
+use catena_client::{Remote, Retry};
 use catena_server::Url;
 use tokio::time::timeout;
 
@@ -30,8 +30,11 @@ pub(super) async fn check(store: &RemoteStore) -> Option<Finding> {
             endpoints: vec![endpoint.clone()],
             ..store.clone()
         };
+        let Ok(client) = member.connect() else {
+            continue;
+        };
         sizes.extend(
-            timeout(RESPONSE_TIMEOUT, size_and_quota(&member))
+            timeout(RESPONSE_TIMEOUT, size_and_quota(&member, &client))
                 .await
                 .ok()
                 .flatten(),
@@ -43,33 +46,40 @@ pub(super) async fn check(store: &RemoteStore) -> Option<Finding> {
     Some(finding(size, quota))
 }
 
-async fn size_and_quota(member: &RemoteStore) -> Option<(i64, i64)> {
-    let client = member.connect().ok()?;
+/// The size and the quota of a member in bytes, if it answers and has a quota.
+pub(crate) async fn size_and_quota(member: &RemoteStore, client: &Remote) -> Option<(i64, i64)> {
     let status = client
         .call(
             Retry::Always,
             StatusRequest {},
             |channel, request| async move { MaintenanceClient::new(channel).status(request).await },
         )
-        .await
-        .ok()?;
-    let quota = match status.db_size_quota {
-        0 => quota_in_metrics(member).await.unwrap_or(DEFAULT_QUOTA),
+        .await;
+    // With authentication, the status needs a user, but the metrics do not.
+    let (size, quota) = match status {
+        Ok(status) => (status.db_size, status.db_size_quota),
+        Err(_) => (
+            metric(member, "etcd_mvcc_db_total_size_in_bytes ").await?,
+            0,
+        ),
+    };
+    let quota = match quota {
+        // Before 3.6, etcd reports its quota only as a metric.
+        0 => (metric(member, "etcd_server_quota_backend_bytes ").await).unwrap_or(DEFAULT_QUOTA),
         quota => quota,
     };
     // A negative quota is no limit.
-    (quota > 0).then_some((status.db_size, quota))
+    (quota > 0).then_some((size, quota))
 }
 
-/// Before 3.6, etcd reports its quota only as a metric.
-async fn quota_in_metrics(member: &RemoteStore) -> Option<i64> {
+/// The value in the line of a member's metrics that begins with `prefix`.
+async fn metric(member: &RemoteStore, prefix: &str) -> Option<i64> {
     let Ok(Url::Http { host, port }) = member.to_string().parse() else {
         return None;
     };
     let metrics = get(&host, port, "/metrics").await.ok()?.body;
     let mut lines = metrics.lines();
-    let quota = lines.find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;
-    catena_text::signed(quota).ok()
+    catena_text::signed(lines.find_map(|line| line.strip_prefix(prefix))?).ok()
 }
 
 fn percent(size: i64, quota: i64) -> i64 {

@@ -18,6 +18,7 @@ pub(crate) mod routes;
 pub(crate) mod settings;
 mod store;
 mod store_auth;
+mod store_size;
 
 pub(crate) use command::{EXAMPLES, main, read_values, serve};
 pub(crate) use process::Process;

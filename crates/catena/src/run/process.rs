@@ -10,7 +10,7 @@ use catena_app::{
 use catena_telemetry::log::LevelControl;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{settings::RunSettings, store::Store, store_auth};
+use super::{settings::RunSettings, store::Store, store_auth, store_size};
 use crate::modules;
 
 /// Interval between checks whether the store answers.
@@ -24,6 +24,7 @@ pub(crate) struct Process {
     pub(crate) urls: Vec<(&'static dyn Module, String)>,
     pub(super) store_watcher: Option<AbortOnDropHandle<()>>,
     _store_auth: Option<AbortOnDropHandle<()>>,
+    _store_size: Option<AbortOnDropHandle<()>>,
 }
 
 impl Process {
@@ -46,6 +47,8 @@ impl Process {
             AbortOnDropHandle::new(tokio::spawn(watcher))
         };
         let enable_auth = |port| AbortOnDropHandle::new(tokio::spawn(store_auth::enable(port)));
+        let has_collector = settings.services.iter().any(|it| it.name() == "collector");
+        let store_size = has_collector.then(|| store_size::start(&store, app.metrics()));
         let mut process = Self {
             store,
             services: Host::new(
@@ -58,6 +61,7 @@ impl Process {
             urls: Vec::new(),
             store_watcher: (!is_embedded).then(watch),
             _store_auth: settings.own_port.map(enable_auth),
+            _store_size: store_size,
         };
         for module in settings.services {
             match process.services.start(module).await {

@@ -53,6 +53,8 @@ struct State {
     coarse: VecDeque<Arc<Bucket>>,
     /// The coarse buckets of earlier runs and of other instances, by their rows.
     stored: BTreeMap<i64, Arc<Bucket>>,
+    /// How often `stored` has gained figures.
+    restorations: u64,
     /// By the service and id of their first instance.
     processes: BTreeMap<(String, String), Arc<ProcessReport>>,
 }
@@ -132,7 +134,28 @@ impl History {
 
     /// Adds or replaces a bucket from the file.
     pub(super) fn restore(&self, row: i64, bucket: Bucket) {
-        self.state.lock().stored.insert(row, Arc::new(bucket));
+        let (mut state, end_ms) = (self.state.lock(), bucket.end_ms);
+        let old = state.stored.insert(row, Arc::new(bucket));
+        state.restorations += u64::from(old.is_none_or(|old| old.end_ms != end_ms));
+    }
+
+    /// A number that changes when figures from the file are added.
+    pub(crate) fn restorations(&self) -> u64 {
+        self.state.lock().restorations
+    }
+
+    /// All buckets that have ended by `end_ms`, as fine as they are kept, in the order of their
+    /// ends. Together, they have each report once.
+    pub(crate) fn until(&self, end_ms: i64) -> Vec<Arc<Bucket>> {
+        let state = self.state.lock();
+        let first_fine = state.fine.front().map_or(i64::MAX, |it| it.start_ms);
+        let coarse = state.coarse.iter().filter(|it| it.start_ms < first_fine);
+        let covered = coarse.clone().next_back().map_or(0, |it| it.end_ms);
+        let fine = state.fine.iter().filter(|it| it.start_ms >= covered);
+        let own = coarse.chain(fine).filter(|it| it.end_ms <= end_ms);
+        let mut all: Vec<_> = state.stored.values().chain(own).cloned().collect();
+        all.sort_by_key(|it| it.end_ms);
+        all
     }
 
     /// The buckets that overlap the time from `since_ms` on. Together, they have each report once.

@@ -1,0 +1,162 @@
+//! `catena ctl alerts`.
+
+use catena_app::module::{
+    clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser},
+    parse, table,
+};
+use catena_middleware::{Error, Result};
+use catena_text::printable;
+use serde::Serialize;
+
+use super::{
+    AlertKind, Incident, NewSilence, ObjectiveStatus, Silence,
+    text::{cause_lines, time},
+};
+use crate::Client;
+
+#[rustfmt::skip]
+pub(crate) fn command() -> Command {
+    let id = |help| Arg::new("id").value_name("ID").value_parser(value_parser!(u64)).help(help);
+    let option = |name: &'static str, value, help| Arg::new(name).long(name).value_name(value).help(help);
+    let switch = |name: &'static str, help| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
+    Command::new("alerts").about("List incidents with their likely causes, and silence alerts")
+        .arg(switch("json", "Print JSON").global(true))
+        .subcommand(Command::new("ls").visible_alias("list").about("List the open and the last resolved incidents; the default"))
+        .subcommand(Command::new("show").about("Print the alerts of an incident, and its causes with evidence").arg(id("The incident").required(true)))
+        .subcommand(Command::new("objectives").about("List the objectives with their burn rates"))
+        .subcommand(Command::new("silences").about("List the silences"))
+        .subcommand(Command::new("silence").about("Stop the delivery of matching alerts for some time")
+            .arg(id("Only the alerts of this incident"))
+            .arg(option("service", "NAME", "Only the alerts of this service"))
+            .arg(option("kind", "KIND", "Only the alerts of this kind").value_parser(AlertKind::ALL.map(AlertKind::name)).ignore_case(true))
+            .arg(switch("all", "All alerts").conflicts_with_all(["id", "service", "kind"]))
+            .group(ArgGroup::new("alerts").args(["id", "service", "kind", "all"]).multiple(true).required(true))
+            .arg(option("for", "TIME", "Length of the silence, up to 720h").default_value("1h").value_parser(parse::duration))
+            .arg(option("comment", "TEXT", "The reason"))
+            .arg(option("author", "NAME", "Who silences the alerts; by default $USER")))
+        .subcommand(Command::new("unsilence").about("Remove a silence").arg(id("The silence").required(true)))
+}
+
+pub(crate) async fn run_command(client: &Client, flags: &ArgMatches) -> Result<String> {
+    let (command, flags) = flags.subcommand().unwrap_or(("ls", flags));
+    let id = || flags.get_one("id").copied().unwrap_or(0);
+    match command {
+        "show" => print(flags, &client.incident(id()).await?, details),
+        "objectives" => print(flags, &*client.objectives().await?, objective_table),
+        "silences" => print(flags, &*client.silences().await?, silence_table),
+        "silence" => print(flags, &client.silence(&new_silence(flags)).await?, |it| {
+            format!("silence {} lasts until {}", it.id, time(it.ends_ms))
+        }),
+        "unsilence" => {
+            client.unsilence(id()).await?;
+            let removed = serde_json::json!({ "removed": id() });
+            print(flags, &removed, |_| format!("removed silence {}", id()))
+        }
+        _ => print(flags, &*client.incidents().await?, incident_table),
+    }
+}
+
+fn print<T: Serialize + ?Sized>(
+    flags: &ArgMatches,
+    value: &T,
+    text: impl Fn(&T) -> String,
+) -> Result<String> {
+    match flags.get_flag("json") {
+        true => serde_json::to_string_pretty(value).map_err(Error::internal),
+        false => Ok(text(value)),
+    }
+}
+
+fn new_silence(flags: &ArgMatches) -> NewSilence {
+    let text = |name| flags.get_one::<String>(name).cloned();
+    let (kind, length) = (text("kind").unwrap_or_default(), text("for"));
+    let length = catena_text::duration(&length.unwrap_or_default()).unwrap_or_default();
+    let author = text("author").or_else(|| std::env::var("USER").ok());
+    NewSilence {
+        service: text("service"),
+        kind: (AlertKind::ALL.into_iter()).find(|it| it.name().eq_ignore_ascii_case(&kind)),
+        incident: flags.get_one("id").copied(),
+        author: author.unwrap_or_else(|| "ctl".to_owned()),
+        comment: text("comment").unwrap_or_default(),
+        duration_ms: length.as_millis().try_into().unwrap_or(u64::MAX),
+    }
+}
+
+fn state(resolved_ms: Option<i64>, is_silenced: bool) -> &'static str {
+    match (resolved_ms, is_silenced) {
+        (Some(_), _) => "resolved",
+        (None, true) => "silenced",
+        (None, false) => "firing",
+    }
+}
+
+/// A table with the columns that `head` names, or a line that says that there are no `things`.
+fn list(things: &str, head: &str, mut rows: Vec<Vec<String>>) -> String {
+    if rows.is_empty() {
+        return format!("no {things}");
+    }
+    rows.insert(0, head.split(',').map(str::to_owned).collect());
+    table(&rows)
+}
+
+fn incident_table(incidents: &[Incident]) -> String {
+    let row = |it: &Incident| {
+        vec![
+            it.id.to_string(),
+            state(it.resolved_ms, it.is_silenced()).to_owned(),
+            time(it.opened_ms),
+            it.alerts.len().to_string(),
+            it.causes.first().map_or(String::new(), ToString::to_string),
+            it.alerts.first().map_or(String::new(), ToString::to_string),
+        ]
+    };
+    let head = "ID,STATE,OPENED,ALERTS,LIKELY CAUSE,FIRST ALERT";
+    list("incidents", head, incidents.iter().map(row).collect())
+}
+
+fn details(incident: &Incident) -> String {
+    let (id, opened) = (incident.id, time(incident.opened_ms));
+    let now = state(incident.resolved_ms, incident.is_silenced());
+    let mut lines = vec![format!("incident {id}: {now}, opened {opened}")];
+    lines.push("alerts:".to_owned());
+    let alerts = incident.alerts.iter();
+    lines.extend(alerts.map(|it| format!("  {:8}  {it}", state(it.resolved_ms, it.is_silenced))));
+    lines.push("likely causes:".to_owned());
+    let causes = cause_lines(&incident.causes);
+    lines.extend(causes.iter().map(|line| format!("  {line}")));
+    let lines: Vec<_> = lines.iter().map(|line| printable(line)).collect();
+    lines.join("\n")
+}
+
+fn objective_table(objectives: &[ObjectiveStatus]) -> String {
+    let row = |it: &ObjectiveStatus| {
+        let percent = (it.target * 1e8).round() / 1e6;
+        let good = it.latency_ms.map(|millis| format!("within {millis}ms"));
+        vec![
+            it.service.clone(),
+            if it.route.is_empty() { "*" } else { &it.route }.to_owned(),
+            format!("{percent}% {}", good.as_deref().unwrap_or("succeed")),
+            it.events.to_string(),
+            format!("{:.1}", it.burn_rate_short),
+            format!("{:.1}", it.burn_rate_long),
+        ]
+    };
+    let head = "SERVICE,ROUTE,OBJECTIVE,EVENTS,SHORT BURN,LONG BURN";
+    list("requests yet", head, objectives.iter().map(row).collect())
+}
+
+fn silence_table(silences: &[Silence]) -> String {
+    let row = |it: &Silence| {
+        vec![
+            it.id.to_string(),
+            it.incident.map_or("*".to_owned(), |id| id.to_string()),
+            it.service.as_deref().unwrap_or("*").to_owned(),
+            it.kind.map_or("*", AlertKind::name).to_owned(),
+            time(it.ends_ms),
+            it.author.clone(),
+            it.comment.clone(),
+        ]
+    };
+    let head = "ID,INCIDENT,SERVICE,KIND,ENDS,AUTHOR,COMMENT";
+    list("silences", head, silences.iter().map(row).collect())
+}

@@ -1,0 +1,70 @@
+//! Notifies a webhook when an incident opens, gets another first cause, or is resolved.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::receiver::{Failure, Receiver};
+use crate::alerts::{Incident, storage::Storage, text::cause_lines};
+
+const DOCUMENT: &str = "webhook";
+
+/// The most notifications of an open incident, so that two close causes do not flood the receiver.
+const FIRING_MAX: usize = 3;
+
+/// What the webhook knows about an incident.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Sent {
+    /// The first cause of each notification.
+    causes: Vec<String>,
+    is_resolved: bool,
+}
+
+pub(super) async fn update(receiver: &Receiver, storage: &Storage) -> Result<(), Failure> {
+    let incidents = storage.incidents().await?;
+    let mut sent: BTreeMap<u64, Sent> = storage.read(DOCUMENT).await?;
+    sent.retain(|id, _| incidents.iter().any(|it| it.id == *id));
+    let mut result = Ok(());
+    for incident in &incidents {
+        let known = sent.entry(incident.id).or_default();
+        let Some(next) = next(incident, known) else {
+            continue;
+        };
+        let status = if next.is_resolved {
+            "resolved"
+        } else {
+            "firing"
+        };
+        let mut lines = vec![format!("Incident {} is {status}", incident.id)];
+        lines.extend(incident.alerts.iter().map(ToString::to_string));
+        lines.extend(cause_lines(&incident.causes));
+        let body = json!({ "status": status, "text": lines.join("\n"), "incident": incident });
+        // A notification that the receiver refuses must not hold up the others.
+        match receiver.post("", &body).await {
+            Ok(_) => {
+                *known = next;
+                storage.write(DOCUMENT, &sent).await?;
+            }
+            Err(failure) => result = Err(failure),
+        }
+    }
+    result
+}
+
+/// What the webhook knows after the notification that is due, if one is.
+fn next(incident: &Incident, known: &Sent) -> Option<Sent> {
+    let mut next = known.clone();
+    if incident.resolved_ms.is_some() {
+        // An incident that has come and gone while the webhook was down is still reported.
+        let is_wanted = incident.alerts.iter().any(|it| !it.is_silenced);
+        next.is_resolved |= is_wanted || !known.causes.is_empty();
+    } else if !incident.is_silenced() && known.causes.len() < FIRING_MAX {
+        let cause = incident.causes.first().map(|it| it.name.clone());
+        let cause = cause.unwrap_or_default();
+        if !known.causes.contains(&cause) {
+            next.causes.push(cause);
+        }
+    }
+    (next != *known).then_some(next)
+}

@@ -1,0 +1,199 @@
+//! Faults and healthy load in a [`Simulation`].
+
+use rand::Rng;
+
+use super::{
+    clock::LONGEST,
+    simulation::{Simulation, gauge, instance},
+};
+use crate::alerts::{AlertKind, Evidence, Signal, diagnose::causes::Publication};
+
+fn warm(seed: u64) -> Simulation {
+    let mut system = Simulation::new(seed);
+    system.run(120);
+    assert_eq!(system.incidents, []);
+    system
+}
+
+/// Steps until an incident opens, and returns the kind and the signal of its first alert.
+fn first_alert(
+    system: &mut Simulation,
+    mut change: impl FnMut(&mut Simulation, f64),
+) -> (AlertKind, Signal) {
+    for step in 0..600 {
+        change(system, f64::from(step));
+        system.step();
+        if let Some(incident) = system.incidents.first() {
+            return (incident.alerts[0].kind, incident.alerts[0].signal);
+        }
+    }
+    panic!("no alert");
+}
+
+/// The first cause of the only incident, after its ranking has settled.
+fn first_cause(system: &mut Simulation) -> String {
+    first_alert(system, |_, _| {});
+    system.run(40);
+    assert_eq!(system.incidents.len(), 1, "{:#?}", system.incidents);
+    let cause = &system.incidents[0].causes[0];
+    assert_ne!(cause.evidence, [], "{cause}");
+    cause.to_string()
+}
+
+#[test]
+fn healthy_load_raises_no_alert_in_three_times_the_longest_window() {
+    let mut system = Simulation::new(1);
+    for bucket in 0..3 * LONGEST {
+        let swing = 5.0 + 4.0 * (bucket as f64 * std::f64::consts::TAU / 4320.0).sin();
+        let noisy = (swing * system.rng.random_range(0.5..1.5)) as usize;
+        system.load = match bucket % 1000 {
+            300..306 => 200,
+            600..800 => usize::from(bucket % 40 == 0),
+            _ => noisy,
+        };
+        if let step @ (900 | 910) = bucket % 1000 {
+            system.shops[usize::from(step == 910)] = instance("shop", &bucket.to_string());
+        }
+        // A store that compacts at half of its quota, and a disk that gets one large file.
+        let (shop, free) = ([("service", "shop")], if bucket < 500 { 35.0 } else { 9.0 });
+        system.gauges = vec![
+            gauge("catena_store_size_bytes", &[], (bucket % 520) as f64),
+            gauge("catena_store_quota_bytes", &[], 1000.0),
+            gauge("catena_disk_free_bytes", &shop, free),
+            gauge("catena_disk_size_bytes", &shop, 100.0),
+        ];
+        system.step();
+        assert_eq!(system.incidents, [], "bucket {bucket}");
+    }
+}
+
+#[test]
+fn failures_at_the_start_and_a_single_one_on_an_idle_service_raise_no_alert() {
+    let mut system = Simulation::new(2);
+    for (load, errors, buckets) in [(10, 1.0, 2), (0, 0.0, 400), (1, 1.0, 1), (0, 0.0, 100)] {
+        (system.load, system.fault) = (load, ("shop", 0.0, errors));
+        system.run(buckets);
+    }
+    assert_eq!(system.incidents, []);
+}
+
+#[test]
+fn each_fault_opens_one_incident_with_its_cause_first() {
+    let places = [
+        ("gateway", "service gateway"),
+        ("shop", "service shop"),
+        ("shop 2", "service shop, instance 2"),
+        ("way to 1", "service shop, instance 1"),
+        ("database", "database database"),
+        ("cache", "cache cache"),
+        ("bank", "server bank"),
+        ("mailer", "service mailer"),
+    ];
+    for (seed, (place, cause)) in (0..).zip(places) {
+        for (delay_ms, errors) in [(400.0, 0.0), (0.0, 0.2)] {
+            let mut system = warm(seed);
+            system.fault = (place, delay_ms, errors);
+            assert_eq!(first_cause(&mut system), cause, "{:?}", system.fault);
+        }
+    }
+}
+
+#[test]
+fn dead_service_and_dead_or_slow_consumer_are_named() {
+    for (dead, capacity, cause) in [
+        ("shop", 100, "service shop"),
+        ("mailer", 100, "consumer mailer"),
+        ("", 3, "consumer mailer"),
+    ] {
+        let mut system = warm(3);
+        (system.dead, system.capacity) = (dead, capacity);
+        assert_eq!(first_cause(&mut system), cause);
+        let evidence = &system.incidents[0].causes[0].evidence;
+        let is_silent = |it: &Evidence| matches!(it, Evidence::Silent { .. });
+        assert_eq!(evidence.iter().any(is_silent), !dead.is_empty());
+    }
+}
+
+#[test]
+fn change_just_before_a_fault_is_its_cause() {
+    let mut system = warm(4);
+    (system.shops[1].version, system.fault) = ("2.0".to_owned(), ("shop 2", 0.0, 0.3));
+    assert_eq!(first_cause(&mut system), "deployment of shop, instance 2");
+    for (age_ms, cause) in [(0, "document shop/a.yaml"), (900_000, "service shop")] {
+        let mut system = warm(5);
+        system.publications.push(Publication {
+            service: "shop".to_owned(),
+            document: "shop/a.yaml".to_owned(),
+            at_ms: system.now_ms - age_ms,
+        });
+        system.fault = ("shop", 0.0, 0.3);
+        assert_eq!(first_cause(&mut system), cause);
+    }
+}
+
+#[test]
+fn growing_gauges_alert_before_their_limits() {
+    #[rustfmt::skip]
+    let cases = [
+        (AlertKind::StoreQuota, "catena_store_size_bytes", "catena_store_quota_bytes", 30.0),
+        (AlertKind::QueueBudget, "catena_queue_size_bytes", "catena_queue_budget_bytes", 2.0),
+        (AlertKind::Outbox, "catena_outbox_messages", "catena_outbox_messages_max", 10.0),
+        (AlertKind::Disk, "catena_disk_free_bytes", "catena_disk_size_bytes", -5.0),
+    ];
+    for (expected, name, limit, growth) in cases {
+        let (kind, signal) = first_alert(&mut warm(6), |system, step| {
+            let (labels, start) = ([("service", "shop")], if growth < 0.0 { 1e3 } else { 0.0 });
+            let value = gauge(name, &labels, start + step * growth);
+            system.gauges = vec![value, gauge(limit, &labels, 1e3)];
+        });
+        let is_early = matches!(signal, Signal::Forecast { value: ..800.0, .. });
+        assert!(kind == expected && is_early, "{name}: {kind:?} {signal:?}");
+    }
+}
+
+#[test]
+fn rising_latency_and_lag_alert_before_their_limits() {
+    let latency = first_alert(&mut warm(7), |system, step| {
+        system.fault = ("database", step, 0.0);
+    });
+    let lag = first_alert(&mut warm(7), |system, _| system.capacity = 5);
+    assert_eq!(
+        [latency.0, lag.0],
+        [AlertKind::LatencyForecast, AlertKind::Lag]
+    );
+    for (_, signal) in [latency, lag] {
+        assert!(matches!(signal, Signal::Forecast { value, limit, .. } if value < 0.9 * limit));
+    }
+}
+
+#[test]
+fn certificate_alerts_two_weeks_before_it_expires() {
+    let mut system = warm(8);
+    for (days, incidents) in [(15, 0), (13, 1)] {
+        let name = "catena_certificate_expiry_timestamp_seconds";
+        let expiry = system.now_ms / 1000 + days * 86_400;
+        system.gauges = vec![gauge(name, &[("service", "shop")], expiry as f64)];
+        system.run(2);
+        assert_eq!(system.incidents.len(), incidents);
+    }
+}
+
+#[test]
+fn incident_outlasts_pauses_and_failovers_and_ends_after_the_fault() {
+    for (dead, errors) in [("", 0.3), ("mailer", 0.0)] {
+        let mut system = warm(9);
+        (system.dead, system.fault) = (dead, ("database", 0.0, errors));
+        let cause = first_cause(&mut system);
+        for round in 0..6 {
+            system.fault.2 = errors * f64::from(round % 2);
+            system.run(40);
+            system.fail_over();
+        }
+        assert_eq!(system.incidents[0].resolved_ms, None, "{cause}");
+        (system.dead, system.fault.2) = ("", 0.0);
+        system.run(200);
+        assert_eq!(system.incidents.len(), 1, "{cause}");
+        assert!(system.incidents[0].resolved_ms.is_some(), "{cause}");
+        assert_eq!(system.incidents[0].causes[0].to_string(), cause);
+    }
+}

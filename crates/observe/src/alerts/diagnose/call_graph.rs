@@ -1,0 +1,207 @@
+//! [`CallGraph`]: the figures of the running system as the input of [`rank`](super::rank).
+//!
+//! A call is a node of its own between two instances, with the figures that the caller has measured.
+//! Time that the called instance has not measured was lost on the way to it, or while it hung.
+//!
+//! ```text
+//!   Service(order) ──► Instance(order 1) ──► Call ──► Instance(inventory 2) ──► Call to its database
+//!                       Callers(inventory) ───┘
+//! ```
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use catena_exporter::{Figures, Kind};
+use catena_telemetry::trace::latency_bucket_end;
+
+use super::{
+    fleet::Fleet,
+    rank::{Measure, Node, Sample, normal_range},
+};
+use crate::history::Bucket;
+
+/// What a node stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Place<'a> {
+    /// The requests and messages of a service.
+    Service(&'a str),
+    /// All calls to a service.
+    Callers(&'a str),
+    /// The requests and messages of an instance: its service and id.
+    Instance(&'a str, &'a str),
+    /// The operations of an instance on an instance, or on a peer without instances.
+    Call {
+        to: (&'a str, &'a str),
+        from: (&'a str, &'a str),
+        kind: Kind,
+    },
+}
+
+pub(crate) struct CallGraph<'a> {
+    /// Sorted.
+    pub(crate) places: Vec<Place<'a>>,
+    /// For each place. Latencies are in milliseconds.
+    pub(crate) nodes: Vec<Node>,
+    /// The length of the recent period, and of all normal periods together.
+    pub(crate) recent_seconds: f64,
+    pub(crate) normal_seconds: f64,
+}
+
+impl<'a> CallGraph<'a> {
+    /// The calmer half of the `earlier` periods counts as normal, because the others can contain
+    /// this fault or an earlier one.
+    pub(crate) fn new(earlier: &'a [Arc<Bucket>], recent: &'a Bucket, fleet: &Fleet) -> Self {
+        let mut periods: Vec<_> = earlier.iter().map(|it| (unrest(it), &**it)).collect();
+        periods.sort_by(|a, b| a.0.total_cmp(&b.0));
+        periods.truncate(periods.len().div_ceil(2));
+        let mut periods: Vec<&Bucket> = periods.into_iter().map(|it| it.1).collect();
+        let normal_seconds = periods.iter().map(|it| it.seconds()).sum();
+        periods.push(recent);
+        let figures = by_place(&periods);
+        let node = |(place, figures): (&Place<'_>, &Vec<Figures>)| {
+            let mut normal: Vec<Sample> = figures.iter().map(sample).collect();
+            if let Place::Instance(service, id) = *place
+                && let Some(member) = fleet.get(service, id)
+            {
+                for (sample, period) in normal.iter_mut().zip(&periods) {
+                    sample.saturation = member.cores(period.start_ms, period.end_ms);
+                }
+            }
+            Node {
+                callees: Vec::new(),
+                recent: normal.pop().into_iter().collect(),
+                normal,
+                is_down: fleet.down_since(place.subject().0).is_some(),
+            }
+        };
+        let mut graph = Self {
+            places: figures.keys().copied().collect(),
+            nodes: figures.iter().map(node).collect(),
+            recent_seconds: recent.seconds(),
+            normal_seconds,
+        };
+        graph.connect();
+        graph
+    }
+
+    fn connect(&mut self) {
+        for place in self.places.clone() {
+            let edges = match place {
+                Place::Instance(service, _) => vec![(Place::Service(service), place)],
+                Place::Call { to, from, .. } => vec![
+                    (Place::Instance(from.0, from.1), place),
+                    (Place::Callers(to.0), place),
+                    (place, Place::Instance(to.0, to.1)),
+                ],
+                Place::Service(_) | Place::Callers(_) => continue,
+            };
+            for (caller, callee) in edges {
+                if let (Some(caller), Some(callee)) = (self.find(caller), self.find(callee)) {
+                    self.nodes[caller].callees.push(callee);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn find(&self, place: Place<'_>) -> Option<usize> {
+        self.places.binary_search_by(|it| it.cmp(&place)).ok()
+    }
+
+    /// The usual and the recent value of a node, if the recent one is anomalous.
+    pub(crate) fn anomaly(&self, at: usize, measure: Measure) -> Option<(f64, f64)> {
+        let (usual, ceiling) = normal_range(&self.nodes[at].normal, measure);
+        let recent = self.nodes[at].recent[0].value(measure)?;
+        (recent > ceiling).then_some((usual, recent))
+    }
+
+    /// How far a node's value has risen.
+    pub(crate) fn rise(&self, at: usize, measure: Measure) -> f64 {
+        let anomaly = self.anomaly(at, measure);
+        anomaly.map_or(0.0, |(usual, recent)| recent - usual)
+    }
+
+    /// The recent operations of a node.
+    pub(crate) fn count(&self, at: usize) -> f64 {
+        self.nodes[at].recent[0].count
+    }
+
+    /// Whether another instance of the same service uses the same database, cache or queue without
+    /// this call's trouble. The fault then lies with the caller.
+    pub(crate) fn is_callers_fault(&self, at: usize, measure: Measure) -> bool {
+        let Place::Call { to, from, kind } = self.places[at] else {
+            return false;
+        };
+        let is_sibling = |other: &usize| {
+            matches!(self.places[*other], Place::Call { to: peer, from: caller, .. }
+                if peer == to && caller.0 == from.0)
+        };
+        let is_well = |other: usize| {
+            let is_calm = |it| self.rise(other, it) <= self.rise(at, it) / 10.0;
+            other != at && self.count(other) >= self.count(at) && is_calm(measure)
+        };
+        // Calls to the same peer are neighbours.
+        let before = (0..at).rev().take_while(is_sibling);
+        let after = (at..self.places.len()).take_while(is_sibling);
+        kind != Kind::Call && before.chain(after).any(is_well)
+    }
+}
+
+impl<'a> Place<'a> {
+    /// The name and the instance that the figures are about.
+    pub(crate) fn subject(self) -> (&'a str, &'a str) {
+        match self {
+            Self::Service(name) | Self::Callers(name) => (name, ""),
+            Self::Instance(service, id) => (service, id),
+            Self::Call { to, .. } => to,
+        }
+    }
+}
+
+/// The figures of each place in each period.
+fn by_place<'a>(periods: &[&'a Bucket]) -> BTreeMap<Place<'a>, Vec<Figures>> {
+    let mut all = BTreeMap::new();
+    for (at, period) in periods.iter().enumerate() {
+        for (key, figures) in &period.series {
+            let (from, kind) = ((&*key.service, &*key.instance), key.kind);
+            let call = |id| Place::Call {
+                to: (&key.peer, id),
+                from,
+                kind,
+            };
+            let places = match kind {
+                Kind::Request | Kind::Consume => {
+                    vec![Place::Service(from.0), Place::Instance(from.0, from.1)]
+                }
+                Kind::Call => vec![Place::Callers(&key.peer), call(&key.detail)],
+                Kind::Database | Kind::Cache | Kind::Publish => vec![call("")],
+                Kind::Wait => continue,
+            };
+            for place in places {
+                let empty = || vec![Figures::default(); periods.len()];
+                all.entry(place).or_insert_with(empty)[at].add(figures);
+            }
+        }
+    }
+    all
+}
+
+fn sample(figures: &Figures) -> Sample {
+    // The middle of a latency bucket is about a tenth below its end.
+    let middle_ms = |bucket: u8| latency_bucket_end(bucket.into()).as_secs_f64() * 920.0;
+    let times = figures.latencies.iter();
+    let time_ms: f64 = times.map(|&(at, count)| middle_ms(at) * count as f64).sum();
+    let mean = |sum: f64| (figures.count > 0).then(|| sum / figures.count as f64);
+    Sample {
+        count: figures.count as f64,
+        latency: mean(time_ms),
+        errors: mean(figures.errors as f64),
+        saturation: None,
+    }
+}
+
+/// The mean latency of all operations in a period, in which a failure counts as a second. A period
+/// without operations shows nothing normal, so it is the least calm.
+fn unrest(period: &Bucket) -> f64 {
+    let mut all = Figures::default();
+    period.series.values().for_each(|figures| all.add(figures));
+    sample(&all).latency.unwrap_or(f64::MAX) + 1000.0 * all.error_ratio()
+}

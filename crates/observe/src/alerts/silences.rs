@@ -1,0 +1,79 @@
+//! [`Silences`]: which alerts are not delivered.
+
+use catena_middleware::{Error, Result, reasons};
+use serde::{Deserialize, Serialize};
+
+use super::{Alert, Incident, NewSilence, Silence};
+
+const SILENCES_MAX: usize = 200;
+const TEXT_BYTES_MAX: usize = 1000;
+const DURATION_MS_MAX: u64 = 30 * 24 * 3_600_000;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Silences {
+    last_id: u64,
+    pub(super) all: Vec<Silence>,
+}
+
+impl Silences {
+    pub(super) fn expire(&mut self, now_ms: i64) {
+        self.all.retain(|silence| silence.ends_ms > now_ms);
+    }
+
+    pub(super) fn add(&mut self, new: NewSilence, now_ms: i64) -> Result<Silence> {
+        if let Some(problem) = self.problem(&new) {
+            return Err(Error::of(&reasons::BAD_REQUEST).with_message(problem));
+        }
+        self.last_id += 1;
+        let silence = Silence {
+            id: self.last_id,
+            service: new.service,
+            kind: new.kind,
+            incident: new.incident,
+            author: new.author,
+            comment: new.comment,
+            created_ms: now_ms,
+            ends_ms: now_ms + new.duration_ms.cast_signed(),
+        };
+        self.all.push(silence.clone());
+        Ok(silence)
+    }
+
+    fn problem(&self, new: &NewSilence) -> Option<String> {
+        let texts = [Some(&new.author), Some(&new.comment), new.service.as_ref()];
+        Some(if new.author.trim().is_empty() {
+            "a silence needs an author".to_owned()
+        } else if new.service.as_deref() == Some("") {
+            "the service of a silence is empty".to_owned()
+        } else if texts.iter().flatten().any(|it| it.len() > TEXT_BYTES_MAX) {
+            format!("author, comment and service may have at most {TEXT_BYTES_MAX} bytes each")
+        } else if !(1..=DURATION_MS_MAX).contains(&new.duration_ms) {
+            "a silence lasts from 1 ms to 30 days".to_owned()
+        } else if self.all.len() >= SILENCES_MAX {
+            format!("there are {SILENCES_MAX} silences already: remove one")
+        } else {
+            return None;
+        })
+    }
+
+    pub(super) fn remove(&mut self, id: u64) -> Result<Silence> {
+        let at = self.all.iter().position(|silence| silence.id == id);
+        let missing = || Error::of(&reasons::NOT_FOUND).with_message(format!("no silence {id}"));
+        Ok(self.all.remove(at.ok_or_else(missing)?))
+    }
+
+    /// Sets [`Alert::is_silenced`].
+    pub(super) fn mark(&self, incidents: &mut [Incident]) {
+        for incident in incidents {
+            for alert in &mut incident.alerts {
+                alert.is_silenced = self.all.iter().any(|it| covers(it, incident.id, alert));
+            }
+        }
+    }
+}
+
+fn covers(silence: &Silence, incident: u64, alert: &Alert) -> bool {
+    silence.incident.is_none_or(|id| id == incident)
+        && silence.kind.is_none_or(|kind| kind == alert.kind)
+        && (silence.service.as_ref()).is_none_or(|service| *service == alert.service)
+}
