@@ -17,6 +17,7 @@
 //! - [`services`]: the gateway and the user service compared with minimal servers;
 //! - [`orders`]: the order chain and the SQL queue;
 //! - [`proxy`]: the gateway compared with nginx, HAProxy, Envoy and grpc-gateway;
+//! - [`causes`]: the ranking of the causes of incidents;
 //! - [`report`]: ratios, tables and plots.
 //!
 //! Only results of the same run are comparable, because the speed of a shared machine varies by a
@@ -45,6 +46,7 @@ mod growth;
 
 mod micro;
 
+mod causes;
 mod etcd_benchmark;
 mod proxy;
 mod services;
@@ -56,7 +58,9 @@ use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
 
 use crate::{
-    command::{EtcdBenchmark, Full, Growth, Micro, One, Orders, Proxy, Quick, Scenarios, Services},
+    command::{
+        Causes, EtcdBenchmark, Full, Growth, Micro, One, Orders, Proxy, Quick, Scenarios, Services,
+    },
     scratch::Scratch,
 };
 
@@ -99,6 +103,8 @@ enum Command {
     /// Order chain of `catena up` and the SQL queue, about 12 minutes; writes the report to
     /// benches/results
     Orders(Orders),
+    /// Ranking of causes on a directory of labelled faults; writes the report to benches/results
+    Causes(Causes),
     /// Runs the servers for `services`
     #[command(subcommand, hide = true)]
     ServicesServer(services::Implementation),
@@ -126,6 +132,7 @@ fn main() -> Result<()> {
         Command::Services(services) => services.run(),
         Command::Orders(orders) => orders.run(),
         Command::Proxy(proxy) => proxy.run(),
+        Command::Causes(causes) => causes.run(),
         Command::ServicesServer(implementation) => services::serve(implementation),
         Command::Baseline => baseline::serve(),
     }

@@ -1,5 +1,6 @@
 //! The commands, one per file.
 
+mod causes;
 mod etcd_benchmark;
 mod full;
 mod growth;
@@ -11,6 +12,7 @@ mod quick;
 mod scenarios;
 mod services;
 
+pub(crate) use causes::Causes;
 pub(crate) use etcd_benchmark::EtcdBenchmark;
 pub(crate) use full::Full;
 pub(crate) use growth::Growth;

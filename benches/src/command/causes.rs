@@ -1,0 +1,54 @@
+//! `causes`: the ranking of causes on labelled faults.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::{Result, ensure};
+use clap::Args;
+
+use crate::causes::{self, Outcome};
+
+/// Measure the ranking of causes on faults in the format of the PetShop data set
+#[derive(Args, Debug)]
+pub(crate) struct Causes {
+    /// A scenario, or a directory of scenarios
+    data: PathBuf,
+    /// Directory for the report
+    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
+    output: PathBuf,
+}
+
+impl Causes {
+    /// Prints the report, and writes it to `causes.md`.
+    pub(crate) fn run(self) -> Result<()> {
+        let outcomes = causes::measure(&self.data)?;
+        ensure!(
+            !outcomes.is_empty(),
+            "{} has no faults: expected graph.csv, noissue/, and train/ or test/",
+            self.data.display()
+        );
+        let within = |places: usize| {
+            let is_within = |it: &&Outcome| it.place.is_some_and(|place| place <= places);
+            let (found, all) = (outcomes.iter().filter(is_within).count(), outcomes.len());
+            format!("{found} of {all} faults ({} %)", found * 100 / all)
+        };
+        let mut out = format!(
+            "# Ranking of causes\n\n\
+             Written by `cargo run --release -p catena-benches -- causes DIRECTORY`, with the function that ranks the causes of\n\
+             [incidents](../../docs/alerts.md). The faults are from the\n\
+             [PetShop data set](https://github.com/amazon-science/petshop-root-cause-analysis), copyright Amazon.com, Inc. or its\n\
+             affiliates, licensed under CC-BY-4.0.\n\n\
+             The true cause is among the first three in **{}**, and first in {}.\n\n\
+             | fault | violated objective | place of the true cause |\n|---|---|--:|\n",
+            within(3),
+            within(1)
+        );
+        for outcome in &outcomes {
+            let place = outcome.place.map_or("none".to_owned(), |it| it.to_string());
+            out += &format!("| {} | {} | {place} |\n", outcome.fault, outcome.metric);
+        }
+        fs::create_dir_all(&self.output)?;
+        fs::write(self.output.join("causes.md"), &out)?;
+        println!("{out}\nwritten to {}", self.output.display());
+        Ok(())
+    }
+}
