@@ -83,7 +83,7 @@ impl Backlogs {
             // While consumers work off a burst, its messages get older, but fewer.
             let mut windows = WINDOWS.to_vec();
             windows.retain(|&window| window > 32 && it.messages.slope(clock, window).is_some());
-            let wait = Some(it.wait.value()).filter(|wait| *wait >= clock.seconds(SHORT))?;
+            let wait = Some(it.wait.value()).filter(|wait| *wait >= clock.seconds(WAIT_MAX / 3))?;
             let signal = it.wait.forecast(clock, clock.seconds(WAIT_MAX), &windows)?;
             let (name, series) = ((&**service, &**topic), it.wait.series());
             Some(Finding {
@@ -100,7 +100,7 @@ impl Backlogs {
     pub(super) fn holds(&self, alert: &Alert, clock: Clock) -> bool {
         let key = (alert.service.clone(), alert.route.clone());
         match self.backlogs.get(&key) {
-            Some(backlog) => backlog.wait.value() >= clock.seconds(SHORT) / 2.0,
+            Some(backlog) => backlog.wait.value() >= clock.seconds(SHORT),
             None => alert.started_ms > clock.ago(REMOVED_AFTER),
         }
     }

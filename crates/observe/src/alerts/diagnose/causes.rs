@@ -22,8 +22,8 @@ const CAUSES_MAX: usize = 3;
 /// The share of a service's score from which one instance is named.
 const INSTANCE_SHARE: f64 = 0.7;
 
-/// The score of whoever should take the waiting messages. A callee that explains most of the
-/// consumer's trouble scores more.
+/// The score of whoever should take the waiting messages. It is low, so that a burning
+/// objective of another service weighs more.
 const BACKLOG_SCORE: f64 = 0.4;
 
 /// A change just before a fault scores this much, relative to the service that it has changed. A
@@ -119,7 +119,8 @@ impl Diagnosis<'_> {
             taker.score = 1.0;
             return vec![taker];
         }
-        // The ranking counts as far as the consumer is slower or fails more than usual.
+        // The ranking counts as far as the consumer is slower or fails more than usual, and the
+        // backlog for the rest.
         let mut causes = vec![taker];
         for measure in [Measure::Latency, Measure::Errors] {
             let at = self.graph.find(Place::Service(service));
@@ -128,6 +129,7 @@ impl Diagnosis<'_> {
                 (Some((usual, recent)), _) => (1.0 - 2.0 * usual / recent).max(0.0),
                 (None, _) => continue,
             };
+            causes[0].score *= (1.0 - weight).max(0.1);
             for mut cause in self.ranked(service, measure) {
                 cause.score *= weight;
                 causes.push(cause);
@@ -212,10 +214,12 @@ impl Diagnosis<'_> {
         let has_changed = normal > 0.0 && !(0.5..2.0).contains(&(recent / normal));
         let evidence = [
             errors.map(|(normal, recent)| Evidence::Errors { normal, recent }),
-            latency.map(|(normal_ms, recent_ms)| Evidence::Latency {
-                normal_ms,
-                recent_ms,
-            }),
+            latency
+                .filter(|it| it.0 > 0.0)
+                .map(|(normal_ms, recent_ms)| Evidence::Latency {
+                    normal_ms,
+                    recent_ms,
+                }),
             cpu.map(|(normal, recent)| Evidence::Saturation { normal, recent }),
             has_changed.then_some(Evidence::Rate { normal, recent }),
         ];

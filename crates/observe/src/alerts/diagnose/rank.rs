@@ -204,9 +204,11 @@ pub(super) fn normal_range(normal: &[Sample], measure: Measure) -> (f64, f64) {
     let quantile = |share: f64| values[((values.len() - 1) as f64 * share).round() as usize];
     let (median, ceiling) = (quantile(0.5), quantile(NORMAL_QUANTILE));
     let usual = median.max(last);
+    // Only the distance is computed, so that rounding cannot put the ceiling below the usual value.
+    let margin = ceiling - median;
     match measure == Measure::Latency && median > 0.0 {
-        true => (usual, ceiling * usual / median),
-        false => (usual, ceiling + usual - median),
+        true => (usual, usual + margin * usual / median),
+        false => (usual, usual + margin),
     }
 }
 
@@ -276,6 +278,15 @@ mod tests {
         assert_eq!(ranked(&nodes, Measure::Errors), [1, 0]);
         (nodes[1], nodes[2].is_down) = (node(&[], 100.0, 10.0, 0.0), true);
         assert_eq!(ranked(&nodes, Measure::Errors), [2, 0]);
+    }
+
+    #[test]
+    fn ceiling_is_never_below_the_usual_value() {
+        for number in 1..1000 {
+            let normal = node(&[], 1.0, f64::from(number) / 7.0, 0.0).recent;
+            let (usual, ceiling) = normal_range(&normal, Measure::Latency);
+            assert!(ceiling >= usual, "{number}");
+        }
     }
 
     #[test]
