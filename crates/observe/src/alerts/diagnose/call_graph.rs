@@ -47,13 +47,8 @@ pub(crate) struct CallGraph<'a> {
 }
 
 impl<'a> CallGraph<'a> {
-    /// The calmer half of the `earlier` periods counts as normal, because the others can contain
-    /// this fault or an earlier one.
     pub(crate) fn new(earlier: &'a [Arc<Bucket>], recent: &'a Bucket, fleet: &Fleet) -> Self {
-        let mut periods: Vec<_> = earlier.iter().map(|it| (unrest(it), &**it)).collect();
-        periods.sort_by(|a, b| a.0.total_cmp(&b.0));
-        periods.truncate(periods.len().div_ceil(2));
-        let mut periods: Vec<&Bucket> = periods.into_iter().map(|it| it.1).collect();
+        let mut periods: Vec<&Bucket> = earlier.iter().map(|it| &**it).collect();
         let normal_seconds = periods.iter().map(|it| it.seconds()).sum();
         periods.push(recent);
         let figures = by_place(&periods);
@@ -66,10 +61,14 @@ impl<'a> CallGraph<'a> {
                     sample.saturation = member.cores(period.start_ms, period.end_ms);
                 }
             }
+            let recent = normal.pop().into_iter().collect();
+            keep_lower_half(&mut normal, |it| &mut it.latency);
+            keep_lower_half(&mut normal, |it| &mut it.errors);
+            keep_lower_half(&mut normal, |it| &mut it.saturation);
             Node {
                 callees: Vec::new(),
-                recent: normal.pop().into_iter().collect(),
                 normal,
+                recent,
                 is_down: fleet.down_since(place.subject().0).is_some(),
             }
         };
@@ -198,10 +197,11 @@ fn sample(figures: &Figures) -> Sample {
     }
 }
 
-/// The mean latency of all operations in a period, in which a failure counts as a second. A period
-/// without operations shows nothing normal, so it is the least calm.
-fn unrest(period: &Bucket) -> f64 {
-    let mut all = Figures::default();
-    period.series.values().for_each(|figures| all.add(figures));
-    sample(&all).latency.unwrap_or(f64::MAX) + 1000.0 * all.error_ratio()
+/// Removes the values above the median, because they can belong to this fault or to an earlier one.
+fn keep_lower_half(samples: &mut [Sample], field: fn(&mut Sample) -> &mut Option<f64>) {
+    let values = samples.iter_mut().map(field);
+    let mut values: Vec<_> = values.filter(|value| value.is_some()).collect();
+    values.sort_by(|a, b| a.unwrap_or(0.0).total_cmp(&b.unwrap_or(0.0)));
+    let kept = values.len().div_ceil(2);
+    values.into_iter().skip(kept).for_each(|it| *it = None);
 }
