@@ -11,7 +11,7 @@
 //! | grpcurl 1.9.3 | built from the Go module `tests/peers/grpcurl` | go |
 //! | grpc-gateway 2.29.0 | built from the Go module `tests/peers/grpc-gateway` | go |
 //! | Kafka 4.4.0 | Maven packages, listed in `tests/peers/kafka` | java 17 and mvn |
-//! | MariaDB, PostgreSQL, Redis | the installed programs, or Debian's packages | apt-get and dpkg, not root |
+//! | MariaDB, PostgreSQL, Redis, Alertmanager, promtool | the installed programs, or Debian's packages | apt-get and dpkg, not root |
 //! | MySQL 8.4.2 | conda-forge | micromamba |
 //! | ShardingSphere-Proxy 5.1.0 | Maven Central, by `tests/peers/shardingsphere` | java 17, mvn, unshare and ip |
 //! | programs in `tests/peers/python` | packages of PyPI | python3 with pip |
@@ -28,6 +28,7 @@ mod go;
 mod install;
 pub mod kafka;
 mod nginx;
+mod prometheus;
 mod python;
 mod redis;
 mod sharding_proxy;
@@ -40,6 +41,7 @@ pub use go::{RegistryLibrary, etcd_benchmark, grpc_gateway, grpcurl};
 pub use install::{MissingProgram, install_once, peers_dir, run_install_command, target_dir};
 pub(crate) use install::{install_time, installing};
 pub use nginx::Nginx;
+pub use prometheus::{alertmanager, promtool};
 pub use python::{python, python_packages};
 pub use redis::RedisServer;
 pub use sharding_proxy::ShardingProxy;

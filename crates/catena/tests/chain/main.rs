@@ -1,5 +1,6 @@
 //! The order chain as real processes, used through the gateway and `catena ctl`.
 
+mod alerts;
 mod api;
 mod authentication;
 mod commands;
@@ -8,6 +9,7 @@ mod faults;
 mod fixture;
 mod gateway;
 mod load;
+mod monitoring;
 mod servers;
 
 use std::{
@@ -26,10 +28,12 @@ type Case = framework::Case<for<'a> fn(&'a mut Chain) -> LocalBoxFuture<'a, Resu
 /// The cases that take longest come first.
 const CASES: &[&[Case]] = &[
     faults::CASES,
+    alerts::CASES,
     commands::CASES,
     authentication::CASES,
     api::CASES,
     example::CASES,
+    monitoring::CASES,
 ];
 
 /// Time limit for each step. It is far above what a step takes, so that no test fails on a busy

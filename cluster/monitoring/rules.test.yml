@@ -1,0 +1,79 @@
+# promtool test rules rules.test.yml
+# Only the job `bad` must alert.
+rule_files: [rules.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'catena_requests_total{job="good", status="200"}', values: 0+100x70}
+      - {series: 'catena_requests_total{job="good", status="503"}', values: 0+0x70}
+      - {series: 'catena_request_seconds_count{job="good"}', values: 0+100x70}
+      - {series: 'catena_request_seconds_bucket{job="good", le="0.256"}', values: 0+100x70}
+      - {series: 'catena_requests_total{job="bad", status="200"}', values: 0+100x70}
+      - {series: 'catena_requests_total{job="bad", status="503"}', values: 0+5x70}
+      - {series: 'catena_request_seconds_count{job="bad"}', values: 0+100x70}
+      - {series: 'catena_request_seconds_bucket{job="bad", le="0.256"}', values: 0+50x70}
+      - {series: 'catena_requests_total{job="idle", status="503"}', values: 0+0x65 1+0x5}
+    alert_rule_test:
+      - alertname: CatenaErrors
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations: {summary: Too many requests fail}
+      - alertname: CatenaLatency
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations: {summary: Too many requests are slow}
+  - interval: 1m
+    input_series:
+      - {series: 'catena_store_size_bytes{job="good"}', values: 700+0x70}
+      - {series: 'catena_store_quota_bytes{job="good"}', values: 1000+0x70}
+      - {series: 'catena_queue_size_bytes{job="good"}', values: 700+0x70}
+      - {series: 'catena_queue_budget_bytes{job="good"}', values: 1000+0x70}
+      - {series: 'catena_outbox_messages{job="good"}', values: 700+0x70}
+      - {series: 'catena_outbox_messages_max{job="good"}', values: 1000+0x70}
+      - {series: 'catena_disk_free_bytes{job="good"}', values: 300+0x70}
+      - {series: 'catena_disk_size_bytes{job="good"}', values: 1000+0x70}
+      - {series: 'catena_queue_lag{job="good"}', values: 900-10x70}
+      - {series: 'catena_certificate_expiry_timestamp_seconds{job="good"}', values: 9000000+0x70}
+      - {series: 'catena_store_size_bytes{job="bad"}', values: 100+10x70}
+      - {series: 'catena_store_quota_bytes{job="bad"}', values: 1000+0x70}
+      - {series: 'catena_queue_size_bytes{job="bad"}', values: 100+10x70}
+      - {series: 'catena_queue_budget_bytes{job="bad"}', values: 1000+0x70}
+      - {series: 'catena_outbox_messages{job="bad"}', values: 100+10x70}
+      - {series: 'catena_outbox_messages_max{job="bad"}', values: 1000+0x70}
+      - {series: 'catena_disk_free_bytes{job="bad"}', values: 900-10x70}
+      - {series: 'catena_disk_size_bytes{job="bad"}', values: 1000+0x70}
+      - {series: 'catena_queue_lag{job="bad"}', values: 100+10x70}
+      - {series: 'catena_certificate_expiry_timestamp_seconds{job="bad"}', values: 900000+0x70}
+    alert_rule_test:
+      - alertname: CatenaStoreQuota
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: The store will reach its quota}
+      - alertname: CatenaQueueBudget
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: The queue will reach its budget}
+      - alertname: CatenaOutbox
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: An outbox will reach its limit}
+      - alertname: CatenaDisk
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: A disk will be full}
+      - alertname: CatenaLag
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: A consumer falls behind}
+      - alertname: CatenaCertificate
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: A certificate expires within 14 days}

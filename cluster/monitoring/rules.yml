@@ -1,0 +1,78 @@
+# Alerts for Catena's services, by the label `job`: see docs/alerts.md.
+# The objectives are 99.9 % without a server error, and 99 % within 256 ms, a bound of the histogram.
+groups:
+  - name: catena-objectives
+    rules:
+      - record: job:request_errors:ratio_rate5m
+        expr: sum by (job) (rate(catena_requests_total{status=~"5.."}[5m])) / sum by (job) (rate(catena_requests_total[5m]))
+      - record: job:request_slow:ratio_rate5m
+        expr: 1 - sum by (job) (rate(catena_request_seconds_bucket{le="0.256"}[5m])) / sum by (job) (rate(catena_request_seconds_count[5m]))
+      - record: job:request_errors:ratio_rate30m
+        expr: sum by (job) (rate(catena_requests_total{status=~"5.."}[30m])) / sum by (job) (rate(catena_requests_total[30m]))
+      - record: job:request_slow:ratio_rate30m
+        expr: 1 - sum by (job) (rate(catena_request_seconds_bucket{le="0.256"}[30m])) / sum by (job) (rate(catena_request_seconds_count[30m]))
+      - record: job:request_errors:ratio_rate1h
+        expr: sum by (job) (rate(catena_requests_total{status=~"5.."}[1h])) / sum by (job) (rate(catena_requests_total[1h]))
+      - record: job:request_slow:ratio_rate1h
+        expr: 1 - sum by (job) (rate(catena_request_seconds_bucket{le="0.256"}[1h])) / sum by (job) (rate(catena_request_seconds_count[1h]))
+      - record: job:request_errors:ratio_rate6h
+        expr: sum by (job) (rate(catena_requests_total{status=~"5.."}[6h])) / sum by (job) (rate(catena_requests_total[6h]))
+      - record: job:request_slow:ratio_rate6h
+        expr: 1 - sum by (job) (rate(catena_request_seconds_bucket{le="0.256"}[6h])) / sum by (job) (rate(catena_request_seconds_count[6h]))
+      - alert: CatenaErrors
+        expr: >-
+          ((job:request_errors:ratio_rate1h > 14.4 * 0.001 and job:request_errors:ratio_rate5m > 14.4 * 0.001)
+          or (job:request_errors:ratio_rate6h > 6 * 0.001 and job:request_errors:ratio_rate30m > 6 * 0.001))
+          and job:request_errors:ratio_rate30m * sum by (job) (increase(catena_requests_total[30m])) >= 5
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "Too many requests fail"}
+      - alert: CatenaLatency
+        expr: >-
+          ((job:request_slow:ratio_rate1h > 14.4 * 0.01 and job:request_slow:ratio_rate5m > 14.4 * 0.01)
+          or (job:request_slow:ratio_rate6h > 6 * 0.01 and job:request_slow:ratio_rate30m > 6 * 0.01))
+          and job:request_slow:ratio_rate30m * sum by (job) (increase(catena_requests_total[30m])) >= 5
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "Too many requests are slow"}
+  - name: catena-limits
+    rules:
+      - alert: CatenaStoreQuota
+        expr: >-
+          predict_linear(catena_store_size_bytes[1h], 6 * 3600) > 0.98 * catena_store_quota_bytes
+          and catena_store_size_bytes > 0.6 * catena_store_quota_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The store will reach its quota"}
+      - alert: CatenaQueueBudget
+        expr: >-
+          predict_linear(catena_queue_size_bytes[1h], 6 * 3600) > 0.98 * catena_queue_budget_bytes
+          and catena_queue_size_bytes > 0.6 * catena_queue_budget_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The queue will reach its budget"}
+      - alert: CatenaOutbox
+        expr: >-
+          predict_linear(catena_outbox_messages[1h], 6 * 3600) > 0.98 * catena_outbox_messages_max
+          and catena_outbox_messages > 0.6 * catena_outbox_messages_max
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "An outbox will reach its limit"}
+      - alert: CatenaDisk
+        expr: >-
+          predict_linear(catena_disk_free_bytes[1h], 6 * 3600) < 0.02 * catena_disk_size_bytes
+          and catena_disk_free_bytes < 0.4 * catena_disk_size_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A disk will be full"}
+      - alert: CatenaLag
+        expr: >-
+          deriv(catena_queue_lag[10m]) > 0 and min_over_time(catena_queue_lag[10m]) > 100
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A consumer falls behind"}
+      - alert: CatenaCertificate
+        expr: >-
+          catena_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations: {summary: "A certificate expires within 14 days"}
