@@ -108,8 +108,7 @@ impl History {
                 Arc::make_mut(bucket).add(&key, &figures);
             }
         }
-        if let Some(first) = report.instances.first() {
-            let name = (first.service.clone(), first.id.clone());
+        if let Some(name) = process_name(&report.instances, &report.metrics) {
             if state.processes.len() < PROCESSES_MAX || state.processes.contains_key(&name) {
                 let process = ProcessReport {
                     received_ms: now_ms,
@@ -203,6 +202,17 @@ impl History {
     }
 }
 
+/// The service and id of the first instance. A process that runs only the collector reports no
+/// instance, but the size of the store; its start time tells it from others.
+fn process_name(instances: &[Instance], metrics: &[Metric]) -> Option<(String, String)> {
+    if let Some(first) = instances.first() {
+        return Some((first.service.clone(), first.id.clone()));
+    }
+    let is_start = |it: &&Metric| it.name == "process_start_time_seconds";
+    let start = metrics.iter().find(is_start)?;
+    Some((String::new(), start.value.to_string()))
+}
+
 /// Begins a bucket if the last one has ended, and returns whether it has. Buckets end at multiples of
 /// their length. The first one begins with the first report, so that its rates are right.
 fn advance(buckets: &mut VecDeque<Arc<Bucket>>, now_ms: i64, length: i64) -> bool {
@@ -241,6 +251,21 @@ mod tests {
     use catena_exporter::{Figures, Kind};
 
     use super::*;
+
+    #[test]
+    fn gauges_of_a_process_without_instances_are_kept() {
+        let history = History::new(Duration::from_secs(10));
+        let metrics = vec![Metric {
+            name: "process_start_time_seconds".to_owned(),
+            ..Metric::default()
+        }];
+        let report = Report {
+            metrics: metrics.clone(),
+            ..Report::default()
+        };
+        history.add(report, 1000);
+        assert_eq!(history.processes(1000)[0].metrics, metrics);
+    }
 
     #[test]
     fn short_and_long_periods_have_the_same_rate_and_old_figures_go() {
