@@ -18,6 +18,7 @@
 //! - [`orders`]: the order chain and the SQL queue;
 //! - [`collector`]: the collector under a stream of spans;
 //! - [`proxy`]: the gateway compared with nginx, HAProxy, Envoy and grpc-gateway;
+//! - [`causes`]: the ranking of the causes of incidents;
 //! - [`report`]: ratios, tables and plots.
 //!
 //! Only results of the same run are comparable, because the speed of a shared machine varies by a
@@ -47,6 +48,7 @@ mod growth;
 
 mod micro;
 
+mod causes;
 mod etcd_benchmark;
 mod proxy;
 mod services;
@@ -59,7 +61,8 @@ use mimalloc::MiMalloc;
 
 use crate::{
     command::{
-        EtcdBenchmark, Full, Growth, Micro, One, Orders, Proxy, Quick, Scenarios, Services, Spans,
+        Causes, EtcdBenchmark, Full, Growth, Micro, One, Orders, Proxy, Quick, Scenarios, Services,
+        Spans,
     },
     scratch::Scratch,
 };
@@ -105,6 +108,8 @@ enum Command {
     Orders(Orders),
     /// Collector at 5,000 spans per second, about 5 minutes; writes the report to benches/results
     Spans(Spans),
+    /// Ranking of causes on a directory of labelled faults; writes the report to benches/results
+    Causes(Causes),
     /// Runs the servers for `services`
     #[command(subcommand, hide = true)]
     ServicesServer(services::Implementation),
@@ -133,6 +138,7 @@ fn main() -> Result<()> {
         Command::Orders(orders) => orders.run(),
         Command::Spans(spans) => spans.run(),
         Command::Proxy(proxy) => proxy.run(),
+        Command::Causes(causes) => causes.run(),
         Command::ServicesServer(implementation) => services::serve(implementation),
         Command::Baseline => baseline::serve(),
     }

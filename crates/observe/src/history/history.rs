@@ -53,6 +53,8 @@ struct State {
     coarse: VecDeque<Arc<Bucket>>,
     /// The coarse buckets of earlier runs and of other instances, by their rows.
     stored: BTreeMap<i64, Arc<Bucket>>,
+    /// How often `stored` has gained figures.
+    restorations: u64,
     /// By the service and id of their first instance.
     processes: BTreeMap<(String, String), Arc<ProcessReport>>,
 }
@@ -106,8 +108,7 @@ impl History {
                 Arc::make_mut(bucket).add(&key, &figures);
             }
         }
-        if let Some(first) = report.instances.first() {
-            let name = (first.service.clone(), first.id.clone());
+        if let Some(name) = process_name(&report.instances, &report.metrics) {
             if state.processes.len() < PROCESSES_MAX || state.processes.contains_key(&name) {
                 let process = ProcessReport {
                     received_ms: now_ms,
@@ -126,7 +127,28 @@ impl History {
 
     /// Adds or replaces a bucket from the file.
     pub(super) fn restore(&self, row: i64, bucket: Bucket) {
-        self.state.lock().stored.insert(row, Arc::new(bucket));
+        let (mut state, end_ms) = (self.state.lock(), bucket.end_ms);
+        let old = state.stored.insert(row, Arc::new(bucket));
+        state.restorations += u64::from(old.is_none_or(|old| old.end_ms != end_ms));
+    }
+
+    /// A number that changes when figures from the file are added.
+    pub(crate) fn restorations(&self) -> u64 {
+        self.state.lock().restorations
+    }
+
+    /// All buckets that have ended by `end_ms`, as fine as they are kept, in the order of their
+    /// ends. Together, they have each report once.
+    pub(crate) fn until(&self, end_ms: i64) -> Vec<Arc<Bucket>> {
+        let state = self.state.lock();
+        let first_fine = state.fine.front().map_or(i64::MAX, |it| it.start_ms);
+        let coarse = state.coarse.iter().filter(|it| it.start_ms < first_fine);
+        let covered = coarse.clone().next_back().map_or(0, |it| it.end_ms);
+        let fine = state.fine.iter().filter(|it| it.start_ms >= covered);
+        let own = coarse.chain(fine).filter(|it| it.end_ms <= end_ms);
+        let mut all: Vec<_> = state.stored.values().chain(own).cloned().collect();
+        all.sort_by_key(|it| it.end_ms);
+        all
     }
 
     /// The buckets that overlap the time from `since_ms` on. Together, they have each report once.
@@ -174,6 +196,17 @@ impl History {
     }
 }
 
+/// The service and id of the first instance. A process that runs only the collector reports no
+/// instance, but the size of the store; its start time tells it from others.
+fn process_name(instances: &[Instance], metrics: &[Metric]) -> Option<(String, String)> {
+    if let Some(first) = instances.first() {
+        return Some((first.service.clone(), first.id.clone()));
+    }
+    let is_start = |it: &&Metric| it.name == "process_start_time_seconds";
+    let start = metrics.iter().find(is_start)?;
+    Some((String::new(), start.value.to_string()))
+}
+
 /// Begins a bucket if the last one has ended, and returns whether it has. Buckets end at multiples of
 /// their length. The first one begins with the first report, so that its rates are right.
 fn advance(buckets: &mut VecDeque<Arc<Bucket>>, now_ms: i64, length: i64) -> bool {
@@ -212,6 +245,21 @@ mod tests {
     use catena_exporter::{Figures, Kind};
 
     use super::*;
+
+    #[test]
+    fn gauges_of_a_process_without_instances_are_kept() {
+        let history = History::new(Duration::from_secs(10));
+        let metrics = vec![Metric {
+            name: "process_start_time_seconds".to_owned(),
+            ..Metric::default()
+        }];
+        let report = Report {
+            metrics: metrics.clone(),
+            ..Report::default()
+        };
+        history.add(report, 1000);
+        assert_eq!(history.processes(1000)[0].metrics, metrics);
+    }
 
     #[test]
     fn short_and_long_periods_have_the_same_rate_and_old_figures_go() {
