@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use catena_client::Kv;
+use catena_client::{Kv, pb};
 use catena_raft::{
     Config, ExpectedMember, Node, Remedy, StopCause, identity, transport::Transport,
 };
@@ -23,7 +23,10 @@ use crate::{
     metrics::{MetricsObserver, ServerMetrics},
     reclaim,
     server::{Server, StartStage},
+    v3rpc::cluster,
 };
+
+type StatusReader = Box<dyn Fn() -> Option<(pb::StatusResponse, Vec<pb::Member>)> + Send + Sync>;
 
 /// A running member. [`Member::stop`] shuts it down cleanly. Dropping it stops it at once, as if
 /// the process were killed.
@@ -145,6 +148,19 @@ impl Member {
     /// "server stopped".
     pub fn kv(&self) -> Arc<dyn Kv> {
         Arc::new(KvHandle::new(&self.kv))
+    }
+
+    /// A function that returns the responses of `Status` and `MemberList`, without a connection. It
+    /// returns `None` once the member has stopped.
+    #[doc(hidden)]
+    pub fn status_reader(&self) -> StatusReader {
+        let server = Arc::downgrade(&self.server);
+        Box::new(move || {
+            let server = server.upgrade()?;
+            let members = server.reader.members();
+            let members = members.present.values().cloned().map(cluster::to_proto);
+            Some((server.status(), members.collect()))
+        })
     }
 
     /// Whether this member considers itself the leader.

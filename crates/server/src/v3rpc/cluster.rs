@@ -145,7 +145,7 @@ fn parse_urls(urls: &[String]) -> Result<Vec<String>, Status> {
         .ok_or_else(|| errors::BAD_URLS.into())
 }
 
-fn to_proto(member: Member) -> pb::Member {
+pub(crate) fn to_proto(member: Member) -> pb::Member {
     pb::Member {
         id: member.id,
         name: member.name,

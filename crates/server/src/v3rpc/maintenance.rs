@@ -172,7 +172,7 @@ impl Server {
         }
     }
 
-    fn status(&self) -> pb::StatusResponse {
+    pub(crate) fn status(&self) -> pb::StatusResponse {
         let raft = self.node.status();
         let sizes = self.reader.sizes();
         let no_leader = raft.leader.is_none();

@@ -13,7 +13,7 @@
 //! All other services use the server stubs of tonic.
 
 mod auth;
-mod cluster;
+pub(crate) mod cluster;
 mod election;
 pub(crate) mod grpc;
 mod health;
