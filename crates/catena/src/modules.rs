@@ -14,6 +14,7 @@ static MODULES: &[&dyn Module] = &[
     &catena_services::NotificationModule,
     &catena_services::OrderModule,
     &catena_observe::CollectorModule,
+    &catena_console::ConsoleModule,
 ];
 
 /// The list of this program. It is global, because clap builds the commands without arguments.

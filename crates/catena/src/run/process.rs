@@ -61,7 +61,12 @@ impl Process {
         };
         for module in settings.services {
             match process.services.start(module).await {
-                Ok(url) => process.urls.push((module, url)),
+                Ok(url) => {
+                    if module.is_entry_point() {
+                        catena_console::set_gateway(&url);
+                    }
+                    process.urls.push((module, url));
+                }
                 Err(error) => {
                     process.services.shut_down().await;
                     process.store.stop().await;

@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Result, anyhow, ensure};
 use catena_client::Kv;
+use catena_console::StatusSource;
 use catena_server::{Member, ServerConfig, StopReason};
 use futures_util::FutureExt;
 
@@ -40,6 +41,7 @@ impl Store {
                         if !has_compaction_flags {
                             member.compact_near_quota();
                         }
+                        catena_console::set_store(StatusSource::Embedded(member.status_reader()));
                         let (kv, member) = (member.kv(), Box::new(member));
                         Ok((
                             Self::Embedded {
@@ -59,6 +61,7 @@ impl Store {
             }
             StoreSettings::Remote(store) => {
                 let kv = store.connect()?;
+                catena_console::set_store(StatusSource::Remote(kv.clone()));
                 Ok((Self::Remote(store), Arc::new(kv)))
             }
         }

@@ -72,6 +72,8 @@ impl ServiceSpec {
             {
                 args.push(format!("--{name}-tls-cert={}", tls.certificate().display()));
                 args.push(format!("--{name}-tls-key={}", tls.key().display()));
+                args.push(format!("--console-gateway={}", self.gateway_url()));
+                args.push(format!("--console-gateway-ca={}", tls.ca().display()));
             }
         }
         args.extend(self.auth.iter().map(|auth| format!("--auth={auth}")));

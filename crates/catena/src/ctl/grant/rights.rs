@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use bytes::Bytes;
 use catena_api::etcd::authpb::permission::Type as Access;
 use catena_client::request::prefix_end;
+use catena_console::CONSOLE;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_services::chain;
 
@@ -30,6 +31,14 @@ const GATEWAY_ROOTS: [&str; 6] = [
     "idempotency",
     "jobs",
     "limits",
+];
+
+/// The first part of the other keys that the console writes. Signing in creates a session.
+const CONSOLE_ROOTS: [&str; 4] = [
+    "auth",
+    catena_console::KEY_ROOT,
+    chain::KEY_ROOT,
+    "registry-override",
 ];
 
 /// Built-in services with data in the store, and the first part of their keys.
@@ -61,7 +70,12 @@ pub(super) struct KeyRange {
 impl KeyRange {
     fn prefix(prefix: String) -> Self {
         let end = prefix_end(prefix.as_bytes());
-        let key = prefix.into();
+        // The range of all keys begins at the first possible key.
+        let key = if prefix.is_empty() {
+            "\0".into()
+        } else {
+            prefix.into()
+        };
         Self { key, end }
     }
 }
@@ -121,6 +135,10 @@ impl Service {
         ];
         let go_zero = |service| Layout::GoZero.prefix(&self.namespace, service);
         prefixes.extend(self.discovered.iter().map(go_zero));
+        if self.name.as_str() == CONSOLE {
+            // It shows all keys.
+            prefixes.push(String::new());
+        }
         if !self.is_gateway {
             for root in DOCUMENT_ROOTS {
                 let applications = self.applications().chain([SHARED]);
@@ -155,6 +173,10 @@ impl Service {
         } else {
             let listeners = |name| self.key("config-listener", &format!("{name}/"));
             prefixes.extend(self.applications().map(listeners));
+        }
+        if name.as_str() == CONSOLE {
+            let roots = DOCUMENT_ROOTS.iter().chain(&CONSOLE_ROOTS);
+            prefixes.extend(roots.map(|root| self.key(root, "")));
         }
         if self.registers_others {
             prefixes.push(self.key("registry", ""));

@@ -1,0 +1,221 @@
+// Keeps the open page up to date, and sends its forms. The server renders all HTML.
+
+const REFRESH_PAUSE_MS = 2000;
+const REFRESH_TIMEOUT_MS = 20_000;
+const TOAST_MS = 6000;
+
+/** Forms that the user has typed in. Updates leave them alone. @type {WeakSet<Element>} */
+const edited = new WeakSet();
+
+/** The change whose preview is open. @type {{form: HTMLFormElement, fields: object} | undefined} */
+let pending;
+let toastTimer = 0;
+
+/** @param {string} id */
+function byId(id) {
+  return /** @type {HTMLElement} */ (document.getElementById(id));
+}
+
+const dialog = /** @type {HTMLDialogElement} */ (byId("dialog"));
+
+/** @param {string} html */
+function parse(html) {
+  const parsed = new DOMParser().parseFromString(html, "text/html");
+  localizeTimes(parsed);
+  return parsed;
+}
+
+/** @param {Document} root */
+function localizeTimes(root) {
+  for (const time of root.querySelectorAll("time")) {
+    const date = new Date(time.dateTime);
+    const isToday = date.toDateString() === new Date().toDateString();
+    // Swedish dates are those of ISO 8601.
+    time.textContent = isToday ? date.toLocaleTimeString("sv") : date.toLocaleString("sv");
+  }
+}
+
+/** Nodes with the same key are the same thing in two versions of a page. @param {Node} node */
+function keyOf(node) {
+  if (!(node instanceof Element)) return node.nodeName;
+  return `${node.nodeName} ${node.getAttribute("id") ?? node.getAttribute("data-key") ?? ""}`;
+}
+
+/**
+ * Makes a node equal to its new version with few changes, so that focus and scroll positions stay.
+ * @param {Node} old
+ * @param {Node} fresh
+ */
+function update(old, fresh) {
+  if (!(old instanceof Element && fresh instanceof Element)) {
+    if (old.nodeValue !== fresh.nodeValue) old.nodeValue = fresh.nodeValue;
+    return;
+  }
+  if (edited.has(old) || old.hasAttribute("data-source") || old.isEqualNode(fresh)) return;
+  for (const name of old.getAttributeNames()) {
+    if (name !== "open" && !fresh.hasAttribute(name)) old.removeAttribute(name);
+  }
+  for (const { name, value } of fresh.attributes) {
+    if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+  }
+  updateChildren(old, fresh);
+}
+
+/**
+ * @param {Element} old
+ * @param {Element} fresh
+ */
+function updateChildren(old, fresh) {
+  const unused = Map.groupBy(old.childNodes, keyOf);
+  const children = [...fresh.childNodes].map((child) => {
+    const match = unused.get(keyOf(child))?.shift();
+    if (match) update(match, child);
+    return match ?? child;
+  });
+  for (const child of [...unused.values()].flat()) child.remove();
+  const focused = document.activeElement;
+  children.forEach((child, index) => {
+    if (old.childNodes[index] !== child) old.insertBefore(child, old.childNodes[index] ?? null);
+  });
+  // A node that moves loses the focus.
+  if (focused !== document.activeElement && (focused instanceof HTMLElement || focused instanceof SVGElement)) {
+    focused.focus({ preventScroll: true });
+  }
+}
+
+async function refresh() {
+  const response = await fetch(location.href, { signal: AbortSignal.timeout(REFRESH_TIMEOUT_MS) }).catch(() => undefined);
+  const page = parse((await response?.text().catch(() => "")) ?? "");
+  const main = page.getElementById("main");
+  byId("offline").hidden = main !== null;
+  if (!main) return;
+  document.title = page.title;
+  update(byId("main"), main);
+}
+
+async function keepFresh() {
+  for (;;) {
+    await new Promise((resolve) => setTimeout(resolve, REFRESH_PAUSE_MS));
+    if (!document.hidden && byId("main").hasAttribute("data-live")) await refresh();
+  }
+}
+
+/**
+ * Reads a part of a page. With fields, it sends them.
+ * @param {string} path
+ * @param {object} [fields]
+ */
+async function request(path, fields) {
+  const post = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(fields) };
+  const content = document.createElement("div");
+  try {
+    const response = await fetch(path, fields && post);
+    const text = await response.text();
+    const isHtml = response.headers.get("content-type")?.startsWith("text/html");
+    content.append(...(isHtml ? parse(text).body.childNodes : [JSON.parse(text).message]));
+    return { ok: response.ok, content };
+  } catch (error) {
+    content.append(String(error));
+    return { ok: false, content };
+  }
+}
+
+/** @param {HTMLElement} content */
+function showInDialog(content) {
+  byId("preview").replaceChildren(content);
+  if (!dialog.open) dialog.showModal();
+}
+
+/** @param {HTMLElement} content */
+function showResponse(content) {
+  byId("response").replaceChildren(content);
+  byId("response").scrollIntoView({ block: "nearest" });
+}
+
+/**
+ * @param {HTMLFormElement} form
+ * @param {HTMLElement | null} button
+ */
+async function submit(form, button) {
+  // The property `action` of a form is its field with this name.
+  const path = form.getAttribute("action") ?? "";
+  const fields = Object.fromEntries(new FormData(form, button));
+  const { ok, content } = await request(path, fields);
+  if (path === "sign-out" || (ok && path === "sign-in")) return location.reload();
+  if (content.querySelector("[data-response]")) return showResponse(content);
+  pending = { form, fields };
+  showInDialog(content);
+}
+
+/** @param {HTMLButtonElement} button */
+async function apply(button) {
+  if (!pending) return;
+  const { form, fields } = pending;
+  button.disabled = true;
+  const { ok, content } = await request("apply", { ...fields, seen: button.dataset.seen });
+  if (!ok) return showInDialog(content);
+  dialog.close();
+  if (content.querySelector("[data-response]")) return showResponse(content);
+  edited.delete(form);
+  await refresh();
+  form.reset();
+  byId("toast").replaceChildren(content);
+  clearTimeout(toastTimer);
+  toastTimer = setTimeout(() => byId("toast").replaceChildren(), TOAST_MS);
+}
+
+/**
+ * @param {string} name
+ * @param {string} value
+ */
+function remember(name, value) {
+  document.cookie = `catena_${name}=${value}; Max-Age=31536000; SameSite=Lax`;
+}
+
+function switchTheme() {
+  const { dataset } = document.documentElement;
+  const isDark = dataset.theme ? dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  dataset.theme = isDark ? "light" : "dark";
+  remember("theme", dataset.theme);
+}
+
+document.addEventListener("submit", (event) => {
+  if (!(event.target instanceof HTMLFormElement) || event.target.getAttribute("method") !== "post") return;
+  event.preventDefault();
+  void submit(event.target, event.submitter);
+});
+
+document.addEventListener("input", ({ target }) => {
+  const form = target instanceof Element && target.closest("form");
+  if (form) edited.add(form);
+});
+
+document.addEventListener("click", ({ target }) => {
+  if (!(target instanceof HTMLButtonElement)) return;
+  if (target.dataset.seen) void apply(target);
+  if (target.id === "theme") switchTheme();
+  if (target.dataset.language) {
+    remember("language", target.dataset.language);
+    location.reload();
+  }
+});
+
+// `toggle` does not bubble.
+document.addEventListener(
+  "toggle",
+  async ({ target }) => {
+    const part = target instanceof HTMLDetailsElement && target.open && target.querySelector("[data-source]");
+    if (part) part.replaceChildren((await request(part.getAttribute("data-source") ?? "")).content);
+  },
+  true,
+);
+
+document.addEventListener("keydown", (event) => {
+  const isTyping = event.target instanceof Element && event.target.matches("input, textarea, select");
+  if (event.key !== "/" || isTyping) return;
+  event.preventDefault();
+  document.getElementById("search")?.focus();
+});
+
+localizeTimes(document);
+void keepFresh();

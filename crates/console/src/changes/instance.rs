@@ -1,0 +1,110 @@
+//! Overrides of instances, as `catena ctl svc override` sets them.
+
+use catena_client::{
+    pb::TxnRequest,
+    request::{self, Operation},
+};
+use catena_middleware::{Error, Result};
+use catena_registry::{Instance, Override, Status, WEIGHT_MAX};
+use maud::{Markup, html};
+
+use super::{Plan, changed};
+use crate::{
+    console::{Console, invalid, not_found, unavailable},
+    pages::services::state,
+    params::Params,
+    view::{notice, t},
+};
+
+pub(super) async fn plan<'a>(
+    console: &'a Console,
+    action: &str,
+    params: &Params,
+) -> Result<Plan<'a>> {
+    let id = params.text("id");
+    let instances = console.store.instances(&params.text("service")).await?;
+    let instance = instances.iter().find(|instance| instance.id == id);
+    let instance = instance.ok_or_else(|| not_found(&id))?;
+    let object = format!("{}/{id}", instance.service);
+    let key = console.store.prefix("registry-override") + &object;
+    let stored = console.store.get(key.clone()).await?;
+    let revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
+    let before = stored.and_then(|kv| serde_json::from_slice(&kv.value).ok());
+    let change = next_override(before.unwrap_or_default(), instance, action, params)?;
+    let value = serde_json::to_string(&change).map_err(Error::internal)?;
+    // `Registry::set_override` has no condition.
+    let txn = TxnRequest {
+        compare: vec![request::modified_at(key.clone(), revision)],
+        success: vec![match change == Override::default() {
+            true => request::delete(key).op(),
+            false => request::put(key, value.clone()).op(),
+        }],
+        failure: Vec::new(),
+    };
+    let others = instances
+        .iter()
+        .filter(|it| it.id != id && it.is_callable());
+    Ok(Plan {
+        object,
+        preview: preview(instance, change, action, others.count()),
+        state: format!("{revision} {}", instance.epoch),
+        run: Box::pin(async move {
+            let response = console.app.kv().txn(txn).await.map_err(unavailable)?;
+            response.succeeded.then(|| value.into()).ok_or_else(changed)
+        }),
+    })
+}
+
+fn next_override(
+    mut change: Override,
+    instance: &Instance,
+    action: &str,
+    params: &Params,
+) -> Result<Override> {
+    match action {
+        "drain" => change.status = Some(Status::Draining),
+        // The status that the instance reports applies again.
+        "enable" => {
+            (change.status, change.enabled) = (
+                None,
+                change
+                    .enabled
+                    .map(|_| true)
+                    .or((!instance.enabled).then_some(true)),
+            )
+        }
+        "weight" => change.weight = Some(params.number("weight")?),
+        _ => change = Override::default(),
+    }
+    match change.weight.is_some_and(|weight| weight > WEIGHT_MAX) {
+        true => Err(invalid(t(
+            "a weight is from 0 to 10,000",
+            "权重范围是 0 到 10000",
+        ))),
+        false => Ok(change),
+    }
+}
+
+fn preview(instance: &Instance, change: Override, action: &str, others: usize) -> Markup {
+    let mut after = instance.clone();
+    change.apply(&mut after);
+    html! {
+        dl.facts {
+            dt { (t("Now", "当前")) }
+            dd { (state(instance)) " " (t("weight", "权重")) " " (instance.weight) }
+            dt { (t("Afterwards", "变更后")) }
+            dd {
+                @match action {
+                    "reset" => (t("the status and weight that the instance reports", "实例自己上报的状态和权重")),
+                    "enable" => (t("enabled, with the status that the instance reports", "启用，状态以实例上报为准")),
+                    _ => { (state(&after)) " " (t("weight", "权重")) " " (after.weight) }
+                }
+            }
+            dt { (t("Other instances that take calls", "其他可调用的实例")) }
+            dd { (others) }
+        }
+        @if others == 0 && (action == "drain" || after.weight == 0) {
+            (notice(t("No other instance of this service takes calls.", "该服务没有其他可调用的实例。")))
+        }
+    }
+}

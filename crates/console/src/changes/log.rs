@@ -1,0 +1,166 @@
+//! The log of changes, in the store. An entry is written before its change is made, so that no
+//! change is missing.
+
+use catena_app::data::now_ms;
+use catena_client::{
+    pb::{
+        DeleteRangeRequest, RangeRequest,
+        range_request::{SortOrder, SortTarget},
+    },
+    request,
+};
+use catena_middleware::{Error, Result};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    KEY_ROOT,
+    console::{Console, unavailable},
+    secrets::hide,
+    view::{shorten, t},
+};
+
+/// Older entries are deleted.
+pub(crate) const ENTRIES_MAX: usize = 1000;
+
+/// The most characters of each text in an entry.
+const TEXT_CHARS_MAX: usize = 300;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) at_ms: i64,
+    pub(crate) author: String,
+    pub(crate) action: String,
+    pub(crate) object: String,
+    /// The summary or the error. `None` while the change runs, or if its process has died.
+    pub(crate) outcome: Option<Result<String, String>>,
+}
+
+/// An entry whose outcome is not known yet.
+pub(super) struct Record {
+    key: String,
+    entry: Entry,
+}
+
+pub(crate) fn title(action: &str) -> &str {
+    match action {
+        "drain" => t("Drain", "摘除流量"),
+        "enable" => t("Enable", "启用"),
+        "weight" => t("Set weight", "设置权重"),
+        "reset" => t("Remove override", "清除覆盖"),
+        "publish" => t("Publish", "发布"),
+        "rollback" => t("Roll back", "回滚"),
+        "canary" => t("Start canary", "灰度发布"),
+        "promote" => t("Promote canary", "全量发布"),
+        "abort" => t("Abort canary", "终止灰度"),
+        "retry" => t("Retry", "重试"),
+        "confirm" => t("Resolve as confirmed", "处理为已确认"),
+        "cancel" => t("Resolve as cancelled", "处理为已取消"),
+        "replay" => t("Replay", "重放"),
+        "discard" => t("Discard", "丢弃"),
+        "reconcile" => t("Reconcile", "对账"),
+        "silence" => t("Silence", "静默"),
+        "unsilence" => t("End silence", "结束静默"),
+        "request" => t("Send", "发送"),
+        other => other,
+    }
+}
+
+fn prefix(console: &Console) -> String {
+    console.store.prefix(KEY_ROOT) + "changes/"
+}
+
+fn newest(console: &Console, count: usize) -> RangeRequest {
+    RangeRequest {
+        limit: count as i64,
+        sort_order: SortOrder::Descend.into(),
+        sort_target: SortTarget::Key.into(),
+        ..request::get_prefix(prefix(console))
+    }
+}
+
+/// The last entries, the newest first.
+pub(crate) async fn read(console: &Console, count: usize) -> Result<Vec<Entry>> {
+    let stored = console.store.range(newest(console, count)).await?;
+    Ok(stored
+        .iter()
+        .flat_map(|kv| serde_json::from_slice(&kv.value))
+        .collect())
+}
+
+fn brief(text: &str) -> String {
+    shorten(&hide(text), TEXT_CHARS_MAX)
+}
+
+pub(super) async fn begin(
+    console: &Console,
+    author: &str,
+    action: &str,
+    object: &str,
+) -> Result<Record> {
+    let at_ms = now_ms();
+    let record = Record {
+        key: format!(
+            "{}{at_ms:014}-{:08x}",
+            prefix(console),
+            rand::random::<u32>()
+        ),
+        entry: Entry {
+            at_ms,
+            author: shorten(author, TEXT_CHARS_MAX),
+            action: action.to_owned(),
+            object: brief(object),
+            outcome: None,
+        },
+    };
+    trim(console).await?;
+    record.write(console).await?;
+    Ok(record)
+}
+
+/// Makes room for one entry.
+async fn trim(console: &Console) -> Result<()> {
+    let keys = RangeRequest {
+        keys_only: true,
+        ..newest(console, ENTRIES_MAX)
+    };
+    if let [.., oldest_kept, _] = console
+        .store
+        .range(keys)
+        .await?
+        .get(ENTRIES_MAX - 2..)
+        .unwrap_or_default()
+    {
+        let older = DeleteRangeRequest {
+            range_end: oldest_kept.key.clone(),
+            ..request::delete(prefix(console))
+        };
+        console
+            .app
+            .kv()
+            .delete_range(older)
+            .await
+            .map_err(unavailable)?;
+    }
+    Ok(())
+}
+
+impl Record {
+    async fn write(&self, console: &Console) -> Result<()> {
+        let value = serde_json::to_vec(&self.entry).map_err(Error::internal)?;
+        let put = request::put(self.key.clone(), value);
+        console
+            .app
+            .kv()
+            .put(put)
+            .await
+            .map(drop)
+            .map_err(unavailable)
+    }
+
+    pub(super) async fn finish(mut self, console: &Console, outcome: Result<&str, &Error>) {
+        self.entry.outcome = Some(outcome.map(brief).map_err(|error| brief(error.message())));
+        if let Err(error) = self.write(console).await {
+            tracing::warn!(%error, "cannot record the outcome of a change");
+        }
+    }
+}

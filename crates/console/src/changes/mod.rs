@@ -1,0 +1,16 @@
+//! Changes: each has a preview, is refused if its object has changed since, and is recorded.
+//!
+//! `POST preview` and `POST apply` have the same fields, and both build a [`Plan`] from the current
+//! state. The preview contains a fingerprint of the fields and the state. `apply` must send it back
+//! in the field `seen`, so the console remembers nothing between the two requests.
+
+mod document;
+mod instance;
+pub(crate) mod log;
+mod operations;
+mod plan;
+mod request;
+
+pub(crate) use operations::RECONCILE;
+pub(crate) use plan::handle;
+use plan::{Plan, changed};

@@ -1,0 +1,252 @@
+//! Incidents with their likely causes, objectives and silences.
+
+use catena_middleware::Result;
+use catena_observe::alerts::{
+    Alert, AlertKind, Cause, CauseKind, Evidence, Incident, ObjectiveStatus, Signal, Silence,
+};
+use maud::{Markup, html};
+
+use super::Page;
+use crate::{
+    console::{Console, part},
+    params::link_to,
+    secrets::hide,
+    session::User,
+    view::{
+        Tone, action, badge, bytes, field, hidden, millis, percent, problem, rate, seconds, t,
+        table, time, try_card,
+    },
+};
+
+const INCIDENTS_MAX: usize = 30;
+const OBJECTIVES_MAX: usize = 100;
+
+pub(super) async fn page(console: &Console, user: &User) -> Result<Page> {
+    let collector = &console.collector;
+    let (incidents, objectives, silences) = tokio::join!(
+        part(collector.incidents()),
+        part(collector.objectives()),
+        part(collector.silences())
+    );
+    let content = html! {
+        div {
+            @match &incidents {
+                Ok(all) => {
+                    @if all.iter().all(|it| it.resolved_ms.is_some()) { p.done { (t("No incident is open.", "没有未解决的事件。")) } }
+                    @for one in all.iter().take(INCIDENTS_MAX) { (incident(one, user)) }
+                }
+                Err(error) => (problem(error)),
+            }
+        }
+        div.columns {
+            (try_card(t("Objectives", "服务目标"), &objectives, |all| objectives_table(all)))
+            (try_card(t("Silences", "静默"), &silences, |all| html! { (silences_table(all, user)) (silence_form(user, None)) }))
+        }
+    };
+    Ok(Page::new(t("Alerts", "告警"), content))
+}
+
+fn incident(incident: &Incident, user: &User) -> Markup {
+    html! {
+        section.card id={ "incident-" (incident.id) } {
+            div.row {
+                h2 { (subject(Some(incident.id), None)) }
+                @if incident.resolved_ms.is_some() { (badge(Tone::Good, t("resolved", "已恢复"))) }
+                @else if incident.is_silenced() { (badge(Tone::Plain, t("silenced", "已静默"))) }
+                @else { (badge(Tone::Bad, t("open", "未解决"))) }
+                span.muted { (time(incident.opened_ms)) @if let Some(end) = incident.resolved_ms { " – " (time(end)) } }
+            }
+            div.columns {
+                div {
+                    @for alert in &incident.alerts {
+                        p.row { (sparkline(&alert.series)) span.grow { strong { (headline(alert)) } br; span.muted { (signal(alert)) } } }
+                    }
+                    @if incident.resolved_ms.is_none() { (silence_form(user, Some(incident.id))) }
+                }
+                div {
+                    h3 { (t("Likely causes", "可能的原因")) }
+                    ol { @for one in &incident.causes { (cause(one)) } }
+                }
+            }
+        }
+    }
+}
+
+fn kind_name(kind: AlertKind) -> &'static str {
+    match kind {
+        AlertKind::Errors => t("errors", "错误"),
+        AlertKind::Latency => t("latency", "延迟"),
+        AlertKind::LatencyForecast => t("rising latency", "延迟上升"),
+        AlertKind::StoreQuota => t("quota of the store", "存储配额"),
+        AlertKind::Disk => t("disk", "磁盘"),
+        AlertKind::QueueBudget => t("budget of the queue", "队列容量"),
+        AlertKind::Outbox => t("outbox", "发件箱"),
+        AlertKind::Lag => t("lag", "消费积压"),
+        AlertKind::Certificate => t("certificate", "证书"),
+    }
+}
+
+pub(crate) fn headline(alert: &Alert) -> String {
+    let place = format!("{} {}", alert.service, alert.route);
+    format!("{}: {}", place.trim_end(), kind_name(alert.kind))
+}
+
+/// What a silence covers.
+pub(crate) fn subject(incident: Option<u64>, service: Option<&str>) -> String {
+    match (incident, service) {
+        (Some(id), _) => format!("{} {id}", t("Incident", "事件")),
+        (None, Some(service)) => service.to_owned(),
+        (None, None) => t("all alerts", "全部告警").to_owned(),
+    }
+}
+
+fn level(kind: AlertKind, value: f64, limit: f64) -> String {
+    let format: fn(f64) -> String = match kind {
+        AlertKind::Certificate => return t("it expires", "即将过期").to_owned(),
+        AlertKind::StoreQuota | AlertKind::Disk | AlertKind::QueueBudget => bytes,
+        AlertKind::Latency | AlertKind::LatencyForecast => millis,
+        AlertKind::Lag => seconds,
+        AlertKind::Errors | AlertKind::Outbox => |value| format!("{value:.0}"),
+    };
+    format!("{} / {}", format(value), format(limit))
+}
+
+fn signal(alert: &Alert) -> Markup {
+    html! {
+        @match alert.signal {
+            Signal::Burn { rate, threshold, window_seconds, bad_ratio } => {
+                (percent(bad_ratio)) (t(" miss the objective; burn rate ", " 未达目标；消耗速率 "))
+                (format!("{rate:.1} ≥ {threshold:.1} ({})", seconds(window_seconds)))
+            }
+            Signal::Forecast { value, limit, seconds_left } => {
+                (level(alert.kind, value, limit)) (t("; time left: ", "；剩余时间：")) (seconds(seconds_left))
+            }
+        }
+    }
+}
+
+fn sparkline(values: &[f64]) -> Markup {
+    let highest = values.iter().copied().fold(f64::MIN_POSITIVE, f64::max);
+    let step = 120.0 / (values.len().max(2) - 1) as f64;
+    let points = values.iter().enumerate().map(|(at, value)| {
+        format!(
+            "{:.1},{:.1} ",
+            at as f64 * step,
+            30.0 - 28.0 * value / highest
+        )
+    });
+    html! { svg.sparkline width="120" height="32" aria-hidden="true" { polyline points=(String::from_iter(points)) {} } }
+}
+
+fn cause(cause: &Cause) -> Markup {
+    let (kind, is_service) = match cause.kind {
+        CauseKind::Service => (t("service", "服务"), true),
+        CauseKind::Instance => (t("instance", "实例"), true),
+        CauseKind::Consumer => (t("consumer", "消费者"), true),
+        CauseKind::Deployment => (t("deployment", "部署"), true),
+        CauseKind::Database => (t("database", "数据库"), false),
+        CauseKind::Cache => (t("cache", "缓存"), false),
+        CauseKind::Queue => (t("queue", "队列"), false),
+        CauseKind::External => (t("external server", "外部服务"), false),
+        CauseKind::Store => (t("store", "存储"), false),
+        CauseKind::Configuration => (t("configuration", "配置"), false),
+    };
+    html! {
+        li {
+            strong { @if is_service { a href=(link_to("service", "name", &cause.name)) { (cause.name) } } @else { (cause.name) } }
+            " " (cause.instance.as_deref().unwrap_or_default()) " " (badge(Tone::Plain, kind)) " " (percent(cause.score))
+            @for one in &cause.evidence { div.muted { (evidence(one)) } }
+        }
+    }
+}
+
+fn evidence(evidence: &Evidence) -> Markup {
+    let rise = |title, format: fn(f64) -> String, normal: &f64, recent: &f64| html! { (title) ": " (format(*normal)) " → " (format(*recent)) };
+    match evidence {
+        Evidence::Latency {
+            normal_ms,
+            recent_ms,
+        } => rise(t("Latency", "延迟"), millis, normal_ms, recent_ms),
+        Evidence::Errors { normal, recent } => rise(t("Errors", "错误率"), percent, normal, recent),
+        Evidence::Rate { normal, recent } => rise(t("Rate", "速率"), rate, normal, recent),
+        Evidence::Saturation { normal, recent } => rise("CPU", percent, normal, recent),
+        Evidence::Silent { since_ms } => {
+            html! { (t("Last report: ", "最后上报：")) (time(*since_ms)) }
+        }
+        Evidence::Backlog { messages } => {
+            html! { (t("Waiting messages: ", "积压的消息：")) (messages.round()) }
+        }
+        Evidence::Limit { kind, value, limit } => {
+            html! { (kind_name(*kind)) ": " (level(*kind, *value, *limit)) }
+        }
+        Evidence::Deployed { at_ms, version } => {
+            html! { (t("Started: ", "启动：")) (time(*at_ms)) " " (version) }
+        }
+        Evidence::Configured { at_ms, document } => {
+            html! { (t("Changed: ", "变更：")) (document) " " (time(*at_ms)) }
+        }
+    }
+}
+
+/// The objectives that burn fastest come first.
+fn objectives_table(objectives: &[ObjectiveStatus]) -> Markup {
+    let mut sorted = Vec::from_iter(objectives);
+    sorted.sort_by(|a, b| b.burn_rate_long.total_cmp(&a.burn_rate_long));
+    let rows = html! {
+        @for objective in sorted.iter().take(OBJECTIVES_MAX) {
+            tr {
+                td { (objective.service) " " (objective.route) }
+                td {
+                    ((objective.target * 1e6).round() / 1e4) " % "
+                    @if let Some(limit) = objective.latency_ms { "≤ " (millis(limit)) } @else { (t("succeed", "成功")) }
+                }
+                @for burn in [objective.burn_rate_short, objective.burn_rate_long] { td.number.failed[burn > 1.0] { (format!("{burn:.1}")) } }
+            }
+        }
+    };
+    table(
+        &[
+            t("Service", "服务"),
+            t("Objective", "目标"),
+            t("#Burn rate, 5 min", "#消耗速率（5 分钟）"),
+            t("#1 h", "#1 小时"),
+        ],
+        &rows,
+    )
+}
+
+fn silences_table(silences: &[Silence], user: &User) -> Markup {
+    let rows = html! {
+        @for silence in silences {
+            tr id={ "silence " (silence.id) } {
+                td { (subject(silence.incident, silence.service.as_deref())) " " (silence.kind.map(kind_name).unwrap_or_default()) }
+                td { (silence.author) div.muted { (hide(&silence.comment)) } }
+                td { (time(silence.ends_ms)) }
+                td { (action(user, &["unsilence"], &[("id", &silence.id.to_string())])) }
+            }
+        }
+    };
+    table(
+        &[
+            t("Covers", "范围"),
+            t("Author", "操作人"),
+            t("Ends", "结束时间"),
+            t("Actions", "操作"),
+        ],
+        &rows,
+    )
+}
+
+fn silence_form(user: &User, incident: Option<u64>) -> Markup {
+    html! {
+        @if user.may_change {
+            form.row method="post" action="preview" {
+                @if let Some(id) = incident { (hidden(&[("incident", &id.to_string())])) }
+                @else { (field(t("Service", "服务"), "service", "", t("all", "全部"))) }
+                (field(t("Duration", "时长"), "duration", "1h", ""))
+                (field(t("Comment", "说明"), "comment", "", ""))
+                button name="action" value="silence" { (t("Silence", "静默")) }
+            }
+        }
+    }
+}

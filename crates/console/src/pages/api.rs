@@ -1,0 +1,125 @@
+//! The API page: a form for a request, with the routes of the gateway's `/openapi.json`.
+
+use bytes::Bytes;
+use catena_middleware::Result;
+use http::{Request, header};
+use maud::html;
+use serde_json::{Value, json};
+
+use super::Page;
+use crate::{
+    console::{Console, invalid, part, unavailable},
+    params::{Params, link_to},
+    session::User,
+    view::{field, problem, select, t},
+};
+
+pub(crate) const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
+
+/// The route that is shown first.
+const FIRST_ROUTE: &str = "POST /orders";
+
+/// Messages can contain themselves.
+const EXAMPLE_DEPTH_MAX: usize = 6;
+
+pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
+    let url = console.gateway.url()?;
+    let api = part(description(console, user)).await;
+    let document = api.as_ref().unwrap_or(&Value::Null);
+    let chosen = Some(params.text("route")).filter(|route| !route.is_empty());
+    let chosen = chosen.unwrap_or_else(|| FIRST_ROUTE.to_owned());
+    let (method, path) = chosen.split_once(' ').unwrap_or_default();
+    let operation = &document["paths"][path][method.to_lowercase()];
+    let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
+    let body = (!schema.is_null()).then(|| format!("{:#}", example(document, schema, "", 0)));
+    let content = html! {
+        div.api {
+            nav.card aria-label=(t("Routes", "路由")) {
+                @if let Err(error) = &api { (problem(error)) }
+                @for (path, operations) in document["paths"].as_object().into_iter().flatten() {
+                    @for method in METHODS.iter().filter(|method| !operations[method.to_lowercase()].is_null()) {
+                        @let route = format!("{method} {path}");
+                        a href=(link_to("api", "route", &route)) aria-current=[(route == chosen).then_some("true")] { b { (method) } " " (path) }
+                    }
+                }
+            }
+            div {
+                form.card.stack method="post" action="preview" {
+                    p.muted { code { (url) } " " (operation["description"].as_str().or(operation["summary"].as_str()).unwrap_or_default()) }
+                    div.row {
+                        (select(t("Method", "方法"), "method", method, &METHODS.map(|method| (method, method))))
+                        (field(t("Path", "路径"), "path", path, "/ping"))
+                        button.primary name="action" value="request" { (t("Send", "发送")) }
+                    }
+                    label { (t("Headers", "请求头")) textarea name="headers" rows="2" spellcheck="false" { (headers(operation)) } }
+                    label { (t("Body", "请求体")) textarea name="body" rows="8" spellcheck="false" { (body.unwrap_or_default()) } }
+                }
+                section.card #response aria-live="polite" { p.muted { (t("The response appears here.", "响应将显示在这里。")) } }
+            }
+        }
+    };
+    Ok(Page::new("API", content).once())
+}
+
+async fn description(console: &Console, user: &User) -> Result<Value> {
+    let mut request = Request::get("/openapi.json");
+    if let Some(token) = &user.token {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+    }
+    let response = console
+        .gateway
+        .send(request.body(Bytes::new()).map_err(invalid)?)
+        .await?;
+    let parsed = serde_json::from_slice(&response.body().bytes).ok();
+    let failed = || unavailable(format!("/openapi.json: {}", response.status()));
+    parsed
+        .filter(|_| response.status().is_success())
+        .ok_or_else(failed)
+}
+
+/// The headers that an operation requires, with random values, as an idempotency key needs.
+fn headers(operation: &Value) -> String {
+    let parameters = operation["parameters"].as_array().into_iter().flatten();
+    let required = parameters.filter(|it| it["in"] == "header" && it["required"] == true);
+    let names = required.filter_map(|parameter| parameter["name"].as_str());
+    names
+        .map(|name| format!("{name}: {:016x}\n", rand::random::<u64>()))
+        .collect()
+}
+
+/// A value for a schema. `name` is that of its field.
+fn example(document: &Value, schema: &Value, name: &str, depth: usize) -> Value {
+    let inner = |schema, name| example(document, schema, name, depth + 1);
+    let kind = schema["type"].as_str().or(schema["type"][0].as_str());
+    if depth > EXAMPLE_DEPTH_MAX {
+        Value::Null
+    } else if let Some(pointer) = schema["$ref"].as_str() {
+        let target = document.pointer(pointer.trim_start_matches('#'));
+        inner(target.unwrap_or(&Value::Null), name)
+    } else if let Some(first) = schema["enum"].get(0) {
+        first.clone()
+    } else if let Some(first) = schema["anyOf"].get(0) {
+        inner(first, name)
+    } else if let Some(fields) = schema["properties"].as_object() {
+        let has_default = |field: &Value| {
+            field["description"]
+                .as_str()
+                .is_some_and(|it| it.starts_with("Default"))
+        };
+        let needed = fields.iter().filter(|(_, field)| !has_default(field));
+        needed
+            .map(|(name, field)| (name, inner(field, name)))
+            .collect()
+    } else {
+        match (kind, schema["format"].as_str()) {
+            (Some("array"), _) => json!([inner(&schema["items"], name)]),
+            (Some("boolean"), _) => json!(false),
+            (Some("integer" | "number"), _) | (_, Some("int64" | "uint64")) => json!(1),
+            (_, Some("email")) => json!("alice@example.com"),
+            // The product that `catena up` and `catena dev` sell.
+            (Some("string"), _) if name == "sku" => json!("tea"),
+            (Some("string"), _) => json!(name),
+            _ => json!({}),
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The log of changes.
+
+use catena_middleware::Result;
+use maud::{Markup, html};
+
+use super::Page;
+use crate::{
+    changes::log::{self, Entry},
+    console::Console,
+    params::Params,
+    view::{Paging, Tone, badge, t, table, time},
+};
+
+const PAGE_ENTRIES: usize = 100;
+
+pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
+    let entries = log::read(console, log::ENTRIES_MAX).await?;
+    let paging = Paging::new(params, entries.len(), PAGE_ENTRIES)?;
+    let content = html! { section.card { (entries_table(&entries[paging.range])) (paging.links) } };
+    Ok(Page::new(t("Changes", "变更记录"), content))
+}
+
+pub(super) fn entries_table(entries: &[Entry]) -> Markup {
+    let titles = [
+        t("Time", "时间"),
+        t("Author", "操作人"),
+        t("Change", "变更"),
+        t("Result", "结果"),
+    ];
+    let rows = html! {
+        @for entry in entries {
+            tr {
+                td { (time(entry.at_ms)) }
+                td { (entry.author) }
+                td { (log::title(&entry.action)) " " code { (entry.object) } }
+                td {
+                    @match &entry.outcome {
+                        Some(Ok(summary)) => (summary),
+                        Some(Err(error)) => { (badge(Tone::Bad, t("failed", "失败"))) " " (error) }
+                        None => (badge(Tone::Warning, t("unknown", "未知"))),
+                    }
+                }
+            }
+        }
+    };
+    table(&titles, &rows)
+}

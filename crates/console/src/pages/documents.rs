@@ -1,0 +1,320 @@
+//! Configuration documents: the list, and one document with its editor.
+
+use std::{borrow::Cow, collections::BTreeMap};
+
+use catena_client::{pb::RangeRequest, request};
+use catena_middleware::Result;
+use catena_registry::config::{
+    self, DocumentName, DocumentVersion, GrayMatch, GrayRule, ListenerOutcome, ListenerState, Meta,
+};
+use maud::{Markup, html};
+
+use super::{Page, keys::tabs};
+use crate::{
+    console::{Console, invalid, part},
+    params::{Params, link},
+    secrets::{HIDDEN, has_signing_keys, hide, is_auth_document, with_placeholders},
+    session::User,
+    sources::store::document_error,
+    view::{
+        Paging, Tone, action, badge, card, diff, field, hidden, notice, t, table, time, try_card,
+    },
+};
+
+/// The most documents in a list; the field `app` narrows it.
+const LISTED_MAX: i64 = 10_000;
+const PAGE_ROWS: usize = 100;
+
+/// A document, if it exists, and its canaries.
+pub(crate) struct Current {
+    pub(crate) document: Option<DocumentVersion>,
+    /// The revision of its key; 0 if it does not exist.
+    pub(crate) revision: i64,
+    pub(crate) rules: BTreeMap<String, GrayRule>,
+}
+
+impl Current {
+    pub(crate) async fn read(console: &Console, name: &DocumentName) -> Result<Self> {
+        // Read first: if the document changes in between, an edit is refused.
+        let key = console.store.get(format!("/config/v1/{name}")).await?;
+        let document = match console.store.documents.get(name).await {
+            Err(config::Error::Absent { .. }) => None,
+            read => Some(read.map_err(document_error)?.revision),
+        };
+        let rules = console.store.documents.gray_rules(name).await;
+        Ok(Self {
+            document,
+            revision: key.map_or(0, |kv| kv.mod_revision),
+            rules: rules.map_err(document_error)?,
+        })
+    }
+
+    fn content(&self) -> &[u8] {
+        self.document.as_ref().map_or(&[], |it| &it.content)
+    }
+
+    pub(crate) fn text(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(self.content())
+    }
+
+    pub(crate) fn is_editable(&self, name: &DocumentName) -> bool {
+        str::from_utf8(self.content())
+            .is_ok_and(|text| !is_hidden(name, text) && !text.contains('\0'))
+    }
+}
+
+fn is_hidden(name: &DocumentName, text: &str) -> bool {
+    is_auth_document(format!("/config/v1/{name}").as_bytes()) || has_signing_keys(text)
+}
+
+/// A version of a document without its secrets.
+pub(crate) fn visible(name: &DocumentName, content: &[u8]) -> String {
+    match is_hidden(name, "") {
+        true => HIDDEN.to_owned(),
+        false => hide(&String::from_utf8_lossy(content)),
+    }
+}
+
+pub(crate) fn name_of(console: &Console, params: &Params) -> Result<DocumentName> {
+    DocumentName::new(
+        console.app.namespace(),
+        &params.text("app"),
+        &params.text("name"),
+    )
+    .map_err(invalid)
+}
+
+pub(super) fn link_of(app: &str, name: &str) -> String {
+    link(
+        "document",
+        &[("app", app.as_bytes()), ("name", name.as_bytes())],
+    )
+}
+
+pub(crate) fn audience(matches: &GrayMatch) -> String {
+    let percent = matches.percent.map(|percent| format!("{percent} %"));
+    let labels = matches
+        .labels
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"));
+    Vec::from_iter(
+        percent
+            .into_iter()
+            .chain(labels)
+            .chain(matches.ids.iter().cloned()),
+    )
+    .join(", ")
+}
+
+pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Result<Page> {
+    let (prefix, app) = (console.store.prefix("config"), params.text("app"));
+    let keys = RangeRequest {
+        keys_only: true,
+        limit: LISTED_MAX,
+        ..request::get_prefix(format!("{prefix}{app}"))
+    };
+    let keys = console.store.range(keys).await?;
+    let paging = Paging::new(params, keys.len(), PAGE_ROWS)?;
+    let names = Vec::from_iter(
+        keys[paging.range]
+            .iter()
+            .map(|kv| String::from_utf8_lossy(&kv.key[prefix.len()..])),
+    );
+    let metas = names.iter().map(|name| {
+        console
+            .store
+            .get(console.store.prefix("config-meta") + name)
+    });
+    let metas = futures_util::future::try_join_all(metas).await?;
+    let rows = html! {
+        @for (name, meta) in names.iter().zip(metas) {
+            @let (app, name) = name.split_once('/').unwrap_or_default();
+            tr {
+                td { (app) }
+                td { a href=(link_of(app, name)) { (name) } }
+                @if let Some(meta) = meta.and_then(|kv| serde_json::from_slice::<Meta>(&kv.value).ok()) {
+                    td.number { (meta.version) } td { (time(meta.at_ms.cast_signed())) } td { (meta.author) }
+                } @else { td colspan="3" {} }
+            }
+        }
+    };
+    let titles = [
+        t("Application", "应用"),
+        t("Document", "文档"),
+        t("#Version", "#版本"),
+        t("Published", "发布时间"),
+        t("Author", "作者"),
+    ];
+    let content = html! {
+        (tabs(false))
+        section.card { (table(&titles, &rows)) (paging.links) }
+        @if user.may_change {
+            form.card.row action="document" {
+                (field(t("Application", "应用"), "app", &app, "gateway"))
+                (field(t("Document", "文档"), "name", "", "main.yaml"))
+                button { (t("New document", "新建文档")) }
+            }
+        }
+    };
+    Ok(Page::new(t("Keys and configuration", "键与配置"), content))
+}
+
+pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
+    let (name, center) = (name_of(console, params)?, &console.store.documents);
+    let history = async {
+        match center.history(&name).await {
+            Err(config::Error::Absent { .. }) => Ok(Vec::new()),
+            read => read.map_err(document_error),
+        }
+    };
+    let listeners = async {
+        center
+            .document_listeners(&name)
+            .await
+            .map_err(document_error)
+    };
+    let (current, history, listeners) = tokio::join!(
+        part(Current::read(console, &name)),
+        part(history),
+        part(listeners)
+    );
+    let current = current?;
+    let earlier = match params.optional("version")? {
+        Some(version) => Some(
+            part(async { center.version(&name, version).await.map_err(document_error) }).await?,
+        ),
+        None => None,
+    };
+    let content = html! {
+        (tabs(false))
+        div.columns {
+            div {
+                div {
+                    @if let Some(earlier) = &earlier {
+                        (card(&format!("v{} → {}", earlier.meta.version, t("current version", "当前版本")),
+                            &diff(&visible(&name, &earlier.content), &visible(&name, current.content()))))
+                    }
+                }
+                (editor(&name, &current, user))
+            }
+            div {
+                (try_card(t("History", "历史"), &history, |history| versions(&name, history, &current, user)))
+                (card(t("Canaries", "灰度"), &canaries(&name, &current, user)))
+                (try_card(t("Listeners", "监听者"), &listeners, followers))
+            }
+        }
+    };
+    Ok(Page::new(
+        &format!("{}/{}", name.app().app(), name.doc()),
+        content,
+    ))
+}
+
+fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
+    let title = match &current.document {
+        Some(document) => format!(
+            "{} {} · {}",
+            t("Version", "版本"),
+            document.meta.version,
+            document.meta.format.as_str()
+        ),
+        None => t("New document", "新建文档").to_owned(),
+    };
+    let content = html! {
+        @if user.may_change && current.is_editable(name) {
+            form.stack #editor method="post" action="preview" {
+                (hidden(&[("app", name.app().app()), ("name", name.doc()), ("base", &current.revision.to_string())]))
+                // Browsers drop a line feed after the start tag.
+                textarea name="content" rows="16" spellcheck="false" aria-label=(t("Content", "内容")) { "\n" (with_placeholders(&current.text())) }
+                div.row {
+                    (field(t("Comment", "说明"), "comment", "", ""))
+                    button.primary name="action" value="publish" { (t("Publish", "发布")) }
+                }
+                details {
+                    summary { (t("Give it to some instances first", "先发布给部分实例")) }
+                    div.row {
+                        (field(t("Name of the canary", "灰度名称"), "rule", "canary", ""))
+                        (field(t("Percent", "比例"), "percent", "", "10"))
+                        (field(t("Labels", "标签"), "labels", "", "zone=a"))
+                        (field(t("Instances", "实例"), "ids", "", "id-1,id-2"))
+                        button name="action" value="canary" { (t("Start canary", "灰度发布")) }
+                    }
+                }
+            }
+        } @else {
+            @if user.may_change { (notice(t("This document can have signing keys, or is not text. Change it with `catena ctl config put`.", "此文档可能含有签名密钥或不是文本，请用 `catena ctl config put` 修改。"))) }
+            pre tabindex="0" { (visible(name, current.content())) }
+        }
+    };
+    card(&title, &content)
+}
+
+fn versions(name: &DocumentName, history: &[Meta], current: &Current, user: &User) -> Markup {
+    let (app, doc) = (name.app().app(), name.doc());
+    let rows = html! {
+        @for meta in history {
+            tr id={ "version " (meta.version) } {
+                td { a href={ (link_of(app, doc)) "&version=" (meta.version) } { "v" (meta.version) } }
+                td { (time(meta.at_ms.cast_signed())) }
+                td { (meta.author) div.muted { (hide(&meta.comment)) } }
+                td {
+                    @if current.document.as_ref().is_some_and(|it| it.meta.version == meta.version) { (badge(Tone::Good, t("current", "当前"))) }
+                    @else { (action(user, &["rollback"], &[("app", app), ("name", doc), ("version", &meta.version.to_string())])) }
+                }
+            }
+        }
+    };
+    table(
+        &[
+            t("Version", "版本"),
+            t("Published", "发布时间"),
+            t("Author", "作者"),
+            t("Actions", "操作"),
+        ],
+        &rows,
+    )
+}
+
+fn canaries(name: &DocumentName, current: &Current, user: &User) -> Markup {
+    html! {
+        @if current.rules.is_empty() { p.muted { (t("None.", "无。")) } }
+        @for (rule, gray) in &current.rules {
+            div id={ "canary " (rule) } {
+                p { code { (rule) } " → " (audience(&gray.matches)) }
+                (diff(&visible(name, current.content()), &visible(name, gray.content.as_bytes())))
+                (action(user, &["promote", "abort"], &[("app", name.app().app()), ("name", name.doc()), ("rule", rule)]))
+            }
+        }
+    }
+}
+
+/// Instances that have not applied the document come first.
+fn followers(listeners: &BTreeMap<String, Option<ListenerState>>) -> Markup {
+    let mut sorted = Vec::from_iter(listeners);
+    sorted.sort_by_key(|(_, it)| {
+        it.as_ref()
+            .is_some_and(|it| it.state == ListenerOutcome::Applied)
+    });
+    let rows = html! {
+        @for (instance, listener) in sorted.iter().take(PAGE_ROWS) {
+            tr {
+                td { (instance) }
+                td {
+                    @if let Some(listener) = listener {
+                        "v" (listener.version) " "
+                        @match listener.state {
+                            ListenerOutcome::Applied => (badge(Tone::Good, t("applied", "已生效"))),
+                            ListenerOutcome::Rejected => (badge(Tone::Bad, t("rejected", "已拒绝"))),
+                            ListenerOutcome::RestartRequired => (badge(Tone::Warning, t("needs a restart", "需要重启"))),
+                        }
+                        " " (hide(&listener.error))
+                    } @else { (badge(Tone::Plain, t("not received", "未收到"))) }
+                }
+            }
+        }
+    };
+    html! {
+        (table(&[t("Instance", "实例"), t("State", "状态")], &rows))
+        @if sorted.len() > PAGE_ROWS { p.muted { (PAGE_ROWS) " / " (sorted.len()) } }
+    }
+}

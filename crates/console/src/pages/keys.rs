@@ -1,0 +1,135 @@
+//! Keys by prefix, and one key with its lease and history.
+
+use catena_client::pb::KeyValueView;
+use catena_middleware::Result;
+use maud::{Markup, html};
+
+use super::Page;
+use crate::{
+    console::{Console, not_found, part},
+    params::{Params, link_to},
+    secrets::{closed_prefix, hide_value},
+    sources::keys::{Entry, Listing},
+    view::{Tone, badge, bytes, card, diff, field, notice, shorten, t, table},
+};
+
+/// A list shows only the size of larger values.
+const LISTED_BYTES_MAX: usize = 4096;
+const LISTED_CHARS_MAX: usize = 100;
+
+/// The page of a key shows this much of each version.
+const SHOWN_CHARS_MAX: usize = 50_000;
+
+pub(super) fn tabs(is_keys: bool) -> Markup {
+    html! {
+        p.row {
+            a.tab href="keys" aria-current=[is_keys.then_some("true")] { (t("Keys", "键")) }
+            a.tab href="documents" aria-current=[(!is_keys).then_some("true")] { (t("Documents", "配置文档")) }
+        }
+    }
+}
+
+pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
+    let prefix = params.bytes("prefix");
+    let listing = console.store.list(prefix, params.bytes("from")).await?;
+    let content = html! {
+        (tabs(true))
+        section.card {
+            form.row {
+                (field(t("Prefix", "前缀"), "prefix", &params.untrimmed("prefix"), "/registry/"))
+                button { (t("List", "列出")) }
+            }
+            (path(prefix))
+            @if closed_prefix(prefix).is_some() {
+                (notice(t("The keys below this prefix are hidden, because they can contain secrets.", "此前缀下的键可能包含机密，已隐藏。")))
+            } @else {
+                (entries(&listing, params))
+            }
+        }
+    };
+    Ok(Page::new(t("Keys and configuration", "键与配置"), content))
+}
+
+/// A link for each folder above a key.
+fn path(key: &[u8]) -> Markup {
+    let ends = (1..key.len()).filter(|at| key[*at] == b'/');
+    let mut start = 0;
+    let folders = ends.map(|end| (std::mem::replace(&mut start, end + 1), end));
+    html! {
+        p.row {
+            a href="keys" { (t("All keys", "全部键")) }
+            @for (start, end) in folders { "›" a href=(link_to("keys", "prefix", &key[..=end])) { (text(&key[start..=end])) } }
+        }
+    }
+}
+
+/// Bytes that are not text are escaped.
+fn text(key: &[u8]) -> String {
+    match str::from_utf8(key) {
+        Ok(text) => catena_text::printable(text).to_string(),
+        Err(_) => key.escape_ascii().to_string(),
+    }
+}
+
+fn value(kv: &KeyValueView, chars_max: usize) -> String {
+    shorten(&hide_value(&kv.key, &kv.value), chars_max)
+}
+
+pub(super) fn entries(listing: &Listing, params: &Params) -> Markup {
+    let rows = html! {
+        @for entry in &listing.entries {
+            @match entry {
+                Entry::Folder(folder) => tr { td colspan="4" { a.folder href=(link_to("keys", "prefix", folder)) { (text(folder)) } } },
+                Entry::Key(kv) => tr {
+                    td { a href=(link_to("key", "key", &kv.key)) { (shorten(&text(&kv.key), 2 * LISTED_CHARS_MAX)) } }
+                    td {
+                        @if kv.value.len() > LISTED_BYTES_MAX { span.muted { (bytes(kv.value.len() as f64)) } }
+                        @else { code { (value(kv, LISTED_CHARS_MAX)) } }
+                    }
+                    td { @if kv.lease != 0 { (badge(Tone::Plain, &format!("{:x}", kv.lease))) } }
+                    td.number { (kv.mod_revision) }
+                },
+            }
+        }
+    };
+    html! {
+        (table(&[t("Key", "键"), t("Value", "值"), t("Lease", "租约"), t("#Revision", "#修订号")], &rows))
+        @if let Some(next) = &listing.next { p { a.button href=(params.link_with("from", next)) { (t("Further keys", "更多键")) } } }
+    }
+}
+
+pub(super) async fn one(console: &Console, params: &Params) -> Result<Page> {
+    let key = params.bytes("key");
+    let versions = console.store.versions(key).await?;
+    let current = versions.first().ok_or_else(|| not_found(&text(key)))?;
+    let lease = match current.lease {
+        0 => None,
+        id => part(console.store.lease(id)).await.ok(),
+    };
+    let values = Vec::from_iter(versions.iter().map(|kv| value(kv, SHOWN_CHARS_MAX)));
+    let history = html! {
+        @for (index, kv) in versions.iter().enumerate() {
+            details id={ "revision " (kv.mod_revision) } {
+                summary { (t("Version ", "版本 ")) (kv.version) span.muted { (t(", revision ", "，修订号 ")) (kv.mod_revision) } }
+                (diff(values.get(index + 1).map_or("", String::as_str), &values[index]))
+            }
+        }
+    };
+    let content = html! {
+        (path(key))
+        section.card {
+            pre tabindex="0" { (values[0]) }
+            dl.facts {
+                dt { (t("Size", "大小")) } dd { (bytes(current.value.len() as f64)) }
+                dt { (t("Created at revision", "创建时的修订号")) } dd { (current.create_revision) }
+                dt { (t("Lease", "租约")) }
+                dd {
+                    @if current.lease == 0 { "–" } @else { (format!("{:x}", current.lease)) }
+                    @if let Some(lease) = lease { " (" (lease.ttl) " s / " (lease.granted_ttl) " s)" }
+                }
+            }
+        }
+        (card(t("History", "历史"), &history))
+    };
+    Ok(Page::new(&text(key), content))
+}

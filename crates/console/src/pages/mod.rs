@@ -1,0 +1,17 @@
+//! The pages. Each reads its parts concurrently, and shows an error in place of a part that fails.
+
+pub(crate) mod alerts;
+pub(crate) mod api;
+mod changes;
+pub(crate) mod documents;
+mod keys;
+pub(crate) mod orders;
+mod overview;
+mod page;
+mod search;
+pub(crate) mod services;
+mod traces;
+mod waterfall;
+
+pub(crate) use page::{Page, render, section, sign_in};
+pub(crate) use waterfall::span;

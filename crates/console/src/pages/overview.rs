@@ -1,0 +1,163 @@
+//! The overview: the topology, the store, open alerts and the last changes.
+
+use std::time::Duration;
+
+use catena_middleware::Result;
+use catena_observe::{
+    alerts::Incident,
+    topology::{NodeKind, Topology},
+};
+use maud::{Markup, html};
+
+use super::{Page, alerts, changes::entries_table};
+use crate::{
+    changes::log,
+    console::{Console, part},
+    params::Params,
+    sources::store::Cluster,
+    view::{
+        Paging, Tone, badge, bytes, figure_cells, figure_titles, graph, notice, percent, problem,
+        t, table, try_card,
+    },
+};
+
+/// The period of all figures, unless the user chooses another.
+pub(super) const PERIOD: Duration = Duration::from_secs(60);
+
+const PAGE_EDGES: usize = 100;
+const LAST_CHANGES: usize = 5;
+
+pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
+    let minutes: u32 = params.optional("minutes")?.unwrap_or(1).max(1);
+    let (topology, cluster, mut incidents, changes) = tokio::join!(
+        part(console.collector.topology(PERIOD * minutes)),
+        part(console.store.cluster()),
+        part(console.collector.incidents()),
+        log::read(console, LAST_CHANGES),
+    );
+    if let Ok(incidents) = &mut incidents {
+        incidents.retain(|incident| incident.resolved_ms.is_none());
+    }
+    let edge_count = topology.as_ref().map_or(0, |it| it.edges.len());
+    let paging = Paging::new(params, edge_count, PAGE_EDGES)?;
+    let content = html! {
+        (totals(topology.as_ref().ok(), cluster.as_ref().ok(), incidents.as_deref().ok()))
+        div #open-alerts {
+            @for alert in incidents.iter().flatten().flat_map(|it| &it.alerts).filter(|it| it.resolved_ms.is_none()).take(3) {
+                p.problem { a href="alerts" { (alerts::headline(alert)) } }
+            }
+        }
+        section.card {
+            div.row {
+                h2 { (t("Topology", "拓扑")) }
+                span.muted.grow { (t("rate · errors · p95; solid lines are calls, dashed lines are messages", "速率 · 错误率 · p95；实线为调用，虚线为消息")) }
+                @for choice in [1, 15, 60] {
+                    a.tab href={ "?minutes=" (choice) } aria-current=[(choice == minutes).then_some("true")] { (choice) (t(" min", " 分钟")) }
+                }
+            }
+            @match &topology {
+                Ok(topology) if topology.edges.is_empty() => {
+                    p.muted { (t("No calls yet. Run `catena demo`, or send a request on the API page.", "还没有调用。请运行 `catena demo`，或在 API 页面发送请求。")) }
+                    (graph(topology))
+                }
+                Ok(topology) => (graph(topology)),
+                Err(error) => (problem(error)),
+            }
+        }
+        div.columns {
+            div #edges { (try_card(t("Edges", "调用关系"), &topology, |topology| edges(topology, &paging))) }
+            div {
+                (try_card(t("Members of the store", "存储成员"), &cluster, members))
+                (try_card(t("Last changes", "最近的变更"), &changes, |entries| html! {
+                    (entries_table(entries))
+                    p { a href="changes" { (t("All changes", "全部变更")) } }
+                }))
+            }
+        }
+    };
+    Ok(Page::new(t("Overview", "概览"), content))
+}
+
+fn totals(
+    topology: Option<&Topology>,
+    cluster: Option<&Cluster>,
+    open: Option<&[Incident]>,
+) -> Markup {
+    let services = topology.map(|it| {
+        Vec::from_iter(
+            it.nodes
+                .iter()
+                .filter(|node| node.kind == NodeKind::Service),
+        )
+    });
+    let errors = services.as_ref().map(|services| {
+        let count: f64 = services.iter().map(|it| it.summary.count as f64).sum();
+        let failed: f64 = services
+            .iter()
+            .map(|it| it.summary.count as f64 * it.summary.error_ratio)
+            .sum();
+        percent(failed / count.max(1.0))
+    });
+    let leader =
+        cluster.and_then(|(status, members)| members.iter().find(|it| it.id == status.leader));
+    let totals = [
+        (
+            t("Open incidents", "未解决的事件"),
+            open.map(|it| it.len().to_string()),
+        ),
+        (
+            t("Services", "服务"),
+            services.map(|it| it.len().to_string()),
+        ),
+        (t("Errors", "错误率"), errors),
+        (
+            t("Members", "存储成员"),
+            cluster.map(|it| it.1.len().to_string()),
+        ),
+        (t("Leader", "主节点"), leader.map(|it| it.name.clone())),
+        (
+            t("Size of the store", "存储大小"),
+            cluster.map(|it| bytes(it.0.db_size as f64)),
+        ),
+    ];
+    html! {
+        dl.totals { @for (title, value) in &totals { div { dt { (title) } dd { (value.as_deref().unwrap_or("–")) } } } }
+    }
+}
+
+fn edges(topology: &Topology, paging: &Paging) -> Markup {
+    let rows = html! {
+        @for edge in &topology.edges[paging.range.clone()] {
+            tr data-edge={ (edge.from) " " (edge.to) } {
+                td { (edge.from) }
+                td { (edge.to) @if edge.is_async { " " (badge(Tone::Plain, t("message", "消息"))) } }
+                (figure_cells(Some(&edge.summary)))
+            }
+        }
+    };
+    html! { (table(&figure_titles(&[t("From", "来源"), t("To", "目标")], &[]), &rows)) (paging.links) }
+}
+
+fn members((status, members): &Cluster) -> Markup {
+    let rows = html! {
+        @for member in members {
+            tr {
+                td { (member.name) }
+                td {
+                    @if member.id == status.leader { (badge(Tone::Good, t("leader", "主节点"))) }
+                    @else if member.is_learner { (t("learner", "学习者")) }
+                    @else { (t("voter", "投票成员")) }
+                }
+                td { (member.client_urls.join(", ")) }
+            }
+        }
+    };
+    html! {
+        @for error in &status.errors { (notice(error)) }
+        (table(&[t("Name", "名称"), t("Role", "角色"), t("Address", "地址")], &rows))
+        p.muted {
+            (t("In use: ", "已用：")) (bytes(status.db_size_in_use as f64))
+            @if status.db_size_quota > 0 { (t(", quota: ", "，配额：")) (bytes(status.db_size_quota as f64)) }
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! [`Page`], the names of the pages, and the form for signing in.
+
+use catena_app::auth::TOKEN_MISSING;
+use catena_middleware::{Error, Result};
+use futures_util::future::BoxFuture;
+use maud::{Markup, html};
+
+use super::{
+    alerts, api, changes, documents, keys, orders, overview, search, services, traces, waterfall,
+};
+use crate::{
+    console::{Console, not_found},
+    params::Params,
+    session::User,
+    view::{problem, t},
+};
+
+pub(crate) struct Page {
+    pub(crate) title: String,
+    pub(crate) content: Markup,
+    pub(crate) status: u16,
+    /// Whether the script reads it again and again.
+    pub(crate) is_live: bool,
+}
+
+impl Page {
+    pub(super) fn new(title: &str, content: Markup) -> Self {
+        Self {
+            title: title.to_owned(),
+            content,
+            status: 200,
+            is_live: true,
+        }
+    }
+
+    /// For a page that is expensive, or that does not change.
+    pub(super) fn once(self) -> Self {
+        Self {
+            is_live: false,
+            ..self
+        }
+    }
+
+    pub(crate) fn of_error(error: &Error) -> Self {
+        Self {
+            status: error.code(),
+            is_live: error.code() != 400,
+            ..Self::new(
+                t("This page cannot be shown", "无法显示此页面"),
+                problem(error),
+            )
+        }
+    }
+}
+
+pub(crate) fn render<'a>(
+    console: &'a Console,
+    user: &'a User,
+    name: &'a str,
+    params: &'a Params,
+) -> BoxFuture<'a, Result<Page>> {
+    match name {
+        "" => Box::pin(overview::page(console, params)),
+        "services" => Box::pin(services::list(console, params)),
+        "service" => Box::pin(services::one(console, user, params)),
+        "keys" => Box::pin(keys::list(console, params)),
+        "key" => Box::pin(keys::one(console, params)),
+        "documents" => Box::pin(documents::list(console, user, params)),
+        "document" => Box::pin(documents::one(console, user, params)),
+        "traces" => Box::pin(traces::list(console, params)),
+        "trace" => Box::pin(waterfall::page(console, params)),
+        "orders" => Box::pin(orders::list(console, user, params)),
+        "order" => Box::pin(orders::one(console, user, params)),
+        "dead-letters" => Box::pin(orders::dead(console, user, params)),
+        "alerts" => Box::pin(alerts::page(console, user)),
+        "api" => Box::pin(api::page(console, user, params)),
+        "search" => Box::pin(search::page(console, params)),
+        "changes" => Box::pin(changes::page(console, params)),
+        _ => Box::pin(async { Err(not_found(name)) }),
+    }
+}
+
+/// The link of the navigation that a page belongs to.
+pub(crate) fn section(name: &str) -> &str {
+    match name {
+        "" | "changes" => "./",
+        "service" => "services",
+        "key" | "documents" | "document" => "keys",
+        "trace" => "traces",
+        "order" | "dead-letters" => "orders",
+        other => other,
+    }
+}
+
+/// Takes the place of any page whose request was refused.
+pub(crate) fn sign_in(console: &Console, error: &Error) -> Page {
+    let has_accounts = console.app.authenticator().is_some_and(|it| it.has_login());
+    let content = html! {
+        div.narrow {
+            @if !error.is(&TOKEN_MISSING) { (problem(error)) }
+            @if has_accounts {
+                form.card.stack method="post" action="sign-in" {
+                    label { (t("Name", "用户名")) input name="username" autocomplete="username" required; }
+                    label { (t("Password", "密码")) input name="password" type="password" autocomplete="current-password" required; }
+                    button.primary { (t("Sign in", "登录")) }
+                }
+            }
+            form.card.stack method="post" action="sign-in" {
+                label { (t("Token", "令牌")) input name="token" type="password" autocomplete="off" required; }
+                button { (t("Use this token", "使用令牌")) }
+            }
+        }
+    };
+    Page {
+        status: error.code(),
+        // Otherwise, the store may only be slow to renew the tokens.
+        is_live: error.code() >= 500,
+        ..Page::new(t("Sign in", "登录"), content)
+    }
+}

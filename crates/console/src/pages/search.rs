@@ -1,0 +1,71 @@
+//! The results of the search box.
+
+use catena_middleware::Result;
+use maud::html;
+
+use super::{Page, documents, keys, orders::orders_table, services};
+use crate::{
+    console::{Console, invalid, part},
+    params::{Params, link_to},
+    secrets::hide,
+    sources::keys::Entry,
+    view::{card, t, try_card},
+};
+
+const SERVICES_MAX: usize = 100;
+
+pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
+    let text = params.text("q");
+    if text.is_empty() {
+        return Err(invalid(t(
+            "enter a text to search for",
+            "请输入要搜索的内容",
+        )));
+    }
+    let order = async {
+        text.parse::<u64>().map_err(invalid)?;
+        console.order(&text).await
+    };
+    let (keys, (services, _), order, trace) = tokio::join!(
+        console.store.search(&text, params.bytes("from")),
+        services::names(console),
+        part(order),
+        part(console.collector.trace(&text)),
+    );
+    let lower = text.to_lowercase();
+    let services = services
+        .iter()
+        .flatten()
+        .filter(|name| name.to_lowercase().contains(&lower));
+    let services = services
+        .take(SERVICES_MAX)
+        .map(|name| (link_to("service", "name", name), name.clone()));
+    let prefix = console.store.prefix("config");
+    let documents = keys.iter().flat_map(|it| &it.entries).filter_map(|entry| {
+        let Entry::Key(kv) = entry else { return None };
+        let (app, name) = str::from_utf8(&kv.key)
+            .ok()?
+            .strip_prefix(&prefix)?
+            .split_once('/')?;
+        Some((documents::link_of(app, name), format!("{app}/{name}")))
+    });
+    let trace = trace.iter().flat_map(|trace| {
+        Some((
+            link_to("trace", "id", &trace.id),
+            hide(&trace.rows.first()?.name),
+        ))
+    });
+    let groups = [
+        (t("Traces", "链路"), Vec::from_iter(trace)),
+        (t("Services", "服务"), services.collect()),
+        (t("Documents", "配置文档"), documents.collect()),
+    ];
+    let content = html! {
+        @if let Ok(order) = order { (card(t("Orders", "订单"), &orders_table(&[order]))) }
+        @for (title, links) in groups.iter().filter(|(_, links)| !links.is_empty()) {
+            (card(title, &html! { ul { @for (link, text) in links { li { a href=(link) { (text) } } } } }))
+        }
+        (try_card(t("Keys and values", "键和值"), &keys, |keys| keys::entries(keys, params)))
+    };
+    Ok(Page::new(t("Search", "搜索"), content).once())
+}

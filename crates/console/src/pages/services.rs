@@ -1,0 +1,312 @@
+//! Services, and the instances, routes, breakers and limits of one.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use catena_middleware::Result;
+use catena_observe::{
+    ProcessReport,
+    topology::{Node, NodeKind, Topology},
+};
+use catena_registry::{Instance, Status};
+use futures_util::future::join_all;
+use maud::{Markup, html};
+
+use super::{Page, overview::PERIOD};
+use crate::{
+    console::{Console, part, unavailable},
+    params::{Params, link, link_to},
+    secrets::{hide, hide_value},
+    session::User,
+    view::{
+        Paging, Tone, action, badge, card, figure_cells, figure_titles, hidden, problem, t, table,
+        time, try_card,
+    },
+};
+
+const PAGE_SERVICES: usize = 50;
+const PAGE_INSTANCES: usize = 50;
+
+/// The names in the registry, and those of services that only the collector knows, such as gateways.
+pub(super) async fn names(console: &Console) -> (Result<BTreeSet<String>>, Result<Topology>) {
+    let (registered, topology) = tokio::join!(
+        console.store.services(),
+        part(console.collector.topology(PERIOD))
+    );
+    let nodes = topology.iter().flat_map(|topology| &topology.nodes);
+    let seen = nodes
+        .filter(|node| node.kind == NodeKind::Service)
+        .map(|node| node.name.clone());
+    let names = registered.map(|names| names.iter().map(ToString::to_string).chain(seen).collect());
+    (names, topology)
+}
+
+fn node<'a>(topology: &'a Result<Topology>, name: &str) -> Option<&'a Node> {
+    topology
+        .as_ref()
+        .ok()?
+        .nodes
+        .iter()
+        .find(|node| node.name == name)
+}
+
+pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
+    let (names, topology) = names(console).await;
+    let (mut names, searches_all) = (names?, params.text("layouts") == "all");
+    if searches_all {
+        let listing = console
+            .store
+            .registry()?
+            .listing()
+            .await
+            .map_err(unavailable)?;
+        names.extend(listing.services.iter().map(ToString::to_string));
+    }
+    let paging = Paging::new(params, names.len(), PAGE_SERVICES)?;
+    let names = &Vec::from_iter(names)[paging.range];
+    let instances = join_all(names.iter().map(|name| console.store.instances(name))).await;
+    let rows = html! {
+        @for (name, instances) in names.iter().zip(&instances) {
+            @let node = node(&topology, name);
+            tr id={ "service " (name) } {
+                td { a href=(link_to("service", "name", name)) { (name) } }
+                td { (health(instances.as_deref().unwrap_or_default(), node)) }
+                (figure_cells(node.map(|node| &node.summary)))
+            }
+        }
+    };
+    let content = html! {
+        div { @if let Err(error) = &topology { (problem(error)) } }
+        section.card {
+            (table(&figure_titles(&[t("Service", "服务"), t("Instances", "实例")], &[]), &rows))
+            (paging.links)
+            p { a href="?layouts=all" { (t("Also search the store for services of go-zero and gRPC naming", "同时查找 go-zero 和 gRPC naming 注册的服务")) } }
+        }
+    };
+    let page = Page::new(t("Services", "服务"), content);
+    Ok(if searches_all { page.once() } else { page })
+}
+
+fn health(instances: &[Arc<Instance>], node: Option<&Node>) -> Markup {
+    let callable = instances.iter().filter(|it| it.is_callable()).count();
+    let tone = match (callable, instances.len()) {
+        (_, 0) => {
+            return badge(
+                Tone::Plain,
+                &format!(
+                    "{} {}",
+                    node.map_or(0, |it| it.instances.len()),
+                    t("not registered", "未注册")
+                ),
+            );
+        }
+        (0, _) => Tone::Bad,
+        (callable, all) if callable < all => Tone::Warning,
+        _ => Tone::Good,
+    };
+    badge(
+        tone,
+        &format!(
+            "{callable} / {} {}",
+            instances.len(),
+            t("take calls", "可调用")
+        ),
+    )
+}
+
+pub(crate) fn state(instance: &Instance) -> Markup {
+    match instance.status {
+        _ if !instance.enabled => badge(Tone::Bad, t("disabled", "已禁用")),
+        Status::Up => badge(Tone::Good, t("up", "正常")),
+        Status::Starting => badge(Tone::Plain, t("starting", "启动中")),
+        Status::Draining => badge(Tone::Warning, t("draining", "已摘流")),
+        Status::Down => badge(Tone::Bad, t("down", "已下线")),
+    }
+}
+
+pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
+    let name = params.text("name");
+    let (instances, topology, mut processes) = tokio::join!(
+        console.store.instances(&name),
+        part(console.collector.topology(PERIOD)),
+        part(console.collector.processes()),
+    );
+    let node = node(&topology, &name);
+    let paging = Paging::new(
+        params,
+        instances.as_ref().map_or(0, |it| it.len()),
+        PAGE_INSTANCES,
+    )?;
+    let breakers = try_card(
+        t("Breakers of its callers", "调用方的熔断器"),
+        &processes,
+        |all| breakers(all, &name),
+    );
+    if let Ok(processes) = &mut processes {
+        processes.retain(|process| process.instances.iter().any(|it| it.service == name));
+    }
+    let instances = match &instances {
+        Ok(all) if all.is_empty() => {
+            unregistered(processes.as_deref().unwrap_or_default(), &name, node)
+        }
+        Ok(all) => html! { (registered(&all[paging.range], node, user)) (paging.links) },
+        Err(error) => problem(error),
+    };
+    let content = html! {
+        p.row {
+            a.button href=(link_to("traces", "service", &name)) { (t("Traces", "链路")) }
+            a.button href=(link_to("documents", "app", &name)) { (t("Documents", "配置文档")) }
+        }
+        (card(t("Instances", "实例"), &instances))
+        div.columns {
+            (try_card(t("Routes", "路由"), &topology, |_| routes(node)))
+            div { (breakers) (try_card(t("Limits of its processes", "所在进程的限流与负载"), &processes, |own| limits(own))) }
+        }
+    };
+    Ok(Page::new(&name, content))
+}
+
+fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user: &User) -> Markup {
+    let rows = html! {
+        @for instance in instances {
+            @let fields = [("service", instance.service.as_str()), ("id", &instance.id)];
+            tr id={ "instance " (instance.id) } {
+                td {
+                    (instance.id)
+                    div.muted {
+                        @for endpoint in &instance.endpoints { (hide(&endpoint.to_string())) " " }
+                        (instance.version) " " (instance.zone.as_deref().unwrap_or_default())
+                        @for (name, value) in &instance.metadata { " " (name) "=" (hide_value(name.as_bytes(), value.as_bytes())) }
+                    }
+                }
+                td { (state(instance)) }
+                td {
+                    @if user.may_change {
+                        form.inline method="post" action="preview" {
+                            (hidden(&fields))
+                            input type="number" name="weight" min="0" max="10000" required value=(instance.weight) aria-label=(t("Weight", "权重"));
+                            button name="action" value="weight" { (t("Set", "设置")) }
+                        }
+                    } @else { (instance.weight) }
+                }
+                (figure_cells(node.and_then(|node| node.instances.get(&instance.id))))
+                td { (action(user, &[if instance.enabled && instance.status == Status::Up { "drain" } else { "enable" }, "reset"], &fields)) }
+            }
+        }
+    };
+    table(
+        &figure_titles(
+            &[
+                t("Instance", "实例"),
+                t("Status", "状态"),
+                t("Weight", "权重"),
+            ],
+            &[t("Actions", "操作")],
+        ),
+        &rows,
+    )
+}
+
+fn unregistered(processes: &[ProcessReport], service: &str, node: Option<&Node>) -> Markup {
+    let rows = html! {
+        @for instance in processes.iter().flat_map(|it| &it.instances).filter(|it| it.service == service) {
+            tr {
+                td { (instance.id) " " span.muted { (instance.version) } }
+                td { (time(instance.started_ms)) }
+                (figure_cells(node.and_then(|node| node.instances.get(&instance.id))))
+            }
+        }
+    };
+    table(
+        &figure_titles(&[t("Instance", "实例"), t("Started", "启动时间")], &[]),
+        &rows,
+    )
+}
+
+fn routes(node: Option<&Node>) -> Markup {
+    let rows = html! {
+        @if let Some(node) = node {
+            @for (route, summary) in &node.routes {
+                // The span of a gRPC call has no HTTP method.
+                @let name = route.rsplit(' ').next().unwrap_or_default().trim_start_matches('/');
+                tr {
+                    td { a href=(link("traces", &[("service", node.name.as_bytes()), ("name", name.as_bytes())])) { (route) } }
+                    (figure_cells(Some(summary)))
+                }
+            }
+        }
+    };
+    table(
+        &figure_titles(&[t("Route or topic", "路由或主题")], &[]),
+        &rows,
+    )
+}
+
+/// The services of a process share its gauges, so the last one that has started stands for it.
+fn process_name(process: &ProcessReport) -> String {
+    let instance = process.instances.last();
+    instance
+        .map(|it| format!("{} {}", it.service, it.id))
+        .unwrap_or_default()
+}
+
+fn breakers(processes: &[ProcessReport], service: &str) -> Markup {
+    let mut all = Vec::from_iter(
+        processes
+            .iter()
+            .flat_map(|process| process.metrics.iter().map(move |it| (process, it))),
+    );
+    all.retain(|(_, it)| {
+        it.name == "catena_upstream_breaker_state"
+            && it.labels.get("service").is_some_and(|it| it == service)
+    });
+    all.sort_by(|a, b| b.1.value.total_cmp(&a.1.value));
+    let rows = html! {
+        @for (process, metric) in all.iter().take(PAGE_INSTANCES) {
+            tr {
+                td { (process_name(process)) }
+                td { (metric.labels.get("method").map_or("", String::as_str)) }
+                td {
+                    @match metric.value as u8 {
+                        0 => (badge(Tone::Good, t("closed", "关闭"))),
+                        1 => (badge(Tone::Warning, t("half-open", "半开"))),
+                        _ => (badge(Tone::Bad, t("open", "已熔断"))),
+                    }
+                }
+            }
+        }
+    };
+    table(
+        &[
+            t("Process", "进程"),
+            t("Method", "方法"),
+            t("State", "状态"),
+        ],
+        &rows,
+    )
+}
+
+fn limits(processes: &[ProcessReport]) -> Markup {
+    let title = |name: &str| match name {
+        "catena_policy_limit_gateways" => {
+            Some(t("Gateways that share the rate limit", "共享限流的网关数"))
+        }
+        "catena_policy_queue_length" => Some(t("Requests that wait for a worker", "排队中的请求")),
+        "catena_requests_in_flight" => Some(t("Requests in progress", "处理中的请求")),
+        _ => None,
+    };
+    let rows = html! {
+        @for process in processes.iter().take(PAGE_INSTANCES) {
+            @for (metric, title) in process.metrics.iter().filter_map(|it| Some((it, title(&it.name)?))) {
+                tr {
+                    td { (process_name(process)) }
+                    td { (title) @for label in metric.labels.values() { " " code { (label) } } }
+                    td.number { (metric.value) }
+                }
+            }
+        }
+    };
+    table(
+        &[t("Process", "进程"), t("Gauge", "指标"), t("#Value", "#值")],
+        &rows,
+    )
+}

@@ -1,0 +1,177 @@
+//! One trace as a waterfall, and the details of a span.
+
+use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
+
+use catena_middleware::Result;
+use catena_observe::traces::{Attributes, Row, SpanKind, Trace};
+use maud::{Markup, html};
+
+use super::Page;
+use crate::{
+    console::{Console, part, within},
+    params::{Params, link, link_to},
+    secrets::{hide, hide_value},
+    view::{Paging, Tone, badge, micros, notice, percent, t, time},
+};
+
+/// Large traces take longer than other parts.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+
+const PAGE_ROWS: usize = 200;
+const SLOWEST: usize = 3;
+
+/// Deeper spans are not indented further.
+const DEPTH_MAX: u32 = 20;
+
+/// The number of colours in the style sheet.
+const COLOURS: usize = 6;
+
+pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
+    let id = params.text("id");
+    let trace = match within(TIME_LIMIT, Box::pin(console.collector.trace(&id))).await {
+        Err(error) if error.code() == 404 => {
+            let text = t(
+                "Waiting for the spans of this trace. They never arrive if it was not sampled, or is too old.",
+                "正在等待此链路的 Span。如果它未被采样或已过期，则不会出现。",
+            );
+            return Ok(Page::new(t("Trace", "链路"), notice(text)));
+        }
+        trace => trace?,
+    };
+    let mut slowest = Vec::from_iter(trace.rows.iter().enumerate());
+    if slowest.len() > SLOWEST {
+        slowest.select_nth_unstable_by_key(SLOWEST, |(_, row)| Reverse(row.self_us));
+        slowest.truncate(SLOWEST);
+    }
+    slowest.sort_by_key(|(_, row)| Reverse(row.self_us));
+    let shows_all = params.text("spans") == "all";
+    let is_shown =
+        |at: &usize| shows_all || !is_minor(&trace, *at) || slowest.iter().any(|it| it.0 == *at);
+    let shown = Vec::from_iter((0..trace.rows.len()).filter(is_shown));
+    let paging = Paging::new(params, shown.len(), PAGE_ROWS)?;
+    let services = Vec::from_iter(BTreeSet::from_iter(
+        trace.rows.iter().map(|row| &*row.service),
+    ));
+    let content = html! {
+        (facts(&trace))
+        section.card #slowest {
+            h2 { (t("Slowest hops, by their own time", "最慢的环节（按自身耗时）")) }
+            ol {
+                @for (at, row) in &slowest {
+                    @let page = shown.partition_point(|shown| shown < at) / PAGE_ROWS;
+                    li {
+                        a href={ (params.link_with("page", page.to_string())) "#span-" (row.id) } { (row.service) ": " (hide(&row.name)) }
+                        " " (micros(row.self_us)) span.muted { " · " (percent(share(row.self_us, &trace))) }
+                    }
+                }
+            }
+        }
+        section.card.waterfall {
+            div.axis {
+                span {
+                    @if shows_all { a href=(params.link_with("spans", "")) { (t("Fold short calls", "折叠短调用")) } }
+                    @else if shown.len() < trace.rows.len() {
+                        a href=(params.link_with("spans", "all")) { (t("Show short calls", "显示短调用")) " (" (trace.rows.len() - shown.len()) ")" }
+                    }
+                }
+                span {}
+                span.ticks { @for quarter in 0..=4 { span { (micros(trace.duration_us / 4 * quarter)) } } }
+            }
+            @for row in shown[paging.range].iter().map(|at| &trace.rows[*at]) {
+                @let colour = services.binary_search(&&*row.service).unwrap_or(0) % COLOURS;
+                (bar(&trace, row, colour, slowest[0].1.id == row.id))
+            }
+            (paging.links)
+        }
+    };
+    let title = trace.rows.first().map(|root| hide(&root.name));
+    Ok(Page::new(&title.unwrap_or(id), content))
+}
+
+/// Whether a span is a successful call without children or events that takes under 2 % of the trace.
+fn is_minor(trace: &Trace, at: usize) -> bool {
+    let row = &trace.rows[at];
+    let is_leaf = trace
+        .rows
+        .get(at + 1)
+        .is_none_or(|next| next.depth <= row.depth);
+    let is_plain = row.kind == SpanKind::Client && row.error.is_none() && row.events.is_empty();
+    is_leaf && is_plain && share(row.duration_us, trace) < 0.02
+}
+
+fn share(time_us: i64, trace: &Trace) -> f64 {
+    time_us as f64 / trace.duration_us.max(1) as f64
+}
+
+fn facts(trace: &Trace) -> Markup {
+    let failed = trace.rows.iter().filter(|row| row.error.is_some()).count();
+    html! {
+        p.row {
+            code { (trace.id) } (time(trace.start_us / 1000)) strong { (micros(trace.duration_us)) }
+            span { (trace.rows.len()) (t(" spans", " 个 Span")) }
+            @if failed > 0 { (badge(Tone::Bad, &format!("{failed} {}", t("failed", "个失败")))) }
+            @if trace.dropped > 0 { (badge(Tone::Warning, &format!("{} {}", trace.dropped, t("dropped", "个已丢弃")))) }
+        }
+    }
+}
+
+/// The policy for content forbids inline styles, so the indent and the bar are SVG.
+fn bar(trace: &Trace, row: &Row, colour: usize, is_slowest: bool) -> Markup {
+    let length = |share: f64| format!("{:.2}%", 100.0 * share);
+    let source = link(
+        "span",
+        &[("trace", trace.id.as_bytes()), ("id", row.id.as_bytes())],
+    );
+    let name = hide(&row.name);
+    html! {
+        details.span.slowest[is_slowest].failing[row.error.is_some()] id={ "span-" (row.id) } data-colour=(colour) {
+            summary {
+                span.name title={ (row.service) ": " (name) } {
+                    svg width=(row.depth.min(DEPTH_MAX) * 9) height="1" aria-hidden="true" {}
+                    b { (row.service) } " " (name)
+                }
+                span.number {
+                    @if row.error.is_some() { (badge(Tone::Bad, t("failed", "失败"))) }
+                    @else if is_slowest { (badge(Tone::Warning, t("slowest", "最慢"))) }
+                    @else if row.is_orphan { (badge(Tone::Plain, t("no parent", "缺父级"))) }
+                    @else if !row.events.is_empty() { span.muted title=(hide(&row.events)) { "◆" } }
+                    " " (micros(row.duration_us))
+                }
+                svg.bar height="12" aria-hidden="true" {
+                    rect x=(length(share(row.offset_us, trace).min(0.997))) width=(length(share(row.duration_us, trace).max(0.003))) height="12" rx="2" {}
+                }
+            }
+            div data-source=(source) {}
+        }
+    }
+}
+
+/// The script reads this when the user opens a row.
+pub(crate) async fn span(console: &Console, params: &Params) -> Result<Markup> {
+    let span = part(
+        console
+            .collector
+            .span(&params.text("trace"), &params.text("id")),
+    )
+    .await?;
+    Ok(html! {
+        @if let Some(error) = &span.error { p.problem { (t("Failed: ", "失败：")) (hide(error)) } }
+        p { strong { (hide(&span.name)) } " " (badge(Tone::Plain, span.kind.as_str())) }
+        (attributes(&span.attributes))
+        @for event in &span.events {
+            p { "◆ " strong { (hide(&event.name)) } span.muted { " +" (micros(event.offset_us)) } }
+            (attributes(&event.attributes))
+        }
+        @for link in &span.links {
+            p { a href={ (link_to("trace", "id", &link.trace)) "#span-" (link.span) } { (t("Linked trace ", "关联的链路 ")) (link.trace) } }
+        }
+        p { strong { (t("Process", "进程")) } }
+        (attributes(&span.resource))
+    })
+}
+
+fn attributes(attributes: &Attributes) -> Markup {
+    html! {
+        dl.facts { @for (key, value) in attributes { dt { (key) } dd { code { (hide_value(key.as_bytes(), value.as_bytes())) } } } }
+    }
+}

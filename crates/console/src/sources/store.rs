@@ -1,0 +1,159 @@
+//! [`Store`]: keys, documents, the registry and the members.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use catena_api::etcd::etcdserverpb::{
+    cluster_client::ClusterClient, maintenance_client::MaintenanceClient,
+};
+use catena_app::{
+    App,
+    module::{Module, config_center},
+};
+use catena_client::{
+    Kv, Remote, Retry,
+    pb::{self, KeyValueView},
+    request,
+};
+use catena_middleware::{Error, Result};
+use catena_registry::{
+    Discovery, Instance, Registry, RegistryOptions, ServiceName,
+    config::{self, ConfigCenter},
+};
+use parking_lot::Mutex;
+
+use super::read_only::ReadOnly;
+use crate::{
+    console::{failure, invalid, part, unavailable},
+    module::OWN_STORE,
+};
+
+/// The status of one member, and all members.
+pub(crate) type Cluster = (pb::StatusResponse, Vec<pb::Member>);
+
+/// Where the console reads the members of the store.
+pub enum StatusSource {
+    /// A member in this process. The function returns `None` once it has stopped.
+    Embedded(Box<dyn Fn() -> Option<Cluster> + Send + Sync>),
+    /// A store in other processes.
+    Remote(Remote),
+}
+
+pub(crate) struct Store {
+    app: App,
+    reader: Arc<dyn Kv>,
+    /// For reading documents, and for checking changes without storing them.
+    pub(crate) documents: ConfigCenter,
+    pub(crate) publisher: ConfigCenter,
+    /// Works without a quorum. It is created on first use, because it polls the store.
+    registry: OnceLock<Result<Registry, String>>,
+    last_services: Mutex<Option<Vec<ServiceName>>>,
+}
+
+impl Store {
+    pub(crate) fn new(app: &App, modules: &[&'static dyn Module]) -> Self {
+        let reader: Arc<dyn Kv> = Arc::new(ReadOnly(app.kv()));
+        Self {
+            app: app.clone(),
+            documents: config_center(reader.clone(), modules),
+            publisher: config_center(app.kv(), modules),
+            reader,
+            registry: OnceLock::new(),
+            last_services: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.app.registry().is_store_up()
+    }
+
+    /// The prefix of a kind of keys in the console's namespace.
+    pub(crate) fn prefix(&self, root: &str) -> String {
+        format!("/{root}/v1/{}/", self.app.namespace())
+    }
+
+    pub(crate) async fn range(&self, request: pb::RangeRequest) -> Result<Vec<KeyValueView>> {
+        let response = part(async { self.reader.range(request).await.map_err(unavailable) });
+        Ok(response.await?.kvs.iter().map(pb::KeyValue::view).collect())
+    }
+
+    pub(crate) async fn get(&self, key: impl Into<Bytes>) -> Result<Option<KeyValueView>> {
+        Ok(self.range(request::get(key)).await?.pop())
+    }
+
+    pub(crate) async fn lease(&self, id: i64) -> Result<pb::LeaseTimeToLiveResponse> {
+        let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+        let response = self.reader.lease_time_to_live(request);
+        response.await.map_err(unavailable)
+    }
+
+    pub(crate) fn registry(&self) -> Result<&Registry> {
+        let registry = self.registry.get_or_init(|| {
+            let options = RegistryOptions {
+                namespace: self.app.namespace().to_owned(),
+                ..RegistryOptions::default()
+            };
+            Registry::new(self.reader.clone(), options).map_err(|error| error.to_string())
+        });
+        registry.as_ref().map_err(unavailable)
+    }
+
+    /// The registered services; the last known ones if no member answers.
+    pub(crate) async fn services(&self) -> Result<Vec<ServiceName>> {
+        match part(async { self.registry()?.services().await.map_err(unavailable) }).await {
+            Ok(services) => {
+                let names = Vec::from_iter(services.into_iter().map(|it| it.name));
+                Ok(self.last_services.lock().insert(names).clone())
+            }
+            Err(error) => self.last_services.lock().clone().ok_or(error),
+        }
+    }
+
+    pub(crate) async fn instances(&self, service: &str) -> Result<Arc<[Arc<Instance>]>> {
+        let service = ServiceName::lenient(service).map_err(invalid)?;
+        let read = async {
+            self.registry()?
+                .instances(&service)
+                .await
+                .map_err(unavailable)
+        };
+        Ok(part(read).await?.instances)
+    }
+
+    pub(crate) async fn cluster(&self) -> Result<Cluster> {
+        let stopped = || unavailable("the member has stopped");
+        match OWN_STORE.get().ok_or_else(stopped)? {
+            StatusSource::Embedded(read) => read().ok_or_else(stopped),
+            StatusSource::Remote(remote) => remote_cluster(remote).await.map_err(unavailable),
+        }
+    }
+
+    pub(crate) async fn close(&self) {
+        if let Some(Ok(registry)) = self.registry.get() {
+            registry.close().await;
+        }
+    }
+}
+
+async fn remote_cluster(remote: &Remote) -> catena_client::Result<Cluster> {
+    let status = remote.call(
+        Retry::Always,
+        pb::StatusRequest {},
+        |channel, request| async { MaintenanceClient::new(channel).status(request).await },
+    );
+    let request = pb::MemberListRequest::default();
+    let members = remote.call(Retry::Always, request, |channel, request| async {
+        ClusterClient::new(channel).member_list(request).await
+    });
+    Ok((status.await?, members.await?.members))
+}
+
+pub(crate) fn document_error(error: config::Error) -> Error {
+    let status = match error {
+        config::Error::Absent { .. } => 404,
+        config::Error::Conflict { .. } => 409,
+        config::Error::Store(_) => 503,
+        _ => 400,
+    };
+    failure(status, error)
+}

@@ -1,0 +1,90 @@
+//! [`Frame`]: what all pages have around their content.
+
+use maud::{DOCTYPE, Markup, html};
+
+use super::t;
+use crate::{pages::Page, session::User};
+
+pub(crate) struct Frame<'a> {
+    /// The link of the navigation that is marked.
+    pub(crate) section: &'a str,
+    pub(crate) user: Option<&'a User>,
+    pub(crate) theme: &'a str,
+    pub(crate) has_quorum: bool,
+    pub(crate) search: String,
+}
+
+impl Frame<'_> {
+    pub(crate) fn around(&self, page: &Page) -> Markup {
+        html! {
+            (DOCTYPE)
+            html lang=(t("en", "zh-CN")) data-theme=(self.theme) {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (page.title) " · Catena" }
+                    link rel="icon" href="icon.svg";
+                    link rel="stylesheet" href="console.css";
+                    script type="module" src="console.js" {}
+                }
+                body {
+                    a.skip href="#main" { (t("Skip to the content", "跳到正文")) }
+                    (self.header())
+                    p #offline .problem role="status" hidden {
+                        (t("The console does not answer. This is its last state.", "控制台无响应，以下是最后的状态。"))
+                    }
+                    main #main tabindex="-1" data-live[page.is_live] {
+                        div #quorum role="status" {
+                            @if !self.has_quorum {
+                                p.problem { (t(
+                                    "The store has no quorum or cannot be reached. Data may be out of date, and nothing can be changed.",
+                                    "存储没有法定多数或无法连接。数据可能已过时，且无法变更。",
+                                )) }
+                            }
+                        }
+                        h1 { (page.title) }
+                        (page.content)
+                    }
+                    div #toast role="status" {}
+                    dialog #dialog aria-label=(t("Preview", "预览")) {
+                        div #preview {}
+                        form method="dialog" { button autofocus { (t("Close", "关闭")) } }
+                    }
+                }
+            }
+        }
+    }
+
+    fn header(&self) -> Markup {
+        let sections = [
+            ("./", t("Overview", "概览")),
+            ("services", t("Services", "服务")),
+            ("keys", t("Keys and configuration", "键与配置")),
+            ("traces", t("Traces", "链路")),
+            ("orders", t("Orders and queue", "订单与队列")),
+            ("alerts", t("Alerts", "告警")),
+            ("api", "API"),
+        ];
+        let search = t("Key, service, order or trace", "键、服务、订单或链路");
+        html! {
+            header {
+                a.brand href="./" { img src="icon.svg" alt="" width="24" height="24"; "Catena" }
+                @if self.user.is_some() {
+                    nav {
+                        @for (link, title) in sections {
+                            a href=(link) aria-current=[(link == self.section).then_some("page")] { (title) }
+                        }
+                    }
+                    form role="search" action="search" {
+                        input #search type="search" name="q" value=(self.search) placeholder=(search) aria-label=(search) aria-keyshortcuts="/";
+                    }
+                }
+                button data-language=(t("zh", "en")) lang=(t("zh-CN", "en")) { (t("中文", "English")) }
+                button #theme aria-label=(t("Light or dark", "浅色或深色")) title=(t("Light or dark", "浅色或深色")) { "◐" }
+                @if let Some(user) = self.user.filter(|user| user.token.is_some()) {
+                    form method="post" action="sign-out" { button title=(user.name) { (t("Sign out", "退出")) } }
+                }
+            }
+        }
+    }
+}

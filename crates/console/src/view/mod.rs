@@ -1,0 +1,19 @@
+//! The parts of pages. maud escapes all text; nothing here inserts text as HTML.
+
+mod diff;
+mod format;
+mod frame;
+mod graph;
+pub(crate) mod language;
+mod layers;
+mod widgets;
+
+pub(crate) use diff::diff;
+pub(crate) use format::{bytes, micros, millis, percent, rate, seconds, shorten, time};
+pub(crate) use frame::Frame;
+pub(crate) use graph::graph;
+pub(crate) use language::t;
+pub(crate) use widgets::{
+    Paging, Tone, action, badge, card, field, figure_cells, figure_titles, hidden, notice, problem,
+    select, table, try_card,
+};
