@@ -88,10 +88,16 @@ impl Chain {
 
     /// Starts a process, and does not wait for it.
     pub(crate) fn add(&mut self, name: &str, services: &[&str]) -> Result<()> {
+        self.add_with(name, services, &[])
+    }
+
+    /// Like [`add`](Self::add), with flags for this process only.
+    pub(crate) fn add_with(&mut self, name: &str, services: &[&str], flags: &[&str]) -> Result<()> {
         let mut args = vec![
             "run".to_owned(),
             format!("--endpoints={}", self.store.endpoints()),
         ];
+        args.extend(flags.iter().map(|flag| (*flag).to_owned()));
         let mut addresses = BTreeMap::new();
         for &service in services {
             let address = match service {

@@ -3,6 +3,7 @@
 mod api;
 mod authentication;
 mod commands;
+mod console;
 mod example;
 mod faults;
 mod fixture;
@@ -28,6 +29,7 @@ const CASES: &[&[Case]] = &[
     faults::CASES,
     commands::CASES,
     authentication::CASES,
+    console::CASES,
     api::CASES,
     example::CASES,
 ];
@@ -64,6 +66,7 @@ fn main() -> ExitCode {
     for case in CASES.concat() {
         suite.add(case.name().to_owned(), move || run(case));
     }
+    console::add(&mut suite);
     suite.run()
 }
 

@@ -1,0 +1,115 @@
+// Uses the console as an operator does, and checks each page with axe-core: `operator.js ADDRESS`.
+
+const assert = require('node:assert/strict');
+const { run } = require('./chromium.js');
+
+const EDGES = [
+  'gateway catena-order',
+  'catena-order catena-inventory',
+  'catena-order catena-payment',
+  'catena-order queue',
+  'catena-inventory sqlite:inventory.db',
+  'catena-payment cache:catena-payment',
+];
+
+const button = (parent, name) => parent.getByRole('button', { name, exact: true });
+const link = (parent, name) => parent.getByRole('link', { name, exact: true }).first();
+
+async function checkAccessibility(page) {
+  await page.waitForLoadState();
+  await page.evaluate(require('axe-core').source);
+  for (const colorScheme of ['dark', 'light']) {
+    await page.emulateMedia({ colorScheme });
+    // Only colours differ between the themes.
+    const runOnly = colorScheme === 'dark' ? ['color-contrast', 'link-in-text-block'] : undefined;
+    const { violations } = await page.evaluate(runOnly => window.axe.run({ runOnly, resultTypes: ['violations'] }), runOnly);
+    const serious = violations.filter(({ impact }) => ['serious', 'critical'].includes(impact));
+    assert.deepEqual(serious.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`), [], colorScheme);
+  }
+}
+
+async function confirm(page, expected) {
+  const dialog = page.getByRole('dialog');
+  await dialog.getByText(expected).first().waitFor();
+  await button(dialog, 'Confirm').click();
+  await dialog.waitFor({ state: 'hidden' });
+}
+
+async function placeOrder(page) {
+  await page.goto('api');
+  await link(page, 'POST /orders').click();
+  await page.waitForURL(/route=/);
+  await button(page, 'Send').click();
+  await confirm(page, '"sku": "tea"');
+  await page.getByText('202 Accepted').waitFor();
+  await checkAccessibility(page);
+  return JSON.parse(await page.textContent('#response pre')).data.id;
+}
+
+async function findSlowHop(page) {
+  await link(page, 'Open the trace').click();
+  // The page grows with the trace.
+  await page.locator('.span', { hasText: 'catena-notification' }).first().waitFor();
+  await page.locator('#slowest li', { hasText: /catena-payment.* \d[\d.]* s/ }).first().waitFor();
+  const slowest = page.locator('.span.slowest');
+  await slowest.locator('summary').press('Enter');
+  await slowest.getByText('service.name').waitFor();
+  await page.waitForResponse(/trace\?id=/);
+  await page.waitForResponse(/trace\?id=/);
+  assert.ok(await slowest.evaluate(row => row.open && row.contains(document.activeElement) && row.innerText.includes('service.name')));
+  await checkAccessibility(page);
+}
+
+async function drain(page) {
+  await link(page, 'Services').click();
+  await link(page, 'catena-notification').click();
+  await page.waitForURL(/name=/);
+  await button(page, 'Drain').click();
+  await page.getByText('No other instance').waitFor();
+  await checkAccessibility(page);
+  await confirm(page, 'draining');
+  await button(page, 'Enable').waitFor();
+  await checkAccessibility(page);
+}
+
+async function publishAndRollBack(page) {
+  await page.goto('document?app=shop&name=main.yaml');
+  const editor = page.getByLabel('Content', { exact: true });
+  for (const text of ['greeting: hello', 'greeting: bye']) {
+    await editor.fill(text);
+    await page.waitForResponse(/document\?/);
+    await button(page, 'Publish').click();
+    await confirm(page, `+ ${text}`);
+    await page.locator('#toast', { hasText: text.endsWith('bye') ? 'v2' : 'v1' }).waitFor();
+  }
+  await button(page, 'Roll back').click();
+  await confirm(page, '- greeting: bye');
+  await page.locator('#toast', { hasText: 'v3' }).waitFor();
+  assert.equal(await editor.inputValue(), 'greeting: hello');
+  await checkAccessibility(page);
+}
+
+run(process.argv[2], async page => {
+  const errors = [];
+  page.on('pageerror', error => errors.push(error.message));
+  const order = await placeOrder(page);
+  await findSlowHop(page);
+  await link(page, 'Overview').click();
+  for (const edge of EDGES) await page.locator(`[data-edge="${edge}"]`).first().waitFor();
+  await checkAccessibility(page);
+  await drain(page);
+  await publishAndRollBack(page);
+
+  const key = 'key?key=/config/v1/default/shop/main.yaml';
+  for (const other of ['services', 'keys', key, 'documents', 'traces', 'orders', `order?id=${order}`, 'alerts', 'changes']) {
+    await page.goto(other);
+    await checkAccessibility(page);
+  }
+  await page.keyboard.press('/');
+  await page.keyboard.type('greeting\n');
+  await link(page, 'shop/main.yaml').waitFor();
+  await checkAccessibility(page);
+  await button(page, '中文').click();
+  await link(page, '概览').waitFor();
+  assert.deepEqual(errors, []);
+});
