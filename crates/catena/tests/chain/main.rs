@@ -29,7 +29,6 @@ const CASES: &[&[Case]] = &[
     faults::CASES,
     commands::CASES,
     authentication::CASES,
-    console::CASES,
     api::CASES,
     example::CASES,
 ];

@@ -58,7 +58,6 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             @match &topology {
                 Ok(topology) if topology.edges.is_empty() => {
                     p.muted { (t("No calls yet. Run `catena demo`, or send a request on the API page.", "还没有调用。请运行 `catena demo`，或在 API 页面发送请求。")) }
-                    (graph(topology))
                 }
                 Ok(topology) => (graph(topology)),
                 Err(error) => (problem(error)),

@@ -159,7 +159,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         (card(t("Instances", "实例"), &instances))
         div.columns {
             (try_card(t("Routes", "路由"), &topology, |_| routes(node)))
-            div { (breakers) (try_card(t("Limits of its processes", "所在进程的限流与负载"), &processes, |own| limits(own))) }
+            div { (breakers) (try_card(t("Limits of its processes", "所在进程的限流与负载"), &processes, |own| limits(own, &name))) }
         }
     };
     Ok(Page::new(&name, content))
@@ -285,7 +285,7 @@ fn breakers(processes: &[ProcessReport], service: &str) -> Markup {
     )
 }
 
-fn limits(processes: &[ProcessReport]) -> Markup {
+fn limits(processes: &[ProcessReport], service: &str) -> Markup {
     let title = |name: &str| match name {
         "catena_policy_limit_gateways" => {
             Some(t("Gateways that share the rate limit", "共享限流的网关数"))
@@ -298,7 +298,7 @@ fn limits(processes: &[ProcessReport]) -> Markup {
         @for process in processes.iter().take(PAGE_INSTANCES) {
             @for (metric, title) in process.metrics.iter().filter_map(|it| Some((it, title(&it.name)?))) {
                 tr {
-                    td { (process_name(process)) }
+                    td { (process.instances.iter().find(|it| it.service == service).map_or("", |it| &it.id)) }
                     td { (title) @for label in metric.labels.values() { " " code { (label) } } }
                     td.number { (metric.value) }
                 }

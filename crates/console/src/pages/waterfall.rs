@@ -38,12 +38,8 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         }
         trace => trace?,
     };
-    let mut slowest = Vec::from_iter(trace.rows.iter().enumerate());
-    if slowest.len() > SLOWEST {
-        slowest.select_nth_unstable_by_key(SLOWEST, |(_, row)| Reverse(row.self_us));
-        slowest.truncate(SLOWEST);
-    }
-    slowest.sort_by_key(|(_, row)| Reverse(row.self_us));
+    let waits = waits(&trace);
+    let slowest = slowest(&trace, &waits);
     let shows_all = params.text("spans") == "all";
     let is_shown =
         |at: &usize| shows_all || !is_minor(&trace, *at) || slowest.iter().any(|it| it.0 == *at);
@@ -55,13 +51,17 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let content = html! {
         (facts(&trace))
         section.card #slowest {
-            h2 { (t("Slowest hops, by their own time", "最慢的环节（按自身耗时）")) }
+            h2 { (t("Slowest hops", "最慢的环节")) }
             ol {
                 @for (at, row) in &slowest {
                     @let page = shown.partition_point(|shown| shown < at) / PAGE_ROWS;
                     li {
                         a href={ (params.link_with("page", page.to_string())) "#span-" (row.id) } { (row.service) ": " (hide(&row.name)) }
-                        " " (micros(row.self_us)) span.muted { " · " (percent(share(row.self_us, &trace))) }
+                        " " (micros(row.self_us + waits[*at]))
+                        span.muted {
+                            " · " (percent(share(row.self_us + waits[*at], &trace)))
+                            @if waits[*at] > 0 { (t(" · its message has waited ", " · 消息等待了 ")) (micros(waits[*at])) }
+                        }
                     }
                 }
             }
@@ -77,15 +77,43 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
                 span {}
                 span.ticks { @for quarter in 0..=4 { span { (micros(trace.duration_us / 4 * quarter)) } } }
             }
-            @for row in shown[paging.range].iter().map(|at| &trace.rows[*at]) {
+            @for at in &shown[paging.range] {
+                @let row = &trace.rows[*at];
                 @let colour = services.binary_search(&&*row.service).unwrap_or(0) % COLOURS;
-                (bar(&trace, row, colour, slowest[0].1.id == row.id))
+                (bar(&trace, row, waits[*at], colour, slowest[0].0 == *at))
             }
             (paging.links)
         }
     };
     let title = trace.rows.first().map(|root| hide(&root.name));
     Ok(Page::new(&title.unwrap_or(id), content))
+}
+
+/// For each span that handles a message, the time since the end of its publication; otherwise 0.
+fn waits(trace: &Trace) -> Vec<i64> {
+    let mut ancestor_ends: Vec<i64> = Vec::new();
+    let wait = |row: &Row| {
+        ancestor_ends.truncate(row.depth as usize);
+        let published = ancestor_ends
+            .last()
+            .filter(|_| row.kind == SpanKind::Consumer);
+        let wait = published.map_or(0, |end| (row.offset_us - end).max(0));
+        ancestor_ends.push(row.offset_us.saturating_add(row.duration_us));
+        wait
+    };
+    trace.rows.iter().map(wait).collect()
+}
+
+/// The spans with the most own time and waiting, and their positions.
+fn slowest<'a>(trace: &'a Trace, waits: &[i64]) -> Vec<(usize, &'a Row)> {
+    let time = |(at, row): &(usize, &Row)| Reverse(row.self_us + waits[*at]);
+    let mut rows = Vec::from_iter(trace.rows.iter().enumerate());
+    if rows.len() > SLOWEST {
+        rows.select_nth_unstable_by_key(SLOWEST, time);
+        rows.truncate(SLOWEST);
+    }
+    rows.sort_by_key(time);
+    rows
 }
 
 /// Whether a span is a successful call without children or events that takes under 2 % of the trace.
@@ -116,7 +144,7 @@ fn facts(trace: &Trace) -> Markup {
 }
 
 /// The policy for content forbids inline styles, so the indent and the bar are SVG.
-fn bar(trace: &Trace, row: &Row, colour: usize, is_slowest: bool) -> Markup {
+fn bar(trace: &Trace, row: &Row, wait_us: i64, colour: usize, is_slowest: bool) -> Markup {
     let length = |share: f64| format!("{:.2}%", 100.0 * share);
     let source = link(
         "span",
@@ -138,6 +166,7 @@ fn bar(trace: &Trace, row: &Row, colour: usize, is_slowest: bool) -> Markup {
                     " " (micros(row.duration_us))
                 }
                 svg.bar height="12" aria-hidden="true" {
+                    @if wait_us > 0 { rect x=(length(share(row.offset_us - wait_us, trace))) y="5" width=(length(share(wait_us, trace))) height="2" {} }
                     rect x=(length(share(row.offset_us, trace).min(0.997))) width=(length(share(row.duration_us, trace).max(0.003))) height="12" rx="2" {}
                 }
             }

@@ -19,7 +19,7 @@ pub(super) const CASES: &[Case] = &[case!(an_operator_uses_every_page)];
 const PROVIDER_DELAY: Duration = Duration::from_millis(1200);
 
 /// Adds the measurement, if `CATENA_CONSOLE_SCALE` is set.
-pub(crate) fn add(suite: &mut Suite) {
+pub(super) fn add(suite: &mut Suite) {
     if std::env::var_os("CATENA_CONSOLE_SCALE").is_some() {
         suite.add("console::scale".to_owned(), measure);
     }
@@ -53,6 +53,16 @@ async fn an_operator_uses_every_page(chain: &mut Chain) -> Result<()> {
     tokio::spawn(async { axum::serve(listener, provider).await });
     let console = start_with_chain(chain).await?;
     chain.gateway.add_product("tea", 10).await?;
+    // The payment service uses its cache only for charges that need no provider.
+    let (shop, free) = (&chain.gateway, json!({"name": "gift", "price_cents": 0}));
+    shop.add_product("gift", 1).await?;
+    shop.call("PUT", "/admin/products/gift", "", free)
+        .await?
+        .data(200)?;
+    let order = json!({"items": [{"sku": "gift", "quantity": 1}]});
+    shop.call("POST", "/orders", "gift", order)
+        .await?
+        .data(202)?;
     run(&script, &[&console.address]).await?;
 
     assert_eq!(

@@ -1,16 +1,22 @@
 //! Previews, conflicts, and the changes that the browser does not make.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use catena_app::data::values;
 use framework::case;
 use serde_json::json;
 
-use super::{client::with_fields, start_alone, start_with_chain};
-use crate::{Case, commands::database, fixture::Chain, gateway::PRICE};
+use super::{
+    client::{between, with_fields},
+    start_alone, start_with_chain,
+};
+use crate::{Case, commands::database, fixture::Chain, gateway::PRICE, poll};
 
 pub(super) const CASES: &[Case] = &[
     case!(a_change_needs_a_preview_of_the_current_state),
     case!(dead_letters_are_replayed_and_orders_retried),
+    case!(an_incident_is_shown_and_silenced),
 ];
 
 async fn a_change_needs_a_preview_of_the_current_state(chain: &mut Chain) -> Result<()> {
@@ -122,4 +128,44 @@ async fn dead_letters_are_replayed_and_orders_retried(chain: &mut Chain) -> Resu
     }
     console.change(json!({"action": "reconcile"})).await?;
     console.wait_for("orders", "findings: 0").await.map(drop)
+}
+
+async fn an_incident_is_shown_and_silenced(chain: &mut Chain) -> Result<()> {
+    let database = format!("--collector-database={}", chain.sqlite("traces"));
+    chain.add_with(
+        "collector",
+        &["collector"],
+        &[&database, "--collector-resolution=100ms"],
+    )?;
+    // All requests for products fail, because no inventory service runs.
+    chain.add("gateway", &["gateway"])?;
+    let console = start_alone(chain).await?;
+    let load = async {
+        loop {
+            let _fails = chain.gateway.request("GET", "/products/tea", "", "").await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let silence = async {
+        console.wait_for("", "gateway: errors").await?;
+        console
+            .wait_for("alerts", "Likely causes</h3><ol><li>")
+            .await?;
+        let silence = json!({"action": "silence", "duration": "1h", "comment": "known"});
+        // A new alert makes the preview stale.
+        poll("the silence is created", async || {
+            console.change(silence.clone()).await.ok()
+        })
+        .await?;
+        let page = console.wait_for("alerts", ">silenced<").await?;
+        let id = between(&page, "id=\"silence ", "\"")?;
+        console
+            .change(json!({"action": "unsilence", "id": id}))
+            .await?;
+        console.wait_for("alerts", ">open<").await.map(drop)
+    };
+    tokio::select! {
+        result = silence => result,
+        () = load => unreachable!(),
+    }
 }

@@ -9,7 +9,7 @@ mod outages;
 mod stored_text;
 
 use anyhow::Result;
-pub(crate) use browser::add;
+use framework::Suite;
 
 use self::client::Console;
 use crate::{
@@ -17,17 +17,20 @@ use crate::{
     fixture::{Chain, SERVICES},
 };
 
-pub(crate) const CASES: &[Case] = &[
-    browser::CASES[0],
-    outages::CASES[0],
-    outages::CASES[1],
-    access::CASES[0],
-    access::CASES[1],
-    changes::CASES[0],
-    changes::CASES[1],
-    stored_text::CASES[0],
-    stored_text::CASES[1],
+const CASES: &[&[Case]] = &[
+    browser::CASES,
+    outages::CASES,
+    access::CASES,
+    changes::CASES,
+    stored_text::CASES,
 ];
+
+pub(crate) fn add(suite: &mut Suite) {
+    for case in CASES.concat() {
+        suite.add(case.name().to_owned(), move || crate::run(case));
+    }
+    browser::add(suite);
+}
 
 /// Starts only the console.
 async fn start_alone(chain: &mut Chain) -> Result<Console> {

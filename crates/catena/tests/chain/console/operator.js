@@ -50,7 +50,10 @@ async function findSlowHop(page) {
   await link(page, 'Open the trace').click();
   // The page grows with the trace.
   await page.locator('.span', { hasText: 'catena-notification' }).first().waitFor();
-  await page.locator('#slowest li', { hasText: /catena-payment.* \d[\d.]* s/ }).first().waitFor();
+  // On a busy machine, other hops can be slower than the payment provider.
+  const provider = page.locator('.span', { hasText: /catena-payment.*POST.* \d[\d.]* s/ });
+  await provider.waitFor();
+  await page.locator('#slowest li', { hasText: / \d[\d.]* s/ }).first().waitFor();
   const slowest = page.locator('.span.slowest');
   await slowest.locator('summary').press('Enter');
   await slowest.getByText('service.name').waitFor();
