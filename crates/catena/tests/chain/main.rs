@@ -4,6 +4,7 @@ mod alerts;
 mod api;
 mod authentication;
 mod commands;
+mod console;
 mod example;
 mod faults;
 mod fixture;
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
     for case in CASES.concat() {
         suite.add(case.name().to_owned(), move || run(case));
     }
+    console::add(&mut suite);
     suite.run()
 }
 
