@@ -4,11 +4,13 @@
 //! of a member that is about to restart. Each test process takes blocks of ports for itself.
 
 use std::{
-    net::{Ipv4Addr, TcpListener, UdpSocket},
+    net::{Ipv4Addr, UdpSocket},
     ops::Range,
     process,
     sync::Mutex,
 };
+
+use tokio::net::TcpSocket;
 
 /// Ports in a block.
 const BLOCK: u16 = 100;
@@ -33,6 +35,16 @@ pub fn free_port_range(count: u16) -> u16 {
 fn take(ports: &Mutex<Ports>, count: u16) -> u16 {
     let mut ports = ports.lock().expect("no holder of the lock panics");
     ports.take(count)
+}
+
+/// The probe does not listen. A child that another thread forks meanwhile has a copy of the socket
+/// until it executes its program, and a listening copy would block the port.
+fn is_free(port: u16) -> bool {
+    let bound = TcpSocket::new_v4().and_then(|socket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, port).into())
+    });
+    bound.is_ok()
 }
 
 /// The ports that this process takes from a range.
@@ -65,7 +77,6 @@ impl Ports {
             }
             let first = self.rest.start;
             self.rest.start += count;
-            let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
             if (first..first + count).all(is_free) {
                 return first;
             }
