@@ -13,6 +13,7 @@ use catena_telemetry::{
 };
 use parking_lot::Mutex;
 use tokio::{
+    sync::watch,
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -63,7 +64,8 @@ pub struct Exporter {
 }
 
 impl Exporter {
-    /// Starts the tasks. The recorder stays off until there is a destination.
+    /// Starts the tasks. Spans are recorded at once, so that a process that resumes work after a crash
+    /// misses none. Recording stops if the registry has no collector and there is no other destination.
     pub fn start(settings: &TraceSettings, process: Process) -> Result<Self, String> {
         for problem in &settings.problems {
             tracing::error!("{problem}");
@@ -94,6 +96,7 @@ impl Exporter {
             return Ok(Self { stopping, task });
         }
         export.add_outside_destinations()?;
+        export.process.recorder.start_spans();
         let task = AbortOnDropHandle::new(tokio::spawn(export.run(stopping.clone())));
         Ok(Self { stopping, task })
     }
@@ -168,17 +171,13 @@ impl Export {
         }
     }
 
-    /// The collector, and a token that is cancelled once it is registered.
-    fn collector(&self) -> (Arc<Collector>, CancellationToken) {
-        let (process, found) = (&self.process, CancellationToken::new());
-        let (registry, options, token) = (
-            process.registry.clone(),
-            process.channel_options.clone(),
-            found.clone(),
-        );
+    /// The collector, and whether it is registered. The receiver changes once that is known.
+    fn collector(&self) -> (Arc<Collector>, watch::Receiver<bool>) {
+        let (process, (sender, is_registered)) = (&self.process, watch::channel(false));
+        let (registry, options) = (process.registry.clone(), process.channel_options.clone());
         let client = CollectorClient::new(registry, options, move |change| {
-            if !change.all.is_empty() {
-                token.cancel();
+            if change.synced || !change.all.is_empty() {
+                sender.send_replace(!change.all.is_empty());
             }
         });
         let mut resources = self.resources();
@@ -192,18 +191,24 @@ impl Export {
             key_name: ingest_key_name(&process.namespace),
             key: Mutex::default(),
         };
-        (Arc::new(collector), found)
+        (Arc::new(collector), is_registered)
     }
 
     async fn run(mut self, stopping: CancellationToken) {
-        let (collector, found) = self.collector();
+        let (collector, mut is_registered) = self.collector();
         let started = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         let mut reports = None;
         while !stopping.is_cancelled() {
             tokio::select! {
-                () = found.cancelled(), if reports.is_none() => {
+                Ok(()) = is_registered.changed(), if reports.is_none() => {
+                    if !*is_registered.borrow_and_update() {
+                        if self.queues.is_empty() {
+                            self.process.recorder.stop_spans();
+                        }
+                        continue;
+                    }
                     self.add("collector", collector.clone());
                     self.process.recorder.start_figures();
                     let task = send_reports(self.process.clone(), collector.clone(), started);

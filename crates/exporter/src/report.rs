@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use catena_telemetry::trace::{self, latency_bucket_end};
+use catena_telemetry::trace::{self, Kind, latency_bucket_end};
 use serde::{Deserialize, Serialize};
 
 /// The counter that reports have besides the gauges.
@@ -42,20 +42,6 @@ pub struct Instance {
     pub version: String,
     /// When the process has started, in milliseconds since 1970.
     pub started_ms: i64,
-}
-
-/// What a series counts: see [`trace::Kind`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[expect(missing_docs, reason = "the variants are those of `trace::Kind`")]
-pub enum Kind {
-    Request,
-    Call,
-    Database,
-    Cache,
-    Publish,
-    Consume,
-    Wait,
 }
 
 /// The name of a series.
@@ -161,7 +147,7 @@ pub(crate) fn series(all: Vec<trace::Figures>) -> Vec<Series> {
     let mut series = BTreeMap::<SeriesKey, Figures>::new();
     for counted in all {
         let (peer, detail) = match counted.kind {
-            trace::Kind::Request if !counted.peer.is_empty() => (
+            Kind::Request if !counted.peer.is_empty() => (
                 String::new(),
                 format!("{} {}", counted.peer, counted.detail),
             ),
@@ -170,15 +156,7 @@ pub(crate) fn series(all: Vec<trace::Figures>) -> Vec<Series> {
         let key = SeriesKey {
             service: counted.origin.service().to_owned(),
             instance: counted.origin.instance().to_owned(),
-            kind: match counted.kind {
-                trace::Kind::Request => Kind::Request,
-                trace::Kind::Call => Kind::Call,
-                trace::Kind::Database => Kind::Database,
-                trace::Kind::Cache => Kind::Cache,
-                trace::Kind::Publish => Kind::Publish,
-                trace::Kind::Consume => Kind::Consume,
-                trace::Kind::Wait => Kind::Wait,
-            },
+            kind: counted.kind,
             peer,
             detail,
         };

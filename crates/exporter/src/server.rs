@@ -1,6 +1,6 @@
 //! Requests to the servers that receive spans.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use catena_registry::{
@@ -63,16 +63,7 @@ pub(crate) fn at_url(
     let endpoint = Endpoint::at(scheme, &format!("{host}:{port}")).map_err(|it| it.to_string())?;
     let service = ServiceName::new("trace-server").map_err(|it| it.to_string())?;
     let instance = Instance::new(service.clone(), "1", vec![endpoint]);
-    let change = Change {
-        revision: 0,
-        all: [Arc::new(instance)].into(),
-        added: Vec::new(),
-        updated: Vec::new(),
-        removed: Vec::new(),
-        settings: Arc::default(),
-        synced: true,
-        stale: false,
-    };
+    let change = Change::fixed([instance]);
     let options = ChannelOptions {
         balance: balance::Options {
             ejection: None,

@@ -143,8 +143,8 @@ async fn one_trace_covers_an_order_across_crashes(chain: &mut Chain) -> Result<(
     chain.start("payment")?;
     chain.start("order")?;
     assert_eq!(chain.gateway.result("ann", &order).await?, "CONFIRMED");
-    // A process that has just started passes the trace on, but may not have found the collector yet.
     let spans = [
+        "catena-payment process",
         "catena-inventory UPDATE reservations",
         "catena-notification process",
         "catena-notification POST",

@@ -111,6 +111,22 @@ pub struct Change {
     pub stale: bool,
 }
 
+impl Change {
+    /// The state of a service outside the registry, whose instances never change.
+    pub fn fixed(instances: impl IntoIterator<Item = Instance>) -> Self {
+        Self {
+            revision: 0,
+            all: instances.into_iter().map(Arc::new).collect(),
+            added: Vec::new(),
+            updated: Vec::new(),
+            removed: Vec::new(),
+            settings: Arc::default(),
+            synced: true,
+            stale: false,
+        }
+    }
+}
+
 /// A service that has instances or settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceInfo {

@@ -21,7 +21,7 @@ pub struct FinishedSpan {
     pub span: otlp::Span,
 }
 
-/// The spans and figures of a process. It records nothing until an exporter has a destination.
+/// The spans and figures of a process. It records nothing until an exporter starts it.
 #[derive(Debug)]
 pub struct Recorder {
     pub(super) sampler: Sampler,
@@ -70,6 +70,12 @@ impl Recorder {
     /// Records the spans of sampled traces from now on.
     pub fn start_spans(&self) {
         self.records_spans.store(true, Relaxed);
+    }
+
+    /// Records no more spans, and drops those that wait.
+    pub fn stop_spans(&self) {
+        self.records_spans.store(false, Relaxed);
+        self.take_spans();
     }
 
     /// Counts all requests and calls from now on.

@@ -12,6 +12,8 @@ use std::{
 
 use foldhash::quality::RandomState;
 
+use serde::{Deserialize, Serialize};
+
 use super::Origin;
 
 /// The number of buckets for latencies: four for each doubling, from 16 µs to 268 s.
@@ -24,7 +26,8 @@ const TABLES: usize = 16;
 const SERIES_MAX: usize = 2000;
 
 /// What a series counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// Requests to the service. `peer` is the HTTP method, or empty for gRPC; `detail` is the route.
     Request,

@@ -127,18 +127,9 @@ fn external_service(servers: &Servers) -> Result<(ServiceName, Change)> {
             0 => EXTERNAL.to_owned(),
             _ => format!("{EXTERNAL}-{}", index + 1),
         };
-        Arc::new(Instance::new(service.clone(), &id, url.endpoints()))
+        Instance::new(service.clone(), &id, url.endpoints())
     });
-    let change = Change {
-        revision: 0,
-        all: instances.collect(),
-        added: Vec::new(),
-        updated: Vec::new(),
-        removed: Vec::new(),
-        settings: Arc::default(),
-        synced: true,
-        stale: false,
-    };
+    let change = Change::fixed(instances);
     Ok((service, change))
 }
 
