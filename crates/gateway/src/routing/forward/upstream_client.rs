@@ -1,9 +1,6 @@
 //! [`UpstreamClient`]: the client of a service, or of servers outside the registry.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::OnceLock, time::Duration};
 
 use axum::body::Body;
 use catena_app::{App, ResponseDeadline, ServiceClient, balanced_transport};
