@@ -117,6 +117,14 @@ impl Figures {
         self.buckets_ms().map(slower).sum()
     }
 
+    /// About how many milliseconds the operations that took longer than `limit_ms` took together.
+    pub fn time_above_ms(&self, limit_ms: f64) -> f64 {
+        let time = |(start, end, count): (f64, f64, f64)| {
+            count * ((end - limit_ms) / (end - start)).clamp(0.0, 1.0) * (start + end) / 2.0
+        };
+        self.buckets_ms().map(time).sum()
+    }
+
     /// The start, the end and the operations of each bucket.
     fn buckets_ms(&self) -> impl Iterator<Item = (f64, f64, f64)> {
         let end = |bucket: usize| latency_bucket_end(bucket).as_secs_f64() * 1000.0;

@@ -61,7 +61,8 @@ impl Budgets {
 
     /// Adds a bucket that has ended.
     pub(super) fn add(&mut self, bucket: &Bucket, clock: Clock) {
-        for (scope, (objective, figures)) in sums(&self.objectives, bucket) {
+        for (scope, sum) in sums(&self.objectives, bucket) {
+            let (slow, objective, figures) = (sum.slow(), sum.objective, sum.figures);
             let is_whole = scope.instance.is_empty();
             let scope = Scope {
                 service: scope.service.to_owned(),
@@ -79,8 +80,7 @@ impl Budgets {
             });
             let [errors, latency] = &mut budget.ledgers;
             errors.add(bucket.end_ms, figures.count as f64, figures.errors as f64);
-            let slow = figures.slower_than(objective.latency_ms);
-            latency.add(bucket.end_ms, figures.timed(), slow);
+            latency.add(bucket.end_ms, figures.timed().max(slow), slow);
             let slice = bucket.start_ms / (SLICE * clock.bucket_ms);
             match budget.slices.back_mut() {
                 Some((last, sum)) if *last == slice => sum.add(&figures),
@@ -165,20 +165,37 @@ impl Budgets {
     }
 }
 
+/// The events of a scope in one bucket.
+struct Sum {
+    objective: Objective,
+    figures: Figures,
+    /// How long its messages have waited in the queue.
+    waits: Figures,
+}
+
+impl Sum {
+    /// A consumer takes messages in order, so one slow message holds up many that are then handled
+    /// fast. Late messages count as far as slow ones have taken the consumer's time. A mere burst
+    /// thus burns no budget.
+    fn slow(&self) -> f64 {
+        let limit_ms = self.objective.latency_ms;
+        let [slow_ms, all_ms] = [limit_ms, 0.0].map(|it| self.figures.time_above_ms(it));
+        let held_up = self.waits.slower_than(limit_ms) * slow_ms / all_ms.max(limit_ms);
+        self.figures.slower_than(limit_ms).max(held_up)
+    }
+}
+
 /// Adds up the series of a bucket by their scopes.
-fn sums<'a>(
-    objectives: &Objectives,
-    bucket: &'a Bucket,
-) -> HashMap<Scope<&'a str>, (Objective, Figures)> {
+fn sums<'a>(objectives: &Objectives, bucket: &'a Bucket) -> HashMap<Scope<&'a str>, Sum> {
     let mut sums = HashMap::new();
     for (key, figures) in &bucket.series {
         let (service, instance, (route, objective)) = match key.kind {
-            Kind::Request | Kind::Consume => {
+            Kind::Request | Kind::Consume | Kind::Wait => {
                 let objective = objectives.of(&key.service, &key.detail);
                 (&key.service, &key.instance, objective)
             }
             Kind::Call => (&key.peer, &key.detail, ("", objectives.of_calls(&key.peer))),
-            Kind::Database | Kind::Cache | Kind::Publish | Kind::Wait => continue,
+            Kind::Database | Kind::Cache | Kind::Publish => continue,
         };
         let instances = [Some(""), Some(&**instance).filter(|it| !it.is_empty())];
         for instance in instances.into_iter().flatten() {
@@ -189,8 +206,15 @@ fn sums<'a>(
                 is_from_callers: key.kind == Kind::Call,
             };
             if objective.is_enabled {
-                let sum = sums.entry(scope).or_insert((objective, Figures::default()));
-                sum.1.add(figures);
+                let sum = sums.entry(scope).or_insert_with(|| Sum {
+                    objective,
+                    figures: Figures::default(),
+                    waits: Figures::default(),
+                });
+                match key.kind {
+                    Kind::Wait => sum.waits.add(figures),
+                    _ => sum.figures.add(figures),
+                }
             }
         }
     }

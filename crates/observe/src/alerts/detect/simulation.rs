@@ -30,6 +30,8 @@ pub(super) struct Simulation {
     pub(super) dead: &'static str,
     /// The most messages that `mailer` takes in a bucket.
     pub(super) capacity: usize,
+    /// How long the first message of each bucket stalls `mailer`, in milliseconds.
+    pub(super) stall_ms: f64,
     pub(super) gauges: Vec<Metric>,
     pub(super) publications: Vec<Publication>,
     pub(super) incidents: Vec<Incident>,
@@ -70,6 +72,7 @@ impl Simulation {
             shops: ["1", "2"].map(|id| instance("shop", id)),
             dead: "",
             capacity: 100,
+            stall_ms: 0.0,
             gauges: Vec::new(),
             publications: Vec::new(),
             incidents: Vec::new(),
@@ -95,9 +98,14 @@ impl Simulation {
     pub(super) fn step(&mut self) {
         (0..self.load).for_each(|number| self.request(number % 2));
         let taken = self.lag.min(self.capacity) * usize::from(self.dead != "mailer");
-        for _ in 0..taken {
-            let outcome = self.work("mailer", 3.0);
-            self.count(["mailer", "1", "shop", "mail"], Kind::Consume, outcome);
+        // The messages of a bucket arrive at once, and each waits for those before it.
+        let (names, mut wait_ms) = (["mailer", "1", "shop", "mail"], 0.0);
+        for number in 0..taken {
+            let stall = (self.stall_ms * f64::from(number == 0), false);
+            let outcome = both(self.work("mailer", 3.0), stall);
+            self.count(names, Kind::Wait, (wait_ms, false));
+            self.count(names, Kind::Consume, outcome);
+            wait_ms += outcome.0;
         }
         self.lag -= taken;
         let labels = [("group", "mailer"), ("topic", "mail")];

@@ -115,6 +115,13 @@ fn dead_service_and_dead_or_slow_consumer_are_named() {
 }
 
 #[test]
+fn rare_slow_messages_that_hold_up_the_others_raise_an_alert() {
+    let mut system = warm(10);
+    (system.load, system.stall_ms) = (40, 900.0);
+    assert_eq!(first_cause(&mut system), "service mailer");
+}
+
+#[test]
 fn change_just_before_a_fault_is_its_cause() {
     let mut system = warm(4);
     (system.shops[1].version, system.fault) = ("2.0".to_owned(), ("shop 2", 0.0, 0.3));

@@ -11,7 +11,6 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use catena_exporter::{Figures, Kind};
-use catena_telemetry::trace::latency_bucket_end;
 
 use super::{
     fleet::Fleet,
@@ -184,14 +183,10 @@ fn by_place<'a>(periods: &[&'a Bucket]) -> BTreeMap<Place<'a>, Vec<Figures>> {
 }
 
 fn sample(figures: &Figures) -> Sample {
-    // The middle of a latency bucket is about a tenth below its end.
-    let middle_ms = |bucket: u8| latency_bucket_end(bucket.into()).as_secs_f64() * 920.0;
-    let times = figures.latencies.iter();
-    let time_ms: f64 = times.map(|&(at, count)| middle_ms(at) * count as f64).sum();
     let mean = |sum: f64| (figures.count > 0).then(|| sum / figures.count as f64);
     Sample {
         count: figures.count as f64,
-        latency: mean(time_ms),
+        latency: mean(figures.time_above_ms(0.0)),
         errors: mean(figures.errors as f64),
         saturation: None,
     }
