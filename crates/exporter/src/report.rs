@@ -92,14 +92,14 @@ impl Figures {
     }
 
     /// The number of operations with a latency.
-    pub fn timed(&self) -> f64 {
+    pub fn latency_count(&self) -> f64 {
         self.latencies.iter().map(|(_, count)| *count as f64).sum()
     }
 
     /// The latency in milliseconds that a share of the operations does not exceed. The error is at
     /// most a quarter.
     pub fn quantile_ms(&self, share: f64) -> Option<f64> {
-        let mut rest = self.timed() * share;
+        let mut rest = self.latency_count() * share;
         for (start, end, count) in self.buckets_ms() {
             if count > 0.0 && rest <= count {
                 return Some(start + (end - start) * rest / count);

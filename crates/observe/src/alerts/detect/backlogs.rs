@@ -1,8 +1,8 @@
 //! [`Backlogs`]: the messages that wait for a consumer or in an outbox.
 //!
 //! Consumers report their lag. If a consumer stops reporting, its lag grows by the messages that
-//! the publishers count. The oldest waiting message is as old as the publication that lies this
-//! many messages back.
+//! the publishers count. With a lag of N, the age of the oldest waiting message is the time
+//! since the Nth most recent message was published.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -80,7 +80,7 @@ impl Budgets {
             });
             let [errors, latency] = &mut budget.ledgers;
             errors.add(bucket.end_ms, figures.count as f64, figures.errors as f64);
-            latency.add(bucket.end_ms, figures.timed().max(slow), slow);
+            latency.add(bucket.end_ms, figures.latency_count().max(slow), slow);
             let slice = bucket.start_ms / (SLICE * clock.bucket_ms);
             match budget.slices.back_mut() {
                 Some((last, sum)) if *last == slice => sum.add(&figures),
@@ -230,7 +230,8 @@ impl Budget {
             let mut sum = Figures::default();
             let slices = self.slices.iter().filter(|it| part.contains(&it.0));
             slices.for_each(|(_, figures)| sum.add(figures));
-            (sum.timed() >= PART_EVENTS_MIN).then(|| sum.quantile_ms(self.objective.fast))?
+            (sum.latency_count() >= PART_EVENTS_MIN)
+                .then(|| sum.quantile_ms(self.objective.fast))?
         };
         (0..PARTS).rev().map(level).collect()
     }
