@@ -137,6 +137,27 @@ pub struct Reconciliation {
     #[prost(int64, tag = "3")]
     pub unresolved: i64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListReconciliationsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Reconciliations {
+    /// Up to five, the newest first.
+    #[prost(message, repeated, tag = "1")]
+    pub runs: ::prost::alloc::vec::Vec<reconciliations::Run>,
+}
+/// Nested message and enum types in `Reconciliations`.
+pub mod reconciliations {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Run {
+        /// Milliseconds since 1970.
+        #[prost(int64, tag = "1")]
+        pub time_ms: i64,
+        #[prost(int64, tag = "2")]
+        pub compared_orders: i64,
+        #[prost(string, repeated, tag = "3")]
+        pub findings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveBucketsRequest {
     /// If it is empty, nothing is moved.
@@ -1040,6 +1061,36 @@ pub mod order_operations_client {
                 .insert(GrpcMethod::new("catena.order.v1.OrderOperations", "Reconcile"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the last reconciliation, and the last ones before it that have found something.
+        pub async fn list_reconciliations(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListReconciliationsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::Reconciliations>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/catena.order.v1.OrderOperations/ListReconciliations",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "catena.order.v1.OrderOperations",
+                        "ListReconciliations",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Moves buckets to a shard, and lists the shards.
         pub async fn move_buckets(
             &mut self,
@@ -1098,6 +1149,11 @@ pub mod order_operations_server {
             &self,
             request: tonic::Request<super::ReconcileRequest>,
         ) -> std::result::Result<tonic::Response<super::Reconciliation>, tonic::Status>;
+        /// Lists the last reconciliation, and the last ones before it that have found something.
+        async fn list_reconciliations(
+            &self,
+            request: tonic::Request<super::ListReconciliationsRequest>,
+        ) -> std::result::Result<tonic::Response<super::Reconciliations>, tonic::Status>;
         /// Moves buckets to a shard, and lists the shards.
         async fn move_buckets(
             &self,
@@ -1301,6 +1357,55 @@ pub mod order_operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReconcileSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/catena.order.v1.OrderOperations/ListReconciliations" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListReconciliationsSvc<T: OrderOperations>(pub Arc<T>);
+                    impl<
+                        T: OrderOperations,
+                    > tonic::server::UnaryService<super::ListReconciliationsRequest>
+                    for ListReconciliationsSvc<T> {
+                        type Response = super::Reconciliations;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListReconciliationsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as OrderOperations>::list_reconciliations(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListReconciliationsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

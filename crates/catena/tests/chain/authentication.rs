@@ -4,8 +4,9 @@ use anyhow::{Context, Result};
 use catena_api::{
     ledger::{AuditRequest, ListEntriesRequest, ledger_client::LedgerClient},
     order::{
-        FindOrdersRequest, MoveBucketsRequest, OrderRequest, ReconcileRequest, RepairOrderRequest,
-        order_operations_client::OrderOperationsClient, orders_client::OrdersClient,
+        FindOrdersRequest, ListReconciliationsRequest, MoveBucketsRequest, OrderRequest,
+        ReconcileRequest, RepairOrderRequest, order_operations_client::OrderOperationsClient,
+        orders_client::OrdersClient,
     },
 };
 use framework::case;
@@ -138,7 +139,9 @@ async fn internal_methods_need_the_key_of_the_chain(chain: &mut Chain) -> Result
         let repair = request(RepairOrderRequest::default(), admin, key)?;
         let reconcile = request(ReconcileRequest::default(), admin, key)?;
         let move_buckets = request(MoveBucketsRequest::default(), admin, key)?;
+        let list = request(ListReconciliationsRequest {}, admin, key)?;
         let mut codes = vec![
+            code(orders.list_reconciliations(list).await),
             code(orders.find(find).await),
             code(orders.repair(repair).await),
             code(orders.reconcile(reconcile).await),
@@ -152,7 +155,7 @@ async fn internal_methods_need_the_key_of_the_chain(chain: &mut Chain) -> Result
                 ledger.audit(request(AuditRequest {}, admin, key)?).await,
             ));
         }
-        assert_eq!(codes, [Code::PermissionDenied; 8], "{key:?}");
+        assert_eq!(codes, [Code::PermissionDenied; 9], "{key:?}");
     }
     Ok(())
 }

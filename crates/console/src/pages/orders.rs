@@ -1,6 +1,6 @@
 //! Orders, their timelines, the queue and its dead letters.
 
-use catena_api::order::{Change, FindOrdersRequest, Order, State};
+use catena_api::order::{Change, FindOrdersRequest, Order, State, reconciliations::Run};
 use catena_app::data::now_ms;
 use catena_middleware::Result;
 use catena_observe::traces::Search;
@@ -8,9 +8,9 @@ use catena_queue::{Delivery, dead_letters};
 use futures_util::future::try_join_all;
 use maud::{Markup, html};
 
-use super::{Page, changes::entries_table, traces::summaries};
+use super::{Page, traces::summaries};
 use crate::{
-    changes::{RECONCILE, log},
+    changes::RECONCILE,
     console::{Console, part},
     params::{Params, link, link_to},
     secrets::hide,
@@ -39,7 +39,7 @@ const PAGE_ORDERS: i32 = 20;
 /// The newest orders in each open state that are examined.
 const EXAMINED_ORDERS: i32 = 100;
 
-const LAST_RECONCILIATIONS: usize = 5;
+const FINDINGS_MAX: usize = 10;
 const PAYLOAD_CHARS_MAX: usize = 300;
 
 pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Result<Page> {
@@ -51,16 +51,12 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
         limit: Some(PAGE_ORDERS),
         ..FindOrdersRequest::default()
     };
-    let (found, stuck, groups, mut runs) = tokio::join!(
+    let (found, stuck, groups, runs) = tokio::join!(
         part(console.orders(find)),
         part(stuck(console)),
         part(console.groups()),
-        log::read(console, log::ENTRIES_MAX),
+        part(console.reconciliations()),
     );
-    if let Ok(runs) = &mut runs {
-        runs.retain(|entry| entry.action == RECONCILE);
-        runs.truncate(LAST_RECONCILIATIONS);
-    }
     let states = OPEN_STATES
         .into_iter()
         .chain(FINAL_STATES)
@@ -83,11 +79,32 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             div {
                 (try_card(t("Stuck orders", "卡住的订单"), &stuck, |stuck| orders_table(stuck)))
                 (try_card(t("Queue", "队列"), &groups, |groups| groups_table(groups)))
-                (try_card(t("Reconciliations from the console", "在控制台发起的对账"), &runs, |runs| html! { (entries_table(runs)) (action(user, &[RECONCILE], &[])) }))
+                (try_card(t("Reconciliations", "对账"), &runs, |runs| html! { (runs_table(runs)) (action(user, &[RECONCILE], &[])) }))
             }
         }
     };
     Ok(Page::new(t("Orders and queue", "订单与队列"), content))
+}
+
+fn runs_table(runs: &[Run]) -> Markup {
+    let rows = html! {
+        @for run in runs {
+            tr {
+                td { (time(run.time_ms)) }
+                td.number { (run.compared_orders) }
+                td {
+                    (run.findings.len())
+                    @for finding in run.findings.iter().take(FINDINGS_MAX) { div.muted { (finding) } }
+                }
+            }
+        }
+    };
+    let titles = [
+        t("Time", "时间"),
+        t("#Compared orders", "#已比对订单"),
+        t("Findings", "差异"),
+    ];
+    table(&titles, &rows)
 }
 
 async fn stuck(console: &Console) -> Result<Vec<Order>> {

@@ -3,8 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use catena_api::order::{
-    FindOrdersRequest, ListOrdersResponse, Order, ReconcileRequest, Reconciliation,
-    RepairOrderRequest, State, order_operations_client::OrderOperationsClient,
+    FindOrdersRequest, ListOrdersResponse, ListReconciliationsRequest, Order, ReconcileRequest,
+    Reconciliation, RepairOrderRequest, State, order_operations_client::OrderOperationsClient,
+    reconciliations::Run,
 };
 use catena_app::{App, balanced_transport, data::sqlite_file, module::parse::without_password};
 use catena_middleware::{Outbound, Result, Transport};
@@ -113,6 +114,12 @@ impl Console {
     pub(crate) async fn reconcile(&self, dry_run: bool) -> Result<Reconciliation> {
         let request = self.order_request(ReconcileRequest { dry_run }).await?;
         Ok(self.chain.client()?.reconcile(request).await?.into_inner())
+    }
+
+    pub(crate) async fn reconciliations(&self) -> Result<Vec<Run>> {
+        let request = self.order_request(ListReconciliationsRequest {}).await?;
+        let response = self.chain.client()?.list_reconciliations(request).await?;
+        Ok(response.into_inner().runs)
     }
 
     /// The queue of the order service.

@@ -1,8 +1,9 @@
 //! [`Operations`]: the gRPC service `catena.order.v1.OrderOperations`.
 
 use catena_api::order::{
-    self as pb, FindOrdersRequest, ListOrdersResponse, MoveBucketsRequest, ReconcileRequest,
-    Reconciliation, RepairOrderRequest, Shards, State, order_operations_server::OrderOperations,
+    self as pb, FindOrdersRequest, ListOrdersResponse, ListReconciliationsRequest,
+    MoveBucketsRequest, ReconcileRequest, Reconciliation, Reconciliations, RepairOrderRequest,
+    Shards, State, order_operations_server::OrderOperations,
 };
 use catena_data::{Bucket, now_ms, values};
 use catena_middleware::{Error, Result, reasons, validate::Checker};
@@ -84,6 +85,15 @@ impl OrderOperations for Operations {
                 })
                 .await?,
         ))
+    }
+
+    async fn list_reconciliations(
+        &self,
+        request: Request<ListReconciliationsRequest>,
+    ) -> RpcResult<Reconciliations> {
+        self.0.key.check(&split(request).0).await?;
+        let runs = self.0.last_runs().await?;
+        Ok(Response::new(Reconciliations { runs }))
     }
 
     async fn move_buckets(&self, request: Request<MoveBucketsRequest>) -> RpcResult<Shards> {

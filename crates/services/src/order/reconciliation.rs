@@ -10,7 +10,7 @@ use catena_api::{
     ledger::{
         AuditRequest, Entry, ListEntriesRequest, State as EntryState, ledger_client::LedgerClient,
     },
-    order::{Reconciliation, State},
+    order::{Reconciliation, State, reconciliations},
 };
 use catena_app::module::SharedKey;
 use catena_data::{Ids, millis, now_ms, values};
@@ -155,6 +155,24 @@ impl Reconciler {
                 .await?;
         }
         Ok(run.report)
+    }
+
+    /// The last run, and the last ones before it that have findings.
+    pub(super) async fn last_runs(&self) -> Result<Vec<reconciliations::Run>> {
+        let query = "SELECT created_ms, compared, findings FROM order_reconciliations
+            WHERE findings <> '' OR id = (SELECT MAX(id) FROM order_reconciliations) ORDER BY id DESC LIMIT 5";
+        let mut runs = Vec::new();
+        for row in self.book.shards.databases()[0]
+            .query(query, values![])
+            .await?
+        {
+            runs.push(reconciliations::Run {
+                time_ms: row.integer(0)?,
+                compared_orders: row.integer(1)?,
+                findings: row.text(2)?.lines().map(str::to_owned).collect(),
+            });
+        }
+        Ok(runs)
     }
 }
 

@@ -127,7 +127,11 @@ async fn dead_letters_are_replayed_and_orders_retried(chain: &mut Chain) -> Resu
             .await?;
     }
     console.change(json!({"action": "reconcile"})).await?;
-    console.wait_for("orders", "findings: 0").await.map(drop)
+    console.wait_for("changes", "findings: 0").await?;
+    console
+        .wait_for("orders", "Compared orders")
+        .await
+        .map(drop)
 }
 
 async fn an_incident_is_shown_and_silenced(chain: &mut Chain) -> Result<()> {
