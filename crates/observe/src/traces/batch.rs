@@ -17,7 +17,7 @@ use super::{
     attributes::{self, cut, find},
     figures::Observation,
     ids,
-    secrets::Secrets,
+    secrets::{Secrets, without_url_secrets},
 };
 
 /// Longer names of services and spans, and longer reasons of errors, are cut.
@@ -104,6 +104,7 @@ impl Batch {
         let [attributes, events, links] = details(span, head, secrets);
         let bytes = attributes.len() + events.len() + links.len() + span.name.len();
         let error = span.status.as_ref().filter(|_| head.has_failed);
+        let error = error.map(|status| without_url_secrets(&status.message));
         let row = values![
             span.trace_id.clone(),
             now_ms,
@@ -113,8 +114,8 @@ impl Batch {
             head.parent,
             resource.id,
             span.kind,
-            cut(&span.name, NAME_BYTES_MAX),
-            error.map(|status| cut(&status.message, NAME_BYTES_MAX)),
+            cut(&without_url_secrets(&span.name), NAME_BYTES_MAX),
+            error.as_ref().map(|text| cut(text, NAME_BYTES_MAX)),
             event_names(span),
             attributes,
             events,

@@ -4,7 +4,8 @@
 //! from different processes in any order, so each waits for the other.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
+    hash::{DefaultHasher, Hash, Hasher},
     sync::Arc,
     time::Duration,
 };
@@ -17,6 +18,7 @@ use super::{
     SpanKind,
     attributes::{cut, find},
     batch::{Head, NAME_BYTES_MAX, Resource},
+    secrets::without_url_secrets,
 };
 
 /// How long a span waits. SDKs send their spans every 5 seconds.
@@ -27,6 +29,21 @@ const WAITING_MAX: usize = 50_000;
 
 /// The most spans that wait for one caller, such as the consumers of a message.
 const CALLEES_MAX: usize = 8;
+
+/// Spans that have ended this long ago are from a backlog, and say nothing about the present.
+const LATE_MS: i64 = 300_000;
+
+/// The most routes and topics of a service, and the most services. Further names count as
+/// [`OTHER`], so that a service with ids in its names does not displace the figures of all others.
+const NAMES_MAX: usize = 200;
+const SERVICES_MAX: usize = 1000;
+const OTHER: &str = "(other)";
+
+/// After this time, other names get the places of those that are no longer used.
+const NAMES_KEPT_MS: i64 = 3_600_000;
+
+/// The most requests that are remembered, to recognise those that a sender repeats.
+const REQUESTS_MAX: usize = 4096;
 
 const CACHES: [&str; 3] = ["redis", "valkey", "memcached"];
 
@@ -42,7 +59,8 @@ pub(super) struct Observation {
 impl Observation {
     pub(super) fn of(resource: &Arc<Resource>, head: Head, span: &Span) -> Option<Self> {
         let find = |keys| find(&span.attributes, keys).map(|it| cut(it, NAME_BYTES_MAX));
-        let name = cut(&span.name, NAME_BYTES_MAX);
+        let name = without_url_secrets(&span.name);
+        let name = cut(&name, NAME_BYTES_MAX);
         let topic = || find(&["messaging.destination.name"]).unwrap_or(name);
         let (kind, peer, detail) = match SpanKind::of(span.kind.into()) {
             SpanKind::Internal => return None,
@@ -118,14 +136,24 @@ struct Call {
 pub(super) struct Calls {
     calls: HashMap<(u128, i64), Call>,
     arrivals: VecDeque<(i64, (u128, i64))>,
+    /// The hashes of the ids in the last requests.
+    requests: VecDeque<u64>,
+    /// The routes and topics of each service, and the period in which they were seen.
+    names: (HashMap<String, HashSet<String>>, i64),
 }
 
 impl Calls {
     /// Returns the figures of these spans, and of the calls that have stopped waiting.
-    pub(super) fn count(&mut self, observations: Vec<Observation>, now_ms: i64) -> Vec<Series> {
+    pub(super) fn count(&mut self, mut observations: Vec<Observation>, now_ms: i64) -> Vec<Series> {
         let mut series = Vec::new();
-        for span in observations {
+        observations
+            .retain(|it| (it.head.start_us + it.head.duration_us) / 1000 > now_ms - LATE_MS);
+        if self.is_repeated(&observations) {
+            observations.clear();
+        }
+        for mut span in observations {
             if !span.resource.is_own && span.kind != Kind::Call {
+                self.limit_names(&mut span, now_ms);
                 series.push(span.series(span.kind, &span.peer, &span.detail));
             }
             self.pair(span, now_ms, &mut series);
@@ -144,6 +172,34 @@ impl Calls {
             }
         }
         series
+    }
+
+    fn is_repeated(&mut self, observations: &[Observation]) -> bool {
+        let mut hasher = DefaultHasher::new();
+        for span in observations {
+            (span.head.trace, span.head.id, span.head.start_us).hash(&mut hasher);
+        }
+        let is_repeated = self.requests.contains(&hasher.finish());
+        if !is_repeated {
+            self.requests.truncate(REQUESTS_MAX - 1);
+            self.requests.push_front(hasher.finish());
+        }
+        is_repeated
+    }
+
+    fn limit_names(&mut self, span: &mut Observation, now_ms: i64) {
+        let (services, period) = &mut self.names;
+        if std::mem::replace(period, now_ms / NAMES_KEPT_MS) != *period {
+            services.clear();
+        }
+        if services.len() < SERVICES_MAX && !services.contains_key(&span.resource.service) {
+            services.insert(span.resource.service.clone(), HashSet::new());
+        }
+        match services.get_mut(&span.resource.service) {
+            Some(names) if names.contains(&span.detail) => {}
+            Some(names) if names.len() < NAMES_MAX => drop(names.insert(span.detail.clone())),
+            _ => OTHER.clone_into(&mut span.detail),
+        }
     }
 
     fn pair(&mut self, span: Observation, now_ms: i64, series: &mut Vec<Series>) {

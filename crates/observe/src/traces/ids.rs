@@ -1,18 +1,21 @@
 //! The ids of traces and spans as text.
 
+use std::ops::RangeInclusive;
+
 use catena_middleware::{Error, Result, reasons};
 
-/// Parses the id of a trace, or a `traceparent` header. B3 also has ids of 16 digits.
+/// Parses the id of a trace, or a `traceparent` header. B3 has ids of 16 digits, and some programs
+/// omit leading zeros.
 pub(super) fn trace(text: &str) -> Result<[u8; 16]> {
     let text = text.trim();
     let id = text.split('-').nth(1).filter(|id| id.len() == 32);
-    let id = number(id.unwrap_or(text), &[16, 32]).map(u128::to_be_bytes);
+    let id = number(id.unwrap_or(text), 16..=32).map(u128::to_be_bytes);
     id.ok_or_else(|| invalid("the id of a trace has 32 hexadecimal digits"))
 }
 
 /// Parses the id of a span. It is signed, like SQLite's integers.
 pub(super) fn span(text: &str) -> Result<i64> {
-    let id = number(text.trim(), &[16]).map(|id| id as i64);
+    let id = number(text.trim(), 16..=16).map(|id| id as i64);
     id.ok_or_else(|| invalid("the id of a span has 16 hexadecimal digits"))
 }
 
@@ -20,7 +23,7 @@ pub(super) fn hex(id: &[u8]) -> String {
     id.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn number(text: &str, lengths: &[usize]) -> Option<u128> {
+fn number(text: &str, lengths: RangeInclusive<usize>) -> Option<u128> {
     let is_valid = lengths.contains(&text.len()) && !text.starts_with('+');
     u128::from_str_radix(text, 16).ok().filter(|_| is_valid)
 }

@@ -17,6 +17,7 @@ mod ids;
 mod ingest;
 mod model;
 mod otlp;
+mod repair;
 mod routes;
 mod search;
 mod secrets;

@@ -24,12 +24,13 @@ use flate2::read::MultiGzDecoder;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use prost::Message;
-use serde_json::{Value, json};
+use serde_json::json;
 use tonic::{codegen::Service, server::NamedService};
 
 use super::{
     ids::invalid,
     ingest::{Ingest, REQUEST_BYTES_MAX},
+    repair,
 };
 
 pub(super) const HTTP_PATH: &str = "/v1/traces";
@@ -111,39 +112,20 @@ fn answer(rejected_spans: i64) -> Vec<u8> {
 }
 
 fn from_protobuf(body: Bytes) -> Result<ExportTraceServiceRequest> {
-    Message::decode(body).map_err(|error| invalid(format!("the request is not OTLP: {error}")))
+    let repaired = |_strict| Message::decode(&*repair::protobuf(&body));
+    let request = Message::decode(body.clone()).or_else(repaired);
+    request.map_err(|error| invalid(format!("the request is not OTLP: {error}")))
 }
 
 fn from_json(body: Bytes) -> Result<ExportTraceServiceRequest> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
-    let completed = |_strict| {
-        let mut request = serde_json::from_slice(body)?;
-        complete("", &mut request);
-        serde_json::from_slice(request.to_string().as_bytes())
+    // Unknown fields are ignored, so a request with other names seems to be empty.
+    let strict = serde_json::from_slice::<ExportTraceServiceRequest>(body).ok();
+    let request = match strict.filter(|it| !it.resource_spans.is_empty()) {
+        Some(request) => Ok(request),
+        None => repair::json(body).and_then(|text| serde_json::from_str(&text)),
     };
-    let request = serde_json::from_slice(body).or_else(completed);
     request.map_err(|error| invalid(format!("the request is not OTLP: {error}")))
-}
-
-/// Protobuf's JSON may omit an empty list, and may have `null` for any default. The types of
-/// opentelemetry-proto accept neither.
-fn complete(key: &str, value: &mut Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| complete(key, item)),
-        Value::Object(fields) => {
-            fields.retain(|_, field| !field.is_null());
-            fields
-                .iter_mut()
-                .for_each(|(key, field)| complete(key, field));
-            let list = match key {
-                "" => "resourceSpans",
-                "arrayValue" | "kvlistValue" => "values",
-                _ => return,
-            };
-            fields.entry(list).or_insert(Value::Array(Vec::new()));
-        }
-        _ => {}
-    }
 }
 
 /// The gRPC service. The generated server would decompress only with a feature of tonic that all

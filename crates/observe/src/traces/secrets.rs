@@ -1,6 +1,6 @@
 //! Hides the secrets that other SDKs record. Catena's own spans have none.
 
-use std::collections::HashMap;
+use std::{borrow::Cow, collections::HashMap};
 
 pub(super) const HIDDEN: &str = "(hidden)";
 
@@ -35,7 +35,10 @@ impl Secrets {
     /// The text that replaces a value, if the value may have a secret.
     pub(super) fn replacement(&mut self, key: &str, value: &str) -> Option<String> {
         match self.class(key) {
-            Class::Plain if !value.starts_with("Bearer ") => None,
+            Class::Plain if !value.starts_with("Bearer ") => match without_url_secrets(value) {
+                Cow::Borrowed(_) => None,
+                Cow::Owned(text) => Some(text),
+            },
             Class::Plain | Class::Secret => Some(HIDDEN.to_owned()),
             Class::Compound => Some(without_secrets(value)),
         }
@@ -62,6 +65,46 @@ pub(super) fn has_mark(text: &str) -> bool {
     MARKS.iter().any(|mark| text.contains(mark))
 }
 
+/// `sig` signs URLs of Azure, and `key` is the API key at Google.
+fn is_secret_query(query: &str) -> bool {
+    let mut names = query
+        .split('&')
+        .filter_map(|it| Some(it.split_once('=')?.0));
+    has_mark(query)
+        || names.any(|name| {
+            ["sig", "key"]
+                .iter()
+                .any(|it| name.eq_ignore_ascii_case(it))
+        })
+}
+
+/// Hides the secrets of the URLs in a text, such as an error message.
+pub(super) fn without_url_secrets(text: &str) -> Cow<'_, str> {
+    if !text.contains('/') || !(text.contains('@') || text.contains('?')) {
+        return text.into();
+    }
+    let is_delimiter = |it: char| it.is_whitespace() || it == '"';
+    let mut result = String::new();
+    for part in text.split_inclusive(is_delimiter) {
+        let word = part.trim_end_matches(is_delimiter);
+        let (mut url, query) = match word.split_once('?') {
+            Some((url, query)) if url.contains('/') && is_secret_query(query) => (url, true),
+            _ => (word, false),
+        };
+        if let Some((scheme, rest)) = url.split_once("://")
+            && let Some((user, host)) = rest.rsplit_once('@')
+            && (user.contains(':') || !user.contains('/'))
+        {
+            result.extend([scheme, "://", HIDDEN, "@"]);
+            url = host;
+        }
+        result += url;
+        result.extend(["?", HIDDEN].into_iter().filter(|_| query));
+        result += &part[word.len()..];
+    }
+    result.into()
+}
+
 /// Removes the user of a URL, and a query with a secret. Hides other texts with a secret entirely.
 fn without_secrets(text: &str) -> String {
     let text = match (text.split_once("://"), text.rsplit_once('@')) {
@@ -73,8 +116,8 @@ fn without_secrets(text: &str) -> String {
     let (start, query) = text.split_once('?').unwrap_or((&text, ""));
     let is_url = (start.starts_with("http") || start.starts_with('/')) && !start.contains(' ');
     match is_url {
-        true if !query.is_empty() && has_mark(query) => format!("{start}?{HIDDEN}"),
-        false if has_mark(&text) => HIDDEN.to_owned(),
+        true if is_secret_query(query) => format!("{start}?{HIDDEN}"),
+        false if is_secret_query(&text) => HIDDEN.to_owned(),
         true | false => text,
     }
 }

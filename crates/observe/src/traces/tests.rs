@@ -184,9 +184,14 @@ async fn valid_spans_are_kept_once_and_without_secrets() {
         ("url.full", "https://ann:hush@a/b?access_token=hush"),
         ("process.command_line", "run --password hush"),
         ("note", "Bearer hush"),
+        ("http.url", "https://a/b?sv=1&sig=hush"),
+        (
+            "exception.message",
+            "Get \"postgres://u:hush@h/db\": no /a?b=1, ann@b.c",
+        ),
         ("url.query", "page=2"),
     ];
-    let mut valid = span([1, 1, 0, 2], "GET", &secrets);
+    let mut valid = span([1, 1, 0, 2], "GET /r?token=hush", &secrets);
     valid["status"] = Value::Null;
     valid["events"] = json!([{"name": "login", "timeUnixNano": "1000002000", "attributes": attributes(&[("password", "hush")])}]);
     valid["links"] = json!([{"traceId": "AB".repeat(16), "spanId": "cd".repeat(8), "attributes": [{"key": "l", "value": {"arrayValue": {}}}]}]);
@@ -207,6 +212,10 @@ async fn valid_spans_are_kept_once_and_without_secrets() {
     assert!(!format!("{span:?}").contains("hush"), "{span:?}");
     assert_eq!(span.attributes["url.full"], "https://(hidden)@a/b?(hidden)");
     assert_eq!(span.attributes["url.query"], "page=2");
+    assert_eq!(
+        span.attributes["exception.message"],
+        "Get \"postgres://(hidden)@h/db\": no /a?b=1, ann@b.c"
+    );
     assert_eq!(
         (&*span.events[0].name, span.events[0].offset_us),
         ("login", 2)
@@ -264,6 +273,68 @@ async fn each_encoding_is_read_and_bad_requests_are_refused() {
         );
     }
     assert_eq!(collector.find(Search::default()).await, [3, 2, 1]);
+}
+
+#[tokio::test]
+async fn odd_values_and_spellings_lose_no_span() {
+    let collector = Collector::new().await;
+    let groups = |trace| {
+        [group(
+            "a",
+            &[span([trace, 1, 0, 2], "GET", &[("k", "caf~")])],
+        )]
+    };
+    let text = |trace| json!({"resourceSpans": groups(trace)}).to_string();
+    let latin1 = |bytes: Vec<u8>| {
+        let at = bytes.windows(4).position(|it| it == b"caf~").unwrap();
+        [&bytes[..at + 3], b"\xe9", &bytes[at + 4..]].concat()
+    };
+    let snake_case = text(5)
+        .replace("Spans", "_spans")
+        .replace("Id", "_id")
+        .replace("Value", "_value");
+    for (trace, (kind, body, expected)) in (1_u128..).zip([
+        (
+            "x-protobuf",
+            latin1(request(&groups(1)).encode_to_vec()),
+            "caf?",
+        ),
+        ("json", latin1(text(2).into()), "caf\u{fffd}"),
+        (
+            "json",
+            text(3).replace('~', r"\\ud83d\ud83d\ude00\ud83d").into(),
+            "caf\\ud83d😀\u{fffd}",
+        ),
+        (
+            "json",
+            text(4)
+                .replace(r#"stringValue":"caf~"#, r#"doubleValue":"NaN"#)
+                .into(),
+            "NaN",
+        ),
+        ("json", snake_case.into(), "caf~"),
+    ]) {
+        let answer = collector
+            .post(otlp::HTTP_PATH, &format!("application/{kind}"), body.into())
+            .await;
+        assert_eq!(answer.0, 200, "{answer:?}");
+        let span = collector.store.span(trace.to_be_bytes(), 1).await.unwrap();
+        assert_eq!(span.attributes["k"], expected);
+    }
+}
+
+#[test]
+fn repeated_and_late_spans_do_not_count_and_names_are_limited() {
+    let spans = Vec::from_iter((1..=300).map(|id| span([1, id, 0, 2], &format!("GET /{id}"), &[])));
+    let observations = || batch(&[group("py", &spans)]).observations;
+    let mut calls = Calls::default();
+    let series = calls.count(observations(), 0);
+    assert_eq!(
+        series.iter().filter(|it| it.0.detail == "(other)").count(),
+        100
+    );
+    assert_eq!(calls.count(observations(), 0), []);
+    assert_eq!(Calls::default().count(observations(), 3_600_000), []);
 }
 
 #[tokio::test]
