@@ -172,8 +172,14 @@ impl History {
         } else {
             &state.coarse
         };
-        let all = state.stored.values().chain(own);
-        all.filter(|it| it.end_ms > since_ms).cloned().collect()
+        let own = own.iter().filter(|it| it.end_ms > since_ms);
+        // A long bucket of another instance would extend the period into a time for which the
+        // buckets of this one are left out.
+        let first_ms = own.clone().next().map(|it| it.start_ms);
+        let first_ms = first_ms.filter(|it| *it <= since_ms).unwrap_or(i64::MIN);
+        let stored = state.stored.values();
+        let stored = stored.filter(|it| it.end_ms > since_ms && it.start_ms >= first_ms);
+        stored.chain(own).cloned().collect()
     }
 
     /// The sum of the buckets from `since_ms` until `now_ms`. Its period begins with its first bucket.
@@ -292,6 +298,12 @@ mod tests {
                 now_ms,
             );
         }
+        let of_standby = Bucket {
+            start_ms: end_ms - 240_000,
+            end_ms,
+            ..Bucket::default()
+        };
+        history.restore(1, of_standby);
         for (minutes, longest) in [(1, 70), (15, 910), (60, 3900), (6000, 8 * 3600 + 310)] {
             let sum = history.sum(end_ms - minutes * 60_000, end_ms);
             assert!(
