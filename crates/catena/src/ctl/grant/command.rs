@@ -87,6 +87,17 @@ impl Command {
 /// Makes the changes that are still missing, so a second run completes an interrupted one.
 pub(in crate::ctl) async fn run(store: &Remote, namespace: &str, command: Command) -> Result<()> {
     let rights = command.service(namespace)?.rights();
+    let built_in = modules::all()
+        .iter()
+        .find(|it| it.name() == command.service);
+    if let Some(name) = built_in
+        .map(|it| it.registered_name())
+        .filter(|it| *it != command.service)
+    {
+        crate::print_to_stderr(format_args!(
+            "warning: for the built-in service, grant {name} instead"
+        ));
+    }
     // Names of services and namespaces have no `~`, and a URL needs no escape for it.
     let role = format!("{}~{namespace}", command.service);
     let user = command.to.as_deref().unwrap_or(&role);

@@ -187,12 +187,16 @@ impl Service {
     /// The applications whose documents the service follows, apart from the shared ones.
     fn applications(&self) -> impl Iterator<Item = &str> {
         let name = self.name.as_str();
-        let is_built_in = modules::all()
+        let built_in = modules::all()
             .iter()
-            .any(|module| module.registered_name() == name);
+            .find(|it| it.registered_name() == name);
         let applications = [
             Some(name),
-            is_built_in.then_some(PROGRAM_APPLICATION),
+            // The collector follows the documents of `collector`, and registers as `catena-collector`.
+            built_in
+                .filter(|it| !it.tables().is_empty())
+                .map(|it| it.name()),
+            built_in.map(|_| PROGRAM_APPLICATION),
             self.reads_auth_documents.then_some(AUTH_APPLICATION),
         ];
         applications.into_iter().flatten()
