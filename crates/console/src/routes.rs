@@ -44,7 +44,8 @@ const ASSETS: [(&str, &str, &str); 3] = [
 
 /// The pages are below `/console/`, so that access rules for the gateway's paths do not apply to them.
 pub(crate) fn router(console: Arc<Console>) -> Router {
-    let start = get(async || Redirect::temporary("/console/"));
+    // All links are relative, so that a proxy can add a prefix.
+    let start = get(async || Redirect::temporary("console/"));
     Router::new()
         .route("/", start.clone())
         .route("/console", start)

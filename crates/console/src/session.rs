@@ -192,7 +192,8 @@ impl Cookies {
         let secure = if self.is_https { "; Secure" } else { "" };
         for (name, token) in [(ACCESS_COOKIE, access), (REFRESH_COOKIE, refresh)] {
             let age = if token.is_empty() { "; Max-Age=0" } else { "" };
-            let attributes = "Path=/console; HttpOnly; SameSite=Strict";
+            // The default path is that of the pages, including the prefix of a proxy.
+            let attributes = "HttpOnly; SameSite=Strict";
             self.values
                 .push(format!("{name}={token}; {attributes}{secure}{age}"));
         }

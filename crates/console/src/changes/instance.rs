@@ -31,13 +31,24 @@ pub(super) async fn plan<'a>(
     let revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
     let before = stored.and_then(|kv| serde_json::from_slice(&kv.value).ok());
     let change = next_override(before.unwrap_or_default(), instance, action, params)?;
+    if action == "reset" && revision == 0 {
+        return Err(invalid(t(
+            "the instance has no override",
+            "该实例没有覆盖设置",
+        )));
+    }
     let value = serde_json::to_string(&change).map_err(Error::internal)?;
+    let result = change
+        .weight
+        .filter(|_| action == "weight")
+        .map(|it| it.to_string())
+        .unwrap_or_default();
     // `Registry::set_override` has no condition.
     let txn = TxnRequest {
         compare: vec![request::modified_at(key.clone(), revision)],
         success: vec![match change == Override::default() {
             true => request::delete(key).op(),
-            false => request::put(key, value.clone()).op(),
+            false => request::put(key, value).op(),
         }],
         failure: Vec::new(),
     };
@@ -50,7 +61,10 @@ pub(super) async fn plan<'a>(
         state: format!("{revision} {}", instance.epoch),
         run: Box::pin(async move {
             let response = console.app.kv().txn(txn).await.map_err(unavailable)?;
-            response.succeeded.then(|| value.into()).ok_or_else(changed)
+            response
+                .succeeded
+                .then(|| result.into())
+                .ok_or_else(changed)
         }),
     })
 }

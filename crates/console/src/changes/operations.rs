@@ -118,6 +118,7 @@ pub(super) async fn silence<'a>(
         comment: params.text("comment"),
         duration_ms: duration.as_millis().try_into().unwrap_or(u64::MAX),
     };
+    silence.problem().map_or(Ok(()), |it| Err(invalid(it)))?;
     let incidents = part(console.collector.incidents()).await?;
     let chosen = incidents
         .iter()

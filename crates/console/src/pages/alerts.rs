@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use super::Page;
 use crate::{
     console::{Console, part},
-    params::link_to,
+    params::{link, link_to},
     secrets::hide,
     session::User,
     view::{
@@ -59,7 +59,7 @@ fn incident(incident: &Incident, user: &User) -> Markup {
             div.columns {
                 div {
                     @for alert in &incident.alerts {
-                        p.row { (sparkline(&alert.series)) span.grow { strong { (headline(alert)) } br; span.muted { (signal(alert)) } } }
+                        p.row { (sparkline(&alert.series)) span.grow { strong { (headline(alert)) } " " (traces_link(alert)) br; span.muted { (signal(alert)) } } }
                     }
                     @if incident.resolved_ms.is_none() { (silence_form(user, Some(incident.id))) }
                 }
@@ -70,6 +70,22 @@ fn incident(incident: &Incident, user: &User) -> Markup {
             }
         }
     }
+}
+
+fn traces_link(alert: &Alert) -> Markup {
+    let status = match alert.kind {
+        AlertKind::Errors => "error",
+        AlertKind::Latency | AlertKind::LatencyForecast => "",
+        _ => return Markup::default(),
+    };
+    let traces = link(
+        "traces",
+        &[
+            ("service", alert.service.as_bytes()),
+            ("status", status.as_bytes()),
+        ],
+    );
+    html! { a href=(traces) { (t("Traces", "链路")) } }
 }
 
 fn kind_name(kind: AlertKind) -> &'static str {
@@ -154,7 +170,7 @@ fn cause(cause: &Cause) -> Markup {
     html! {
         li {
             strong { @if is_service { a href=(link_to("service", "name", &cause.name)) { (cause.name) } } @else { (cause.name) } }
-            " " (cause.instance.as_deref().unwrap_or_default()) " " (badge(Tone::Plain, kind)) " " (percent(cause.score))
+            " " (cause.instance.as_deref().unwrap_or_default()) " " (badge(Tone::Plain, kind)) " " (t("share of the blame: ", "归因占比：")) (percent(cause.score))
             @for one in &cause.evidence { div.muted { (evidence(one)) } }
         }
     }

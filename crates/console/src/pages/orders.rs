@@ -1,7 +1,7 @@
 //! Orders, their timelines, the queue and its dead letters.
 
 use catena_api::order::{Change, FindOrdersRequest, Order, State, reconciliations::Run};
-use catena_app::data::now_ms;
+use catena_app::data::{Ids, now_ms};
 use catena_middleware::Result;
 use catena_observe::traces::Search;
 use catena_queue::{Delivery, dead_letters};
@@ -36,7 +36,7 @@ const STUCK_AFTER_MS: i64 = 30_000;
 
 const PAGE_ORDERS: i32 = 20;
 
-/// The newest orders in each open state that are examined.
+/// The most orders in each open state that are examined.
 const EXAMINED_ORDERS: i32 = 100;
 
 const FINDINGS_MAX: usize = 10;
@@ -77,8 +77,8 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
         div.columns {
             (card(t("Orders", "订单"), &orders))
             div {
-                (try_card(t("Stuck orders", "卡住的订单"), &stuck, |stuck| orders_table(stuck)))
                 (try_card(t("Queue", "队列"), &groups, |groups| groups_table(groups)))
+                (try_card(t("Stuck orders", "卡住的订单"), &stuck, |stuck| orders_table(stuck)))
                 (try_card(t("Reconciliations", "对账"), &runs, |runs| html! { (runs_table(runs)) (action(user, &[RECONCILE], &[])) }))
             }
         }
@@ -111,6 +111,11 @@ async fn stuck(console: &Console) -> Result<Vec<Order>> {
     let find = |state: State| FindOrdersRequest {
         state: state.into(),
         limit: Some(EXAMINED_ORDERS),
+        // Younger orders cannot be stuck, and would hide those that are.
+        cursor: match state {
+            State::Manual => String::new(),
+            _ => Ids::first_at(now_ms() - STUCK_AFTER_MS).to_string(),
+        },
         ..FindOrdersRequest::default()
     };
     let pages = try_join_all(OPEN_STATES.map(|state| console.orders(find(state)))).await?;
@@ -120,10 +125,7 @@ async fn stuck(console: &Console) -> Result<Vec<Order>> {
     let orders = pages
         .into_iter()
         .flat_map(|page| page.orders.into_iter().rev());
-    Ok(orders
-        .filter(is_stuck)
-        .take(EXAMINED_ORDERS as usize)
-        .collect())
+    Ok(orders.filter(is_stuck).take(PAGE_ORDERS as usize).collect())
 }
 
 fn time_ms(change: &Change) -> i64 {

@@ -95,7 +95,7 @@ fn health(instances: &[Arc<Instance>], node: Option<&Node>) -> Markup {
                 &format!(
                     "{} {}",
                     node.map_or(0, |it| it.instances.len()),
-                    t("not registered", "未注册")
+                    t("seen by the collector", "由采集器发现")
                 ),
             );
         }

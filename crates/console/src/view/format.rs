@@ -6,7 +6,10 @@ use maud::{Markup, html};
 /// About three significant digits.
 fn number(value: f64) -> String {
     let decimals = usize::from(value < 99.95) + usize::from(value < 9.995);
-    format!("{value:.*}", if value == 0.0 { 0 } else { decimals })
+    match value == 0.0 {
+        true => "0".to_owned(),
+        false => format!("{value:.decimals$}"),
+    }
 }
 
 pub(crate) fn millis(value: f64) -> String {

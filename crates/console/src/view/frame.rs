@@ -2,7 +2,7 @@
 
 use maud::{DOCTYPE, Markup, html};
 
-use super::t;
+use super::{shorten, t};
 use crate::{pages::Page, session::User};
 
 pub(crate) struct Frame<'a> {
@@ -82,7 +82,11 @@ impl Frame<'_> {
                 button data-language=(t("zh", "en")) lang=(t("zh-CN", "en")) { (t("中文", "English")) }
                 button #theme aria-label=(t("Light or dark", "浅色或深色")) title=(t("Light or dark", "浅色或深色")) { "◐" }
                 @if let Some(user) = self.user.filter(|user| user.token.is_some()) {
-                    form method="post" action="sign-out" { button title=(user.name) { (t("Sign out", "退出")) } }
+                    form method="post" action="sign-out" {
+                        button title=(user.name) {
+                            (shorten(&user.name, 12)) @if !user.may_change { (t(" (read only)", "（只读）")) } " · " (t("Sign out", "退出"))
+                        }
+                    }
                 }
             }
         }

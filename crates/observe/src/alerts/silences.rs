@@ -21,7 +21,10 @@ impl Silences {
     }
 
     pub(super) fn add(&mut self, new: NewSilence, now_ms: i64) -> Result<Silence> {
-        if let Some(problem) = self.problem(&new) {
+        let is_full = self.all.len() >= SILENCES_MAX;
+        let full =
+            is_full.then(|| format!("there are {SILENCES_MAX} silences already: remove one"));
+        if let Some(problem) = new.problem().or(full) {
             return Err(Error::of(&reasons::BAD_REQUEST).with_message(problem));
         }
         self.last_id += 1;
@@ -39,23 +42,6 @@ impl Silences {
         Ok(silence)
     }
 
-    fn problem(&self, new: &NewSilence) -> Option<String> {
-        let texts = [Some(&new.author), Some(&new.comment), new.service.as_ref()];
-        Some(if new.author.trim().is_empty() {
-            "a silence needs an author".to_owned()
-        } else if new.service.as_deref() == Some("") {
-            "the service of a silence is empty".to_owned()
-        } else if texts.iter().flatten().any(|it| it.len() > TEXT_BYTES_MAX) {
-            format!("author, comment and service may have at most {TEXT_BYTES_MAX} bytes each")
-        } else if !(1..=DURATION_MS_MAX).contains(&new.duration_ms) {
-            "a silence lasts from 1 ms to 30 days".to_owned()
-        } else if self.all.len() >= SILENCES_MAX {
-            format!("there are {SILENCES_MAX} silences already: remove one")
-        } else {
-            return None;
-        })
-    }
-
     pub(super) fn remove(&mut self, id: u64) -> Result<Silence> {
         let at = self.all.iter().position(|silence| silence.id == id);
         let missing = || Error::of(&reasons::NOT_FOUND).with_message(format!("no silence {id}"));
@@ -69,6 +55,28 @@ impl Silences {
                 alert.is_silenced = self.all.iter().any(|it| covers(it, incident.id, alert));
             }
         }
+    }
+}
+
+impl NewSilence {
+    /// Why the collector would refuse it.
+    pub fn problem(&self) -> Option<String> {
+        let texts = [
+            Some(&self.author),
+            Some(&self.comment),
+            self.service.as_ref(),
+        ];
+        Some(if self.author.trim().is_empty() {
+            "a silence needs an author".to_owned()
+        } else if self.service.as_deref() == Some("") {
+            "the service of a silence is empty".to_owned()
+        } else if texts.iter().flatten().any(|it| it.len() > TEXT_BYTES_MAX) {
+            format!("author, comment and service may have at most {TEXT_BYTES_MAX} bytes each")
+        } else if !(1..=DURATION_MS_MAX).contains(&self.duration_ms) {
+            "a silence lasts from 1ms to 720h".to_owned()
+        } else {
+            return None;
+        })
     }
 }
 

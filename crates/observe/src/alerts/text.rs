@@ -51,7 +51,11 @@ impl Display for Alert {
                     AlertKind::Errors => "fail",
                     _ => "are slow",
                 };
-                write!(f, "{} {bad}, burn rate {rate:.1}", percent(bad_ratio))
+                write!(
+                    f,
+                    "{} {bad}, burn rate {rate:.1} in the long window",
+                    percent(bad_ratio)
+                )
             }
             Signal::Forecast {
                 value,

@@ -3,7 +3,7 @@
 use std::{fmt::Write, time::Duration};
 
 use catena_app::module::{
-    clap::{Arg, ArgMatches, Command},
+    clap::{Arg, ArgAction, ArgMatches, Command},
     parse, table,
 };
 use catena_middleware::{Error, Result};
@@ -15,16 +15,22 @@ use crate::Client;
 pub(crate) fn command() -> Command {
     Command::new("topology").about("Print the call graph, with rate, errors and latency for each edge")
         .arg(Arg::new("since").long("since").value_name("TIME").default_value("5m").value_parser(parse::duration)
-            .help("Period of the figures, up to 8h"))
+            .help("Period of the metrics, up to 8h"))
         .arg(Arg::new("format").long("format").value_name("FORMAT").default_value("table").value_parser(["table", "json", "mermaid"])
             .ignore_case(true).help("Format of the output"))
+        .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).conflicts_with("format").help("The same as --format json"))
 }
 
 pub(crate) async fn run_command(client: &Client, flags: &ArgMatches) -> Result<String> {
     let text = |name| flags.get_one::<String>(name).map_or("", String::as_str);
     let period = catena_text::duration(text("since")).unwrap_or(Duration::MAX);
     let topology = client.topology(period).await?;
-    Ok(match &*text("format").to_ascii_lowercase() {
+    let format = if flags.get_flag("json") {
+        "json"
+    } else {
+        text("format")
+    };
+    Ok(match &*format.to_ascii_lowercase() {
         "json" => serde_json::to_string_pretty(&topology).map_err(Error::internal)?,
         "mermaid" => mermaid(&topology),
         _ if topology.edges.is_empty() => "no service has made a call yet".to_owned(),
