@@ -14,4 +14,4 @@ mod rights;
 mod store;
 
 pub(crate) use command::run;
-pub(crate) use quota::size_and_quota;
+pub(crate) use quota::{disk_space, size_and_quota};

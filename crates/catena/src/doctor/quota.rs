@@ -72,14 +72,30 @@ pub(crate) async fn size_and_quota(member: &RemoteStore, client: &Remote) -> Opt
     (quota > 0).then_some((size, quota))
 }
 
-/// The value in the line of a member's metrics that begins with `prefix`.
+/// The used and the whole space of a member's disk in bytes. etcd does not report them.
+pub(crate) async fn disk_space(member: &RemoteStore) -> Option<(i64, i64)> {
+    let metrics = metrics(member).await?;
+    let size = value(&metrics, "catena_server_disk_size_bytes ")?;
+    Some((
+        size.saturating_sub(value(&metrics, "catena_server_disk_free_bytes ")?),
+        size,
+    ))
+}
+
 async fn metric(member: &RemoteStore, prefix: &str) -> Option<i64> {
+    value(&metrics(member).await?, prefix)
+}
+
+async fn metrics(member: &RemoteStore) -> Option<String> {
     let Ok(Url::Http { host, port }) = member.to_string().parse() else {
         return None;
     };
-    let metrics = get(&host, port, "/metrics").await.ok()?.body;
-    let mut lines = metrics.lines();
-    catena_text::signed(lines.find_map(|line| line.strip_prefix(prefix))?).ok()
+    Some(get(&host, port, "/metrics").await.ok()?.body)
+}
+
+/// The value in the line that begins with `prefix`.
+fn value(metrics: &str, prefix: &str) -> Option<i64> {
+    catena_text::signed(metrics.lines().find_map(|line| line.strip_prefix(prefix))?).ok()
 }
 
 fn percent(size: i64, quota: i64) -> i64 {

@@ -1,5 +1,7 @@
 //! All metrics of a member.
 
+use std::path::Path;
+
 use catena_raft::MemberError;
 use catena_store::Member;
 use catena_telemetry::metrics::{
@@ -7,6 +9,7 @@ use catena_telemetry::metrics::{
     prometheus::{
         Error, Histogram, HistogramTimer, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
     },
+    write_samples,
 };
 
 use super::{DiskMetrics, GaugeGuard, MvccMetrics, PeerMetrics, RpcMetrics, state::StateMetrics};
@@ -50,6 +53,8 @@ impl ServerMetrics {
         let debug_lease = |event: &str, help: &str| {
             r.counter(&format!("etcd_debugging_lease_{event}_total"), help)
         };
+        let data_dir = config.data_dir.clone();
+        r.add_writer(move |text| write_disk_space(text, &data_dir));
         let metrics = Self {
             rpc: RpcMetrics::register(&r, config.metrics)?,
             leader_changes: r.counter(
@@ -199,6 +204,25 @@ impl ServerMetrics {
         self.healthchecks
             .with_label_values(&[check, status, probe])
             .inc();
+    }
+}
+
+fn write_disk_space(text: &mut String, data_dir: &Path) {
+    let Ok(disk) = rustix::fs::statvfs(data_dir) else {
+        return;
+    };
+    #[rustfmt::skip]
+    let gauges = [
+        ("catena_server_disk_free_bytes", "Free space on the disk with the data directory.", disk.f_bavail),
+        ("catena_server_disk_size_bytes", "Size of the disk with the data directory.", disk.f_blocks),
+    ];
+    for (name, help, blocks) in gauges {
+        write_samples(
+            text,
+            name,
+            help,
+            [([], blocks.saturating_mul(disk.f_frsize))],
+        );
     }
 }
 
