@@ -30,6 +30,10 @@ const PARTS: i64 = 6;
 /// The fewest events in each part.
 const PART_EVENTS_MIN: f64 = 50.0;
 
+/// A burst explains this much waiting for each millisecond of handling, because messages are also
+/// sent, fetched and committed.
+const BURST_FACTOR: f64 = 2.0;
+
 /// Whose events are counted. An empty route or instance stands for all.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Scope<T> {
@@ -43,6 +47,8 @@ struct Budget {
     objective: Objective,
     /// For each of [`KINDS`].
     ledgers: [Ledger; 2],
+    /// Its events are the milliseconds that fast messages have taken. Only for consumers.
+    fast_work: Option<Ledger>,
     /// The latencies of the last hour, by the number of their slice. Only for whole services.
     slices: VecDeque<(i64, Figures)>,
 }
@@ -62,7 +68,7 @@ impl Budgets {
     /// Adds a bucket that has ended.
     pub(super) fn add(&mut self, bucket: &Bucket, clock: Clock) {
         for (scope, sum) in sums(&self.objectives, bucket) {
-            let (slow, objective, figures) = (sum.slow(), sum.objective, sum.figures);
+            let objective = sum.objective;
             let is_whole = scope.instance.is_empty();
             let scope = Scope {
                 service: scope.service.to_owned(),
@@ -76,8 +82,10 @@ impl Budgets {
             let budget = self.scopes.entry(scope).or_insert_with(|| Budget {
                 objective,
                 ledgers: KINDS.map(|_| Ledger::new(bucket.start_ms)),
+                fast_work: None,
                 slices: VecDeque::new(),
             });
+            let (slow, figures) = (budget.count_slow(&sum, bucket), sum.figures);
             let [errors, latency] = &mut budget.ledgers;
             errors.add(bucket.end_ms, figures.count as f64, figures.errors as f64);
             latency.add(bucket.end_ms, figures.latency_count().max(slow), slow);
@@ -94,6 +102,7 @@ impl Budgets {
         let oldest = clock.ago(LONG + SLICE) / (SLICE * clock.bucket_ms);
         self.scopes.retain(|_, budget| {
             budget.slices.retain(|(slice, _)| *slice >= oldest);
+            budget.fast_work.take_if(|work| !work.trim(clock));
             let [errors, latency] = &mut budget.ledgers;
             errors.trim(clock) & latency.trim(clock)
         });
@@ -173,18 +182,6 @@ struct Sum {
     waits: Figures,
 }
 
-impl Sum {
-    /// A consumer takes messages in order, so one slow message holds up many that are then handled
-    /// fast. Late messages count as far as slow ones have taken the consumer's time. A mere burst
-    /// thus burns no budget.
-    fn slow(&self) -> f64 {
-        let limit_ms = self.objective.latency_ms;
-        let [slow_ms, all_ms] = [limit_ms, 0.0].map(|it| self.figures.time_above_ms(it));
-        let held_up = self.waits.slower_than(limit_ms) * slow_ms / all_ms.max(limit_ms);
-        self.figures.slower_than(limit_ms).max(held_up)
-    }
-}
-
 /// Adds up the series of a bucket by their scopes.
 fn sums<'a>(objectives: &Objectives, bucket: &'a Bucket) -> HashMap<Scope<&'a str>, Sum> {
     let mut sums = HashMap::new();
@@ -222,6 +219,26 @@ fn sums<'a>(objectives: &Objectives, bucket: &'a Bucket) -> HashMap<Scope<&'a st
 }
 
 impl Budget {
+    /// The slow events of a bucket. A consumer takes messages in order, so a stall holds up many
+    /// that are then handled fast. They count as slow, unless a burst explains their waiting time.
+    fn count_slow(&mut self, sum: &Sum, bucket: &Bucket) -> f64 {
+        let (limit_ms, waits) = (self.objective.latency_ms, &sum.waits);
+        let slow = sum.figures.slower_than(limit_ms);
+        let Some(wait_ms) = waits.quantile_ms(0.95) else {
+            return slow;
+        };
+        let [slow_ms, all_ms] = [limit_ms, 0.0].map(|it| sum.figures.time_above_ms(it));
+        let work = self
+            .fast_work
+            .get_or_insert_with(|| Ledger::new(bucket.start_ms));
+        work.add(bucket.end_ms, all_ms - slow_ms, 0.0);
+        let burst_ms = BURST_FACTOR * work.events_since(bucket.start_ms - wait_ms as i64);
+        let unexplained = waits.slower_than(limit_ms + burst_ms);
+        // A busy consumer always has enough fast work, but its slow messages still hold up others.
+        let behind_slow = waits.slower_than(limit_ms) * slow_ms / all_ms.max(limit_ms);
+        slow.max(unexplained).max(behind_slow)
+    }
+
     /// The latency at the objective's quantile, in each part of a window.
     fn levels(&self, clock: Clock, slices_per_part: i64) -> Option<Vec<f64>> {
         let current = clock.now_ms / (SLICE * clock.bucket_ms);

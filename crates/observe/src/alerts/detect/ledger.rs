@@ -81,6 +81,11 @@ impl Ledger {
         }
     }
 
+    /// The events in the periods that end after this time.
+    pub(super) fn events_since(&self, start_ms: i64) -> f64 {
+        self.between(start_ms, i64::MAX).events
+    }
+
     /// The events in the last buckets.
     pub(super) fn last(&self, clock: Clock, buckets: i64) -> Counts {
         self.between(clock.ago(buckets), i64::MAX)

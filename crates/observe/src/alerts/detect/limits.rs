@@ -25,13 +25,15 @@ const FORECAST_FROM: f64 = 0.6;
 
 /// The alert, the gauge, and the gauge of its limit, which has the same labels.
 #[rustfmt::skip]
-const PAIRS: [(AlertKind, &str, &str); 4] = [
+const PAIRS: [(AlertKind, &str, &str); 5] = [
     (AlertKind::StoreQuota, "catena_store_size_bytes", "catena_store_quota_bytes"),
+    (AlertKind::Disk, STORE_DISK, "catena_store_disk_size_bytes"),
     (AlertKind::Disk, "catena_disk_free_bytes", "catena_disk_size_bytes"),
     (AlertKind::QueueBudget, "catena_queue_size_bytes", "catena_queue_budget_bytes"),
     (AlertKind::Outbox, "catena_outbox_messages", "catena_outbox_messages_max"),
 ];
 
+const STORE_DISK: &str = "catena_store_disk_used_bytes";
 const CERTIFICATE: &str = "catena_certificate_expiry_timestamp_seconds";
 
 /// The values and the limit of each gauge.
@@ -109,12 +111,13 @@ fn reading(
         let is_limit = |it: &&Metric| it.name == *limit && it.labels == metric.labels;
         let limit = process.metrics.iter().find(is_limit)?.value;
         match kind {
-            AlertKind::Disk => (*kind, limit - metric.value, limit),
+            AlertKind::Disk if metric.name != STORE_DISK => (*kind, limit - metric.value, limit),
             _ => (*kind, metric.value, limit),
         }
     };
     let service = match kind {
         AlertKind::StoreQuota => STORE,
+        AlertKind::Disk if metric.name == STORE_DISK => STORE,
         AlertKind::QueueBudget => QUEUE,
         _ => metric.labels.get("service")?,
     };

@@ -32,6 +32,8 @@ pub(super) struct Simulation {
     pub(super) capacity: usize,
     /// How long the first message of each bucket stalls `mailer`, in milliseconds.
     pub(super) stall_ms: f64,
+    /// How long all messages wait because `mailer` is paused, or because the queue is the `fault`.
+    pub(super) wait_ms: f64,
     pub(super) gauges: Vec<Metric>,
     pub(super) publications: Vec<Publication>,
     pub(super) incidents: Vec<Incident>,
@@ -73,6 +75,7 @@ impl Simulation {
             dead: "",
             capacity: 100,
             stall_ms: 0.0,
+            wait_ms: 0.0,
             gauges: Vec::new(),
             publications: Vec::new(),
             incidents: Vec::new(),
@@ -99,7 +102,7 @@ impl Simulation {
         (0..self.load).for_each(|number| self.request(number % 2));
         let taken = self.lag.min(self.capacity) * usize::from(self.dead != "mailer");
         // The messages of a bucket arrive at once, and each waits for those before it.
-        let (names, mut wait_ms) = (["mailer", "1", "shop", "mail"], 0.0);
+        let (names, mut wait_ms) = (["mailer", "1", "shop", "mail"], self.wait_ms);
         for number in 0..taken {
             let stall = (self.stall_ms * f64::from(number == 0), false);
             let outcome = both(self.work("mailer", 3.0), stall);
@@ -150,7 +153,8 @@ impl Simulation {
                 outcome = both(outcome, call);
             }
             self.count(["shop", id, "", "POST /"], Kind::Request, outcome);
-            self.count(["shop", id, "queue", "mail"], Kind::Publish, (1.0, false));
+            let publication = self.work("queue", 1.0);
+            self.count(["shop", id, "queue", "mail"], Kind::Publish, publication);
             self.lag += 1;
             outcome = both(outcome, self.work(&format!("way to {id}"), 1.0));
             self.count(["gateway", "1", "shop", id], Kind::Call, outcome);

@@ -118,7 +118,16 @@ fn dead_service_and_dead_or_slow_consumer_are_named() {
 fn rare_slow_messages_that_hold_up_the_others_raise_an_alert() {
     let mut system = warm(10);
     (system.load, system.stall_ms) = (40, 900.0);
-    assert_eq!(first_cause(&mut system), "service mailer");
+    assert_eq!(first_cause(&mut system), "consumer mailer");
+}
+
+#[test]
+fn waiting_messages_name_the_queue_if_it_is_slow_and_otherwise_the_consumer() {
+    for (delay_ms, cause) in [(900.0, "the queue"), (0.0, "consumer mailer")] {
+        let mut system = warm(11);
+        (system.fault, system.wait_ms) = (("queue", delay_ms, 0.0), 900.0);
+        assert_eq!(first_cause(&mut system), cause);
+    }
 }
 
 #[test]
@@ -145,6 +154,7 @@ fn growing_gauges_alert_before_their_limits() {
         (AlertKind::StoreQuota, "catena_store_size_bytes", "catena_store_quota_bytes", 30.0),
         (AlertKind::QueueBudget, "catena_queue_size_bytes", "catena_queue_budget_bytes", 2.0),
         (AlertKind::Outbox, "catena_outbox_messages", "catena_outbox_messages_max", 10.0),
+        (AlertKind::Disk, "catena_store_disk_used_bytes", "catena_store_disk_size_bytes", 5.0),
         (AlertKind::Disk, "catena_disk_free_bytes", "catena_disk_size_bytes", -5.0),
     ];
     for (expected, name, limit, growth) in cases {

@@ -25,6 +25,8 @@ pub(crate) enum Place<'a> {
     Service(&'a str),
     /// All calls to a service.
     Callers(&'a str),
+    /// The time in the outbox and the queue: the consumer, and the publisher. It has no callees.
+    Waits(&'a str, &'a str),
     /// The requests and messages of an instance: its service and id.
     Instance(&'a str, &'a str),
     /// The operations of an instance on an instance, or on a peer without instances.
@@ -90,7 +92,7 @@ impl<'a> CallGraph<'a> {
                     (Place::Callers(to.0), place),
                     (place, Place::Instance(to.0, to.1)),
                 ],
-                Place::Service(_) | Place::Callers(_) => continue,
+                Place::Service(_) | Place::Callers(_) | Place::Waits(..) => continue,
             };
             for (caller, callee) in edges {
                 if let (Some(caller), Some(callee)) = (self.find(caller), self.find(callee)) {
@@ -115,6 +117,11 @@ impl<'a> CallGraph<'a> {
     pub(crate) fn rise(&self, at: usize, measure: Measure) -> f64 {
         let anomaly = self.anomaly(at, measure);
         anomaly.map_or(0.0, |(usual, recent)| recent - usual)
+    }
+
+    /// The extra milliseconds of all recent operations of a node.
+    pub(crate) fn lost_ms(&self, at: usize) -> f64 {
+        self.rise(at, Measure::Latency) * self.count(at)
     }
 
     /// The recent operations of a node.
@@ -147,7 +154,7 @@ impl<'a> Place<'a> {
     /// The name and the instance that the figures are about.
     pub(crate) fn subject(self) -> (&'a str, &'a str) {
         match self {
-            Self::Service(name) | Self::Callers(name) => (name, ""),
+            Self::Service(name) | Self::Callers(name) | Self::Waits(name, _) => (name, ""),
             Self::Instance(service, id) => (service, id),
             Self::Call { to, .. } => to,
         }
@@ -171,7 +178,7 @@ fn by_place<'a>(periods: &[&'a Bucket]) -> BTreeMap<Place<'a>, Vec<Figures>> {
                 }
                 Kind::Call => vec![Place::Callers(&key.peer), call(&key.detail)],
                 Kind::Database | Kind::Cache | Kind::Publish => vec![call("")],
-                Kind::Wait => continue,
+                Kind::Wait => vec![Place::Waits(from.0, &key.peer)],
             };
             for place in places {
                 let empty = || vec![Figures::default(); periods.len()];

@@ -26,6 +26,10 @@ const INSTANCE_SHARE: f64 = 0.7;
 /// objective of another service weighs more.
 const BACKLOG_SCORE: f64 = 0.4;
 
+/// The score of a consumer whose messages wait, if nothing measured has stalled for a larger share
+/// of the time. A process that is paused measures almost nothing.
+const PAUSED_SCORE: f64 = 0.15;
+
 /// A change just before a fault scores this much, relative to the service that it has changed. A
 /// new version or document comes before the service, and a mere restart after it.
 const CHANGE_WEIGHT: f64 = 1.1;
@@ -88,22 +92,86 @@ impl Diagnosis<'_> {
         };
         let mut causes = match alert.kind {
             AlertKind::Errors => self.ranked(service, Measure::Errors),
-            AlertKind::Latency | AlertKind::LatencyForecast => {
-                self.ranked(service, Measure::Latency)
-            }
+            AlertKind::Latency | AlertKind::LatencyForecast => self.of_latency(service),
             AlertKind::Lag => return self.of_backlog(finding),
-            AlertKind::StoreQuota => vec![cause(CauseKind::Store, STORE, 1.0, limit)],
+            AlertKind::StoreQuota | AlertKind::Disk if service == STORE => {
+                vec![cause(CauseKind::Store, STORE, 1.0, limit)]
+            }
             // A consumer that lags fills the queue, so the queue scores less.
             AlertKind::QueueBudget | AlertKind::Outbox => {
                 vec![cause(CauseKind::Queue, QUEUE, BACKLOG_SCORE / 2.0, limit)]
             }
-            AlertKind::Disk | AlertKind::Certificate => {
+            AlertKind::StoreQuota | AlertKind::Disk | AlertKind::Certificate => {
                 vec![cause(CauseKind::Service, service, 1.0, limit)]
             }
         };
         if causes.is_empty() {
             causes.push(cause(CauseKind::Service, service, 0.01, Vec::new()));
         }
+        causes
+    }
+
+    /// Messages wait for whatever stalls on their way: the publisher, the queue or the consumer.
+    /// Each of them scores the share of the time for which it has stalled.
+    fn of_latency(&self, service: &str) -> Vec<Cause> {
+        let graph = &self.graph;
+        let lost_ms = |name| {
+            let places = [Place::Service(name), Place::Callers(name)].map(|it| graph.find(it));
+            places
+                .into_iter()
+                .flatten()
+                .map(|at| graph.lost_ms(at))
+                .fold(0.0, f64::max)
+        };
+        let waits = graph
+            .places
+            .iter()
+            .enumerate()
+            .filter_map(|(at, place)| match *place {
+                Place::Waits(consumer, publisher) if consumer == service => Some((at, publisher)),
+                _ => None,
+            });
+        let longest = waits
+            .clone()
+            .map(|it| it.0)
+            .max_by(|a, b| graph.lost_ms(*a).total_cmp(&graph.lost_ms(*b)));
+        let Some(longest) = longest.filter(|at| graph.lost_ms(*at) > lost_ms(service)) else {
+            return self.ranked(service, Measure::Latency);
+        };
+        let share = |lost_ms: f64| (lost_ms / 1000.0 / graph.recent_seconds).min(1.0);
+        let mut causes = vec![cause(
+            CauseKind::Consumer,
+            service,
+            PAUSED_SCORE,
+            self.evidence(longest),
+        )];
+        let mut services: Vec<&str> = waits.map(|it| it.1).collect();
+        services.retain(|name| *name != service);
+        services.push(service);
+        for name in &services {
+            for mut cause in self.ranked(name, Measure::Latency) {
+                cause.score *= share(lost_ms(name));
+                causes.push(cause);
+            }
+        }
+        for (at, place) in graph.places.iter().enumerate() {
+            if let Place::Call {
+                to,
+                from,
+                kind: Kind::Publish,
+            } = place
+                && services.contains(&from.0)
+                && !graph.is_callers_fault(at, Measure::Latency)
+            {
+                causes.push(cause(
+                    CauseKind::Queue,
+                    to.0,
+                    share(graph.lost_ms(at)),
+                    self.evidence(at),
+                ));
+            }
+        }
+        causes.retain(|cause| cause.score > 0.0);
         causes
     }
 
@@ -150,7 +218,7 @@ impl Diagnosis<'_> {
         for &target in &targets {
             for (at, score) in rank(&graph.nodes, target, measure) {
                 let (view, (name, instance)) = match graph.places[at] {
-                    Place::Service(_) | Place::Callers(_) => continue,
+                    Place::Service(_) | Place::Callers(_) | Place::Waits(..) => continue,
                     Place::Instance(service, id) => (0, (service, id)),
                     Place::Call { from, .. } if graph.is_callers_fault(at, measure) => (1, from),
                     Place::Call { to, .. } => (1, to),
