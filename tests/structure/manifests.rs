@@ -50,9 +50,25 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "control",
+        &[
+            "app",
+            "client",
+            "config",
+            "exporter",
+            "middleware",
+            "observe",
+            "registry",
+            "telemetry",
+            "text",
+            "tls",
+        ],
+    ),
+    (
         "console",
         &[
             "app",
+            "control",
             "api",
             "auth",
             "client",

@@ -3,13 +3,14 @@
 use std::{future::pending, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::Result;
+use catena_control::program::{Program, exit_code, is_terminated};
 use catena_registry::{Registration, RegistrationState, Registry, Status};
-use tokio::time::{sleep, timeout};
-
-use super::{
-    options::{Options, Settings},
-    program::{Program, exit_code, is_terminated},
+use tokio::{
+    process::Command,
+    time::{sleep, timeout},
 };
+
+use super::options::{Options, Settings};
 use crate::{
     remote_store::{PERMISSION_DENIED, RemoteStore},
     shutdown::StopRequests,
@@ -34,7 +35,9 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
     catena_telemetry::log::init(&settings.log)?;
     let registry = Registry::new(store, settings.registry.clone())?;
     let mut signals = StopRequests::listen()?;
-    let start = |(name, arguments)| Program::start(name, arguments, settings.stop_timeout);
+    let start = |(name, arguments)| {
+        Program::start(Command::new(name).args(arguments), settings.stop_timeout)
+    };
     let mut program = settings.command.split_first().map(start).transpose()?;
     let mut registration = None;
     let end = tokio::select! {

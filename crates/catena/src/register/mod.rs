@@ -12,12 +12,10 @@
 //! | `options` | the flags, and their validation |
 //! | `command` | the order of start and shutdown |
 //! | `health` | the checks of the program |
-//! | `program` | the processes of the command after `--` |
 
 mod command;
 mod health;
 mod options;
-mod program;
 
 pub(crate) use command::run;
 pub(crate) use options::Options;

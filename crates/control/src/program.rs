@@ -1,10 +1,9 @@
-//! [`Program`]: the processes of the command after `--`.
+//! [`Program`]: the processes of a command.
 //!
 //! The command gets a process group of its own. So Ctrl-C in a terminal does not reach it before
 //! the instance is drained, and signals reach the real server behind a wrapper such as `npm start`.
 
 use std::{
-    ffi::OsString,
     io::{self, IsTerminal},
     os::unix::process::ExitStatusExt,
     process::{ExitStatus, Stdio},
@@ -38,7 +37,7 @@ done
 kill -KILL "-$1""#;
 
 /// A running command. If it is dropped, or this process dies, the watchdog stops the command.
-pub(super) struct Program {
+pub struct Program {
     child: Child,
     group: Pid,
     stop_timeout: Duration,
@@ -48,13 +47,8 @@ pub(super) struct Program {
 
 impl Program {
     /// Starts a command, which has `stop_timeout` to exit after SIGTERM.
-    pub(super) fn start(
-        name: &OsString,
-        arguments: &[OsString],
-        stop_timeout: Duration,
-    ) -> Result<Self> {
-        let mut command = Command::new(name);
-        command.args(arguments).process_group(0);
+    pub fn start(command: &mut Command, stop_timeout: Duration) -> Result<Self> {
+        let name = command.process_group(0).as_std().get_program().to_owned();
         // A process outside the foreground group is suspended if it reads from the terminal.
         if io::stdin().is_terminal() {
             command.stdin(Stdio::null());
@@ -79,13 +73,13 @@ impl Program {
     }
 
     /// Waits until the first process of the command exits. This is cancel-safe.
-    pub(super) async fn wait(&mut self) -> io::Result<ExitStatus> {
+    pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         self.child.wait().await
     }
 
     /// Sends SIGTERM to all processes of the command, and kills those that do not exit in time.
     /// Returns the status of the first process.
-    pub(super) async fn stop(&mut self) -> io::Result<ExitStatus> {
+    pub async fn stop(&mut self) -> io::Result<ExitStatus> {
         self.signal(Signal::TERM);
         if timeout(self.stop_timeout, self.wait_for_group())
             .await
@@ -93,8 +87,8 @@ impl Program {
         {
             tracing::warn!(
                 timeout = ?self.stop_timeout,
-                "killing the command, which has not exited after SIGTERM; to give it more time, \
-                 set --stop-timeout"
+                "killing the command, which has not exited after SIGTERM; a longer stop timeout \
+                 gives it more time"
             );
             self.kill();
         }
@@ -105,7 +99,7 @@ impl Program {
     }
 
     /// Kills all processes of the command.
-    pub(super) fn kill(&self) {
+    pub fn kill(&self) {
         self.signal(Signal::KILL);
     }
 
@@ -136,12 +130,12 @@ fn start_watchdog(group: Pid, stop_timeout: Duration) -> io::Result<Child> {
 }
 
 /// The exit code as a shell reports it: 128 plus the number of the signal, if one ended the process.
-pub(super) fn exit_code(status: ExitStatus) -> u8 {
+pub fn exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     code.and_then(|code| code.try_into().ok()).unwrap_or(1)
 }
 
 /// Whether SIGTERM has ended the process, or the process for which it is a wrapper.
-pub(super) fn is_terminated(status: ExitStatus) -> bool {
+pub fn is_terminated(status: ExitStatus) -> bool {
     i32::from(exit_code(status)) == 128 + Signal::TERM.as_raw()
 }
