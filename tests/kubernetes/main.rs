@@ -7,17 +7,15 @@
 //! cargo test -p catena-tests --test kubernetes
 //! ```
 
-use std::{fs, path::PathBuf, process::Command, process::ExitCode, time::Duration};
+use std::{fs, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use framework::{
     Cluster, Member, Setup, Suite, Target, Tool, free_port, http_get,
-    programs::{MissingProgram, install_once, run_install_command},
+    programs::{KUBERNETES_VERSION, kubernetes},
     wait_until,
 };
 use tokio::runtime::Runtime;
-
-const VERSION: &str = "1.34.3";
 
 /// Time limit of one step, on a busy machine.
 const STEP_TIMEOUT: Duration = Duration::from_secs(300);
@@ -35,7 +33,7 @@ fn main() -> ExitCode {
 }
 
 async fn api_server_outlives_the_leader(cluster: &mut Cluster) -> Result<()> {
-    let (programs, dir) = (install()?, tempfile::tempdir()?);
+    let (programs, dir) = (kubernetes()?, tempfile::tempdir()?);
     let pki = dir.path().display().to_string();
     create_certificates(&Tool::new(programs.join("kubeadm")), &pki)?;
     let initial_cluster = https(&cluster.initial_cluster());
@@ -83,20 +81,6 @@ async fn api_server_outlives_the_leader(cluster: &mut Cluster) -> Result<()> {
     .await
 }
 
-/// Returns the folder of the programs.
-fn install() -> Result<PathBuf, MissingProgram> {
-    let installed = install_once("kubernetes", VERSION.as_bytes(), |dir| {
-        let mut micromamba = Command::new("micromamba");
-        micromamba
-            .args(["create", "--yes", "--channel", "conda-forge", "--prefix"])
-            .arg(dir.join("env"))
-            .arg(format!("kubernetes-server={VERSION}"));
-        run_install_command(micromamba, "micromamba")
-    });
-    let dir = installed.map_err(|error| MissingProgram::new("Kubernetes", error))?;
-    Ok(dir.join("env/bin"))
-}
-
 fn https(urls: &str) -> String {
     urls.replace("http://", "https://")
 }
@@ -111,7 +95,7 @@ nodeRegistration: {{name: node, criSocket: 'unix://{pki}/unused'}}
 ---
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
-kubernetesVersion: v{VERSION}
+kubernetesVersion: v{KUBERNETES_VERSION}
 certificatesDir: {pki}
 apiServer: {{certSANs: [127.0.0.1]}}
 "

@@ -52,7 +52,7 @@ pub(crate) fn main(options: &Options) -> Result<ExitCode> {
 
 fn settings(options: &Options, dir: &Path) -> Result<RunSettings> {
     let mut values = options.services.values(dir)?;
-    for module in modules::all() {
+    for module in modules::local() {
         let address = format!("127.0.0.1:{}", options.services.port(*module));
         values.set_default(&format!("{}.listen", module.name()), &address);
     }
@@ -77,7 +77,7 @@ fn settings(options: &Options, dir: &Path) -> Result<RunSettings> {
     ] {
         values.set_member(flag, text, &format!("--{flag}"))?;
     }
-    values.default_to_all_services();
+    values.default_to_local_services();
     let mut settings = values.settings()?;
     // The store ends with this process, so there are no remote callers that need time to notice.
     settings.app = settings.app.drain_delay(Duration::ZERO);

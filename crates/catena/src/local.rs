@@ -47,7 +47,7 @@ impl ServiceFlags {
             QUEUE_URL.to_owned(),
             format!("sqlite:{}", dir.join("queue.db").display()),
         );
-        let own = modules::all().iter().flat_map(|module| {
+        let own = modules::local().iter().flat_map(|module| {
             let settings = module.local_settings(dir).into_iter();
             settings.map(|(key, text)| (format!("{}.{key}", module.name()), text))
         });
@@ -62,7 +62,7 @@ impl ServiceFlags {
             }
         }
         values.check().map_err(|error| anyhow!(error))?;
-        for module in modules::all() {
+        for module in modules::local() {
             module
                 .check(&ModuleSettings::of(*module, &values))
                 .map_err(|error| anyhow!(error))?;
@@ -84,7 +84,7 @@ impl clap::FromArgMatches for ServiceFlags {
 
 impl clap::Args for ServiceFlags {
     fn augment_args(command: Command) -> Command {
-        let ports = modules::all().iter().filter_map(|module| {
+        let ports = modules::local().iter().filter_map(|module| {
             let flag = module.port_flag()?;
             let help = format!(
                 "Port of the {}; each further instance uses the next port. 0 selects free ports [default: {}]",
@@ -143,7 +143,7 @@ pub(crate) fn warn_about_variables(command: &str) {
 /// The commands to try, indented, and the addresses of web pages. `examples` has the commands for
 /// the store, and `address` gives the address of an instance of a service.
 pub(crate) fn examples(mut examples: Examples, address: impl Fn(&str) -> String) -> String {
-    for module in modules::all() {
+    for module in modules::local() {
         examples.address = address(module.name());
         module.examples(&mut examples);
     }

@@ -15,6 +15,7 @@ static MODULES: &[&dyn Module] = &[
     &catena_services::OrderModule,
     &catena_observe::CollectorModule,
     &catena_console::ConsoleModule,
+    &catena_control::scaling::ScalerModule,
 ];
 
 /// The list of this program. It is global, because clap builds the commands without arguments.
@@ -30,8 +31,14 @@ pub(crate) fn all() -> &'static [&'static dyn Module] {
     IN_USE.get().map_or(MODULES, Vec::as_slice)
 }
 
-/// Their names, separated by commas and spaces.
-pub(crate) fn names() -> String {
-    let names: Vec<&str> = all().iter().map(|module| module.name()).collect();
+/// The services that `catena up` and `catena dev` run.
+pub(crate) fn local() -> &'static [&'static dyn Module] {
+    static LOCAL: OnceLock<Vec<&'static dyn Module>> = OnceLock::new();
+    LOCAL.get_or_init(|| all().iter().copied().filter(|it| it.is_local()).collect())
+}
+
+/// The names of these services, separated by commas and spaces.
+pub(crate) fn names(modules: &[&dyn Module]) -> String {
+    let names: Vec<&str> = modules.iter().map(|module| module.name()).collect();
     names.join(", ")
 }

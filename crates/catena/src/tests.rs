@@ -161,7 +161,7 @@ fn reference_of_commands_is_current() {
     let mut text = format!(
         "# Commands\n\n<!-- Generated from the code: UPDATE=1 cargo test -p catena --lib reference -->\n\n\
          `catena COMMAND --help` says more about each command. The built-in services are: {}.\n",
-        modules::names()
+        modules::names(modules::all())
     );
     for command in Catena::command().get_subcommands() {
         describe(

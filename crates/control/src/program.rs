@@ -72,6 +72,11 @@ impl Program {
         })
     }
 
+    /// The id of the first process.
+    pub fn id(&self) -> u32 {
+        self.group.as_raw_nonzero().get().cast_unsigned()
+    }
+
     /// Waits until the first process of the command exits. This is cancel-safe.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         self.child.wait().await

@@ -12,7 +12,7 @@
 //! | grpc-gateway 2.29.0 | built from the Go module `tests/peers/grpc-gateway` | go |
 //! | Kafka 4.4.0 | Maven packages, listed in `tests/peers/kafka` | java 17 and mvn |
 //! | MariaDB, PostgreSQL, Redis, Alertmanager, promtool | the installed programs, or Debian's packages | apt-get and dpkg, not root |
-//! | MySQL 8.4.2 | conda-forge | micromamba |
+//! | MySQL 8.4.2, Kubernetes 1.34.3 | conda-forge | micromamba |
 //! | ShardingSphere-Proxy 5.1.0 | Maven Central, by `tests/peers/shardingsphere` | java 17, mvn, unshare and ip |
 //! | programs in `tests/peers/python` | packages of PyPI | python3 with pip |
 //!
@@ -27,6 +27,7 @@ mod etcd;
 mod go;
 mod install;
 pub mod kafka;
+mod kubernetes;
 mod nginx;
 mod prometheus;
 mod python;
@@ -40,6 +41,7 @@ pub use etcd::{Programs, Release};
 pub use go::{RegistryLibrary, etcd_benchmark, grpc_gateway, grpcurl};
 pub use install::{MissingProgram, install_once, peers_dir, run_install_command, target_dir};
 pub(crate) use install::{install_time, installing};
+pub use kubernetes::{KUBERNETES_VERSION, kubernetes};
 pub use nginx::Nginx;
 pub use prometheus::{alertmanager, promtool};
 pub use python::{python, python_packages};

@@ -125,6 +125,11 @@ impl Context<'_> {
         self.host.modules
     }
 
+    /// The settings of the process and of all services.
+    pub fn values(&self) -> &Values {
+        &self.host.values
+    }
+
     /// The keys for sealed values.
     pub fn keyring(&self) -> &Keyring {
         &self.app().inner.settings.keyring

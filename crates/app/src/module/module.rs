@@ -40,6 +40,11 @@ pub trait Module: Sync {
         false
     }
 
+    /// Whether `catena up` and `catena dev` run it.
+    fn is_local(&self) -> bool {
+        true
+    }
+
     /// The encoded `FileDescriptorSet` with its gRPC services.
     fn descriptors(&self) -> &'static [u8] {
         catena_api::SERVICES

@@ -111,6 +111,7 @@ pub struct Values {
     /// The value of [`CONFIG_KEY_VARIABLE`].
     pub(super) config_key: Option<String>,
     warnings: Vec<String>,
+    file: Option<String>,
 }
 
 impl Values {
@@ -164,9 +165,15 @@ impl Values {
         self.set(name, text, Source::Default, "default");
     }
 
+    /// The path of the TOML file that was read.
+    pub fn file(&self) -> Option<&str> {
+        self.file.as_deref()
+    }
+
     /// Reads a TOML file, and returns its table `own_table`, which the caller interprets. `hint`
     /// ends the error for an unknown key.
     pub fn read_file(&mut self, path: &str, own_table: &str, hint: &str) -> Result<Table, String> {
+        self.file = Some(path.to_owned());
         let text = catena_text::read_file(path);
         let text = text.map_err(|error| format!("cannot read {path}: {error}"))?;
         let table = toml::from_str::<Table>(&text).map_err(|error| {

@@ -12,6 +12,7 @@ use super::{
     directory::{ADMIN, Directory, ENV_FILE},
     files::ensure_is_new,
     host::{self, Host},
+    kubernetes,
     machine::{CLIENT_PORT, INSTALLED_AT, SETTINGS_FILE, UNIT_FILE},
     members,
 };
@@ -51,6 +52,8 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         options: Options,
     },
+    /// Write manifests for Kubernetes: the store, services, disruption budgets and autoscalers
+    Kubernetes(kubernetes::Options),
 }
 
 // A doc comment would replace the help text of the subcommands.
@@ -70,6 +73,7 @@ pub(crate) fn main(command: &ClusterCommand) -> Result<ExitCode> {
         ClusterCommand::Add { host, options } => add(&host.parse()?, options),
         ClusterCommand::Client { name, options } => client(name, options),
         ClusterCommand::Renew { options } => renew(options),
+        ClusterCommand::Kubernetes(options) => kubernetes::write(options),
     };
     crate::print(&report?);
     Ok(ExitCode::SUCCESS)

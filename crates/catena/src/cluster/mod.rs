@@ -14,6 +14,7 @@ mod command;
 mod directory;
 mod files;
 mod host;
+mod kubernetes;
 mod machine;
 mod members;
 #[cfg(test)]

@@ -75,7 +75,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
 fn read_settings(options: &RunOptions) -> Result<RunSettings> {
     let mut values = run::read_values(options)?;
     if options.services_or_file.is_empty() {
-        values.default_to_all_services();
+        values.default_to_local_services();
     }
     values.settings()
 }

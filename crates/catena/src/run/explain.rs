@@ -40,7 +40,7 @@ pub(crate) fn main(config: &ConfigCommand) -> Result<ExitCode> {
     // Without a service, only the table was requested, and the settings of all services are
     // checked.
     if *live || options.services_or_file.is_empty() {
-        values.default_to_all_services();
+        values.default_to_local_services();
     }
     if *live {
         notes = apply_documents(&values.settings()?, &mut rows)?;

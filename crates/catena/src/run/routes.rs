@@ -46,7 +46,7 @@ pub(crate) struct RoutesOptions {
 /// Prints the routes.
 pub(crate) fn main(options: &RoutesOptions) -> Result<ExitCode> {
     let mut values = read_values(&options.run)?;
-    values.default_to_all_services();
+    values.default_to_local_services();
     let (routes, rejected) = read_routes(values.settings()?)?;
     match &options.path {
         Some(path) => print_route(&routes, &options.request(path)?),

@@ -165,7 +165,7 @@ impl Plan {
     /// Checks that every port is free and has only one use, before anything is started.
     pub(super) fn check_ports(&self) -> Result<()> {
         let ports = self.ports();
-        let flags = modules::all()
+        let flags = modules::local()
             .iter()
             .filter_map(|module| module.port_flag());
         let flags = flags.fold("--first-port".to_owned(), |flags, flag| {
@@ -204,7 +204,7 @@ impl Plan {
             ]
         });
         let services = self.services.iter().flat_map(|services| {
-            let ports = services.ports.iter().zip(modules::all());
+            let ports = services.ports.iter().zip(modules::local());
             ports.map(|(port, module)| {
                 (
                     *port,
@@ -359,7 +359,7 @@ fn services(options: &UpOptions, count: u8, data_dir: &Path) -> Result<Vec<Servi
         .then(|| DevelopmentCertificate::new(options.data_dir.join(TLS_DIR)));
     let service = |index: u8| -> Result<ServiceSpec> {
         let name = format!("services{}", index + 1);
-        let ports = modules::all()
+        let ports = modules::local()
             .iter()
             .map(|module| match options.services.port(*module) {
                 0 if module.port_flag().is_none() => Ok(0),

@@ -129,7 +129,9 @@ pub(super) fn ready(plan: &Plan, removed: &[String]) -> String {
         Some(services) => examples(services, endpoints, commands),
         None => format!("  {}\n", commands.join("\n  ")),
     };
-    let others = modules::all().iter().filter(|module| !has_column(**module));
+    let others = modules::local()
+        .iter()
+        .filter(|module| !has_column(**module));
     let others: Vec<&str> = others.map(|module| module.registered_name()).collect();
     let others = match plan.services.is_empty() {
         true => String::new(),
@@ -161,7 +163,7 @@ fn examples(services: &ServiceSpec, endpoints: String, commands: Vec<String>) ->
         ..Examples::default()
     };
     local::examples(examples, |name| {
-        let mut ports = services.ports.iter().zip(modules::all());
+        let mut ports = services.ports.iter().zip(modules::local());
         let port = ports.find(|(_, module)| module.name() == name);
         format!("127.0.0.1:{}", port.map_or(0, |(port, _)| *port))
     })
@@ -190,7 +192,7 @@ fn running_services<'a>(
 /// One row per process. Services that run in a member's process are in the member's row.
 fn rows(plan: &Plan, members: &[&MemberSpec], removed: &[String]) -> Vec<Vec<String>> {
     let columns = || {
-        modules::all()
+        modules::local()
             .iter()
             .enumerate()
             .filter(|(_, module)| has_column(**module))

@@ -21,7 +21,7 @@ pub(super) enum StoreKind {
 pub(super) struct ServiceSpec {
     /// Name of their process, if they have their own.
     pub(super) name: String,
-    /// The port of each service of [`modules::all`]; 0 means any free port.
+    /// The port of each service of [`modules::local`]; 0 means any free port.
     pub(super) ports: Vec<u16>,
     /// The certificate of the gateway, if it serves HTTPS.
     pub(super) certificate: Option<DevelopmentCertificate>,
@@ -33,10 +33,10 @@ pub(super) struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// The URL of the service at an index of [`modules::all`].
+    /// The URL of the service at an index of [`modules::local`].
     pub(super) fn url(&self, index: usize) -> String {
         let port = self.ports[index];
-        match (modules::all()[index].is_entry_point(), &self.certificate) {
+        match (modules::local()[index].is_entry_point(), &self.certificate) {
             (true, Some(_)) => format!("https://localhost:{port}"),
             (true, None) => format!("http://127.0.0.1:{port}"),
             (false, _) => format!("grpc://127.0.0.1:{port}"),
@@ -44,7 +44,7 @@ impl ServiceSpec {
     }
 
     pub(super) fn gateway_url(&self) -> String {
-        let gateway = modules::all()
+        let gateway = modules::local()
             .iter()
             .position(|module| module.is_entry_point());
         gateway.map(|index| self.url(index)).unwrap_or_default()
@@ -61,8 +61,12 @@ impl ServiceSpec {
     /// The arguments of `catena run` for these services, without those for the store.
     pub(super) fn args(&self) -> Vec<String> {
         let mut args = vec!["run".to_owned()];
-        args.extend(modules::all().iter().map(|module| module.name().to_owned()));
-        for (module, port) in modules::all().iter().zip(&self.ports) {
+        args.extend(
+            modules::local()
+                .iter()
+                .map(|module| module.name().to_owned()),
+        );
+        for (module, port) in modules::local().iter().zip(&self.ports) {
             let name = module.name();
             args.push(format!("--{name}-listen=127.0.0.1:{port}"));
             if let Some(tls) = self

@@ -11,6 +11,7 @@ mod fixture;
 mod gateway;
 mod load;
 mod monitoring;
+mod scaling;
 mod servers;
 mod skywalking;
 mod trace_peers;
@@ -32,6 +33,7 @@ type Case = framework::Case<for<'a> fn(&'a mut Chain) -> LocalBoxFuture<'a, Resu
 /// The cases that take longest come first.
 const CASES: &[&[Case]] = &[
     faults::CASES,
+    scaling::CASES,
     traces::CASES,
     trace_peers::CASES,
     alerts::CASES,

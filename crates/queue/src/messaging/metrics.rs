@@ -10,6 +10,7 @@ use catena_telemetry::metrics::{
 pub struct Metrics {
     pub(super) consumed: IntCounterVec,
     pub(super) lag: IntGaugeVec,
+    pub(super) partitions: IntGaugeVec,
     pub(super) parked: IntGaugeVec,
     pub(super) dead: IntGaugeVec,
     pub(super) outbox: IntGaugeVec,
@@ -35,6 +36,10 @@ impl Metrics {
             lag: of_group(
                 "catena_queue_lag",
                 "Messages that a consumer group has not committed.",
+            )?,
+            partitions: of_group(
+                "catena_queue_partitions",
+                "Partitions of a topic, which limit the consumers of a group.",
             )?,
             parked: of_group(
                 "catena_queue_parked",

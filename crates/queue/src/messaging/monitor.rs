@@ -106,6 +106,10 @@ pub(super) async fn watch_lag(shared: Arc<Shared>) {
             let labels @ [topic, group] = [consumer.topic.as_str(), consumer.group];
             if let Ok(Some(topic)) = queue.topic(topic).await {
                 metrics.lag.with_label_values(&labels).set(topic.lag(group));
+                metrics
+                    .partitions
+                    .with_label_values(&labels)
+                    .set(topic.partitions.len() as i64);
             }
             if let Ok(dead) = dead_letters::count(queue, topic, group).await {
                 metrics.dead.with_label_values(&labels).set(dead);

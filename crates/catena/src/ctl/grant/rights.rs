@@ -6,6 +6,7 @@ use bytes::Bytes;
 use catena_api::etcd::authpb::permission::Type as Access;
 use catena_client::request::prefix_end;
 use catena_console::CONSOLE;
+use catena_control::scaling::{self, SCALER};
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_services::chain;
 
@@ -42,10 +43,11 @@ const CONSOLE_ROOTS: [&str; 4] = [
 ];
 
 /// Built-in services with data in the store, and the first part of their keys.
-const DATA_ROOTS: [(&str, &str); 3] = [
+const DATA_ROOTS: [(&str, &str); 4] = [
     ("user", "users"),
     ("chat", "chat"),
     ("catena-collector", catena_observe::KEY_ROOT),
+    (SCALER, scaling::KEY_ROOT),
 ];
 
 /// The services that share the queue and the key of the order chain.
@@ -138,6 +140,9 @@ impl Service {
         if self.name.as_str() == CONSOLE {
             // It shows all keys.
             prefixes.push(String::new());
+        }
+        if self.name.as_str() == SCALER {
+            prefixes.push(self.key(catena_observe::KEY_ROOT, "query-key"));
         }
         if !self.is_gateway {
             for root in DOCUMENT_ROOTS {

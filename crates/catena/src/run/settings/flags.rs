@@ -32,7 +32,7 @@ pub(super) const ENABLE_STORE_AUTH: Key = Key::boolean("enable-store-auth", "Ena
 pub(crate) struct RunOptions {
     #[arg(value_name = "SERVICE|FILE.toml", help = format!(
         "Services to run: {}, or several of them; or a TOML file with settings, which can list the services under the key `services`",
-        modules::names()
+        modules::names(modules::all())
     ))]
     pub(crate) services_or_file: Vec<String>,
 

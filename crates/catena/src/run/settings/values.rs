@@ -139,9 +139,10 @@ impl SettingValues {
         self.values.text("registry") == "embedded"
     }
 
-    /// If no service is named, selects all of them.
-    pub(crate) fn default_to_all_services(&mut self) {
-        self.values.set_default("services", &modules::names());
+    /// If no service is named, selects those of `catena up`.
+    pub(crate) fn default_to_local_services(&mut self) {
+        self.values
+            .set_default("services", &modules::names(modules::local()));
     }
 
     /// Checks the values.
@@ -206,7 +207,7 @@ impl SettingValues {
         let mut services = modules::all().to_vec();
         if let Some(name) = names().find(|name| services.iter().all(|known| known.name() != *name))
         {
-            let known = modules::names();
+            let known = modules::names(modules::all());
             bail!("unknown service {name:?}: expected {known}, or a file that ends in .toml");
         }
         services.retain(|service| names().any(|name| name == service.name()));

@@ -1,0 +1,11 @@
+//! `catena cluster kubernetes`: manifests for the store, the services and their autoscalers.
+//!
+//! All names in the manifests are checked to be DNS labels. Other text is written as a JSON string,
+//! which YAML reads unchanged.
+
+mod autoscalers;
+mod command;
+mod secrets;
+mod workloads;
+
+pub(super) use command::{Options, write};
