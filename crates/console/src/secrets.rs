@@ -157,7 +157,7 @@ fn secret_at(text: &str, at: usize) -> Option<Range<usize>> {
         b'$' if HASHES.into_iter().any(starts) => Some(word()),
         b'-' if starts("-----BEGIN ") => Some(at..pem_end(text, at)),
         b':' if starts("://") => url_password(text, at + 3),
-        b':' | b'=' if is_secret_name(text[..at].as_bytes()) => Some(named_value(text, at)),
+        b':' | b'=' if is_secret_name(&text.as_bytes()[..at]) => Some(named_value(text, at)),
         // Stored text that looks like a placeholder must survive an edit too.
         0xe2 if starts(MARK) => Some(at..at + MARK.len()),
         _ => None,

@@ -1,14 +1,11 @@
 //! A real fault raises an alert, which reaches a webhook and a real Alertmanager.
 
-use std::{
-    fs,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{fs, sync::Arc, time::Duration};
 
 use anyhow::{Result, ensure};
 use axum::{Json, Router, http::StatusCode, routing::post};
 use framework::{RunningTool, case, free_port, programs};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{net::TcpListener, time::sleep};
 
@@ -36,7 +33,7 @@ impl Webhook {
             webhook.clone(),
         );
         let receive = async move |Json(body): Json<Value>| {
-            let mut all = all.0.lock().unwrap();
+            let mut all = all.0.lock();
             if all.is_empty() {
                 all.push(Value::Null);
                 return StatusCode::SERVICE_UNAVAILABLE;
@@ -50,7 +47,7 @@ impl Webhook {
 
     /// The incidents of the notifications with this status that blame the inventory service.
     fn incidents(&self, status: &str) -> Vec<Value> {
-        let all = self.0.lock().unwrap();
+        let all = self.0.lock();
         let all = all.iter().filter(|it| it["status"] == status);
         let all = all.map(|it| it["incident"].clone());
         all.filter(|it| it["causes"][0]["name"] == "catena-inventory")

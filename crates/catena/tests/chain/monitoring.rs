@@ -24,7 +24,7 @@ const OPTIONAL: [&str; 8] = [
     "catena_store_size_bytes",
 ];
 
-async fn rules_and_dashboard_are_valid(chain: &mut Chain) -> Result<()> {
+async fn rules_and_dashboard_are_valid(chain: &Chain) -> Result<()> {
     let path = |name| format!("{ROOT}/cluster/monitoring/{name}");
     let dashboard: Value = serde_json::from_slice(&fs::read(path("dashboard.json"))?)?;
     let panels = items(&dashboard["panels"]).iter();

@@ -108,15 +108,15 @@ impl History {
                 Arc::make_mut(bucket).add(&key, &figures);
             }
         }
-        if let Some(name) = process_name(&report.instances, &report.metrics) {
-            if state.processes.len() < PROCESSES_MAX || state.processes.contains_key(&name) {
-                let process = ProcessReport {
-                    received_ms: now_ms,
-                    instances: report.instances,
-                    metrics: report.metrics,
-                };
-                state.processes.insert(name, Arc::new(process));
-            }
+        if let Some(name) = process_name(&report.instances, &report.metrics)
+            && (state.processes.len() < PROCESSES_MAX || state.processes.contains_key(&name))
+        {
+            let process = ProcessReport {
+                received_ms: now_ms,
+                instances: report.instances,
+                metrics: report.metrics,
+            };
+            state.processes.insert(name, Arc::new(process));
         }
     }
 

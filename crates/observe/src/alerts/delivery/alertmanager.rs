@@ -3,7 +3,7 @@
 //! Alertmanager resolves an alert that is not repeated. A silenced alert is therefore still sent,
 //! after a copy of its silence.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use catena_data::now_ms;
 use http::Method;
@@ -68,12 +68,12 @@ async fn copy_silences(
 ) -> Result<(), Failure> {
     let silences = storage.silences().await?.all;
     for silence in &silences {
-        if !sent.silences.contains_key(&silence.id) {
+        if let Entry::Vacant(entry) = sent.silences.entry(silence.id) {
             let body = postable_silence(silence);
             let answer = receiver.post("/api/v2/silences", &body).await?;
             let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
             let copy = answer["silenceID"].as_str().unwrap_or_default();
-            sent.silences.insert(silence.id, copy.to_owned());
+            entry.insert(copy.to_owned());
             storage.write(DOCUMENT, sent).await?;
         }
     }
