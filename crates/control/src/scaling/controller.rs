@@ -44,6 +44,8 @@ struct Scaled {
     /// Whether the last decision has found no policy. One more is awaited, because a new leader can
     /// be elected before its documents arrive.
     lacks_policy: bool,
+    /// The first metric that had no samples at the last decision.
+    missing: Option<Metric>,
 }
 
 pub(super) struct Controller {
@@ -89,7 +91,10 @@ impl Controller {
                     if term.as_ref() != Some(leads) && self.take_over(services).await {
                         term = Some(leads.clone());
                     }
-                    if term.as_ref() == Some(leads) && Instant::now() >= next_decision {
+                    if term.as_ref() == Some(leads)
+                        && Instant::now() >= next_decision
+                        && self.registry.is_store_up()
+                    {
                         next_decision = Instant::now() + self.interval;
                         self.decide(&policies, services).await;
                     }
@@ -177,6 +182,7 @@ impl Controller {
                 pool,
                 decider,
                 record,
+                missing,
                 ..
             } = services.entry(service.clone()).or_default();
             let cores = times.as_ref().map(|it| pool.cores(it)).unwrap_or_default();
@@ -211,6 +217,11 @@ impl Controller {
                 );
             }
             (record.service, record.min, record.max) = (service.clone(), policy.min, policy.max);
+            *missing = decision
+                .inputs
+                .iter()
+                .find(|it| it.recommended.is_none())
+                .map(|it| it.metric);
             record.add(decision);
         }
     }
@@ -218,12 +229,34 @@ impl Controller {
     /// Starts and drains processes. A leader also records the result.
     async fn apply(&self, services: &mut Services, leads: Option<Compare>) {
         self.instances.reset();
-        for (service, Scaled { pool, record, .. }) in services.iter_mut() {
-            pool.resize(service, record.desired as usize, &self.launcher);
+        for (
+            service,
+            Scaled {
+                pool,
+                record,
+                lacks_policy,
+                missing,
+                ..
+            },
+        ) in services.iter_mut()
+        {
+            pool.stop_unready(self.launcher.start_timeout, self.registry.is_store_up());
+            let most = if *lacks_policy {
+                pool.running()
+            } else {
+                usize::MAX
+            };
+            pool.resize(service, most.min(record.desired as usize), &self.launcher);
             record.scaler.clone_from(&self.id);
             record.ready = pool.ready() as u32;
             pool.problem(record.desired as usize)
                 .clone_into(&mut record.problem);
+            if let (Some(metric), "", 1..) = (missing, &*record.problem, record.ready) {
+                record.problem = format!(
+                    "{} has no samples, so the count does not fall",
+                    metric.name()
+                );
+            }
             for (state, count) in [("desired", record.desired), ("ready", record.ready)] {
                 self.instances
                     .with_label_values(&[service, state])

@@ -50,6 +50,15 @@ pub(super) fn read_commands(path: Option<String>) -> Result<BTreeMap<String, Ent
                 "{name}.scheme: expected http, https, grpc or grpcs"
             )));
         }
+        if entry
+            .health
+            .as_ref()
+            .is_some_and(|it| !it.starts_with('/') && it != "tcp" && it != "grpc")
+        {
+            return Err(invalid(format!(
+                "{name}.health: expected tcp, grpc, or a path such as /healthz"
+            )));
+        }
     }
     Ok(entries)
 }
@@ -62,6 +71,7 @@ pub(super) struct Launcher {
     /// The settings of this process.
     pub(super) values: Values,
     pub(super) host: String,
+    pub(super) start_timeout: Duration,
     pub(super) stop_timeout: Duration,
 }
 
@@ -78,6 +88,12 @@ impl Launcher {
             self.register(&mut command, service, id, entry)?;
         } else if let Some(module) = built_in().find(|it| it.registered_name() == service) {
             self.run(&mut command, module.name(), id);
+        } else if self
+            .modules
+            .iter()
+            .any(|it| it.registered_name() == service)
+        {
+            bail!("the scaler cannot start {service}, which needs a fixed address");
         } else {
             let known = built_in()
                 .map(|it| it.registered_name())

@@ -23,10 +23,11 @@ use super::{
 pub const SCALER: &str = "catena-scaler";
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 5] = [
+const SETTINGS: [Key; 6] = [
     Key::new("commands", "FILE", "YAML file with the commands that start services other than the built-in ones"),
     Key::new("host", "IP", "Address of this machine on which the instances listen, each on a free port").default("127.0.0.1").parse(host),
     Key::duration("interval", "15s", "Time between two decisions. Rates are averages over twice this time").parse(interval),
+    Key::duration("start-timeout", "2m", "Time after which an instance that takes no calls is replaced"),
     Key::duration("stop-timeout", "30s", "Time for an instance to finish its work after it is drained"),
     Key::boolean("kubernetes", "Start no processes, and serve the metrics for Kubernetes' autoscaler instead"),
 ];
@@ -68,7 +69,7 @@ impl Module for ScalerModule {
     }
 
     fn serves(&self) -> &'static str {
-        "/readyz, /metrics"
+        "/apis/custom.metrics.k8s.io/, /readyz, /metrics"
     }
 
     fn is_local(&self) -> bool {
@@ -101,24 +102,22 @@ impl Module for ScalerModule {
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
         let (documents, policies) = watch::channel(None);
-        let (mut service, mut controller) = (Service::new(SCALER), None);
-        if settings.boolean("kubernetes") {
-            let (collector, period) = (Client::new(app), 2 * settings.duration("interval"));
+        let metrics = CustomMetrics {
+            collector: Client::new(app),
+            policies: policies.clone(),
+            period: 2 * settings.duration("interval"),
+        };
+        let service = Service::new(SCALER).http(metrics.routes());
+        let (service, controller) = match settings.boolean("kubernetes") {
             // The API server has no token. It checks the rights of its own clients.
-            service = service
-                .without_traces()
-                .http(
-                    CustomMetrics {
-                        collector,
-                        policies,
-                        period,
-                    }
-                    .routes(),
-                )
-                .access("/apis/{*rest}", Access::Public);
-        } else {
-            controller = Some(new_controller(context, policies)?);
-        }
+            true => (
+                service
+                    .without_traces()
+                    .access("/apis/{*rest}", Access::Public),
+                None,
+            ),
+            false => (service, Some(new_controller(context, policies)?)),
+        };
         let served = context.serve_with_documents(service, Policies::read, move |_, it| {
             documents.send_replace(Some(it.tables.clone()));
         });
@@ -161,6 +160,7 @@ fn new_controller(
         modules: context.modules(),
         values: values.clone(),
         host: settings.text("host").to_owned(),
+        start_timeout: settings.duration("start-timeout"),
         stop_timeout: settings.duration("stop-timeout"),
     };
     let (metrics, mut options) = (app.metrics(), RegistryOptions::default());

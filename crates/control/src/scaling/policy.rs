@@ -1,12 +1,17 @@
 //! [`Policies`]: the table `policies` of the scaler's documents.
+//!
+//! It is a map, because a list of one document would replace those of all others.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use catena_app::module::{DocumentResult, Reader};
 use catena_registry::ServiceName;
 use serde::{Deserialize, Deserializer, de::Error};
 
-use super::{Metric, schedule::Period};
+use super::{
+    Metric,
+    schedule::{Entry, Period},
+};
 
 const PATH: &str = "scaler.policies";
 
@@ -20,7 +25,8 @@ const SCALE_DOWN_AFTER_MAX: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Policy {
-    /// The name in the registry.
+    /// The name in the registry, which is the key of the policy in its table.
+    #[serde(skip)]
     pub service: String,
     /// The fewest instances.
     pub min: u32,
@@ -33,7 +39,9 @@ pub struct Policy {
     #[serde(default = "five_minutes", deserialize_with = "duration")]
     pub scale_down_after: Duration,
     #[serde(default)]
-    schedule: Vec<Period>,
+    schedule: Vec<Entry>,
+    #[serde(skip)]
+    periods: Vec<Period>,
 }
 
 fn five_minutes() -> Duration {
@@ -60,11 +68,12 @@ impl Policy {
 
     /// The instances that the schedule asks for at a time.
     pub(super) fn scheduled(&self, now_ms: i64) -> u32 {
-        let current = self.schedule.iter().filter(|it| it.contains(now_ms));
+        let current = self.periods.iter().filter(|it| it.contains(now_ms));
         current.map(|it| it.min).max().unwrap_or(0)
     }
 
-    fn check(&self) -> Result<(), String> {
+    /// Checks the values, and parses the schedule.
+    fn complete(&mut self) -> Result<(), String> {
         ServiceName::lenient(&self.service).map_err(|error| error.to_string())?;
         if !(1..=self.max).contains(&self.min) || self.max > COUNT_MAX {
             return Err(format!("expected 1 <= min <= max <= {COUNT_MAX}"));
@@ -85,10 +94,16 @@ impl Policy {
         if self.schedule.len() > COUNT_MAX as usize {
             return Err(format!("schedule: expected at most {COUNT_MAX} periods"));
         }
-        match self.schedule.iter().find(|it| it.min > self.max) {
-            Some(period) => Err(format!("schedule: min {} is above max", period.min)),
-            None => Ok(()),
+        for (number, entry) in (1..).zip(&self.schedule) {
+            let period = Period::new(entry).and_then(|period| match period.min <= self.max {
+                true => Ok(period),
+                false => Err("its min is above max".to_owned()),
+            });
+            self.periods.push(
+                period.map_err(|problem| format!("period {number} of the schedule: {problem}"))?,
+            );
         }
+        Ok(())
     }
 }
 
@@ -99,24 +114,27 @@ pub struct Policies(pub Vec<Policy>);
 impl Policies {
     /// Reads and checks the table.
     pub fn read(reader: &Reader<'_>) -> DocumentResult<Self> {
-        let policies: Option<Vec<Policy>> = reader.get(PATH)?;
+        let policies: Option<BTreeMap<String, Policy>> = reader.get(PATH)?;
         Self::new(policies.unwrap_or_default()).map_err(|problem| reader.invalid(PATH, problem))
     }
 
     /// Checks the entries of the table.
-    pub fn new(policies: Vec<Policy>) -> Result<Self, String> {
+    pub fn new(policies: BTreeMap<String, Policy>) -> Result<Self, String> {
         if policies.len() > COUNT_MAX as usize {
             return Err(format!("expected at most {COUNT_MAX} entries"));
         }
-        let mut services = BTreeSet::new();
-        for (number, policy) in (1..).zip(&policies) {
-            let checked = match services.insert(&policy.service) {
-                true => policy.check(),
-                false => Err("another entry has the same service".to_owned()),
-            };
-            checked.map_err(|problem| format!("entry {number}: {problem}"))?;
-        }
-        Ok(Self(policies))
+        let complete = |(service, mut policy): (String, Policy)| {
+            policy.service.clone_from(&service);
+            policy
+                .complete()
+                .map_err(|problem| format!("{service}: {problem}"))?;
+            Ok(policy)
+        };
+        policies
+            .into_iter()
+            .map(complete)
+            .collect::<Result<_, _>>()
+            .map(Self)
     }
 
     pub(super) fn of(&self, service: &str) -> Option<&Policy> {

@@ -11,7 +11,8 @@ use crate::program::Program;
 /// A process uses more CPU while it starts, so it has no sample for this long.
 const WARM_UP: Duration = Duration::from_secs(30);
 
-/// The pause after a failure doubles up to this time. A process that runs this long resets it.
+/// The pause after a failure doubles between these times.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 struct Process {
@@ -19,6 +20,8 @@ struct Process {
     id: String,
     program: Program,
     started: Instant,
+    /// When it has started, or was last seen to take calls.
+    alive: Instant,
     /// The last measurement of its CPU time, in seconds.
     cpu: Option<(Instant, f64)>,
 }
@@ -70,6 +73,7 @@ impl Pool {
                     id,
                     program,
                     started: Instant::now(),
+                    alive: Instant::now(),
                     cpu: None,
                 }),
                 Err(error) => problem = Some(format!("{error:#}")),
@@ -78,12 +82,11 @@ impl Pool {
         let earlier = self
             .failure
             .take()
-            .filter(|it| it.at.elapsed() < it.pause + PAUSE_MAX);
+            .filter(|it| it.at.elapsed() < it.pause + PAUSE_MAX.max(launcher.start_timeout));
         self.failure = match problem {
             Some(text) => {
                 tracing::warn!(service, problem = text, "cannot keep the instances running");
-                let pause =
-                    earlier.map_or(Duration::from_secs(1), |it| PAUSE_MAX.min(2 * it.pause));
+                let pause = earlier.map_or(PAUSE_MIN, |it| PAUSE_MAX.min(2 * it.pause));
                 Some(Failure {
                     text,
                     at: Instant::now(),
@@ -92,6 +95,30 @@ impl Pool {
             }
             None => earlier,
         };
+    }
+
+    /// Stops the processes that have taken no calls for `limit`. Without the store, this is not known.
+    pub(super) fn stop_unready(&mut self, limit: Duration, is_store_up: bool) {
+        for at in (0..self.processes.len()).rev() {
+            let process = &mut self.processes[at];
+            if !is_store_up || self.callable.contains(&process.id) {
+                process.alive = Instant::now();
+            } else if process.alive.elapsed() >= limit {
+                let text = format!("an instance has taken no calls for {limit:?}, and is replaced");
+                tracing::warn!(id = process.id, "{text}");
+                self.failure = Some(Failure {
+                    text,
+                    at: Instant::now(),
+                    pause: PAUSE_MIN,
+                });
+                self.stop(at);
+            }
+        }
+    }
+
+    /// The processes that do not drain.
+    pub(super) fn running(&self) -> usize {
+        self.processes.len()
     }
 
     fn stop(&mut self, at: usize) {

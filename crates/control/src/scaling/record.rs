@@ -42,7 +42,7 @@ pub struct Record {
     pub desired: u32,
     /// The instances that take calls.
     pub ready: u32,
-    /// Why fewer instances are ready, or empty.
+    /// Why fewer instances are ready, or which metric is missing; otherwise empty.
     pub problem: String,
     /// The present value of each metric, in percent of its target. It is not stored.
     pub utilization: BTreeMap<String, f64>,

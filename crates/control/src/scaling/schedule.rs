@@ -10,9 +10,10 @@ const DAY_MS: i64 = 86_400_000;
 const EXPECTED: &str = "expected `from` and `until` both as dates, such as 2027-01-31T09:00:00+08:00, \
                         or both as times of day with one UTC offset, such as 09:00+08:00";
 
-#[derive(Deserialize)]
+/// A period as a document has it.
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Entry {
+pub(super) struct Entry {
     from: String,
     until: String,
     #[serde(default)]
@@ -20,8 +21,7 @@ struct Entry {
     min: u32,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(try_from = "Entry")]
+#[derive(Clone, Debug)]
 pub(super) struct Period {
     /// In milliseconds since 1970. A daily period is given by its occurrence on the first day.
     times: Range<i64>,
@@ -36,10 +36,8 @@ struct Daily {
     offset_ms: i64,
 }
 
-impl TryFrom<Entry> for Period {
-    type Error = String;
-
-    fn try_from(entry: Entry) -> Result<Self, String> {
+impl Period {
+    pub(super) fn new(entry: &Entry) -> Result<Self, String> {
         let date = |text: &String| DateTime::parse_from_rfc3339(text).ok();
         let time = |text: &String| {
             let text = format!("1970-01-01 {}", text.replace(['Z', 'z'], "+00:00"));
@@ -70,9 +68,7 @@ impl TryFrom<Entry> for Period {
         let min = entry.min;
         Ok(Self { times, daily, min })
     }
-}
 
-impl Period {
     pub(super) fn contains(&self, now_ms: i64) -> bool {
         let Some(daily) = &self.daily else {
             return self.times.contains(&now_ms);

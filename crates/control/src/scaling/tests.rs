@@ -10,15 +10,13 @@ const MONDAY_MS: i64 = 1_799_020_800_000;
 const HOUR_MS: i64 = 3_600_000;
 
 fn parse(mut entry: Value) -> Result<Policy, String> {
-    for (key, value) in [
-        ("service", json!("shop")),
-        ("min", json!(2)),
-        ("max", json!(20)),
-    ] {
+    for (key, value) in [("min", json!(2)), ("max", json!(20))] {
         entry.as_object_mut().unwrap().entry(key).or_insert(value);
     }
     let policy = serde_json::from_value(entry).map_err(|error| error.to_string())?;
-    Ok(Policies::new(vec![policy])?.0.remove(0))
+    Ok(Policies::new([("shop".to_owned(), policy)].into())?
+        .0
+        .remove(0))
 }
 
 /// Decides every 15 s for these totals of requests per second.

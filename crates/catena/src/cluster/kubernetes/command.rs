@@ -1,13 +1,14 @@
 //! The flags, and the files that the command writes.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::Module;
-use catena_control::scaling::Policies;
+use catena_control::scaling::{Policies, Policy};
 use serde::Deserialize;
 
 use super::{autoscalers, secrets, workloads::Cluster};
@@ -18,12 +19,13 @@ use crate::{
 };
 
 const SECRETS_FILE: &str = "1-secrets.yaml";
+const STORE_FILE: &str = "2-store.yaml";
 
 // A doc comment would replace the help text of the subcommand.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Options {
     /// Image with the catena program, as cluster/Dockerfile builds it
-    #[arg(long, value_name = "IMAGE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "IMAGE", value_parser = image)]
     image: String,
     /// Built-in services, separated by commas; the collector and the scaler are always included
     #[arg(
@@ -59,6 +61,13 @@ fn dns_label(text: &str) -> Result<String, &'static str> {
     }
 }
 
+fn image(text: &str) -> Result<String, &'static str> {
+    match !text.is_empty() && text.chars().all(|it| it.is_ascii_graphic()) {
+        true => Ok(text.to_owned()),
+        false => Err("expected the name of an image, such as catena:1"),
+    }
+}
+
 fn members(text: &str) -> Result<u8, &'static str> {
     text.parse()
         .ok()
@@ -75,7 +84,7 @@ struct Document {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Table {
-    policies: Vec<catena_control::scaling::Policy>,
+    policies: BTreeMap<String, Policy>,
 }
 
 /// Writes the manifests, and returns what to do next.
@@ -85,7 +94,7 @@ pub(crate) fn write(options: &Options) -> Result<String> {
     let (document, policies) = match &options.scaling {
         Some(path) => read_policies(path, &services)
             .with_context(|| format!("cannot use {}", path.display()))?,
-        None => ("scaler: {policies: []}\n".to_owned(), Policies::default()),
+        None => ("scaler: {policies: {}}\n".to_owned(), Policies::default()),
     };
     let cluster = Cluster {
         namespace,
@@ -94,6 +103,13 @@ pub(crate) fn write(options: &Options) -> Result<String> {
         policies: &policies,
     };
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let replicas = format!("  replicas: {}", options.members);
+    ensure!(
+        catena_text::read_file(dir.join(STORE_FILE))
+            .map_or(true, |text| text.lines().any(|line| line == replicas)),
+        "the store in {} has another number of members, which cannot change: give the same --members, or use another --dir",
+        dir.display()
+    );
     let secrets_path = dir.join(SECRETS_FILE);
     match catena_text::read_file(&secrets_path) {
         Ok(text) => ensure!(
@@ -106,7 +122,7 @@ pub(crate) fn write(options: &Options) -> Result<String> {
         }
         Err(error) => bail!("cannot read {}: {error}", secrets_path.display()),
     }
-    replace_file(dir, "2-store.yaml", &cluster.store())?;
+    replace_file(dir, STORE_FILE, &cluster.store())?;
     replace_file(
         dir,
         "3-services.yaml",
@@ -125,7 +141,7 @@ pub(crate) fn write(options: &Options) -> Result<String> {
     let databases = match keys.is_empty() {
         true => String::new(),
         false => {
-            let keys = std::collections::BTreeSet::from_iter(keys).into_iter();
+            let keys = BTreeSet::from_iter(keys).into_iter();
             let literals: String = keys
                 .map(|key| format!(" --from-literal={key}=URL"))
                 .collect();
@@ -135,8 +151,9 @@ pub(crate) fn write(options: &Options) -> Result<String> {
         }
     };
     Ok(format!(
-        "wrote the manifests to {}; keep {SECRETS_FILE} out of version control. Apply them:\n  kubectl apply -f {}{databases}",
+        "wrote the manifests to {}, with {} scaling policies; keep {SECRETS_FILE} out of version control. Apply them:\n  kubectl apply -f {}{databases}",
         dir.display(),
+        policies.0.len(),
         shell_quoted(dir)
     ))
 }

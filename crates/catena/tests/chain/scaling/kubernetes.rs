@@ -3,7 +3,7 @@
 use std::{cell::Cell, fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use catena_control::scaling::{Decider, Metric, Policy};
+use catena_control::scaling::{Decider, Metric, Policies, Policy};
 use framework::{RunningTool, Tool, free_port, programs};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use crate::{
 
 const TOKEN: &str = "test-token";
 
-const POLICY: &str = "{service: catena-payment, min: 2, max: 6, requests-per-second: 1000000, queue-lag: 100, \
+const POLICY: &str = "catena-payment: {min: 2, max: 6, requests-per-second: 1000000, queue-lag: 100, \
                       scale-down-after: 0s, schedule: [{from: '00:00Z', until: '00:00Z', min: 2}]}";
 
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/catena/deployments/catena-payment";
@@ -271,7 +271,8 @@ async fn report(collector: &Gateway, lag: &Cell<Option<f64>>) {
 }
 
 async fn compare(kubernetes: &Kubernetes, lag: &Cell<Option<f64>>) -> Result<()> {
-    let (policy, mut count): (Policy, u32) = (serde_yaml_ng::from_str(POLICY)?, 2);
+    let policies = Policies::new(serde_yaml_ng::from_str(POLICY)?).map_err(anyhow::Error::msg)?;
+    let (policy, mut count): (Policy, u32) = (policies.0[0].clone(), 2);
     // The partitions limit the count to 5. Then come a missing metric, the tolerance and the minimum.
     for (messages, expected) in [
         (Some(390), 4),

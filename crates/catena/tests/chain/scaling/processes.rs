@@ -45,7 +45,7 @@ pub(super) async fn load_takes_a_service_from_two_to_six_instances_and_back(
 ) -> Result<()> {
     publish(
         chain,
-        "{service: user, min: 2, max: 6, requests-per-second: 1, scale-down-after: 15s}",
+        "user: {min: 2, max: 6, requests-per-second: 1, scale-down-after: 15s}",
     )
     .await?;
     start_collector(chain)?;
@@ -56,6 +56,11 @@ pub(super) async fn load_takes_a_service_from_two_to_six_instances_and_back(
     ];
     chain.add_with("gateway", &["gateway", "console"], &patient)?;
     instances(chain, "user", 2).await?;
+    chain
+        .ctl_until("svc ls catena-scaler", |lines| {
+            lines.concat().contains(" up")
+        })
+        .await?;
     chain.gateway.get("/users").await?.data(200)?;
 
     let pause_ms = Cell::new(300);
@@ -110,8 +115,7 @@ pub(super) async fn successor_takes_over_the_instances_of_a_command(
         &commands,
         format!("\u{feff}hello:\r\n  command: {hello}\r\nbroken:\r\n  command: ['false']\r\n"),
     )?;
-    let fixed =
-        ["hello", "broken", "helo"].map(|name| format!("{{service: {name}, min: 2, max: 2}}"));
+    let fixed = ["hello", "broken", "helo"].map(|name| format!("{name}: {{min: 2, max: 2}}"));
     publish(chain, &fixed.join(",")).await?;
     let flag = format!("--scaler-commands={commands}");
     for name in ["a", "b", "c"] {
@@ -126,6 +130,20 @@ pub(super) async fn successor_takes_over_the_instances_of_a_command(
         it.problem.contains("did you mean hello?")
     })
     .await?;
+
+    // Another document adds its policies.
+    fs::write(
+        chain.path("more.yaml"),
+        "scaler: {policies: {gateway: {min: 1, max: 1}}}",
+    )?;
+    chain
+        .ctl(&format!(
+            "config put scaler more.yaml {}",
+            chain.path("more.yaml")
+        ))
+        .await?;
+    record_until(chain, "gateway", |it| it.problem.contains("fixed address")).await?;
+    chain.ctl("config rm scaler more.yaml").await?;
 
     for is_graceful in [true, false] {
         let before = instances(chain, "hello", 2).await?;
@@ -154,4 +172,27 @@ pub(super) async fn successor_takes_over_the_instances_of_a_command(
         (!listed.contains("hello")).then_some(())
     };
     poll("the instances have stopped", is_empty).await
+}
+
+pub(super) async fn instance_that_never_takes_calls_is_replaced(chain: &mut Chain) -> Result<()> {
+    let (commands, starts) = (chain.path("commands.yaml"), chain.path("starts"));
+    fs::write(
+        &commands,
+        format!("deaf: {{command: [sh, -c, 'echo >> {starts}; exec sleep 600']}}"),
+    )?;
+    publish(chain, "deaf: {min: 1, max: 1}").await?;
+    let flags = [
+        INTERVAL,
+        "--scaler-start-timeout=2s",
+        &format!("--scaler-commands={commands}"),
+    ];
+    chain.add_with("scaler", &["scaler"], &flags)?;
+    record_until(chain, "deaf", |it| {
+        it.problem.contains("has taken no calls")
+    })
+    .await?;
+    poll("it starts again", async || {
+        (fs::read(&starts).ok()?.len() > 1).then_some(())
+    })
+    .await
 }
