@@ -48,9 +48,12 @@ async fn measure(store: Result<RemoteStore>, metrics: &Registry) -> Result<()> {
     let quota = metrics.gauge("catena_store_quota_bytes", "Quota of the store.")?;
     let used = metrics.gauge(
         "catena_store_disk_used_bytes",
-        "Used space on a disk of the store.",
+        "Used space on the fullest disk of the store.",
     )?;
-    let disk = metrics.gauge("catena_store_disk_size_bytes", "Size of that disk.")?;
+    let disk = metrics.gauge(
+        "catena_store_disk_size_bytes",
+        "Size of the fullest disk of the store.",
+    )?;
     loop {
         let sizes = members
             .iter()
