@@ -489,15 +489,25 @@ async fn large_responses_are_fragmented(s: &Session<'_>) -> Result<()> {
     for n in 0..4 {
         s.client.put(format!("k{n}"), vec![b'v'; 1_000_000]).await?;
     }
-    let mut stream = WatchStream::open(&s.client);
     let request = WatchCreateRequest {
         fragment: true,
         ..from(before + 1, over("k", "l"))
     };
-    stream.create(request).await?;
+    let (mut stream, mut first) = loop {
+        let mut stream = WatchStream::open(&s.client);
+        stream.create(request.clone()).await?;
+        let first = stream.next().await?;
+        // etcd does not fragment events that it finds before it has sent the creation's response.
+        if s.cluster.setup.target.is_catena() || first.events.len() < 4 {
+            break (stream, Some(first));
+        }
+    };
     let (mut revisions, mut fragments) = (Vec::new(), 0);
     while revisions.len() < 4 {
-        let response = stream.next().await?;
+        let response = match first.take() {
+            Some(first) => first,
+            None => stream.next().await?,
+        };
         fragments += usize::from(response.fragment);
         ensure!(response.events.len() <= 2, "a fragment exceeds 2 MiB");
         revisions.extend(
