@@ -92,8 +92,8 @@ impl Program {
         {
             tracing::warn!(
                 timeout = ?self.stop_timeout,
-                "killing the command, which has not exited after SIGTERM; a longer stop timeout \
-                 gives it more time"
+                "killing the command, which has not exited after SIGTERM; a longer --stop-timeout \
+                 or --scaler-stop-timeout gives it more time"
             );
             self.kill();
         }
