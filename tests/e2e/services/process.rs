@@ -80,7 +80,10 @@ pub(crate) async fn wait_ready(address: &str) -> Result<()> {
     let mut last = String::new();
     let what = format!("{address} is ready");
     let green = wait_until(&what, STEP_TIMEOUT, async || {
-        let answer = http_get(address, "/readyz").await.ok()?;
+        let answer = timeout(STEP_TIMEOUT / 4, http_get(address, "/readyz"))
+            .await
+            .ok()?
+            .ok()?;
         last = answer.body;
         (answer.status == 200).then_some(())
     });
@@ -89,7 +92,8 @@ pub(crate) async fn wait_ready(address: &str) -> Result<()> {
 
 /// Creates the user with id 1.
 pub(crate) async fn create_user(address: &str) -> Result<()> {
-    let created = http_request(address, "POST", "/users", ALICE).await?;
+    let created = timeout(STEP_TIMEOUT, http_request(address, "POST", "/users", ALICE));
+    let created = created.await.context("POST /users")??;
     ensure!(created.status == 201, "{created:?}");
     Ok(())
 }
