@@ -82,6 +82,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "services",
             "telemetry",
             "text",
+            "tls",
         ],
     ),
     (
@@ -186,6 +187,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     (
         "anyhow",
         &[
+            "control",
             "catena",
             "data",
             "queue",
@@ -310,6 +312,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("app", "tokio"),
     ("catena", "[features]"),
     ("catena", "tracing"),
+    ("console", "catena-app"),
     ("data", "[features]"),
     ("gateway", "tokio"),
     ("json-gateway", "tokio"),
