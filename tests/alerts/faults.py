@@ -13,8 +13,8 @@ The table goes to stdout, and each case's incidents and topology go to stderr. T
 status is 1 unless 90 % raise an alert, 80 % name the right cause first, all gradual faults are
 reported before their limit, and healthy load raises nothing.
 
-The faults and their accepted causes were fixed without knowledge of the detector. The detector was
-developed with the first set; only the second set measures it.
+The faults and their accepted causes (model-labelled) are independent of the detector. It is tuned
+to the first set, so only the second set measures it.
 """
 
 import argparse
