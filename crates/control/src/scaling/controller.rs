@@ -111,7 +111,7 @@ impl Controller {
         }
     }
 
-    /// Reads which instances take calls. Without an answer, the last ones still count.
+    /// Reads which instances are up. Without an answer, the last ones still count.
     async fn discover(&self, services: &mut Services) {
         let reads = services.iter_mut().map(async |(name, scaled)| {
             let name = ServiceName::lenient(name).ok()?;

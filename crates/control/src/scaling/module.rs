@@ -27,10 +27,13 @@ const SETTINGS: [Key; 6] = [
     Key::new("commands", "FILE", "YAML file with the commands that start services other than the built-in ones"),
     Key::new("host", "IP", "Address of this machine on which the instances listen, each on a free port").default("127.0.0.1").parse(host),
     Key::duration("interval", "15s", "Time between two decisions. Rates are averages over twice this time").parse(interval),
-    Key::duration("start-timeout", "2m", "Time after which an instance that takes no calls is replaced"),
+    Key::duration("start-timeout", "2m", "Time after which an instance that is not up is replaced"),
     Key::duration("stop-timeout", "30s", "Time for an instance to finish its work after it is drained"),
     Key::boolean("kubernetes", "Start no processes, and serve the metrics for Kubernetes' autoscaler instead"),
 ];
+
+/// The settings that concern only local processes.
+const PROCESS_SETTINGS: [&str; 4] = ["commands", "host", "start-timeout", "stop-timeout"];
 
 fn host(text: &str) -> Result<String, String> {
     let address = text
@@ -81,14 +84,7 @@ impl Module for ScalerModule {
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
-        let commands = settings.optional("commands");
-        if settings.boolean("kubernetes") && commands.is_some() {
-            return Err(
-                "--scaler-commands has no use with --scaler-kubernetes, which starts no processes"
-                    .to_owned(),
-            );
-        }
-        read_commands(commands).map(drop)
+        read_commands(settings.optional("commands")).map(drop)
     }
 
     fn tables(&self) -> &'static [&'static str] {
@@ -101,6 +97,14 @@ impl Module for ScalerModule {
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
+        let is_given = |name: &&str| context.values().given(&format!("scaler.{name}")).is_some();
+        if let Some(name) = PROCESS_SETTINGS.into_iter().find(is_given)
+            && settings.boolean("kubernetes")
+        {
+            return Err(StartError::Setting(format!(
+                "--scaler-{name} has no use with --scaler-kubernetes, which starts no processes"
+            )));
+        }
         let (documents, policies) = watch::channel(None);
         let metrics = CustomMetrics {
             collector: Client::new(app),

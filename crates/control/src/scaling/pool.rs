@@ -20,7 +20,7 @@ struct Process {
     id: String,
     program: Program,
     started: Instant,
-    /// When it has started, or was last seen to take calls.
+    /// When it has started, or was last seen to be up.
     alive: Instant,
     /// The last measurement of its CPU time, in seconds.
     cpu: Option<(Instant, f64)>,
@@ -31,7 +31,7 @@ pub(super) struct Pool {
     /// The oldest first, without those that drain.
     processes: Vec<Process>,
     stopping: JoinSet<()>,
-    /// The ids of the service's instances that take calls, including those of others.
+    /// The ids of the service's instances that are up, including those of others.
     pub(super) callable: BTreeSet<String>,
     failure: Option<Failure>,
 }
@@ -97,14 +97,14 @@ impl Pool {
         };
     }
 
-    /// Stops the processes that have taken no calls for `limit`. Without the store, this is not known.
+    /// Stops the processes that have not been up for `limit`. Without the store, this is not known.
     pub(super) fn stop_unready(&mut self, limit: Duration, is_store_up: bool) {
         for at in (0..self.processes.len()).rev() {
             let process = &mut self.processes[at];
             if !is_store_up || self.callable.contains(&process.id) {
                 process.alive = Instant::now();
             } else if process.alive.elapsed() >= limit {
-                let text = format!("an instance has taken no calls for {limit:?}, and is replaced");
+                let text = format!("an instance has not been up for {limit:?}, and is replaced");
                 tracing::warn!(id = process.id, "{text}");
                 self.failure = Some(Failure {
                     text,
@@ -137,7 +137,7 @@ impl Pool {
         self.processes.is_empty() && self.stopping.is_empty()
     }
 
-    /// The processes that take calls.
+    /// The processes that are up.
     pub(super) fn ready(&self) -> usize {
         self.processes
             .iter()

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 use catena_app::App;
 use catena_client::{
     Result,
-    pb::{Compare, RangeRequest, TxnRequest},
+    pb::{Compare, KeyValue, RangeRequest, TxnRequest},
     request::{self, Operation},
 };
 use catena_observe::Client;
@@ -40,7 +40,7 @@ pub struct Record {
     pub max: u32,
     /// The instances that should run.
     pub desired: u32,
-    /// The instances that take calls.
+    /// The instances that are up.
     pub ready: u32,
     /// Why fewer instances are ready, or which metric is missing; otherwise empty.
     pub problem: String,
@@ -101,10 +101,15 @@ impl Record {
 
     async fn read(app: &App, range: RangeRequest) -> Result<Vec<Self>> {
         let found = app.kv().range(range).await?.kvs;
-        Ok(found
-            .iter()
-            .filter_map(|it| serde_json::from_slice(&it.value()).ok())
-            .collect())
+        let parse = |found: &KeyValue| {
+            let record = serde_json::from_slice(&found.value());
+            let warn = |error: &_| {
+                let key = found.key().escape_ascii().to_string();
+                tracing::warn!(%error, key, "unreadable record: its service starts at its minimum");
+            };
+            record.inspect_err(warn).ok()
+        };
+        Ok(found.iter().filter_map(parse).collect())
     }
 
     /// Stores the record, or deletes it if no instance should run. Does nothing unless `leads` holds.

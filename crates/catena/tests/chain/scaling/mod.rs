@@ -9,7 +9,7 @@ use framework::case;
 use self::{
     kubernetes::real_autoscaler_decides_as_the_scaler_does,
     processes::{
-        instance_that_never_takes_calls_is_replaced,
+        instance_that_is_never_up_is_replaced,
         load_takes_a_service_from_two_to_six_instances_and_back,
         successor_takes_over_the_instances_of_a_command,
     },
@@ -20,7 +20,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(real_autoscaler_decides_as_the_scaler_does),
     case!(load_takes_a_service_from_two_to_six_instances_and_back),
     case!(successor_takes_over_the_instances_of_a_command),
-    case!(instance_that_never_takes_calls_is_replaced),
+    case!(instance_that_is_never_up_is_replaced),
 ];
 
 /// Publishes the entries of `policies`, and returns the path of the document.

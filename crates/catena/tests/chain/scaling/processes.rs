@@ -174,7 +174,7 @@ pub(super) async fn successor_takes_over_the_instances_of_a_command(
     poll("the instances have stopped", is_empty).await
 }
 
-pub(super) async fn instance_that_never_takes_calls_is_replaced(chain: &mut Chain) -> Result<()> {
+pub(super) async fn instance_that_is_never_up_is_replaced(chain: &mut Chain) -> Result<()> {
     let (commands, starts) = (chain.path("commands.yaml"), chain.path("starts"));
     fs::write(
         &commands,
@@ -187,10 +187,7 @@ pub(super) async fn instance_that_never_takes_calls_is_replaced(chain: &mut Chai
         &format!("--scaler-commands={commands}"),
     ];
     chain.add_with("scaler", &["scaler"], &flags)?;
-    record_until(chain, "deaf", |it| {
-        it.problem.contains("has taken no calls")
-    })
-    .await?;
+    record_until(chain, "deaf", |it| it.problem.contains("has not been up")).await?;
     poll("it starts again", async || {
         (fs::read(&starts).ok()?.len() > 1).then_some(())
     })
