@@ -3,7 +3,7 @@
 FROM rust:1.95-slim-trixie AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --locked -p catena --features database-servers,redis
+RUN cargo build --profile dist --locked -p catena --features database-servers,dns,redis,xds
 
 FROM debian:trixie-slim
 COPY --from=build /src/target/dist/catena /usr/local/bin/catena

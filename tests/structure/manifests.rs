@@ -34,6 +34,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["client", "middleware", "redis", "telemetry", "framework"],
     ),
     ("exporter", &["client", "registry", "telemetry", "text"]),
+    ("mesh", &["client", "config", "registry", "text", "tls"]),
     (
         "observe",
         &[
@@ -57,6 +58,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "client",
             "config",
             "exporter",
+            "mesh",
             "middleware",
             "observe",
             "registry",
@@ -111,6 +113,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "auth",
             "data",
             "exporter",
+            "mesh",
             "queue",
             "registry",
             "config",
@@ -189,6 +192,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
         "anyhow",
         &[
             "control",
+            "mesh",
             "catena",
             "data",
             "queue",
@@ -311,6 +315,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("services", "catena-app"),
     ("tests", "catena-queue"),
     ("app", "tokio"),
+    ("benches", "catena"),
     ("catena", "[features]"),
     ("catena", "tracing"),
     ("console", "catena-app"),

@@ -35,6 +35,7 @@ use crate::{
     address::{default_route_address, instance_id, is_loopback, registered_address_and_id},
     authentication::Authentication,
     gate::Gate,
+    mesh::Membership,
     registration::{Registrant, RegistrationCheck, RegistrationHandle},
     resource_gauges::ResourceGauges,
     service::RegistrationSettings,
@@ -72,6 +73,7 @@ pub(crate) struct Inner {
     /// Closed while the documents of [`App::config`] are unusable.
     gate: Gate,
     pub(crate) authentication: Option<Authentication>,
+    pub(crate) membership: Option<Arc<Membership>>,
     /// Cancelled when shutdown begins.
     pub(crate) draining: CancellationToken,
     /// Cancelled when callers have noticed that the process stops.
@@ -155,6 +157,7 @@ impl App {
         let known_resources = resources.clone();
         metrics.add_writer(move |text| known_resources.write(text));
         let health = Health::new();
+        let membership = Membership::start(&settings, &kv, &registry, &health, &metrics)?;
         let authentication = settings.auth.clone().map(|source| {
             let authenticator = Authenticator::new(kv.clone(), &settings.namespace);
             Authentication::new(source, authenticator)
@@ -173,6 +176,7 @@ impl App {
                 resources,
                 config: OnceCell::new(),
                 authentication,
+                membership: membership.map(Arc::new),
                 request_metrics: Arc::new(RequestMetrics::register(&metrics)?),
                 metrics,
                 outbound: Outbound::default(),
@@ -188,10 +192,20 @@ impl App {
     /// Starts a service: listens, and registers the instance in the background. The store need not
     /// answer yet.
     pub async fn start(&self, mut service: Service) -> Result<RunningService, StartError> {
-        let (tls, tls_files) = self.inner.settings.tls.server(service.tls.take())?.unzip();
+        let mut process = self.process_state();
+        let mesh_tls = self.join_mesh(&mut service)?;
+        // Mutual TLS protects a service of the mesh from other machines and from web pages.
+        let is_in_mesh = mesh_tls.is_some();
+        let (tls, tls_files) = match mesh_tls {
+            Some(tls) => {
+                process.hosts = Hosts::Any;
+                (Some(tls), None)
+            }
+            None => self.inner.settings.tls.server(service.tls.take())?.unzip(),
+        };
         let listen = service.listen.as_ref();
         let listen = listen.unwrap_or(&self.inner.settings.listen);
-        let listener = self.listen(listen, service.listen_flag).await?;
+        let listener = self.listen(listen, service.listen_flag, is_in_mesh).await?;
         let address = listener.local_addr()?;
         let mut schemes = Vec::new();
         schemes.extend(service.routes.has_http().then_some(Scheme::Http));
@@ -238,9 +252,7 @@ impl App {
             address,
             id,
             scheme: schemes.last().copied().unwrap_or(Scheme::Http),
-            routes: service
-                .into_chained(&self.process_state())?
-                .with_tracer(tracer),
+            routes: service.into_chained(&process)?.with_tracer(tracer),
         };
         if let Some(prepare) = before_serving {
             prepare(started.clone()).await;
@@ -254,9 +266,14 @@ impl App {
         Ok(started)
     }
 
-    /// Listens on an address. If other machines can reach it, authentication or `--insecure` is
-    /// required.
-    async fn listen(&self, address: &str, flag: &str) -> Result<TcpListener, StartError> {
+    /// Listens on an address. If other machines can reach it, the mesh, authentication or
+    /// `--insecure` is required.
+    async fn listen(
+        &self,
+        address: &str,
+        flag: &str,
+        is_in_mesh: bool,
+    ) -> Result<TcpListener, StartError> {
         let error = |reason| StartError::Listen {
             address: address.to_owned(),
             reason,
@@ -265,7 +282,7 @@ impl App {
             .await
             .map_err(|cause| error(format!("{cause}: {}", listen_remedy(address, flag, &cause))))?;
         let is_local = listener.local_addr()?.ip().is_loopback();
-        match is_local || self.inner.settings.allows_other_machines() {
+        match is_local || is_in_mesh || self.inner.settings.allows_other_machines() {
             true => Ok(listener),
             false => Err(StartError::Setting(unprotected(address, flag))),
         }

@@ -4,7 +4,7 @@ use catena_config::{ConfigOptions, StoreOptions};
 use catena_middleware::{Outbound, Transport};
 use catena_registry::{
     Discovery, ServiceName, Watcher,
-    channel::{Channel, HttpClient},
+    channel::{Channel, ChannelOptions, HttpClient},
 };
 use futures_util::{Stream, StreamExt, future::ready, stream};
 
@@ -27,7 +27,7 @@ impl App {
         let upstream = self.upstreams().of(&service);
         let preferences = self.upstreams().preferences(&service);
         let instances = self.instances(service.clone());
-        let options = self.inner.settings.tls.channel_options();
+        let options = self.options_for(&service);
         let client =
             HttpClient::new(service, instances, None, options).with_preferences(preferences);
         Ok(ServiceClient::protected(upstream.protect(client)))
@@ -73,7 +73,7 @@ impl App {
         let upstream = self.upstreams().of(&service);
         let preferences = self.upstreams().preferences(&service);
         let instances = self.instances(service.clone());
-        let options = self.inner.settings.tls.channel_options();
+        let options = self.options_for(&service);
         let channel = Channel::new(service, instances, None, options)
             .with_preferences(preferences)
             .with_extension(upstream);
@@ -86,6 +86,13 @@ impl App {
     /// configuration. State that the change does not concern is kept, such as open circuit breakers.
     pub fn set_upstreams(&self, settings: &UpstreamSettings) {
         self.inner.upstreams.apply(settings);
+    }
+
+    fn options_for(&self, service: &ServiceName) -> ChannelOptions {
+        match &self.inner.membership {
+            Some(membership) => membership.channel_options(service),
+            None => self.channel_options(),
+        }
     }
 
     /// The called services. Their settings are followed from the first use on, so a program that
@@ -138,9 +145,15 @@ impl App {
         service: ServiceName,
     ) -> impl Stream<Item = catena_registry::Change> + Send + 'static {
         let registry = self.registry();
-        // The settings are followed as long as a client exists, even if the `App` is dropped.
+        // Settings and certificate stay current as long as a client exists, even if the `App` is dropped.
         let upstreams = self.inner.upstreams.clone();
+        let membership = self.inner.membership.clone();
+        let issued = membership.as_ref().map(|it| it.member.credentials.issued());
         stream::once(async move {
+            // The first calls wait for discovery, and so for the certificate.
+            if let Some(issued) = issued {
+                issued.await;
+            }
             let watcher = registry.watch(&service).await;
             if let Err(error) = &watcher {
                 tracing::error!(%error, %service, "cannot follow the instances of a service");
@@ -149,7 +162,7 @@ impl App {
         })
         .filter_map(ready)
         .flat_map(move |watcher| {
-            let _kept = &upstreams;
+            let _kept = (&upstreams, &membership);
             Watcher::into_stream(watcher)
         })
     }

@@ -18,6 +18,7 @@ use tower::{ServiceExt, service_fn};
 
 use crate::{
     gate::Gate,
+    mesh::Guard,
     plain_errors::{into_envelope, is_plain_error},
     routes::Routers,
 };
@@ -31,6 +32,7 @@ pub(crate) struct Dispatcher {
     pub(crate) authentication: Option<AuthMiddleware>,
     pub(crate) compression: Option<Compression>,
     pub(crate) gate: Option<Gate>,
+    pub(crate) guard: Option<Arc<Guard>>,
     pub(crate) routers: Routers,
 }
 
@@ -42,6 +44,11 @@ impl Dispatcher {
 
     /// The steps are one function, because each nested future would copy the request and the response.
     async fn respond(self: Arc<Self>, mut request: Request) -> Response {
+        if let Some(guard) = &self.guard
+            && let Err(refusal) = guard.admit(&mut request)
+        {
+            return refusal.into_response();
+        }
         let gate = self.gate.as_ref();
         if let Some(refusal) = gate.and_then(|gate| gate.refusal(request.uri().path())) {
             return refusal.into_response();

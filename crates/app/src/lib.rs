@@ -63,6 +63,7 @@ mod dispatcher;
 mod error;
 mod gate;
 mod grpc_client;
+mod mesh;
 #[cfg(feature = "queue")]
 mod messaging;
 #[doc(hidden)]
@@ -101,6 +102,7 @@ pub use catena_telemetry::log::LogConfig;
 pub use client::{ServiceClient, url_encode};
 pub use error::StartError;
 pub use grpc_client::{NO_INSTANCE, balanced_transport};
+pub use mesh::Caller;
 pub use plain_errors::ForwardedResponse;
 pub use process_state::ProcessState;
 pub use service::{RunningService, Service};

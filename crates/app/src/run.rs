@@ -100,6 +100,9 @@ impl App {
         if let Some(exporter) = exporter {
             Box::pin(exporter.stop()).await;
         }
+        if let Some(membership) = &self.inner.membership {
+            membership.member.credentials.remove();
+        }
         let closed = timeout(DEREGISTER_TIMEOUT, self.inner.registry.close());
         if closed.await.is_err() {
             tracing::warn!(

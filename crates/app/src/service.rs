@@ -1,6 +1,6 @@
 //! [`Service`]: what a program serves, and how it is registered.
 
-use std::{convert::Infallible, net::SocketAddr, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{Router, response::IntoResponse};
 use catena_auth::{Access, AccessRules, Operation};
@@ -18,8 +18,13 @@ use tonic::server::NamedService;
 use tower::{Layer, Service as TowerService};
 
 use crate::{
-    ProcessState, StartError, address::listen_address, authentication::common_access,
-    dispatcher::Dispatcher, gate::Gate, routes::Routes,
+    ProcessState, StartError,
+    address::listen_address,
+    authentication::common_access,
+    dispatcher::Dispatcher,
+    gate::Gate,
+    mesh::{Guard, Role},
+    routes::Routes,
 };
 
 /// The streaming methods that every gRPC service has. They have no time limit.
@@ -50,6 +55,8 @@ pub struct Service {
     pub(crate) is_traced: bool,
     pub(crate) registration: RegistrationSettings,
     pub(crate) gate: Option<Gate>,
+    pub(crate) mesh_role: Role,
+    pub(crate) guard: Option<Arc<Guard>>,
     pub(crate) before_serving: Option<BeforeServing>,
 }
 
@@ -91,6 +98,8 @@ impl Service {
             is_traced: true,
             registration: RegistrationSettings::default(),
             gate: None,
+            mesh_role: Role::Member,
+            guard: None,
             before_serving: None,
         }
     }
@@ -313,6 +322,22 @@ impl Service {
         self
     }
 
+    /// For a service whose clients have no certificate of the mesh, even if its process has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_mesh(mut self) -> Self {
+        self.mesh_role = Role::Outside;
+        self
+    }
+
+    /// For the control plane of the mesh, which serves with these credentials.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn control_plane(mut self, credentials: &catena_mesh::Credentials) -> Self {
+        self.mesh_role = Role::control_plane(credentials);
+        self
+    }
+
     /// The routes behind the middleware, for a program that serves them itself with
     /// [`serve`](catena_middleware::serve::serve). [`App::start`](crate::App::start) does both.
     ///
@@ -338,6 +363,7 @@ impl Service {
                 .map(|authenticator| authenticator.middleware(self.access, common_access())),
             compression: self.compression,
             gate: self.gate,
+            guard: self.guard,
             routers: self.routes.into_routers(process)?,
         };
         let service = chain.layer(Router::new());

@@ -17,13 +17,21 @@ pub(crate) struct TlsSettings {
     pub(crate) services_ca: String,
     pub(crate) services_certificate: String,
     pub(crate) services_key: String,
+    /// The file with the token for a certificate of the mesh.
+    pub(crate) mesh_token: String,
 }
 
 impl TlsSettings {
-    /// Checks that each certificate has its key.
+    /// Checks that each certificate has its key, and that there is none beside that of the mesh.
     pub(crate) fn check(&self) -> Result<(), StartError> {
         if self.services_certificate.is_empty() != self.services_key.is_empty() {
             let text = "--services-cert and --services-key belong together: set both, or neither";
+            return Err(StartError::Setting(text.to_owned()));
+        }
+        let has_own = !self.certificate.is_empty() || !self.services_certificate.is_empty();
+        if has_own && !self.mesh_token.is_empty() {
+            let text = "with --mesh-token, the mesh provides the certificate: remove --tls-cert \
+                        and --services-cert";
             return Err(StartError::Setting(text.to_owned()));
         }
         self.server_files().map(drop)

@@ -15,6 +15,7 @@ static MODULES: &[&dyn Module] = &[
     &catena_services::OrderModule,
     &catena_observe::CollectorModule,
     &catena_console::ConsoleModule,
+    &catena_control::mesh::MeshModule,
     &catena_control::scaling::ScalerModule,
 ];
 

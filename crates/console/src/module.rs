@@ -79,6 +79,7 @@ impl Module for ConsoleModule {
             .access("/", Access::Public)
             .access("/console/{*rest}", Access::Public)
             .time_limit(TIME_LIMIT)
+            .without_mesh()
             .without_traces();
         context.serve(service).await
     }

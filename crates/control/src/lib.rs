@@ -4,5 +4,6 @@
 //! Each controller is a built-in service with a folder of its own. Its decisions are pure functions.
 
 mod election;
+pub mod mesh;
 pub mod program;
 pub mod scaling;

@@ -96,6 +96,7 @@ impl Module for CollectorModule {
         let service = Service::new(COLLECTOR)
             .http(routes)
             .access("/v1/{*rest}", Access::Public)
+            .without_mesh()
             .without_traces();
         let service = traces::add_to(service, context, spans, history);
         let served = context.serve_with_documents(service, Objectives::read, move |_, it| {

@@ -37,4 +37,4 @@ pub use pem::{read_certificates, read_key};
 pub use reloader::Reloader;
 pub use trust::{Trust, read_roots, unverified_client_config};
 #[doc(hidden)]
-pub use validity::expiry;
+pub use {validity::expiry, x509::uri_name};

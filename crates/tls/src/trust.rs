@@ -114,10 +114,13 @@ impl Trust {
 
     /// Starts the configuration of a server that accepts only the trusted clients.
     pub fn server_config(&self) -> ConfigBuilder<ServerConfig, WantsServerCert> {
-        ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("ring supports both versions of TLS")
-            .with_client_cert_verifier(Verifier::new(Some(self.clone()), None))
+        server_config(Verifier::new(Some(self.clone()), None))
+    }
+
+    /// Like [`server_config`](Self::server_config), but also accepts clients without a certificate.
+    #[doc(hidden)]
+    pub fn optional_server_config(&self) -> ConfigBuilder<ServerConfig, WantsServerCert> {
+        server_config(Verifier::optional(self.clone()))
     }
 
     /// The names of the authorities, by which a client selects its certificate.
@@ -225,6 +228,13 @@ fn client_config(trust: Option<Trust>) -> ConfigBuilder<ClientConfig, WantsClien
         .expect("ring supports both versions of TLS")
         .dangerous()
         .with_custom_certificate_verifier(Verifier::new(trust, None))
+}
+
+fn server_config(verifier: Arc<Verifier>) -> ConfigBuilder<ServerConfig, WantsServerCert> {
+    ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports both versions of TLS")
+        .with_client_cert_verifier(verifier)
 }
 
 fn is_refused_as(refusal: &Error, cause: &webpki::Error) -> bool {

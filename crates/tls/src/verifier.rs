@@ -21,16 +21,30 @@ pub(crate) struct Verifier {
     /// Without it, every server is trusted, but no client.
     trust: Option<Trust>,
     check: Check,
+    is_certificate_required: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
     pub(crate) fn new(trust: Option<Trust>, check: Option<Check>) -> Arc<Self> {
+        Arc::new(Self::of(trust, check))
+    }
+
+    /// Also accepts clients without a certificate.
+    pub(crate) fn optional(trust: Trust) -> Arc<Self> {
         Arc::new(Self {
+            is_certificate_required: false,
+            ..Self::of(Some(trust), None)
+        })
+    }
+
+    fn of(trust: Option<Trust>, check: Option<Check>) -> Self {
+        Self {
             trust,
+            is_certificate_required: true,
             check: check.unwrap_or_else(|| Box::new(|_, _| Ok(()))),
             algorithms: ring::default_provider().signature_verification_algorithms,
-        })
+        }
     }
 }
 
@@ -83,6 +97,10 @@ impl ServerCertVerifier for Verifier {
 }
 
 impl ClientCertVerifier for Verifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_certificate_required
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.trust.as_ref().map_or(&[], Trust::subjects)
     }

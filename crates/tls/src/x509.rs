@@ -14,6 +14,7 @@ pub(crate) const EXTENSIONS: u8 = 0xa3;
 
 /// Tags of alternative names.
 const DNS_NAME: u8 = 0x82;
+const URI: u8 = 0x86;
 const IP_ADDRESS: u8 = 0x87;
 
 /// Tags of strings that are not in UTF-8.
@@ -131,6 +132,12 @@ impl<'a> Fields<'a> {
     fn alternative_names(&self, tag: u8) -> impl Iterator<Item = &'a [u8]> {
         elements(self.extension(ALTERNATIVE_NAMES).unwrap_or_default(), tag)
     }
+}
+
+/// The first URI among the alternative names of a certificate, such as a SPIFFE id.
+pub fn uri_name(certificate: &[u8]) -> Option<&str> {
+    let name = Fields::parse(certificate)?.alternative_names(URI).next()?;
+    std::str::from_utf8(name).ok()
 }
 
 /// The contents of the elements with this tag.

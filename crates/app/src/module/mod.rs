@@ -39,3 +39,7 @@ pub use crate::messaging::{QUEUE_URL, database_key, shards_key, sqlite_directory
 pub use crate::settings::{
     Key, Setting, Source, Values, keys::CONFIG_KEY_VARIABLE, nearest, parse, toml_text, variables,
 };
+pub use crate::{
+    mesh::report_certificate,
+    upstream::{BreakerPlan, CallPlan, HashKey, MethodPlan},
+};

@@ -89,8 +89,11 @@ pub fn check(module: &dyn Module, values: &Values, process: &Settings) -> Result
     let settings = ModuleSettings::of(module, values);
     let listen = settings.text(LISTEN.name);
     let address = listen.parse::<std::net::SocketAddr>();
-    if address.is_ok_and(|address| !address.ip().is_loopback()) && !process.allows_other_machines()
-    {
+    // Whether a service is in the mesh is known only when it starts, and is checked again then.
+    let may_be_in_mesh = !process.tls.mesh_token.is_empty()
+        || module.registered_name() == catena_mesh::CONTROL_PLANE;
+    let is_allowed = may_be_in_mesh || process.allows_other_machines();
+    if address.is_ok_and(|address| !address.ip().is_loopback()) && !is_allowed {
         return Err(unprotected(listen, &format!("--{}-listen", module.name())));
     }
     module.check(&settings)

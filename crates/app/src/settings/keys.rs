@@ -70,7 +70,7 @@ static SERVICE: [Field; 5] = [
 
 /// The settings of the process.
 #[rustfmt::skip]
-static PROCESS: [Field; 27] = [
+static PROCESS: [Field; 28] = [
     Field { topic: "Instance", key: Key::new("service-version", "VERSION", "Version of this program, in any format. Routes and callers can select instances by it"),
         get: |s| s.attributes.version.clone().unwrap_or_default(), set: |s, text| s.attributes.version = optional(text) },
     Field { topic: "Instance", key: Key::new(LABELS, "NAME=VALUE,…", "Labels of this instance, such as track=canary. Routes, callers and gray rules can select instances by them")
@@ -101,6 +101,8 @@ static PROCESS: [Field; 27] = [
         get: |s| s.tls.services_certificate.clone(), set: |s, text| s.tls.services_certificate = text.to_owned() },
     Field { topic: "Access", key: file("services-key", "Key of the certificate in --services-cert, in PEM format"),
         get: |s| s.tls.services_key.clone(), set: |s, text| s.tls.services_key = text.to_owned() },
+    Field { topic: "Access", key: Key::new("mesh-token", "FILE", "File with the token from `catena ctl mesh token SERVICE`. The process then serves and calls with mutual TLS, and follows the rules of the mesh"),
+        get: |s| s.tls.mesh_token.clone(), set: |s, text| s.tls.mesh_token = text.to_owned() },
     Field { topic: "Access", key: Key::new("language", "LANGUAGE", "Language of error messages for requests without Accept-Language: en or zh")
             .parse(|text| parse::one_of(text, &["en", "zh"])),
         get: |s| s.language.tag().to_owned(), set: |s, text| s.language = if text == "zh" { Language::Chinese } else { Language::English } },

@@ -259,6 +259,14 @@ impl Settings {
         self
     }
 
+    /// Sets the file with a token of the mesh. The program then serves and calls with mutual TLS,
+    /// and follows the rules of the mesh.
+    #[must_use]
+    pub fn mesh_token(mut self, file: &str) -> Self {
+        self.tls.mesh_token = file.to_owned();
+        self
+    }
+
     /// Sets the namespace, which separates environments that share a store.
     #[must_use]
     pub fn namespace(mut self, namespace: &str) -> Self {

@@ -14,14 +14,18 @@ use serde::{
 /// The part of a request that keeps related calls on one instance, and in one group of a split.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum HashKey {
+pub enum HashKey {
     /// The address of the client.
     Address,
     /// The subject of the token.
     User,
+    /// The path.
     Path,
+    /// The value of this header.
     Header(#[serde(deserialize_with = "header_name")] HeaderName),
+    /// The value of this cookie.
     Cookie(#[serde(deserialize_with = "name")] String),
+    /// The value of this parameter.
     Query(#[serde(deserialize_with = "name")] String),
 }
 

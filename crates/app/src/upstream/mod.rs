@@ -59,6 +59,7 @@ mod upstreams;
 pub use call::{BREAKER_OPEN, ResponseDeadline};
 pub(crate) use call::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender};
 pub(crate) use documents::{Documents, TABLE};
-pub use settings::UpstreamSettings;
+pub use hash_key::HashKey;
+pub use settings::{BreakerPlan, CallPlan, MethodPlan, UpstreamSettings};
 pub(crate) use upstream::Upstream;
 pub(crate) use upstreams::{Caller, Upstreams};

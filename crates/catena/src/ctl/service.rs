@@ -10,6 +10,7 @@ use clap::{Arg, ArgMatches, Command, error::ErrorKind};
 use crate::modules;
 
 const SERVICES_CA: &str = "services-ca";
+const MESH_TOKEN: &str = "mesh-token";
 
 /// The command of a service.
 #[derive(Clone, Debug)]
@@ -29,15 +30,17 @@ impl ServiceCommand {
                 .any(|command| command.get_name() == self.name)
         });
         let module = module.context("there is no such service")?;
-        let authority = self
-            .flags
-            .get_one::<String>(SERVICES_CA)
-            .map_or("", String::as_str);
+        let file = |flag| {
+            self.flags
+                .get_one::<String>(flag)
+                .map_or("", |it| it.trim())
+        };
         let app = App::with_store(
             kv,
             Settings::new("catena")
                 .namespace(namespace)
-                .services_ca(authority),
+                .services_ca(file(SERVICES_CA))
+                .mesh_token(file(MESH_TOKEN)),
         )?;
         let text = module.run_command(&app, &self.name, &self.flags).await;
         app.shut_down().await;
@@ -56,9 +59,15 @@ fn commands() -> impl Iterator<Item = Command> {
         .global(true)
         .value_name("FILE")
         .help("Certificate authority of a service with TLS, in PEM format [default: those of the system]");
+    let token = Arg::new(MESH_TOKEN)
+        .long(MESH_TOKEN)
+        .env("CATENA_MESH_TOKEN")
+        .global(true)
+        .value_name("FILE")
+        .help("File with a token of the mesh, to call a service that is in the mesh");
     modules
         .flat_map(|module| module.commands())
-        .map(move |command| command.arg(authority.clone()))
+        .map(move |command| command.arg(&authority).arg(&token))
 }
 
 impl clap::FromArgMatches for ServiceCommand {

@@ -3,7 +3,11 @@
 use std::{future::pending, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::Result;
-use catena_control::program::{Program, exit_code, is_terminated};
+use catena_control::{
+    mesh::Sidecar,
+    program::{Program, exit_code, is_terminated},
+};
+use catena_mesh::ControlPlane;
 use catena_registry::{Registration, RegistrationState, Registry, Status};
 use tokio::{
     process::Command,
@@ -25,6 +29,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 enum End {
     Signal,
     CommandExited,
+    EnvoyExited,
 }
 
 /// Runs until a signal arrives or the command exits.
@@ -33,10 +38,30 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
     let settings = options.settings()?;
     let store = Arc::new(settings.store.connect()?);
     catena_telemetry::log::init(&settings.log)?;
-    let registry = Registry::new(store, settings.registry.clone())?;
+    let registry = Registry::new(store.clone(), settings.registry.clone())?;
     let mut signals = StopRequests::listen()?;
+    let mut sidecar = None;
+    if let Some(mesh) = &settings.mesh {
+        let plane = ControlPlane::new(store, registry.clone(), &settings.registry.namespace);
+        let start = Sidecar::start(
+            &mesh.token_file,
+            plane,
+            &settings.instance,
+            mesh.envoy.clone(),
+        );
+        tokio::select! {
+            started = start => sidecar = Some(started?),
+            _request = signals.next() => return Ok(ExitCode::SUCCESS),
+        }
+    }
     let start = |(name, arguments)| {
-        Program::start(Command::new(name).args(arguments), settings.stop_timeout)
+        let mut command = Command::new(name);
+        if let Some(sidecar) = &sidecar {
+            // The token is for this process: a program on `catena-app` would join the mesh itself.
+            command.env_remove("CATENA_MESH_TOKEN");
+            command.envs(sidecar.variables.clone());
+        }
+        Program::start(command.args(arguments), settings.stop_timeout)
     };
     let mut program = settings.command.split_first().map(start).transpose()?;
     let mut registration = None;
@@ -44,6 +69,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
         Err(error) = keep_registered(&registry, &settings, &mut registration) => return Err(error),
         _request = signals.next() => End::Signal,
         () = exited(program.as_mut()) => End::CommandExited,
+        () = failed(sidecar.as_mut()) => End::EnvoyExited,
     };
     let shutdown = async {
         if let (Some(registration), End::Signal) = (&registration, end) {
@@ -53,7 +79,15 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
             }
         }
         deregister(&registry).await;
-        stop(program.as_mut(), end).await
+        let code = stop(program.as_mut(), end).await;
+        // The program may call other services until it has exited.
+        if let Some(sidecar) = sidecar {
+            sidecar.stop().await;
+        }
+        match end {
+            End::Signal | End::CommandExited => code,
+            End::EnvoyExited => Ok(ExitCode::FAILURE),
+        }
     };
     tokio::select! {
         code = shutdown => code,
@@ -117,6 +151,15 @@ async fn exited(program: Option<&mut Program>) {
         Some(program) => drop(program.wait().await),
         None => pending().await,
     }
+}
+
+/// Completes when Envoy exits; never if there is none.
+async fn failed(sidecar: Option<&mut Sidecar>) {
+    let error = match sidecar {
+        Some(sidecar) => sidecar.failed().await,
+        None => pending().await,
+    };
+    tracing::error!(%error, "stopping, because no calls can pass");
 }
 
 /// Marks the instance as draining, and waits for `delay` so that callers notice. An instance that

@@ -12,9 +12,11 @@
 //! | `options` | the flags, and their validation |
 //! | `command` | the order of start and shutdown |
 //! | `health` | the checks of the program |
+//! | `mesh` | the flags for Envoy and the mesh |
 
 mod command;
 mod health;
+mod mesh;
 mod options;
 
 pub(crate) use command::run;

@@ -13,7 +13,10 @@ use catena_registry::{
 };
 use catena_telemetry::log::{Format, LogConfig};
 
-use super::health::{HealthCheck, Method};
+use super::{
+    health::{HealthCheck, Method},
+    mesh::{MeshFlags, MeshSettings},
+};
 use crate::remote_store::{RemoteStore, TlsFiles};
 
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
@@ -26,7 +29,8 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 const EXAMPLES: &str = "\
 Examples:
   catena register shop --url http://127.0.0.1:5000 -- python3 shop.py
-  catena register shop --url http://10.0.0.7:5000 --health /healthz --labels track=canary";
+  catena register shop --url http://10.0.0.7:5000 --health /healthz --labels track=canary
+  catena register shop --url http://127.0.0.1:5000 --mesh-token shop.token --sidecar 0.0.0.0:15000 --calls user -- python3 shop.py";
 
 /// Arguments of `catena register`. Values are parsed later, because a blank variable counts as not
 /// set.
@@ -36,7 +40,7 @@ pub(crate) struct Options {
     /// Name of the service
     name: String,
 
-    /// Where callers reach the program: http://, https://, grpc:// or grpcs://, and HOST:PORT
+    /// Where callers, or Envoy, reach the program: http://, https://, grpc:// or grpcs://, and HOST:PORT
     #[arg(long)]
     url: String,
 
@@ -97,6 +101,9 @@ pub(crate) struct Options {
     log_format: Option<String>,
 
     #[command(flatten)]
+    mesh: MeshFlags,
+
+    #[command(flatten)]
     store: StoreFlags,
 }
 
@@ -129,6 +136,7 @@ pub(super) struct Settings {
     pub(super) instance: Instance,
     pub(super) registration: RegisterOptions,
     pub(super) health: HealthCheck,
+    pub(super) mesh: Option<MeshSettings>,
     pub(super) command: Vec<OsString>,
     pub(super) drain_delay: Duration,
     pub(super) stop_timeout: Duration,
@@ -148,10 +156,12 @@ impl Options {
         let format = parse("--log-format", self.log_format.as_deref(), log_format)?;
         let endpoints = self.store.endpoints.join(",");
         let endpoints = given(Some(&endpoints)).unwrap_or(DEFAULT_ENDPOINT);
+        let mesh = self.mesh.settings(&endpoint)?;
         Ok(Settings {
             store: RemoteStore::new(endpoints, self.store.tls.clone())?,
             registry,
-            instance: self.instance(&endpoint)?,
+            instance: self.instance(mesh.as_ref().map_or(&endpoint, |it| &it.endpoint))?,
+            mesh,
             registration: self.registration()?,
             health: self.health_check(endpoint)?,
             command: self.command,
@@ -212,12 +222,12 @@ impl Options {
 }
 
 /// The value of a flag, unless it is blank.
-fn given(text: Option<&str>) -> Option<&str> {
+pub(super) fn given(text: Option<&str>) -> Option<&str> {
     text.map(catena_text::trim).filter(|text| !text.is_empty())
 }
 
 /// Parses the value of a flag, unless it is blank.
-fn parse<T>(
+pub(super) fn parse<T>(
     flag: &str,
     text: Option<&str>,
     parser: impl FnOnce(&str) -> Result<T>,
@@ -348,6 +358,13 @@ mod tests {
             ("--url http://a:1 --health grpc", "needs a --url with grpc"),
             ("--url grpc://a:1 --health /up", "needs a --url with http"),
             ("--url https://a:1 --services-ca /none", "for --services-ca"),
+            ("--url http://a:1 --mesh-token t", "belong together"),
+            ("--url http://a:1 --calls a", "--calls has no effect"),
+            ("--url http://a:1 --sidecar 15000", "expected IP:PORT"),
+            (
+                "--url http://a:1 --mesh-token t --sidecar [::1]:2",
+                "on 127.0.0.1",
+            ),
         ] {
             let error = format!("{:#}", settings(flags).err().unwrap());
             assert!(error.contains(expected), "{flags}: {error}");

@@ -10,6 +10,7 @@ mod faults;
 mod fixture;
 mod gateway;
 mod load;
+mod mesh;
 mod monitoring;
 mod scaling;
 mod servers;
@@ -34,6 +35,7 @@ type Case = framework::Case<for<'a> fn(&'a mut Chain) -> LocalBoxFuture<'a, Resu
 const CASES: &[&[Case]] = &[
     faults::CASES,
     scaling::CASES,
+    mesh::CASES,
     traces::CASES,
     trace_peers::CASES,
     alerts::CASES,

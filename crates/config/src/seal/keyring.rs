@@ -128,6 +128,18 @@ impl Keyring {
         Ok(format!("{FORMAT}{id}:{content}"))
     }
 
+    /// Returns the secret that [`seal`](Self::seal) has sealed for this place, for a value that is
+    /// stored outside of documents.
+    #[doc(hidden)]
+    pub fn unseal_at(&self, name: &DocumentName, path: &str, sealed: &str) -> Result<String> {
+        let envelope = Envelope::parse(sealed).unwrap_or(Err(SealError::Damaged));
+        let secret = envelope.and_then(|it| self.unseal(&it, format!("{name}/{path}")));
+        secret.map_err(|fault| Error::Sealed {
+            path: path.to_owned(),
+            fault,
+        })
+    }
+
     /// Signs a text with HMAC-SHA256, before it is stored where others could change it. Returns the
     /// text with its signature, or `None` if there are no keys. The signature is valid only for the
     /// same `purpose`, such as the key under which the text is stored.

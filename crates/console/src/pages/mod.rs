@@ -5,6 +5,7 @@ pub(crate) mod api;
 mod changes;
 pub(crate) mod documents;
 mod keys;
+mod mesh;
 pub(crate) mod orders;
 mod overview;
 mod page;

@@ -11,7 +11,7 @@ use catena_registry::{Instance, Status};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 
-use super::{Page, overview::PERIOD, scaling};
+use super::{Page, mesh, overview::PERIOD, scaling};
 use crate::{
     console::{Console, part, unavailable},
     params::{Params, link, link_to},
@@ -50,7 +50,11 @@ fn node<'a>(topology: &'a Result<Topology>, name: &str) -> Option<&'a Node> {
 }
 
 pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
-    let ((names, topology), scaling) = tokio::join!(names(console), scaling::overview(console));
+    let ((names, topology), scaling, mesh) = tokio::join!(
+        names(console),
+        scaling::overview(console),
+        mesh::overview(console)
+    );
     let (mut names, searches_all) = (names?, params.text("layouts") == "all");
     if searches_all {
         let listing = console
@@ -82,6 +86,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
             p { a href="?layouts=all" { (t("Also search the store for services of go-zero and gRPC naming", "同时查找 go-zero 和 gRPC naming 注册的服务")) } }
         }
         div { (scaling) }
+        div { (mesh) }
     };
     let page = Page::new(t("Services", "服务"), content);
     Ok(if searches_all { page.once() } else { page })
@@ -126,11 +131,12 @@ pub(crate) fn state(instance: &Instance) -> Markup {
 
 pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let name = params.text("name");
-    let (instances, topology, mut processes, scaling) = tokio::join!(
+    let (instances, topology, mut processes, scaling, mesh) = tokio::join!(
         console.store.instances(&name),
         part(console.collector.topology(PERIOD)),
         part(console.collector.processes()),
         scaling::decisions(console, &name),
+        mesh::proxies(console, &name),
     );
     let node = node(&topology, &name);
     let paging = Paging::new(
@@ -160,6 +166,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         }
         (card(t("Instances", "实例"), &instances))
         div { (scaling) }
+        div { (mesh) }
         div.columns {
             (try_card(t("Routes", "路由"), &topology, |_| routes(node)))
             div { (breakers) (try_card(t("Limits of its processes", "所在进程的限流与负载"), &processes, |own| limits(own, &name))) }

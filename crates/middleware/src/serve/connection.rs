@@ -27,7 +27,7 @@ use tokio_util::{either::Either, sync::CancellationToken};
 use tower::{Service, ServiceExt};
 
 use super::{
-    ConnectionLimits, OverTls, ServerTls, activity::Activity, linger::RequestBody,
+    ConnectionLimits, OverTls, PeerUri, ServerTls, activity::Activity, linger::RequestBody,
     timed_stream::TimedStream, write_timeout::WriteTimeout,
 };
 use crate::{admit::target::HeadLimits, observe::Peer};
@@ -97,6 +97,10 @@ pub(super) async fn serve_connection<S>(
             }
         }
     };
+    let peer_uri = match &stream {
+        Either::Left(_plain) => None,
+        Either::Right(stream) => PeerUri::of(stream),
+    };
     let activity = Arc::new(Activity::new());
     let closed = CancellationToken::new();
     let stream = TimedStream::new(
@@ -112,6 +116,9 @@ pub(super) async fn serve_connection<S>(
         request.extensions_mut().insert(Peer(peer));
         if let Some(over_tls) = over_tls {
             request.extensions_mut().insert(over_tls);
+            if let Some(uri) = &peer_uri {
+                request.extensions_mut().insert(uri.clone());
+            }
         }
         let is_last = request.version() < Version::HTTP_2 && server.is_draining.load(Relaxed);
         service

@@ -9,7 +9,7 @@ use catena_tls::{FileError, Reloader, Trust, handshake_failure, read_identity};
 use tokio::{io::AsyncWriteExt, net::TcpStream, task::spawn_blocking};
 use tokio_rustls::{
     TlsAcceptor,
-    rustls::{ServerConfig, crypto::ring},
+    rustls::{ConfigBuilder, ServerConfig, crypto::ring, server::WantsServerCert},
     server::TlsStream,
 };
 
@@ -22,6 +22,17 @@ const PROTOCOLS: [&str; 2] = ["h2", "http/1.1"];
 /// An extension of requests that arrive over TLS.
 #[derive(Clone, Copy, Debug)]
 pub struct OverTls;
+
+/// An extension of requests whose client has a verified certificate with a URI, such as a SPIFFE id.
+#[derive(Clone, Debug)]
+pub struct PeerUri(pub Arc<str>);
+
+impl PeerUri {
+    pub(super) fn of<S>(stream: &TlsStream<S>) -> Option<Self> {
+        let certificate = stream.get_ref().1.peer_certificates()?.first()?;
+        Some(Self(catena_tls::uri_name(certificate)?.into()))
+    }
+}
 
 /// The files for TLS of a server, in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,11 +99,24 @@ pub struct ServerTls {
 impl ServerTls {
     /// Reads the files, which must be usable.
     pub fn open(files: ServerTlsFiles) -> Result<Self, FileError> {
-        let config = Reloader::new(files.paths(), move || build_config(&files));
+        let config = Reloader::new(files.paths(), move || {
+            build_config(&files, Trust::server_config)
+        });
         config.load()?;
         Ok(Self {
             config: Arc::new(config),
         })
+    }
+
+    /// For a service in the mesh, which refuses single requests without a [`PeerUri`]. Handshakes
+    /// fail until the files exist.
+    #[doc(hidden)]
+    pub fn of_mesh(files: ServerTlsFiles) -> Self {
+        let paths = files.paths();
+        let build = move || build_config(&files, Trust::optional_server_config);
+        Self {
+            config: Arc::new(Reloader::new(paths, build)),
+        }
     }
 
     /// Performs the handshake. A client that uses HTTP without TLS gets the error `HTTPS_REQUIRED`.
@@ -123,10 +147,13 @@ impl ServerTls {
     }
 }
 
-fn build_config(files: &ServerTlsFiles) -> Result<ServerConfig, FileError> {
+fn build_config(
+    files: &ServerTlsFiles,
+    with_clients: fn(&Trust) -> ConfigBuilder<ServerConfig, WantsServerCert>,
+) -> Result<ServerConfig, FileError> {
     let identity = read_identity(&files.certificate, &files.key)?;
     let config = match &files.client_ca {
-        Some(path) => Trust::read(path)?.server_config(),
+        Some(path) => with_clients(&Trust::read(path)?),
         None => ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports both versions of TLS")

@@ -52,6 +52,12 @@ struct History {
 }
 
 impl Call {
+    /// Ends the call after this time at the latest.
+    pub fn limit(&mut self, time: std::time::Duration) {
+        let deadlines = self.deadline.into_iter();
+        self.deadline = deadlines.chain(Instant::now().checked_add(time)).min();
+    }
+
     /// Creates a call. Only the path and the query of the request's URI are used. `deadline` replaces
     /// the limit in `options`.
     pub fn new(request: Request<Body>, options: CallOptions, deadline: Option<Instant>) -> Self {

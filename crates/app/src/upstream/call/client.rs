@@ -68,6 +68,9 @@ impl<S: RequestSender> ProtectedClient<S> {
             level,
             response_deadline,
         };
+        if let Some(timeout) = method.settings.timeout {
+            call.call.limit(timeout);
+        }
         let parent = Span::current();
         let span = parent
             .as_ref()

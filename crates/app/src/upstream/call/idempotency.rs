@@ -8,6 +8,15 @@ use crate::upstream::settings::IdempotencyLevel;
 /// With this header, a caller promises that the service recognises a repeated request.
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
+/// The HTTP methods that may be repeated.
+pub(in crate::upstream) const IDEMPOTENT_METHODS: [Method; 5] = [
+    Method::GET,
+    Method::HEAD,
+    Method::OPTIONS,
+    Method::PUT,
+    Method::DELETE,
+];
+
 /// The level that the protocol implies for this request, or `declared` from the settings, whichever
 /// is higher.
 pub(super) fn idempotency_level<B>(
@@ -18,7 +27,7 @@ pub(super) fn idempotency_level<B>(
     let promised = match (protocol, request.method()) {
         (Protocol::Http, &Method::GET) => IdempotencyLevel::ReadOnly,
         // HEAD and OPTIONS change nothing either, but their empty responses are useless as a fallback.
-        (Protocol::Http, &Method::HEAD | &Method::OPTIONS | &Method::PUT | &Method::DELETE) => {
+        (Protocol::Http, method) if IDEMPOTENT_METHODS.contains(method) => {
             IdempotencyLevel::Idempotent
         }
         _ if request.headers().contains_key(IDEMPOTENCY_KEY) => IdempotencyLevel::Idempotent,

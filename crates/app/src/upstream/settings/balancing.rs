@@ -21,9 +21,9 @@ pub(crate) enum Zones {
     Ignore,
 }
 
-/// The value of `split`. An empty list is no split; it cancels the split of a weaker layer.
+/// The value of `split`, and its entries. An empty list is no split; it cancels the split of a weaker layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct SplitSettings(pub(super) Option<Split>);
+pub(super) struct SplitSettings(pub(super) Option<Split>, pub(super) Vec<(Selector, u32)>);
 
 #[derive(Deserialize)]
 #[serde(
@@ -43,7 +43,7 @@ impl<'de> Deserialize<'de> for SplitSettings {
         let entries = Vec::<SplitEntry>::deserialize(from)?;
         let invalid = |expected: &str| Err(D::Error::invalid_value(Unexpected::Seq, &expected));
         if entries.is_empty() {
-            return Ok(Self(None));
+            return Ok(Self(None, Vec::new()));
         }
         if entries.len() > SPLIT_ENTRIES_MAX {
             return invalid(&format!("at most {SPLIT_ENTRIES_MAX} entries"));
@@ -64,7 +64,7 @@ impl<'de> Deserialize<'de> for SplitSettings {
             // A split never fails a call that another instance can take.
             groups.push((Selector::default(), 0));
         }
-        Ok(Self(Some(Split::new(&groups))))
+        Ok(Self(Some(Split::new(&groups)), groups))
     }
 }
 

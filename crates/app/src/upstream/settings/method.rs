@@ -1,8 +1,12 @@
 //! The settings that apply to a method.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Deserializer};
 
-use super::{BreakerSettings, FallbackSettings, integer, word_or_table::word_or_table};
+use super::{
+    BreakerSettings, FallbackSettings, integer, invalid_text, word_or_table::word_or_table,
+};
 
 /// The default number of retries.
 const RETRIES: u32 = 2;
@@ -17,6 +21,8 @@ pub(super) struct ProtectionSettings {
     #[serde(deserialize_with = "retries")]
     pub(super) retries: Option<u32>,
     pub(super) hedge: Option<bool>,
+    #[serde(deserialize_with = "timeout")]
+    pub(super) timeout: Option<Duration>,
     #[serde(deserialize_with = "word_or_table")]
     pub(super) fallback: Option<FallbackSettings>,
 }
@@ -41,6 +47,8 @@ pub(crate) struct MethodSettings {
     pub(crate) breaker: BreakerSettings,
     /// The most retries of a call.
     pub(crate) retries: u32,
+    /// The longest time of a call, with its retries.
+    pub(crate) timeout: Option<Duration>,
     /// Whether slow calls are hedged.
     pub(crate) is_hedged: bool,
     pub(crate) fallback: Option<FallbackSettings>,
@@ -58,6 +66,10 @@ impl MethodSettings {
             idempotency,
             breaker: method.breaker.or(service.breaker).unwrap_or_default(),
             retries: method.retries.or(service.retries).unwrap_or(RETRIES),
+            timeout: method
+                .timeout
+                .or(service.timeout)
+                .filter(|time| !time.is_zero()),
             is_hedged: method.hedge.or(service.hedge).unwrap_or_default(),
             fallback: fallback.filter(|fallback| !fallback.age_max.is_zero()),
         }
@@ -66,4 +78,12 @@ impl MethodSettings {
 
 pub(super) fn retries<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
     integer(from, 0..=5, "a number from 0 to 5")
+}
+
+/// 0 is no limit, so that a streaming method can be exempt from the limit of its service.
+pub(super) fn timeout<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    let text = String::deserialize(from)?;
+    let expected = "a duration such as 500ms, or 0s for no limit";
+    let time = catena_text::duration(&text).map_err(|_| invalid_text(&text, expected));
+    time.map(Some)
 }

@@ -4,7 +4,7 @@
 //! method may also have the last part of its name alone.
 
 /// The methods of HTTP and of its common extensions.
-const HTTP_METHODS: [&str; 20] = [
+pub(super) const HTTP_METHODS: [&str; 20] = [
     "GET",
     "HEAD",
     "POST",

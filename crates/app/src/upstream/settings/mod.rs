@@ -21,6 +21,7 @@ mod breaker;
 mod fallback;
 mod method;
 mod method_name;
+mod plan;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -38,6 +39,7 @@ pub(super) use balancing::Zones;
 pub(super) use breaker::{BreakerKind, BreakerSettings};
 pub(super) use fallback::FallbackSettings;
 pub(super) use method::{IdempotencyLevel, MethodSettings};
+pub use plan::{BreakerPlan, CallPlan, MethodPlan};
 use service::CheckedService;
 pub(super) use service::ServiceSettings;
 
@@ -61,6 +63,12 @@ impl UpstreamSettings {
             warnings.map(move |(path, message)| (format!("{service}.{path}"), message.to_owned()))
         });
         warnings.collect()
+    }
+
+    /// The settings of calls to a service, for a proxy.
+    #[doc(hidden)]
+    pub fn plan(&self, service: &ServiceName) -> CallPlan {
+        CallPlan::new(&self.of(service))
     }
 
     pub(super) fn of(&self, service: &ServiceName) -> ServiceSettings {

@@ -1,8 +1,8 @@
 //! The settings for calls to one service.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use catena_registry::balance::{Algorithm, Split};
+use catena_registry::balance::{Algorithm, Selector, Split};
 use serde::{
     Deserialize, Deserializer,
     de::{Error, Unexpected},
@@ -12,7 +12,7 @@ use super::{
     BreakerSettings, FallbackSettings, MethodSettings,
     balancing::{SplitSettings, Zones, algorithm, subset, zones},
     integer,
-    method::{IdempotencyLevel, ProtectionSettings, retries},
+    method::{IdempotencyLevel, ProtectionSettings, retries, timeout},
     method_name::{self, is_exactly, is_http_method, short_name},
     word_or_table::word_or_table,
 };
@@ -43,6 +43,8 @@ pub(crate) struct ServiceSettings {
     #[serde(deserialize_with = "retries")]
     retries: Option<u32>,
     hedge: Option<bool>,
+    #[serde(deserialize_with = "timeout")]
+    timeout: Option<Duration>,
     #[serde(deserialize_with = "word_or_table")]
     fallback: Option<FallbackSettings>,
     methods: BTreeMap<String, ProtectionSettings>,
@@ -90,6 +92,7 @@ impl ServiceSettings {
             breaker: self.breaker.or(weaker.breaker),
             retries: self.retries.or(weaker.retries),
             hedge: self.hedge.or(weaker.hedge),
+            timeout: self.timeout.or(weaker.timeout),
             fallback: self.fallback.or(weaker.fallback),
             methods: weaker.methods,
             // A `hash-key` alone also selects an algorithm.
@@ -130,6 +133,18 @@ impl ServiceSettings {
 
     pub(crate) fn split(&self) -> Option<&Split> {
         self.split.as_ref()?.0.as_ref()
+    }
+
+    /// Empty without a split.
+    pub(super) fn split_entries(&self) -> &[(Selector, u32)] {
+        self.split.as_ref().map_or(&[], |split| &split.1)
+    }
+
+    /// The methods that the settings mention, without a leading slash.
+    pub(super) fn method_names(&self) -> impl Iterator<Item = &str> {
+        let lists = self.read_only.iter().chain(&self.idempotent);
+        let names = lists.chain(self.methods.keys());
+        names.map(|name| name.strip_prefix('/').unwrap_or(name))
     }
 
     /// The names of methods that match no call, by their paths below the service.
@@ -195,6 +210,7 @@ impl ServiceSettings {
             breaker: self.breaker,
             retries: self.retries,
             hedge: self.hedge,
+            timeout: self.timeout,
             fallback: self.fallback,
         };
         MethodSettings::new(idempotency, method.copied().unwrap_or_default(), service)

@@ -25,6 +25,7 @@ async fn defaults_apply_without_settings() {
     let settings = settings.of(&service("user"));
     assert_eq!(settings.concurrency(), 256);
     let expected = MethodSettings {
+        timeout: None,
         idempotency: IdempotencyLevel::Unknown,
         breaker: BreakerSettings {
             kind: BreakerKind::Sre,

@@ -7,6 +7,7 @@ use catena_api::etcd::authpb::permission::Type as Access;
 use catena_client::request::prefix_end;
 use catena_console::CONSOLE;
 use catena_control::scaling::{self, SCALER};
+use catena_mesh::CONTROL_PLANE;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_services::chain;
 
@@ -43,10 +44,11 @@ const CONSOLE_ROOTS: [&str; 4] = [
 ];
 
 /// Built-in services with data in the store, and the first part of their keys.
-const DATA_ROOTS: [(&str, &str); 4] = [
+const DATA_ROOTS: [(&str, &str); 5] = [
     ("user", "users"),
     ("chat", "chat"),
     ("catena-collector", catena_observe::KEY_ROOT),
+    (CONTROL_PLANE, catena_mesh::KEY_ROOT),
     (SCALER, scaling::KEY_ROOT),
 ];
 
@@ -134,6 +136,7 @@ impl Service {
             "/services/".to_owned(),
             self.key("auth", "revoked/"),
             self.key("observe", "ingest-key"),
+            catena_mesh::Keys::of(&self.namespace).certificate(),
         ];
         let go_zero = |service| Layout::GoZero.prefix(&self.namespace, service);
         prefixes.extend(self.discovered.iter().map(go_zero));
@@ -146,7 +149,9 @@ impl Service {
         }
         if !self.is_gateway {
             for root in DOCUMENT_ROOTS {
-                let applications = self.applications().chain([SHARED]);
+                let applications = self
+                    .applications()
+                    .chain([SHARED, catena_mesh::APPLICATION]);
                 prefixes.extend(applications.map(|name| self.key(root, &format!("{name}/"))));
                 // Its profiles.
                 prefixes.push(self.key(root, &format!("{}@", self.name)));

@@ -1,0 +1,144 @@
+//! The flags of `catena register` for the mesh.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::{self, PathBuf},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use catena_app::default_route_address;
+use catena_control::mesh::EnvoyOptions;
+use catena_registry::{Endpoint, ServiceName};
+
+use super::options::{given, parse};
+
+#[derive(clap::Args, Clone, Debug)]
+#[command(next_help_heading = "Mesh")]
+pub(super) struct MeshFlags {
+    /// File with the token from `catena ctl mesh token NAME`; the program then runs in the mesh
+    #[arg(long, env = "CATENA_MESH_TOKEN", value_name = "FILE")]
+    mesh_token: Option<String>,
+
+    /// Address at which Envoy accepts calls for the program; none for a gRPC client without Envoy
+    #[arg(long, env = "CATENA_SIDECAR", value_name = "IP:PORT")]
+    sidecar: Option<String>,
+
+    /// Services that the program calls through Envoy, such as user,stock=9001; each gets a port on
+    /// 127.0.0.1, and its URL is in a variable such as MESH_USER_URL
+    #[arg(long, env = "CATENA_CALLS", value_name = "SERVICES")]
+    calls: Vec<String>,
+
+    /// The executable of Envoy [default: envoy]
+    #[arg(long, env = "CATENA_ENVOY", value_name = "FILE")]
+    envoy: Option<String>,
+
+    /// Port on 127.0.0.1 for Envoy's admin interface and metrics [default: a free port]
+    #[arg(long, env = "CATENA_ENVOY_ADMIN_PORT", value_name = "PORT")]
+    envoy_admin_port: Option<String>,
+}
+
+pub(super) struct MeshSettings {
+    pub(super) token_file: PathBuf,
+    pub(super) envoy: Option<EnvoyOptions>,
+    /// Where callers reach the program.
+    pub(super) endpoint: Endpoint,
+}
+
+impl MeshFlags {
+    /// `None` outside the mesh. `url` is where the program listens.
+    pub(super) fn settings(&self, url: &Endpoint) -> Result<Option<MeshSettings>> {
+        let calls = self.calls.join(",");
+        let of_envoy = [
+            ("--calls", Some(&calls)),
+            ("--envoy", self.envoy.as_ref()),
+            ("--envoy-admin-port", self.envoy_admin_port.as_ref()),
+        ];
+        let sidecar = parse("--sidecar", self.sidecar.as_deref(), sidecar)?;
+        let mut of_envoy = of_envoy.iter();
+        let given_flag = of_envoy.find(|(_, value)| given(value.map(String::as_str)).is_some());
+        if let (Some((flag, _)), None) = (given_flag, sidecar.flatten()) {
+            bail!("{flag} has no effect without Envoy: set --sidecar IP:PORT");
+        }
+        let (token_file, listen) = match (given(self.mesh_token.as_deref()), sidecar) {
+            (None, None) => return Ok(None),
+            (Some(file), Some(listen)) => (PathBuf::from(file), listen),
+            _ => bail!("--mesh-token and --sidecar belong together: set both, or neither"),
+        };
+        let Some(listen) = listen else {
+            return Ok(Some(MeshSettings {
+                token_file,
+                envoy: None,
+                endpoint: url.clone(),
+            }));
+        };
+        let program = given(self.envoy.as_deref()).unwrap_or("envoy");
+        let admin_port = parse("--envoy-admin-port", self.envoy_admin_port.as_deref(), port)?;
+        let envoy = EnvoyOptions {
+            // Envoy starts in another directory.
+            program: match program.contains('/') {
+                true => path::absolute(program)?,
+                false => program.into(),
+            },
+            listen,
+            local: local_address(url)?,
+            is_grpc: url.scheme.is_grpc(),
+            admin_port: admin_port.unwrap_or(0),
+            calls: parse("--calls", Some(&calls), called_services)?.unwrap_or_default(),
+        };
+        ensure!(
+            listen.port() != url.port,
+            "--sidecar and --url need different ports"
+        );
+        let host = match listen.ip() {
+            ip if ip.is_unspecified() => default_route_address()
+                .context("cannot detect the address of this machine: name it in --sidecar")?,
+            ip => ip.to_string(),
+        };
+        Ok(Some(MeshSettings {
+            token_file,
+            envoy: Some(envoy),
+            endpoint: Endpoint {
+                scheme: url.scheme.secure(),
+                host,
+                port: listen.port(),
+            },
+        }))
+    }
+}
+
+fn sidecar(text: &str) -> Result<Option<SocketAddr>> {
+    if text.eq_ignore_ascii_case("none") {
+        return Ok(None);
+    }
+    let address = text.parse::<SocketAddr>().ok().filter(|it| it.port() != 0);
+    let expected = "expected IP:PORT, such as 10.0.0.7:15000 or 0.0.0.0:15000, or none";
+    address.map(Some).context(expected)
+}
+
+fn port(text: &str) -> Result<u16> {
+    text.parse().context("expected a port from 1 to 65535")
+}
+
+fn local_address(url: &Endpoint) -> Result<SocketAddr> {
+    let ip = match url.host.as_str() {
+        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
+        host => host.parse().ok().filter(IpAddr::is_loopback),
+    };
+    let ip = ip.filter(|_| !url.scheme.is_secure()).context(
+        "behind Envoy, --url must be http:// or grpc:// on 127.0.0.1, so that no caller bypasses \
+         the rules",
+    )?;
+    Ok(SocketAddr::new(ip, url.port))
+}
+
+fn called_services(text: &str) -> Result<BTreeMap<String, u16>> {
+    let mut calls = BTreeMap::new();
+    for entry in catena_text::list(text) {
+        let (name, number) = entry.split_once('=').unwrap_or((entry, "0"));
+        let name = ServiceName::lenient(name.trim())?.to_string();
+        let known = calls.insert(name, port(number.trim())?);
+        ensure!(known.is_none(), "{entry} names a service twice");
+    }
+    Ok(calls)
+}

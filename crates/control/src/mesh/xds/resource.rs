@@ -1,0 +1,146 @@
+//! [`Resource`]: an encoded message of xDS, and helpers for the types that all messages use.
+
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use envoy_types::{
+    pb::{
+        envoy::{
+            config::core::v3::{
+                Address, AggregatedConfigSource, ApiVersion, ConfigSource, SocketAddress, address,
+                config_source::ConfigSourceSpecifier, socket_address::PortSpecifier,
+            },
+            r#type::matcher::v3::{RegexMatcher, StringMatcher, string_matcher::MatchPattern},
+        },
+        google::protobuf::{self, Any, UInt32Value},
+    },
+    util::pack_any,
+};
+use prost::{Message, Name};
+
+/// The types of resources, in the order in which a proxy needs them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Clusters,
+    Endpoints,
+    Secrets,
+    Listeners,
+    Routes,
+}
+
+impl Kind {
+    pub(super) const ALL: [Self; 5] = [
+        Self::Clusters,
+        Self::Endpoints,
+        Self::Secrets,
+        Self::Listeners,
+        Self::Routes,
+    ];
+
+    #[rustfmt::skip]
+    pub(super) fn type_url(self) -> &'static str {
+        match self {
+            Self::Clusters => "type.googleapis.com/envoy.config.cluster.v3.Cluster",
+            Self::Endpoints => "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment",
+            Self::Secrets => "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret",
+            Self::Listeners => "type.googleapis.com/envoy.config.listener.v3.Listener",
+            Self::Routes => "type.googleapis.com/envoy.config.route.v3.RouteConfiguration",
+        }
+    }
+}
+
+/// Who calls a service, and how. Each has a cluster of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Caller {
+    EnvoyHttp,
+    EnvoyGrpc,
+    /// A gRPC client without a proxy.
+    Grpc,
+}
+
+impl Caller {
+    /// The name of the cluster and of its endpoints. Names of services have no `|`.
+    pub(super) fn cluster(self, service: &str) -> String {
+        match self {
+            Self::EnvoyHttp => format!("{service}|http"),
+            Self::EnvoyGrpc => format!("{service}|grpc"),
+            Self::Grpc => format!("{service}|xds"),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Resource {
+    pub(super) kind: Kind,
+    pub(super) name: String,
+    pub(super) encoded: Any,
+    /// Equal for equal content, as long as each map in the message has at most one entry.
+    pub(super) hash: u64,
+}
+
+impl Resource {
+    pub(super) fn new(kind: Kind, name: &str, message: impl Name + Message) -> Arc<Self> {
+        let (encoded, mut hasher) = (pack_any(message), DefaultHasher::new());
+        encoded.value.hash(&mut hasher);
+        Arc::new(Self {
+            kind,
+            name: name.to_owned(),
+            encoded,
+            hash: hasher.finish(),
+        })
+    }
+}
+
+/// The same stream. Without a time limit, Envoy does not use a listener that lacks its rules.
+pub(super) fn ads() -> Option<ConfigSource> {
+    Some(ConfigSource {
+        config_source_specifier: Some(ConfigSourceSpecifier::Ads(AggregatedConfigSource {})),
+        resource_api_version: ApiVersion::V3.into(),
+        initial_fetch_timeout: duration(Duration::ZERO),
+        ..ConfigSource::default()
+    })
+}
+
+pub(super) fn duration(time: Duration) -> Option<protobuf::Duration> {
+    Some(protobuf::Duration {
+        seconds: time.as_secs().cast_signed(),
+        nanos: time.subsec_nanos().cast_signed(),
+    })
+}
+
+pub(super) fn number(value: u32) -> Option<UInt32Value> {
+    Some(UInt32Value { value })
+}
+
+pub(super) fn socket_address(address: SocketAddr) -> Option<Address> {
+    Some(Address {
+        address: Some(address::Address::SocketAddress(SocketAddress {
+            address: address.ip().to_string(),
+            port_specifier: Some(PortSpecifier::PortValue(address.port().into())),
+            ..SocketAddress::default()
+        })),
+    })
+}
+
+pub(super) fn regex(source: &str) -> RegexMatcher {
+    RegexMatcher {
+        regex: source.to_owned(),
+        ..RegexMatcher::default()
+    }
+}
+
+pub(super) fn text_matcher(pattern: MatchPattern) -> StringMatcher {
+    StringMatcher {
+        match_pattern: Some(pattern),
+        ignore_case: false,
+    }
+}
+
+/// Matches the SPIFFE id of a service. The authority signs only ids of its own namespace.
+pub(super) fn identity_matcher(service: &str) -> StringMatcher {
+    text_matcher(MatchPattern::Suffix(format!("/svc/{service}")))
+}

@@ -1,0 +1,208 @@
+//! The routes of calls to a service: their time limits, retries and hash keys.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_app::module::{CallPlan, HashKey, MethodPlan};
+use envoy_types::{
+    pb::envoy::{
+        config::route::v3::{
+            HeaderMatcher, RetryPolicy, Route, RouteAction, RouteConfiguration, RouteMatch,
+            VirtualHost,
+            header_matcher::HeaderMatchSpecifier,
+            retry_policy::{RetryHostPredicate, retry_host_predicate::ConfigType},
+            route::Action,
+            route_action::{
+                ClusterSpecifier, HashPolicy, MaxStreamDuration,
+                hash_policy::{Cookie, Header, PolicySpecifier, QueryParameter},
+            },
+            route_match::{GrpcRouteMatchOptions, PathSpecifier},
+        },
+        extensions::retry::host::previous_hosts::v3::PreviousHostsPredicate,
+        r#type::matcher::v3::{RegexMatchAndSubstitute, string_matcher::MatchPattern},
+    },
+    util::pack_any,
+};
+
+use super::resource::{Caller, Kind, Resource, duration, number, regex, text_matcher};
+
+/// Failures after which an instance has certainly not processed the request.
+const UNPROCESSED: &str = "connect-failure,refused-stream,reset-before-request";
+
+/// How many instances an unprocessed request may skip.
+const SKIPS: u32 = 3;
+
+/// How often Envoy picks again to find an instance that a call has not used. It must be high,
+/// because the weights of a canary make most picks return the same instance.
+const PICKS_MAX: i64 = 20;
+
+pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
+    let mut routes = Vec::new();
+    for (mut matcher, method) in grpc_methods(plan) {
+        matcher.grpc = Some(GrpcRouteMatchOptions {});
+        routes.extend(of_method(service, plan, Caller::EnvoyGrpc, matcher, method));
+    }
+    let named = plan.http.iter().map(|(names, method)| {
+        let mut matcher = all_paths();
+        let names = MatchPattern::SafeRegex(regex(&names.join("|")));
+        matcher.headers.push(header_matches(":method", names));
+        (matcher, *method)
+    });
+    for (matcher, method) in named.chain([(all_paths(), plan.other)]) {
+        routes.extend(of_method(service, plan, Caller::EnvoyHttp, matcher, method));
+    }
+    configuration(service, routes)
+}
+
+pub(super) fn for_grpc(service: &str, plan: &CallPlan) -> Arc<Resource> {
+    let routes = |(matcher, method)| of_method(service, plan, Caller::Grpc, matcher, method);
+    configuration(service, grpc_methods(plan).flat_map(routes).collect())
+}
+
+fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan)> {
+    let named = plan.grpc.iter().map(|(name, method)| {
+        let path = match name.contains('/') {
+            true => PathSpecifier::Path(format!("/{name}")),
+            false => PathSpecifier::SafeRegex(regex(&format!("/[^/]+/{name}"))),
+        };
+        let matcher = RouteMatch {
+            path_specifier: Some(path),
+            ..RouteMatch::default()
+        };
+        (matcher, *method)
+    });
+    named.chain([(all_paths(), plan.other)])
+}
+
+/// A method that must not be repeated has a second route, for requests with an idempotency key.
+fn of_method(
+    service: &str,
+    plan: &CallPlan,
+    caller: Caller,
+    matcher: RouteMatch,
+    method: MethodPlan,
+) -> Vec<Route> {
+    let action = |is_idempotent: bool| RouteAction {
+        cluster_specifier: Some(ClusterSpecifier::Cluster(caller.cluster(service))),
+        // Envoy reads the first, whose default is 15 s. gRPC reads the second.
+        timeout: duration(method.timeout.unwrap_or(Duration::ZERO)),
+        max_stream_duration: method
+            .timeout
+            .filter(|_| caller == Caller::Grpc)
+            .map(|limit| MaxStreamDuration {
+                max_stream_duration: duration(limit),
+                ..MaxStreamDuration::default()
+            }),
+        retry_policy: retries(caller, if is_idempotent { method.retries } else { 0 }),
+        hash_policy: Vec::from_iter(plan.hash_key.as_ref().and_then(hash_policy)),
+        ..RouteAction::default()
+    };
+    let mut routes = Vec::new();
+    if !method.is_idempotent {
+        let mut with_key = matcher.clone();
+        with_key.headers.push(has_header("idempotency-key"));
+        routes.push(route(with_key, action(true)));
+    }
+    routes.push(route(matcher, action(method.is_idempotent)));
+    routes
+}
+
+fn retries(caller: Caller, count: u32) -> Option<RetryPolicy> {
+    let (retry_on, count) = match (caller, count) {
+        // gRPC repeats unprocessed calls by itself.
+        (Caller::Grpc, 0) => return None,
+        (Caller::Grpc, _) => ("unavailable".to_owned(), count),
+        (_, 0) => (UNPROCESSED.to_owned(), SKIPS),
+        (_, _) => {
+            let conditions = format!("{UNPROCESSED},reset,unavailable,retriable-status-codes");
+            (conditions, count)
+        }
+    };
+    Some(RetryPolicy {
+        retry_on,
+        num_retries: number(count),
+        retriable_status_codes: vec![502, 503],
+        retry_host_predicate: vec![RetryHostPredicate {
+            name: "envoy.retry_host_predicates.previous_hosts".to_owned(),
+            config_type: Some(ConfigType::TypedConfig(pack_any(PreviousHostsPredicate {}))),
+        }],
+        host_selection_retry_max_attempts: PICKS_MAX,
+        ..RetryPolicy::default()
+    })
+}
+
+fn hash_policy(key: &HashKey) -> Option<HashPolicy> {
+    let header = |name: &str, dropped: Option<&str>| {
+        PolicySpecifier::Header(Header {
+            header_name: name.to_owned(),
+            regex_rewrite: dropped.map(|source| RegexMatchAndSubstitute {
+                pattern: Some(regex(source)),
+                substitution: String::new(),
+            }),
+        })
+    };
+    let specifier = match key {
+        HashKey::User => return None,
+        HashKey::Address => header("x-forwarded-for", Some(",.*")),
+        HashKey::Path => header(":path", Some(r"\?.*")),
+        HashKey::Header(name) => header(name.as_str(), None),
+        HashKey::Cookie(name) => PolicySpecifier::Cookie(Cookie {
+            name: name.clone(),
+            ..Cookie::default()
+        }),
+        HashKey::Query(name) => {
+            PolicySpecifier::QueryParameter(QueryParameter { name: name.clone() })
+        }
+    };
+    Some(HashPolicy {
+        policy_specifier: Some(specifier),
+        terminal: false,
+    })
+}
+
+pub(super) fn configuration(name: &str, routes: Vec<Route>) -> Arc<Resource> {
+    let configuration = RouteConfiguration {
+        name: name.to_owned(),
+        virtual_hosts: vec![VirtualHost {
+            name: name.to_owned(),
+            domains: vec!["*".to_owned()],
+            routes,
+            ..VirtualHost::default()
+        }],
+        ..RouteConfiguration::default()
+    };
+    Resource::new(Kind::Routes, name, configuration)
+}
+
+pub(super) fn route(matcher: RouteMatch, action: RouteAction) -> Route {
+    Route {
+        r#match: Some(matcher),
+        action: Some(Action::Route(action)),
+        ..Route::default()
+    }
+}
+
+pub(super) fn all_paths() -> RouteMatch {
+    RouteMatch {
+        path_specifier: Some(PathSpecifier::Prefix("/".to_owned())),
+        ..RouteMatch::default()
+    }
+}
+
+pub(super) fn has_header(name: &str) -> HeaderMatcher {
+    header(name, HeaderMatchSpecifier::PresentMatch(true))
+}
+
+pub(super) fn header_matches(name: &str, pattern: MatchPattern) -> HeaderMatcher {
+    header(
+        name,
+        HeaderMatchSpecifier::StringMatch(text_matcher(pattern)),
+    )
+}
+
+fn header(name: &str, specifier: HeaderMatchSpecifier) -> HeaderMatcher {
+    HeaderMatcher {
+        name: name.to_owned(),
+        header_match_specifier: Some(specifier),
+        ..HeaderMatcher::default()
+    }
+}
