@@ -13,14 +13,21 @@ use std::{sync::Arc, time::Duration};
 
 use catena_api::{
     errors,
-    etcd::etcdserverpb::{self as etcd, watch_client::WatchClient},
+    etcd::etcdserverpb::{self as etcd},
 };
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Streaming, transport::Channel};
+use tonic::{
+    Code, Status, Streaming,
+    client::Grpc,
+    codec::{BufferSettings, Codec},
+    codegen::http::uri::PathAndQuery,
+    transport::Channel,
+};
+use tonic_prost::{ProstDecoder, ProstEncoder};
 use tracing::debug;
 
 use super::{MESSAGE_BYTES_MAX, Remote, call, credentials::Token};
@@ -42,6 +49,27 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 
 /// A stream that has been open for this time resets the pauses.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
+
+/// The first size of the two buffers of a stream. A process that follows 1,000 services has 6,000
+/// watches, and the generated client would take 16 KiB for each.
+const BUFFER_BYTES: usize = 256;
+
+struct WatchCodec;
+
+impl Codec for WatchCodec {
+    type Encode = etcd::WatchRequest;
+    type Decode = etcd::WatchResponse;
+    type Encoder = ProstEncoder<Self::Encode>;
+    type Decoder = ProstDecoder<Self::Decode>;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstEncoder::new(BufferSettings::new(BUFFER_BYTES, BUFFER_BYTES))
+    }
+
+    fn decoder(&mut self) -> Self::Decoder {
+        ProstDecoder::new(BufferSettings::new(BUFFER_BYTES, BUFFER_BYTES))
+    }
+}
 
 /// Creates a watch, and starts the task that forwards its responses. The task ends with the watch,
 /// or when the [`Watcher`] is dropped.
@@ -200,9 +228,15 @@ impl WatchTask {
             call::require_leader(&mut request);
         }
         call::authenticate(&mut request, token);
-        let mut client = WatchClient::new(Channel::clone(&connection))
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let mut responses = client.watch(request).await?.into_inner();
+        let mut client =
+            Grpc::new(Channel::clone(&connection)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let ready = client.ready().await;
+        ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
+        let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+        let mut responses = client
+            .streaming(request, path, WatchCodec)
+            .await?
+            .into_inner();
         let Some(created) = responses.message().await? else {
             return Err(Error::Lost(
                 "stream ended before the watch was created".to_owned(),
