@@ -9,6 +9,7 @@
 //!
 //! Instances of the control plane share nothing but the store, so there is no election.
 
+mod ads;
 mod api;
 mod authority;
 mod ctl;

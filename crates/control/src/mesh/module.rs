@@ -9,7 +9,7 @@ use catena_app::{
 use catena_mesh::{APPLICATION, CONTROL_PLANE, Credentials, Rules};
 use tokio::sync::OnceCell;
 
-use super::{api::Api, ctl, xds};
+use super::{ads::Ads, api::Api, ctl, xds};
 
 #[rustfmt::skip]
 const SETTINGS: [Key; 2] = [
@@ -93,12 +93,12 @@ impl Module for MeshModule {
         // Callers prove themselves with a token of the mesh, a certificate or the query key.
         let service = Service::new(CONTROL_PLANE)
             .http(api.clone().routes())
+            .grpc(Ads(api.xds.clone()))
             .access("/{*rest}", Access::Public)
             .connection_limits(ConnectionLimits::GRPC)
             .without_time_limit(XDS_SERVICES)
             .without_traces()
             .control_plane(&credentials);
-        let service = api.xds.add_to(service);
         let check = "mesh-authority";
         context.app().assign_check(check, CONTROL_PLANE);
         context.spawn(report_certificate(

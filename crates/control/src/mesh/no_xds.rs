@@ -1,14 +1,11 @@
 //! Takes the place of the xDS server in a program without the feature `xds`.
 
-use axum::{Router, routing::post};
-use catena_app::{Service, module::Context};
+use catena_app::module::Context;
+use futures_util::{StreamExt, stream};
 
-use super::status::Status;
+use super::{ads::Messages, status::Status};
 
-const NOT_INCLUDED: &str = "this control plane was built without xDS, which Envoy and gRPC need; build it with `--features xds`";
-
-const PATH: &str =
-    "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
+const NOT_INCLUDED: &str = "this control plane was built without xDS, which Envoy and gRPC's clients need; build it with `--features xds`";
 
 #[derive(Clone)]
 pub(super) struct Server;
@@ -18,11 +15,8 @@ impl Server {
         Self
     }
 
-    pub(super) fn add_to(&self, service: Service) -> Service {
-        let refuse = post(async || {
-            tonic::Status::unimplemented(NOT_INCLUDED).into_http::<axum::body::Body>()
-        });
-        service.http(Router::new().route(PATH, refuse))
+    pub(super) fn open(&self, _service: String, _requests: tonic::body::Body) -> Messages {
+        stream::iter([Err(tonic::Status::unimplemented(NOT_INCLUDED))]).boxed()
     }
 
     pub(super) fn status(&self) -> Status {

@@ -201,11 +201,8 @@ impl Lists {
             let allowed = allow.iter().map(|rule| rule.condition(PathRegex::plain));
             admitted.push(Condition::Any(allowed.collect()));
         }
-        let probes = PROBES.map(|path| Condition::Path(PathRegex::plain(path)));
-        Condition::Any(vec![
-            Condition::All(admitted),
-            Condition::Any(probes.into()),
-        ])
+        let probes = Condition::Path(PathRegex::probes());
+        Condition::Any(vec![Condition::All(admitted), probes])
     }
 
     fn lines(&self) -> Vec<String> {

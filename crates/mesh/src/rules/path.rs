@@ -13,6 +13,8 @@ use std::sync::OnceLock;
 
 use regex::Regex;
 
+use super::PROBES;
+
 /// The longest pattern. Its expression is about ten times as long.
 const PATTERN_BYTES_MAX: usize = 256;
 
@@ -82,6 +84,11 @@ impl PathRegex {
     pub(super) fn dot_segments() -> Self {
         let end = format!("(?:(?:{SLASH}|;|%3[bB]).*)?");
         Self::new(format!(r".*{SLASH}(?:\.|%2[eE]){{1,2}}{end}"))
+    }
+
+    /// Matches the paths of health checks.
+    pub(super) fn probes() -> Self {
+        Self::new(PROBES.join("|").replace('.', r"\."))
     }
 
     /// Matches paths that are text. In RE2, no expression matches bytes that are not UTF-8.

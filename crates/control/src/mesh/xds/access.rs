@@ -72,6 +72,7 @@ fn principal(condition: &Condition) -> Principal {
         // Envoy refuses an empty set.
         Condition::All(all) if all.is_empty() => Identifier::Any(true),
         Condition::Any(any) if any.is_empty() => not(&Condition::All(Vec::new())),
+        Condition::All(one) | Condition::Any(one) if one.len() == 1 => return principal(&one[0]),
         Condition::All(all) => Identifier::AndIds(set(all)),
         Condition::Any(any) => Identifier::OrIds(set(any)),
         Condition::Not(inner) => Identifier::NotId(Box::new(principal(inner))),

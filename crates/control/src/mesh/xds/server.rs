@@ -1,29 +1,29 @@
-//! [`Server`]: the gRPC service of xDS.
+//! [`Server`]: the sessions of all proxies.
 
 use std::sync::{Arc, Weak};
 
+use axum::body::Bytes;
 use catena_app::{
-    Service, UpstreamSettings,
+    UpstreamSettings,
     module::{Context, DocumentResult, Reader},
 };
-use catena_mesh::{Followed, Rules, service_of};
-use catena_middleware::serve::PeerUri;
-use envoy_types::pb::envoy::service::discovery::v3::{
-    DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryRequest, DiscoveryResponse,
-    aggregated_discovery_service_server::{
-        AggregatedDiscoveryService, AggregatedDiscoveryServiceServer,
-    },
-};
-use futures_util::{
-    StreamExt, TryStreamExt,
-    stream::{self, BoxStream},
-};
+use catena_mesh::{Followed, Rules};
+use envoy_types::pb::envoy::service::discovery::v3::DiscoveryResponse;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use prost::Message;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Status, Streaming, body::Body, codec::BufferSettings};
+use tonic_prost::ProstDecoder;
 
 use super::{session::Session, targets::Targets};
-use crate::mesh::{Proxy, status};
+use crate::mesh::{Proxy, ads::Messages, status};
+
+/// The flag for compression and the length, before each message of gRPC.
+const PREFIX_BYTES: usize = 5;
+
+/// The first size of a stream's buffer for requests. Most of them are acknowledgements.
+const REQUEST_BUFFER_BYTES: usize = 1024;
 
 #[derive(Clone)]
 pub(in crate::mesh) struct Server(Arc<Inner>);
@@ -54,8 +54,23 @@ impl Server {
         }))
     }
 
-    pub(in crate::mesh) fn add_to(&self, service: Service) -> Service {
-        service.grpc(AggregatedDiscoveryServiceServer::new(self.clone()))
+    /// The responses to a proxy whose certificate is one of `service`.
+    pub(in crate::mesh) fn open(&self, service: String, requests: Body) -> Messages {
+        let buffer = BufferSettings::new(REQUEST_BUFFER_BYTES, REQUEST_BUFFER_BYTES);
+        let requests = Streaming::new_request(ProstDecoder::new(buffer), requests, None, None);
+        let server = self.clone();
+        let responses = stream::once(Box::pin(async move {
+            let (targets, rules) = (server.0.targets.clone(), server.0.rules.value.clone());
+            let session = Session::open(service, requests, targets, rules).await?;
+            server.list(&session);
+            let next = async |mut session: Box<Session>| {
+                Ok(session.next().await?.map(|it| (frame(&it), session)))
+            };
+            Ok::<_, Status>(stream::try_unfold(Box::new(session), next))
+        }));
+        // The proxies then connect to another control plane.
+        let closing = self.0.closing.clone().cancelled_owned();
+        responses.try_flatten().take_until(closing).boxed()
     }
 
     pub(in crate::mesh) fn status(&self) -> status::Status {
@@ -78,43 +93,11 @@ impl Server {
     }
 }
 
-#[tonic::async_trait]
-impl AggregatedDiscoveryService for Server {
-    type StreamAggregatedResourcesStream = BoxStream<'static, Result<DiscoveryResponse, Status>>;
-    type DeltaAggregatedResourcesStream =
-        BoxStream<'static, Result<DeltaDiscoveryResponse, Status>>;
-
-    async fn stream_aggregated_resources(
-        &self,
-        request: Request<Streaming<DiscoveryRequest>>,
-    ) -> Result<Response<Self::StreamAggregatedResourcesStream>, Status> {
-        let identity = request.extensions().get::<PeerUri>();
-        let service = identity.and_then(|it| service_of(&it.0)).map(str::to_owned);
-        let service = service
-            .ok_or_else(|| Status::unauthenticated("xDS needs a certificate of the mesh"))?;
-        let server = self.clone();
-        let responses = stream::once(async move {
-            let (targets, rules) = (server.0.targets.clone(), server.0.rules.value.clone());
-            let session = Session::open(service, request.into_inner(), targets, rules).await?;
-            server.list(&session);
-            let next = async |mut session: Box<Session>| {
-                Ok(session.next().await?.map(|response| (response, session)))
-            };
-            Ok::<_, Status>(stream::try_unfold(Box::new(session), next))
-        });
-        // The proxies then connect to another control plane.
-        let closing = self.0.closing.clone().cancelled_owned();
-        Ok(Response::new(
-            responses.try_flatten().take_until(closing).boxed(),
-        ))
-    }
-
-    async fn delta_aggregated_resources(
-        &self,
-        _request: Request<Streaming<DeltaDiscoveryRequest>>,
-    ) -> Result<Response<Self::DeltaAggregatedResourcesStream>, Status> {
-        Err(Status::unimplemented(
-            "use api_type GRPC, and not DELTA_GRPC",
-        ))
-    }
+fn frame(response: &DiscoveryResponse) -> Bytes {
+    let mut frame = vec![0; PREFIX_BYTES];
+    // A vector grows as needed, so this cannot fail.
+    let _fits = response.encode(&mut frame);
+    let length = u32::try_from(frame.len() - PREFIX_BYTES).unwrap_or(u32::MAX);
+    frame[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    frame.into()
 }

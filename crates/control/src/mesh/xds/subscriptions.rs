@@ -30,8 +30,8 @@ pub(super) struct Subscriptions {
 struct Subscription {
     /// Sorted. `None` stands for all resources.
     names: Option<Vec<String>>,
-    /// The version of the last response. `None` if the next one is due even without a change.
-    sent: Option<u64>,
+    /// The hashes of the resources that the proxy has got. `None` if it must get all of them again.
+    sent: Option<Vec<u64>>,
     /// The nonce of the last response, until the proxy has answered it.
     unanswered: Option<String>,
     rejection: Option<String>,
@@ -83,7 +83,7 @@ impl Subscriptions {
 
     /// The responses that bring the proxy to these resources, in the order in which it needs them.
     pub(super) fn responses(&mut self, resources: &[&[Arc<Resource>]]) -> Vec<DiscoveryResponse> {
-        let mut wanted = Kind::ALL.map(|_| (0_u64, Vec::new()));
+        let mut wanted = Kind::ALL.map(|_| (Vec::new(), Vec::new()));
         for resource in resources.iter().copied().flatten() {
             let is_wanted = match &self.all[resource.kind as usize] {
                 Some(Subscription {
@@ -92,26 +92,37 @@ impl Subscriptions {
                 subscription => subscription.is_some(),
             };
             if is_wanted {
-                let (version, list) = &mut wanted[resource.kind as usize];
-                *version = version.wrapping_add(resource.hash);
+                let (hashes, list) = &mut wanted[resource.kind as usize];
+                hashes.push(resource.hash);
                 list.push(resource);
             }
         }
         let mut responses = Vec::new();
-        for (kind, (version, list)) in Kind::ALL.into_iter().zip(wanted) {
-            if let Some(subscription) = &mut self.all[kind as usize]
-                && subscription.sent.replace(version) != Some(version)
+        for (kind, (hashes, mut list)) in Kind::ALL.into_iter().zip(wanted) {
+            let subscription = self.all[kind as usize].as_mut();
+            let Some(subscription) = subscription.filter(|it| it.sent.as_ref() != Some(&hashes))
+            else {
+                continue;
+            };
+            let version = hashes.iter().fold(0_u64, |sum, it| sum.wrapping_add(*it));
+            // A proxy keeps the endpoints and routes that a response omits. But only the answer to a
+            // whole response shows that an earlier rejection is over.
+            if let Some(sent) = subscription.sent.replace(hashes)
+                && matches!(kind, Kind::Endpoints | Kind::Routes)
+                && subscription.unanswered.is_none()
+                && subscription.rejection.is_none()
             {
-                self.responses += 1;
-                subscription.unanswered = Some(self.responses.to_string());
-                responses.push(DiscoveryResponse {
-                    version_info: format!("{version:016x}"),
-                    resources: list.iter().map(|it| it.encoded.clone()).collect(),
-                    type_url: kind.type_url().to_owned(),
-                    nonce: self.responses.to_string(),
-                    ..DiscoveryResponse::default()
-                });
+                list.retain(|it| !sent.contains(&it.hash));
             }
+            self.responses += 1;
+            subscription.unanswered = Some(self.responses.to_string());
+            responses.push(DiscoveryResponse {
+                version_info: format!("{version:016x}"),
+                resources: list.iter().map(|it| it.encoded.clone()).collect(),
+                type_url: kind.type_url().to_owned(),
+                nonce: self.responses.to_string(),
+                ..DiscoveryResponse::default()
+            });
         }
         responses
     }

@@ -87,13 +87,13 @@ fn request(kind: Kind, names: &[&str], nonce: &str, error: Option<&str>) -> Disc
     }
 }
 
-/// The responses as `NONCE:COUNT`, with two clusters and their endpoints at these versions.
+/// The responses as `NONCE:COUNT`, for two clusters with endpoints. The first has these versions.
 fn sent(subscriptions: &mut Subscriptions, clusters: u32, endpoints: u32) -> Vec<String> {
     let versions = [(Kind::Endpoints, endpoints), (Kind::Clusters, clusters)];
     let resources = versions.into_iter().flat_map(|(kind, version)| {
         ["a", "b"].map(|name| {
             let content = Cluster {
-                name: format!("{name}{version}"),
+                name: format!("{name}{}", if name == "a" { version } else { 0 }),
                 ..Cluster::default()
             };
             Resource::new(kind, name, content)
@@ -138,4 +138,5 @@ fn rejected_version_is_shown_and_not_sent_again() {
     assert_eq!(sent(proxy, 1, 2), ["3:2"]);
     proxy.receive(request(Kind::Endpoints, &["a", "b"], "3", None));
     assert_eq!(proxy.state(), ProxyState::Current);
+    assert_eq!(sent(proxy, 2, 3), ["4:2", "5:1"]);
 }
