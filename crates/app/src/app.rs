@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use catena_auth::Authenticator;
-use catena_client::{Kv, Remote};
+use catena_client::{Kv, Remote, RemoteBuilder};
 use catena_config::{Config, ConfigOptions, StoreOptions, WatchedValue};
 use catena_exporter::Exporter;
 use catena_middleware::{
@@ -106,22 +106,7 @@ impl App {
     /// Connects to the store at [`Settings::endpoints`], which need not answer yet. Does not start
     /// the log. Must be called within a tokio runtime.
     pub fn new(settings: Settings) -> Result<Self, StartError> {
-        let mut store = Remote::builder(&settings.endpoints);
-        let tls = &settings.store_tls;
-        if !tls.ca.is_empty() {
-            let ca = std::fs::read(&tls.ca).map_err(|error| {
-                StartError::Setting(format!("cannot read --cacert {}: {error}", tls.ca))
-            })?;
-            store = store.ca_certificate(ca);
-        }
-        match (tls.certificate.as_str(), tls.key.as_str()) {
-            ("", "") => {}
-            ("", _) | (_, "") => {
-                let text = "--cert and --key belong together: set both, or neither";
-                return Err(StartError::Setting(text.to_owned()));
-            }
-            (certificate, key) => store = store.client_certificate_files(certificate, key),
-        }
+        let store = settings.with_store_tls(Remote::builder(&settings.endpoints))?;
         Self::with_store(Arc::new(store.connect()?), settings)
     }
 
@@ -486,6 +471,31 @@ impl App {
             true => Hosts::Any,
             false => Hosts::Loopback(Vec::new()),
         }
+    }
+}
+
+impl Settings {
+    /// Applies `--cacert`, `--cert` and `--key`.
+    pub(crate) fn with_store_tls(
+        &self,
+        mut store: RemoteBuilder,
+    ) -> Result<RemoteBuilder, StartError> {
+        let tls = &self.store_tls;
+        if !tls.ca.is_empty() {
+            let ca = std::fs::read(&tls.ca).map_err(|error| {
+                StartError::Setting(format!("cannot read --cacert {}: {error}", tls.ca))
+            })?;
+            store = store.ca_certificate(ca);
+        }
+        match (tls.certificate.as_str(), tls.key.as_str()) {
+            ("", "") => {}
+            ("", _) | (_, "") => {
+                let text = "--cert and --key belong together: set both, or neither";
+                return Err(StartError::Setting(text.to_owned()));
+            }
+            (certificate, key) => store = store.client_certificate_files(certificate, key),
+        }
+        Ok(store)
     }
 }
 

@@ -16,6 +16,7 @@
 
 mod documents;
 mod finding;
+pub mod global_store;
 mod host;
 mod log_levels;
 #[expect(clippy::module_inception, reason = "a file is named after its type")]

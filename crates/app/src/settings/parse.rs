@@ -169,7 +169,7 @@ pub fn keyring(file: Option<&str>, variable: Option<&str>) -> Result<Keyring, St
 }
 
 /// Endpoints without their users and passwords.
-pub(super) fn without_users(endpoints: &str) -> String {
+pub(crate) fn without_users(endpoints: &str) -> String {
     // A user without a scheme after a comma is probably the rest of a password with a comma.
     let mut others = catena_text::list(endpoints).skip(1);
     if others.any(|url| url.contains('@') && !url.contains("://")) {
