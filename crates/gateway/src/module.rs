@@ -7,7 +7,8 @@ use catena_api::{example::user_service_server::UserService, user::users_server::
 use catena_app::{
     App, Discovery, Outbound, RunningService, ServiceName, StartError, balanced_transport,
     module::{
-        Context, DocumentResult, Examples, Key, Module, ModuleSettings, PortFlag, Reader, parse,
+        Context, DocumentResult, Examples, Key, Module, ModuleSettings, PortFlag, Reader,
+        global_store, parse,
     },
 };
 use catena_middleware::{
@@ -48,7 +49,7 @@ const DISCOVERY_CHECK: &str = "discovery";
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 12] = [
+const SETTINGS: [Key; 14] = [
     Key::new("tls-cert", "FILE", "Certificate, in PEM format; the gateway then serves only HTTPS. A renewed certificate needs no restart"),
     Key::new("tls-key", "FILE", "Key of the certificate in --gateway-tls-cert, in PEM format"),
     Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the authority in this file, in PEM format"),
@@ -66,6 +67,8 @@ const SETTINGS: [Key; 12] = [
     Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients, below /nacos"),
     Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
         .parse(redis_url).redact(catena_text::without_user).local(),
+    Key::new("region", "NAME", "Region in which this gateway runs; routes with single-writer need it").parse(global_store::region_name),
+    global_store::ENDPOINTS,
 ];
 
 /// The gateway.
@@ -102,6 +105,12 @@ impl Module for GatewayModule {
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
         let opened = tls_files(settings)?.map(ServerTls::open).transpose();
         opened.map_err(|error| format!("the gateway cannot serve HTTPS: {error}"))?;
+        if settings.text("region").is_empty()
+            != settings.text(global_store::ENDPOINTS.name).is_empty()
+        {
+            let problem = "--gateway-region and --gateway-global-endpoints belong together: set both, or neither";
+            return Err(problem.to_owned());
+        }
         Ok(())
     }
 
@@ -125,6 +134,9 @@ impl Module for GatewayModule {
             let (descriptors, services) = (module.descriptors(), module.grpc_services());
             let served = features.serve_annotated(module.registered_name(), descriptors, services);
             served.map_err(StartError::Setting)?;
+        }
+        if let Some(region) = settings.optional("region") {
+            features.routing.single_writer.follow(context, region)?;
         }
         let routes = own_routes(context, &features)?;
         let definition = crate::definition(users, routes, Some(features.clone()))

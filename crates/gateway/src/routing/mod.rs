@@ -33,6 +33,7 @@
 //! | `settings` | the settings above |
 //! | `table` | finds the route for a request |
 //! | `forward` | passes requests on to services |
+//! | `single_writer` | lets one region at a time serve a route |
 //!
 //! The middleware finds the route of a request first, because limits and checks depend on it
 //! ([`RouteRules`](catena_middleware::chain::RouteRules)). Requests that match no configured route
@@ -42,6 +43,7 @@ mod forward;
 mod router;
 mod row;
 mod settings;
+mod single_writer;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -50,3 +52,4 @@ pub use router::Routing;
 pub(crate) use router::{RESERVED_PATHS, respond};
 pub use row::RouteRow;
 pub use settings::{RouteSettings, RoutingSettings};
+pub(crate) use single_writer::SingleWriter;

@@ -18,7 +18,7 @@ use http::{Request, Response, Uri, uri::PathAndQuery};
 use tower::ServiceExt;
 
 use super::{
-    RoutingSettings,
+    RoutingSettings, SingleWriter,
     forward::{Route, UpstreamClient},
     settings::Address,
     table::RouteTable,
@@ -36,6 +36,7 @@ pub struct Routing {
     routes: Arc<ArcSwap<Routes>>,
     /// The routes of built-in services. They apply if no configured route does.
     pub(crate) annotated: Arc<ArcSwap<AnnotatedRoutes>>,
+    pub(crate) single_writer: SingleWriter,
 }
 
 /// The routes of one version of the settings. Requests in progress keep theirs.
@@ -52,6 +53,7 @@ struct Routes {
 #[derive(Clone)]
 enum FoundRoute {
     Configured(Arc<Route>),
+    SingleWriter(Arc<Route>, SingleWriter),
     Annotated(AnnotatedMatch, Transcoder),
 }
 
@@ -62,6 +64,7 @@ impl Routing {
             transcoder,
             routes: Arc::default(),
             annotated: Arc::default(),
+            single_writer: SingleWriter::default(),
         }
     }
 
@@ -136,7 +139,10 @@ impl Routing {
         }
         request
             .extensions_mut()
-            .insert(FoundRoute::Configured(route));
+            .insert(match route.is_single_writer() {
+                true => FoundRoute::SingleWriter(route, self.single_writer.clone()),
+                false => FoundRoute::Configured(route),
+            });
         Ok(Some(rules))
     }
 
@@ -171,6 +177,10 @@ pub(crate) fn respond(
     match found {
         FoundRoute::Configured(route) => Box::pin(async move {
             let response = route.respond(request, protocol).await;
+            response.unwrap_or_else(error_response)
+        }),
+        FoundRoute::SingleWriter(route, writer) => Box::pin(async move {
+            let response = writer.respond(&route, request, protocol).await;
             response.unwrap_or_else(error_response)
         }),
         FoundRoute::Annotated(found, transcoder) => Box::pin(async move {

@@ -59,7 +59,7 @@ impl RouteSettings {
             conditions: headers.chain(cookies).collect::<Vec<_>>().join(", "),
             ..RouteRow::default()
         };
-        let mut targets = match &self.target {
+        let mut targets: Vec<(String, String)> = match &self.target {
             Target::Services(services) => services.iter().map(describe).collect(),
             Target::Url(servers) => {
                 let row = |url| (format!("{url}{}", self.base_path), "1".to_owned());
@@ -76,6 +76,11 @@ impl RouteSettings {
                 )]
             }
         };
+        if self.is_single_writer {
+            for (target, _) in &mut targets {
+                target.push_str(" (single writer)");
+            }
+        }
         let mirror = self.mirror.iter();
         targets.extend(mirror.map(|mirror| (mirror.to_string(), "copy".to_owned())));
         let row = |(target, weight)| RouteRow {

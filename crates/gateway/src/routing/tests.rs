@@ -221,3 +221,13 @@ async fn errors_name_the_routes_and_no_values() {
         assert_eq!(error(json!([first, route])).await, expected);
     }
 }
+
+#[test]
+fn single_writer_route_has_a_short_timeout() {
+    let route = json!([{"path": "/a", "service": "a", "single-writer": true}]);
+    let timeout = settings(route).routes[0].timeout;
+    assert_eq!(timeout, Some(super::single_writer::TIMEOUT_DEFAULT));
+    let route = json!([{"path": "/a", "service": "a", "single-writer": true, "timeout": "11s"}]);
+    let error = serde_json::from_value::<RoutingSettings>(route).unwrap_err();
+    assert!(error.to_string().contains("at most 10s"), "{error}");
+}

@@ -26,7 +26,7 @@ use super::{
     websocket::{self, Handshake},
 };
 use crate::{
-    routing::settings::{Address, RouteSettings, Target},
+    routing::settings::{Address, RouteSettings, Servers, Target},
     transcode::{GrpcMethod, Transcoder},
 };
 
@@ -64,6 +64,25 @@ impl Route {
             transcoder,
             closing,
         }
+    }
+
+    /// The route that passes the same requests on to the gateways of another region.
+    pub(in crate::routing) fn to_gateways(
+        &self,
+        gateways: &Servers,
+        client: &Arc<UpstreamClient>,
+    ) -> Self {
+        let settings = Arc::new(self.settings.to_gateways(gateways.clone()));
+        Self::new(
+            settings,
+            |_| client.clone(),
+            self.transcoder.clone(),
+            self.closing.clone(),
+        )
+    }
+
+    pub(in crate::routing) fn is_single_writer(&self) -> bool {
+        self.settings.is_single_writer
     }
 
     pub(in crate::routing) fn label(&self) -> Arc<str> {

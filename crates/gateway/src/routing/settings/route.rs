@@ -11,12 +11,12 @@ use super::{
     conditions::{Conditions, Host},
     parsed::{Parsed, invalid},
     rewrite::Rewrite,
-    servers::{Trust, Urls},
+    servers::{Servers, Trust, Urls},
     target::{GrpcTarget, Target, WeightedService},
 };
 use crate::{
     invalid::{method_names, table, value},
-    routing::RESERVED_PATHS,
+    routing::{RESERVED_PATHS, single_writer},
     transcode::GrpcMethod,
 };
 
@@ -34,7 +34,26 @@ pub struct RouteSettings {
     pub(in crate::routing) forwarding: Forwarding,
     pub(in crate::routing) timeout: Option<Duration>,
     pub(in crate::routing) body_bytes_max: Option<u64>,
+    /// Whether only the writing region serves the route. It then has a `timeout`.
+    pub(in crate::routing) is_single_writer: bool,
     pub(super) check: RuleCheck,
+}
+
+impl RouteSettings {
+    /// The route that passes the same requests on to the gateways of another region, unchanged.
+    pub(in crate::routing) fn to_gateways(&self, gateways: Servers) -> Self {
+        Self {
+            target: Target::Url(gateways),
+            mirror: None,
+            rewrite: None,
+            base_path: String::new(),
+            forwarding: Forwarding {
+                preserve_host: true,
+                ..self.forwarding
+            },
+            ..self.clone()
+        }
+    }
 }
 
 /// The optional changes to the requests and responses of a route.
@@ -85,9 +104,22 @@ struct Fields {
     decompress_requests: Option<bool>,
     compress_responses: Option<bool>,
     default_language: Option<bool>,
+    #[serde(default)]
+    single_writer: bool,
 }
 
 impl Fields {
+    fn timeout<E: Error>(&self) -> Result<Option<Duration>, E> {
+        match self.timeout.as_ref().map(|Parsed(timeout)| *timeout) {
+            timeout if !self.single_writer => Ok(timeout),
+            Some(timeout) if timeout > single_writer::TIMEOUT_MAX => Err(invalid(&format!(
+                "a `timeout` of at most {:?} together with `single-writer`",
+                single_writer::TIMEOUT_MAX
+            ))),
+            timeout => Ok(timeout.or(Some(single_writer::TIMEOUT_DEFAULT))),
+        }
+    }
+
     fn forwarding<E: Error>(&self) -> Result<Forwarding, E> {
         let switches = [
             ("preserve-host", self.preserve_host),
@@ -134,7 +166,7 @@ fn check(path: &PathPattern, methods: &Methods, rewrite: Option<&Rewrite>) -> Ru
 impl<'de> Deserialize<'de> for RouteSettings {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let fields: Fields = table(from, "a table with a `path` and a `service`")?;
-        let forwarding = fields.forwarding()?;
+        let (forwarding, timeout) = (fields.forwarding()?, fields.timeout()?);
         if fields.trust.is_some() && !fields.url.as_ref().is_some_and(Urls::has_https) {
             return Err(invalid(
                 "`trust` only with a `url` that starts with https://",
@@ -207,7 +239,8 @@ impl<'de> Deserialize<'de> for RouteSettings {
             rewrite,
             base_path: base_path.unwrap_or_default(),
             forwarding,
-            timeout: fields.timeout.map(|Parsed(timeout)| timeout),
+            timeout,
+            is_single_writer: fields.single_writer,
             body_bytes_max: fields.body_bytes_max.map(NonZeroU64::get),
         })
     }
