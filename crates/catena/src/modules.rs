@@ -16,6 +16,7 @@ static MODULES: &[&dyn Module] = &[
     &catena_observe::CollectorModule,
     &catena_console::ConsoleModule,
     &catena_control::scaling::ScalerModule,
+    &catena_control::regions::RegionModule,
 ];
 
 /// The list of this program. It is global, because clap builds the commands without arguments.

@@ -5,4 +5,5 @@
 
 mod election;
 pub mod program;
+pub mod regions;
 pub mod scaling;
