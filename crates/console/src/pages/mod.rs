@@ -8,6 +8,7 @@ mod keys;
 pub(crate) mod orders;
 mod overview;
 mod page;
+mod regions;
 mod scaling;
 mod search;
 pub(crate) mod services;

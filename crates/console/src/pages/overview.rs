@@ -9,7 +9,7 @@ use catena_observe::{
 };
 use maud::{Markup, html};
 
-use super::{Page, alerts, changes::entries_table};
+use super::{Page, alerts, changes::entries_table, regions};
 use crate::{
     changes::log,
     console::{Console, part},
@@ -29,11 +29,12 @@ const LAST_CHANGES: usize = 5;
 
 pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let minutes: u32 = params.optional("minutes")?.unwrap_or(1).max(1);
-    let (topology, cluster, mut incidents, changes) = tokio::join!(
+    let (topology, cluster, mut incidents, changes, regions) = tokio::join!(
         part(console.collector.topology(PERIOD * minutes)),
         part(console.store.cluster()),
         part(console.collector.incidents()),
         log::read(console, LAST_CHANGES),
+        regions::overview(console),
     );
     if let Ok(incidents) = &mut incidents {
         incidents.retain(|incident| incident.resolved_ms.is_none());
@@ -47,6 +48,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
                 p.problem { a href="alerts" { (alerts::headline(alert)) } }
             }
         }
+        (regions)
         section.card {
             div.row {
                 h2 { (t("Topology", "拓扑")) }
