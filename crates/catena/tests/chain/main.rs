@@ -11,6 +11,7 @@ mod fixture;
 mod gateway;
 mod load;
 mod monitoring;
+mod regions;
 mod scaling;
 mod servers;
 mod skywalking;
@@ -72,6 +73,7 @@ fn main() -> ExitCode {
         return code;
     }
     let mut suite = Suite::from_args();
+    regions::add(&mut suite);
     servers::add(&mut suite);
     skywalking::add(&mut suite);
     for case in CASES.concat() {

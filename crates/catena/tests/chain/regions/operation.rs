@@ -1,0 +1,164 @@
+//! What an operator does and sees: the mirror, `catena ctl region`, CoreDNS and the console.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use framework::{
+    Tool, http_get,
+    programs::{MissingProgram, install_once, run_install_command},
+};
+
+use super::{
+    network::address,
+    traffic::write,
+    world::{GLOBAL, HOSTS, World, binary, catena, dig, store, until},
+};
+use crate::poll;
+
+const COREDNS: &str = "coredns=1.8.4";
+
+fn coredns() -> Result<Tool, MissingProgram> {
+    let installed = install_once("coredns", COREDNS.as_bytes(), |dir| {
+        let mut micromamba = Command::new("micromamba");
+        micromamba
+            .args(["create", "--yes", "--channel", "conda-forge", "--prefix"])
+            .arg(dir.join("env"))
+            .arg(COREDNS);
+        run_install_command(micromamba, "micromamba")
+    });
+    let dir = installed.map_err(|error| MissingProgram::new("CoreDNS", error))?;
+    Ok(Tool::new(dir.join("env/bin/coredns")))
+}
+
+/// Installs CoreDNS first, because the namespaces have no route to a package server.
+pub(super) fn run() -> Result<()> {
+    let coredns = coredns()?;
+    super::run(async move |world| {
+        let settings = format!(
+            "example.com:5353 {{\n bind 127.0.0.1\n etcd {{\n endpoint {}\n }}\n}}",
+            GLOBAL.replace(',', " ")
+        );
+        world.spawn_beside_client("coredns", &coredns, &["-conf"], &settings)?;
+        world.spawn("console", 2)?;
+        mirror_follows_the_writer(world).await?;
+        drain_moves_clients_and_writes(world).await
+    })
+}
+
+async fn resolves(flags: &str, hosts: &[usize]) -> Result<()> {
+    let expected = Vec::from_iter(hosts.iter().copied().map(address)).join(" ");
+    poll(&format!("dig {flags} gives {expected}"), async || {
+        (dig(flags).await == expected).then_some(())
+    })
+    .await
+}
+
+async fn has_keys(host: usize, expected: &str) -> Result<()> {
+    let is_expected = |text: &str| Vec::from_iter(text.lines()).join(" ") == expected;
+    until(&store(host), "etcdctl get --prefix /shop/", is_expected)
+        .await
+        .map(drop)
+}
+
+async fn run_all(host: usize, lines: &[&str]) -> Result<()> {
+    for line in lines {
+        until(&store(host), line, |_| true).await?;
+    }
+    Ok(())
+}
+
+async fn mirror_follows_the_writer(world: &mut World) -> Result<()> {
+    let account = ["ctl", "auth", "put", "ann", "--endpoints", &store(1)];
+    binary()
+        .run_with_input(&account, "a long password\n")?
+        .ok()?;
+    run_all(1, &["etcdctl put /shop/a 1", "etcdctl put /shop/b 1"]).await?;
+    has_keys(3, "/shop/a 1 /shop/b 1").await?;
+    until(&store(3), "ctl auth ls", |text| text.contains("ann")).await?;
+
+    // r3 misses a deletion, and gets a key of its own.
+    world.take("region", 3)?.terminate().await?;
+    run_all(1, &["etcdctl del /shop/a", "etcdctl put /shop/b 2"]).await?;
+    run_all(3, &["etcdctl put /shop/c 3"]).await?;
+    until(&store(3), "ctl region ls", |text| {
+        text.contains("is not running here")
+    })
+    .await?;
+    has_keys(2, "/shop/b 2").await?;
+    world.spawn("region", 3)?;
+    has_keys(3, "/shop/b 2").await?;
+
+    // A writer that has lost its data gets it back, and deletes nothing elsewhere.
+    world.wipe_store(1)?;
+    has_keys(1, "/shop/b 2").await?;
+    has_keys(2, "/shop/b 2").await
+}
+
+async fn drain_moves_clients_and_writes(world: &World) -> Result<()> {
+    const COREDNS: &str = "@127.0.0.1 -p 5353";
+    resolves(COREDNS, &HOSTS).await?;
+    resolves(&format!("@{} +tcp +subnet=10.3.7.0/24", address(2)), &[3]).await?;
+    let refused = catena(&store(2), "ctl region drain r1 --yes")?.err()?;
+    ensure!(refused.contains(GLOBAL), "{refused}");
+
+    let writer = world.wait_until_healthy(1).await?;
+    let next = if writer == 1 { 2 } else { 1 };
+    let preview = until(GLOBAL, &format!("ctl region drain R{writer}"), |_| true).await?;
+    let moved = format!(
+        "the clients of r{writer} move from r{writer} to r{next}\nr{next} becomes the writer"
+    );
+    ensure!(
+        preview.contains(&moved) && preview.contains("--yes"),
+        "{preview}"
+    );
+    let rows = world.regions(GLOBAL, |_| true).await?;
+    ensure!(rows[writer - 1]["health"] == "up", "{rows:?}");
+
+    until(GLOBAL, &format!("ctl region drain r{writer} --yes"), |_| {
+        true
+    })
+    .await?;
+    resolves(
+        &format!("@{} +subnet=10.{writer}.0.0/24", address(3)),
+        &[next],
+    )
+    .await?;
+    resolves(
+        COREDNS,
+        &Vec::from_iter(HOSTS.into_iter().filter(|it| *it != writer)),
+    )
+    .await?;
+    poll("the console shows the drained region", async || {
+        let page = http_get(&format!("{}:8090", address(2)), "/console/")
+            .await
+            .ok()?
+            .body;
+        page.split_once(&format!(r#"data-region="r{writer}""#))?
+            .1
+            .contains("drained")
+            .then_some(())
+    })
+    .await?;
+    poll("the next region writes", async || {
+        write(&address(writer)).await.filter(|it| *it == next)
+    })
+    .await?;
+    ensure!(!world.traffic.handovers()?.is_empty());
+
+    until(
+        GLOBAL,
+        &format!("ctl region restore r{writer} --yes"),
+        |text| text.contains("stays the writer"),
+    )
+    .await?;
+    resolves(COREDNS, &HOSTS).await?;
+    let source = format!(r#""source":"r{next}""#);
+    until(
+        GLOBAL,
+        "etcdctl get /regions/v1/default/shared/head",
+        |text| text.contains(&source),
+    )
+    .await?;
+    run_all(next, &["etcdctl put /shop/b 3"]).await?;
+    has_keys(writer, "/shop/b 3").await
+}
