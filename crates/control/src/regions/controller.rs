@@ -40,10 +40,14 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// A loop that has not succeeded for this long is behind. Single rounds fail during each election.
 const BEHIND_AFTER: Duration = Duration::from_secs(5);
 
+/// Another error replaces the last one only after this time, because each text is logged and stored.
+const ERROR_KEPT: Duration = Duration::from_secs(15);
+
 /// The outcome of the last rounds of a loop.
 struct Progress {
     succeeded: (Instant, i64),
     error: String,
+    error_since: Instant,
 }
 
 impl Default for Progress {
@@ -51,6 +55,7 @@ impl Default for Progress {
         Self {
             succeeded: (Instant::now(), now_ms()),
             error: String::new(),
+            error_since: Instant::now(),
         }
     }
 }
@@ -62,10 +67,10 @@ impl Progress {
             return;
         };
         let error = format!("{what}: {error:#}");
-        if self.error.is_empty() {
+        if self.error.is_empty() || (self.error != error && self.error_since.elapsed() > ERROR_KEPT)
+        {
             tracing::warn!("{error}");
-            // The first error stays, because each new text would be written to the store.
-            self.error = error;
+            (self.error, self.error_since) = (error, Instant::now());
         }
     }
 

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use catena_app::module::global_store::Writer;
 use catena_client::{
     Kv,
@@ -65,11 +65,19 @@ impl Mirror {
             let mark = request::put(key(&self.namespace, "mirrored"), "").op();
             write(&*self.local, vec![leads.clone()], vec![mark]).await?;
         }
-        if snapshot.is_writer(&self.region) {
-            return self.push(snapshot).await;
+        match (snapshot.is_writer(&self.region), is_source) {
+            (true, true) => self.push(snapshot).await,
+            // A step of its own, so that the operator can correct a plan with which each push fails.
+            (true, false) => {
+                let head = Head {
+                    source: self.region.clone(),
+                    ..snapshot.head.clone()
+                };
+                self.write_copy(snapshot, vec![(Vec::new(), &head)]).await
+            }
+            (false, true) => bail!("waiting for the next writer"),
+            (false, false) => Ok(()),
         }
-        ensure!(!is_source, "waiting for the next writer");
-        Ok(())
     }
 
     async fn has_data(&self) -> Result<bool> {
@@ -125,7 +133,7 @@ impl Mirror {
                 .iter()
                 .map(|it| (self.copy.operations(it), &partial)),
         );
-        if partial != complete || snapshot.head != complete {
+        if snapshot.head != complete {
             // The copies of prefixes that are no longer mirrored.
             let is_removed = |old: &&String| {
                 !complete
@@ -138,6 +146,15 @@ impl Mirror {
                 removed.map(|it| request::delete_prefix(format!("{}{it}", self.copy.root)).op());
             steps.push((removed.collect(), &complete));
         }
+        self.write_copy(snapshot, steps).await
+    }
+
+    /// Runs a transaction for each step, as long as the writer and the head are those of the snapshot.
+    async fn write_copy(
+        &self,
+        snapshot: &Snapshot,
+        steps: Vec<(Vec<RequestOp>, &Head)>,
+    ) -> Result<()> {
         let (head_key, mut revision) =
             (key(&self.namespace, "shared/head"), snapshot.revisions.head);
         for (mut operations, head) in steps {

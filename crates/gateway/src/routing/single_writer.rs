@@ -16,7 +16,7 @@ use std::{sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use axum::body::Body;
 use catena_app::{
-    App, StartError,
+    App, NO_INSTANCE, StartError,
     module::{
         Context,
         global_store::{self, WRITER_TTL, Writer},
@@ -107,16 +107,24 @@ impl SingleWriter {
             Holder::Remote(gateways, client) if !is_forwarded => {
                 headers.insert(FORWARDED, HeaderValue::from_static("1"));
                 let route = route.to_gateways(gateways, client);
-                route.respond(request, protocol).await
+                let response = route.respond(request, protocol).await;
+                response.map_err(|error| match error.is(&NO_INSTANCE) {
+                    true => no_writer().with_source(error),
+                    false => error,
+                })
             }
             Holder::NotConfigured => Err(Error::of(&NO_WRITER).with_message(
                 "this route has a single writer, so the gateway needs --gateway-region and --gateway-global-endpoints",
             )),
             Holder::Nobody | Holder::Local(_) | Holder::Remote(..) => {
-                Err(Error::of(&NO_WRITER).with_retry_after(POLL_PAUSE))
+                Err(no_writer())
             }
         }
     }
+}
+
+fn no_writer() -> Error {
+    Error::of(&NO_WRITER).with_retry_after(POLL_PAUSE)
 }
 
 /// The earliest expiry of a lease, from the store's answer to a question that was sent at `asked`.

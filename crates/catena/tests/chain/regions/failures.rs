@@ -165,7 +165,8 @@ pub(super) async fn twenty_failures(world: &mut World) -> Result<()> {
             Failure::Loss(50 + random(41)),
             Failure::KilledGateway,
         ];
-        let failure = failures[random(4) as usize];
+        // Each kind occurs five times.
+        let failure = failures[round % failures.len()];
         world.put_plan(writer, host).await?;
         world.wait_until_healthy(host).await?;
         // The failure begins at any point of the cycles of probes and of the TTL.

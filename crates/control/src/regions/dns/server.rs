@@ -87,7 +87,13 @@ impl Server {
         let follow = async {
             let mut view = self.view.clone();
             while view.changed().await.is_ok() {
-                *self.zone.lock() = Zone::new(&self.region, &view.borrow_and_update().state);
+                let view = view.borrow_and_update().clone();
+                *self.zone.lock() = Zone::new(&self.region, &view.state);
+                if view.state.plan.dns.is_none() {
+                    tracing::warn!(
+                        "DNS queries fail, because the document of the regions has no table `dns`"
+                    );
+                }
             }
         };
         tokio::join!(follow, self.serve_udp(), self.serve_tcp());
