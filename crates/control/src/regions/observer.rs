@@ -48,7 +48,7 @@ impl Observer {
     ) -> Option<Vote> {
         let history = self.0.entry(region.to_owned()).or_default();
         let before = history.vote;
-        history.misses = (history.misses << 1 | u32::from(!is_success)) % (1 << WINDOW);
+        history.misses = ((history.misses << 1) | u32::from(!is_success)) % (1 << WINDOW);
         history.clean_since = is_success.then(|| history.clean_since.unwrap_or(now));
         match history.clean_since {
             None if history.misses.count_ones() >= MISSES => history.vote = Some(Vote::Down),
