@@ -17,6 +17,7 @@ static MODULES: &[&dyn Module] = &[
     &catena_console::ConsoleModule,
     &catena_control::mesh::MeshModule,
     &catena_control::scaling::ScalerModule,
+    &catena_control::regions::RegionModule,
 ];
 
 /// The list of this program. It is global, because clap builds the commands without arguments.

@@ -6,4 +6,5 @@
 mod election;
 pub mod mesh;
 pub mod program;
+pub mod regions;
 pub mod scaling;

@@ -12,6 +12,7 @@ mod gateway;
 mod load;
 mod mesh;
 mod monitoring;
+mod regions;
 mod scaling;
 mod servers;
 mod skywalking;
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
         return code;
     }
     let mut suite = Suite::from_args();
+    regions::add(&mut suite);
     servers::add(&mut suite);
     skywalking::add(&mut suite);
     for case in CASES.concat() {

@@ -9,6 +9,7 @@ mod mesh;
 pub(crate) mod orders;
 mod overview;
 mod page;
+mod regions;
 mod scaling;
 mod search;
 pub(crate) mod services;
