@@ -321,7 +321,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("console", "catena-app"),
     ("control", "[features]"),
     ("control", "envoy-types"),
-    ("control", "hickory-server"),
+    ("control", "hickory-proto"),
     ("data", "[features]"),
     ("gateway", "tokio"),
     ("json-gateway", "tokio"),

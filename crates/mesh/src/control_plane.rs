@@ -11,6 +11,7 @@ use catena_registry::{
 };
 use http::Request;
 use http_body_util::{BodyExt, Full, Limited};
+use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
@@ -51,13 +52,20 @@ pub struct ControlPlane {
     kv: Arc<dyn Kv>,
     registry: Registry,
     keys: Keys,
+    /// The last certificate of the authority that was read.
+    authority: Arc<Mutex<Option<String>>>,
 }
 
 impl ControlPlane {
     /// The control plane of a namespace, which must be that of the registry.
     pub fn new(kv: Arc<dyn Kv>, registry: Registry, namespace: &str) -> Self {
         let keys = Keys::of(namespace);
-        Self { kv, registry, keys }
+        Self {
+            kv,
+            registry,
+            keys,
+            authority: Arc::default(),
+        }
     }
 
     /// The instances that are up, in random order: at least one.
@@ -73,16 +81,24 @@ impl ControlPlane {
         Ok(instances)
     }
 
-    /// The certificate of the authority. `None` if no control plane has ever run.
+    /// The certificate of the authority. `None` if no control plane has ever run. Without the store,
+    /// it is the last one that was read, so that renewals continue.
     pub async fn authority(&self) -> Result<Option<String>> {
         let read = RangeRequest {
             serializable: true,
             ..request::get(self.keys.certificate())
         };
-        let found = self.kv.range(read).await;
-        let found = found.with_context(|| format!("cannot read {}", self.keys.certificate()))?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Ok(found.kvs.first().map(|it| text(&it.value())))
+        let found = timeout(CALL_TIMEOUT, self.kv.range(read)).await;
+        let mut known = self.authority.lock();
+        match found.unwrap_or(Err(catena_client::Error::Deadline)) {
+            Ok(found) => {
+                let value = found.kvs.first().map(|it| it.value());
+                *known = value.map(|it| String::from_utf8_lossy(&it).into_owned());
+            }
+            Err(_) if known.is_some() => {}
+            Err(error) => bail!("cannot read {}: {error}", self.keys.certificate()),
+        }
+        Ok(known.clone())
     }
 
     /// Sends a request to one instance, without a client certificate, and parses the response.

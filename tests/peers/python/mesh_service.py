@@ -29,7 +29,7 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    do_GET = do_POST = do_DELETE = answer
+    do_GET = do_POST = do_DELETE = do_QUERY = answer
 
     def result(self):
         if self.path.startswith("/call/"):
@@ -45,6 +45,8 @@ class Handler(BaseHTTPRequestHandler):
             REQUESTS[self.path] += 1
             if REQUESTS[self.path] <= int(self.path.rsplit("/", 1)[1]):
                 return 503, b"not now"
+        if any("_" in name for name in self.headers):
+            return 400, b"WSGI would read this header as another one"
         identity = self.headers.get("x-forwarded-client-cert", "").split("URI=")[-1]
         return 200, json.dumps(f"shop for {identity}").encode()
 

@@ -9,13 +9,13 @@ use axum::{
     routing::{get, post},
 };
 use catena_app::{App, Error, Keyring, Result, reasons};
-use catena_client::{pb::RangeRequest, request};
-use catena_mesh::{CERTIFICATES_PATH, CertificateRequest, Issued, Keys, Token};
+use catena_mesh::{CERTIFICATES_PATH, CertificateRequest, Issued, Token};
 use tokio::sync::OnceCell;
 
 use super::{
     authority::Authority,
     status::{QUERY_HEADER, STATUS_PATH, Status, query_key},
+    tokens::Tokens,
     xds,
 };
 
@@ -25,6 +25,7 @@ pub(super) struct Api {
     pub(super) trust_domain: String,
     pub(super) lifetime: Duration,
     pub(super) authority: OnceCell<Authority>,
+    pub(super) tokens: Tokens,
     pub(super) xds: xds::Server,
 }
 
@@ -45,21 +46,6 @@ impl Api {
         let authority = self.authority.get_or_try_init(open).await?;
         authority.issue(service, &key, self.lifetime)
     }
-
-    /// Asks one member of the store first, so that renewals work without a quorum.
-    async fn is_valid(&self, token: &Token) -> catena_client::Result<bool> {
-        for serializable in [true, false] {
-            let key = token.key(&Keys::of(self.app.namespace()));
-            let read = RangeRequest {
-                serializable,
-                ..request::get(key)
-            };
-            if !self.app.kv().range(read).await?.kvs.is_empty() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
 }
 
 async fn certificate(
@@ -69,7 +55,7 @@ async fn certificate(
     let refused = |text: String| Error::of(&reasons::PERMISSION_DENIED).with_message(text);
     let token = Token::parse(&request.token).map_err(|error| refused(error.to_string()))?;
     let service = token.service();
-    let is_valid = api.is_valid(&token).await;
+    let is_valid = api.tokens.is_valid(&token).await;
     if !is_valid.map_err(|error| Error::of(&reasons::UNAVAILABLE).with_source(error))? {
         return Err(refused(format!(
             "the token is revoked, or is for another namespace; create one with `catena ctl mesh \

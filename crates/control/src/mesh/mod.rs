@@ -16,6 +16,7 @@ mod ctl;
 mod module;
 mod sidecar;
 mod status;
+mod tokens;
 #[cfg_attr(feature = "xds", path = "xds/mod.rs")]
 #[cfg_attr(not(feature = "xds"), path = "no_xds.rs")]
 mod xds;

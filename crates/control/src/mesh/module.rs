@@ -9,7 +9,7 @@ use catena_app::{
 use catena_mesh::{APPLICATION, CONTROL_PLANE, Credentials, Rules};
 use tokio::sync::OnceCell;
 
-use super::{ads::Ads, api::Api, ctl, xds};
+use super::{ads::Ads, api::Api, ctl, tokens::Tokens, xds};
 
 #[rustfmt::skip]
 const SETTINGS: [Key; 2] = [
@@ -88,6 +88,7 @@ impl Module for MeshModule {
             trust_domain: context.settings.text("trust-domain").to_owned(),
             lifetime: context.settings.duration("certificate-lifetime"),
             authority: OnceCell::new(),
+            tokens: Tokens::new(context.app()),
             xds: xds::Server::start(context),
         });
         // Callers prove themselves with a token of the mesh, a certificate or the query key.
@@ -110,7 +111,7 @@ impl Module for MeshModule {
         context.after_shutdown(async move { removed.remove() });
         context.spawn(async move {
             let issue = |key| api.issue(CONTROL_PLANE, key);
-            credentials.keep_renewed(issue).await;
+            tokio::join!(credentials.keep_renewed(issue), api.tokens.keep_copied());
         });
         // This reports to `catena ctl config` whether a document is accepted.
         let served = context.serve_with_documents(service, Rules::read, |_, _| {});

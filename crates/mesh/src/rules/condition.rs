@@ -28,12 +28,12 @@ pub enum Condition {
     Not(Box<Self>),
     /// The caller is this service.
     Caller(String),
-    /// The request has this method.
+    /// The request has this method, in any letter case.
     Method(String),
     /// The whole path matches.
     Path(PathRegex),
     /// The request has this header.
-    Header(&'static str),
+    Header(String),
 }
 
 impl Condition {
@@ -44,9 +44,18 @@ impl Condition {
             Self::Any(any) => any.iter().any(|it| it.holds(call)),
             Self::Not(inner) => !inner.holds(call),
             Self::Caller(service) => service == call.caller,
-            Self::Method(method) => method == call.method,
+            Self::Method(method) => method.eq_ignore_ascii_case(call.method),
             Self::Path(regex) => regex.matches(call.path),
-            Self::Header(name) => call.headers.contains_key(*name),
+            Self::Header(name) => call.headers.contains_key(name),
         }
     }
+}
+
+/// The names of a header with `-` or `_` in each place. CGI and WSGI do not tell them apart.
+pub fn header_spellings(name: &str) -> Vec<String> {
+    let Some((first, rest)) = name.split_once('-') else {
+        return vec![name.to_owned()];
+    };
+    let spell = |rest: String| ['-', '_'].map(|separator| format!("{first}{separator}{rest}"));
+    header_spellings(rest).into_iter().flat_map(spell).collect()
 }

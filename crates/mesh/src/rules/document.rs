@@ -8,7 +8,7 @@ use catena_config::{Reader, Result};
 use catena_registry::ServiceName;
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
-use super::{Condition, PathRegex};
+use super::{Condition, PathRegex, header_spellings};
 
 /// The paths of health checks. Rules do not apply to them, or callers would eject healthy instances.
 pub const PROBES: [&str; 4] = [
@@ -191,7 +191,8 @@ impl Lists {
             denied.push(Condition::Not(Box::new(Condition::Path(PathRegex::text()))));
         }
         if self.rules().any(|rule| rule.methods.is_some()) {
-            denied.extend(METHOD_OVERRIDES.map(Condition::Header));
+            let overrides = METHOD_OVERRIDES.into_iter().flat_map(header_spellings);
+            denied.extend(overrides.map(Condition::Header));
         }
         if denied.is_empty() && self.allow.is_none() {
             return Condition::All(Vec::new());

@@ -17,6 +17,6 @@ mod path;
 #[cfg(test)]
 mod tests;
 
-pub use condition::{Call, Condition};
+pub use condition::{Call, Condition, header_spellings};
 pub use document::{PROBES, Rules, ServiceRules};
 pub use path::PathRegex;

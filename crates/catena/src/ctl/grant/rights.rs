@@ -4,9 +4,13 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use catena_api::etcd::authpb::permission::Type as Access;
+use catena_app::module::global_store::Writer;
 use catena_client::request::prefix_end;
 use catena_console::CONSOLE;
-use catena_control::scaling::{self, SCALER};
+use catena_control::{
+    regions::{self, REGION},
+    scaling::{self, SCALER},
+};
 use catena_mesh::CONTROL_PLANE;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_services::chain;
@@ -44,11 +48,12 @@ const CONSOLE_ROOTS: [&str; 4] = [
 ];
 
 /// Built-in services with data in the store, and the first part of their keys.
-const DATA_ROOTS: [(&str, &str); 5] = [
+const DATA_ROOTS: [(&str, &str); 6] = [
     ("user", "users"),
     ("chat", "chat"),
     ("catena-collector", catena_observe::KEY_ROOT),
     (CONTROL_PLANE, catena_mesh::KEY_ROOT),
+    (REGION, regions::KEY_ROOT),
     (SCALER, scaling::KEY_ROOT),
 ];
 
@@ -147,7 +152,9 @@ impl Service {
         if self.name.as_str() == SCALER {
             prefixes.push(self.key(catena_observe::KEY_ROOT, "query-key"));
         }
-        if !self.is_gateway {
+        if self.is_gateway {
+            prefixes.push(Writer::key(&self.namespace));
+        } else {
             for root in DOCUMENT_ROOTS {
                 let applications = self
                     .applications()
@@ -187,6 +194,12 @@ impl Service {
         if name.as_str() == CONSOLE {
             let roots = DOCUMENT_ROOTS.iter().chain(&CONSOLE_ROOTS);
             prefixes.extend(roots.map(|root| self.key(root, "")));
+        }
+        if name.as_str() == REGION {
+            // It mirrors these keys.
+            let roots = DOCUMENT_ROOTS.iter().chain(&["config-schema"]);
+            prefixes.extend(roots.map(|root| self.key(root, "")));
+            prefixes.push(self.key("auth", "accounts/"));
         }
         if self.registers_others {
             prefixes.push(self.key("registry", ""));

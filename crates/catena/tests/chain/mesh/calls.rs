@@ -1,6 +1,6 @@
 //! Calls between the kinds of members, under the table `upstreams`.
 
-use std::{cell::RefCell, time::Duration};
+use std::{cell::RefCell, fs, time::Duration};
 
 use anyhow::{Result, ensure};
 use catena_api::user::{ListUsersRequest, users_client::UsersClient};
@@ -8,7 +8,7 @@ use framework::{free_port, http_get, http_request, programs::python_packages};
 use tokio::time::sleep;
 
 use super::fixture::{
-    Python, app, patient_client, publish, python_program, register, start_control_plane,
+    Python, app, member, patient_client, publish, python_program, register, start_control_plane,
     start_greeter, token, wait_until_up,
 };
 use crate::{fixture::Chain, poll};
@@ -89,6 +89,21 @@ pub(super) async fn no_call_fails_while_weights_certificates_and_control_planes_
         wait_for_versions(&[3]).await.map(|()| third)
     };
     tokio::select! { failure = load => failure, done = changes => done.map(drop) }
+}
+
+pub(super) async fn certificates_are_renewed_while_the_store_is_down(
+    chain: &mut Chain,
+) -> Result<()> {
+    start_control_plane(chain, "mesh", &["--mesh-certificate-lifetime=10s"]).await?;
+    let member = member(chain, "web").await?;
+    chain.store.members[0].kill()?;
+    let read = || fs::read(member.credentials.path(catena_mesh::IDENTITY_FILE)).ok();
+    let first = read();
+    poll("there is a new certificate", async || {
+        read().filter(|it| Some(it) != first.as_ref())
+    })
+    .await
+    .map(drop)
 }
 
 pub(super) async fn envoy_and_catena_app_apply_the_same_retries_and_timeouts(

@@ -8,6 +8,7 @@ use framework::case;
 
 use self::{
     calls::{
+        certificates_are_renewed_while_the_store_is_down,
         envoy_and_catena_app_apply_the_same_retries_and_timeouts,
         grpc_clients_call_with_and_without_envoy,
         no_call_fails_while_weights_certificates_and_control_planes_change,
@@ -21,6 +22,7 @@ use crate::Case;
 
 pub(crate) const CASES: &[Case] = &[
     case!(no_call_fails_while_weights_certificates_and_control_planes_change),
+    case!(certificates_are_renewed_while_the_store_is_down),
     case!(envoy_and_catena_app_enforce_the_same_rules),
     case!(envoy_and_catena_app_apply_the_same_retries_and_timeouts),
     case!(grpc_clients_call_with_and_without_envoy),

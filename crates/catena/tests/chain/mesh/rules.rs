@@ -55,6 +55,8 @@ pub(super) async fn envoy_and_catena_app_enforce_the_same_rules(chain: &mut Chai
         ("ops", "GET /admin%2fkeys", false),
         ("ops", "GET /x/../admin/keys", false),
         ("web", "GET /items/1 x-http-method-override", false),
+        ("web", "GET /items/1 x_http-method_override", false),
+        ("ops", "QUERY /items/1", true),
         ("other", "GET /items/1", false),
         ("other", "GET /readyz", true),
     ] {
@@ -68,6 +70,8 @@ pub(super) async fn envoy_and_catena_app_enforce_the_same_rules(chain: &mut Chai
             );
         }
     }
+    let (_, _, to_envoy) = &mut connections[2];
+    assert_eq!(to_envoy.status("GET / x_forwarded-client_cert").await?, 200);
     let of_envoy = http_get(&shop.admin, "/stats?filter=rbac.shadow_denied")
         .await?
         .body;

@@ -12,6 +12,10 @@ pub(in crate::mesh) const LOCAL_CLUSTER: &str = "local";
 /// The name under which gRPC finds the certificate files.
 pub(in crate::mesh) const CERTIFICATE_PROVIDER: &str = "mesh";
 
+/// The limits of a response's headers, as in Catena's own clients.
+pub(in crate::mesh) const RESPONSE_HEADERS_MAX: u32 = 256;
+pub(in crate::mesh) const RESPONSE_HEADERS_KIB_MAX: u32 = 256;
+
 /// Envoy's defaults of 1,024 connections and requests would limit the program.
 const CONNECTIONS_MAX: u32 = 100_000;
 
@@ -110,7 +114,7 @@ fn xds_cluster(relay: SocketAddr) -> Value {
 }
 
 fn local_cluster(options: &EnvoyOptions) -> Value {
-    let protocol = match options.is_grpc {
+    let mut protocol = match options.is_grpc {
         true => json!({ "explicit_http_config": { "http2_protocol_options": {} } }),
         // Envoy must give up an idle connection first. Gunicorn closes it after 2 s, and Node after 5 s.
         false => json!({
@@ -118,6 +122,9 @@ fn local_cluster(options: &EnvoyOptions) -> Value {
             "common_http_protocol_options": { "idle_timeout": "1s" },
         }),
     };
+    let common = &mut protocol["common_http_protocol_options"];
+    common["max_headers_count"] = RESPONSE_HEADERS_MAX.into();
+    common["max_response_headers_kb"] = RESPONSE_HEADERS_KIB_MAX.into();
     let mut cluster = cluster(LOCAL_CLUSTER, options.local, protocol);
     cluster["circuit_breakers"] = json!({ "thresholds": [{
         "max_connections": CONNECTIONS_MAX,

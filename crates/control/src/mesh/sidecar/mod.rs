@@ -6,5 +6,7 @@ mod start;
 
 pub use bootstrap::EnvoyOptions;
 #[cfg(feature = "xds")]
-pub(super) use bootstrap::{CERTIFICATE_PROVIDER, LOCAL_CLUSTER};
+pub(super) use bootstrap::{
+    CERTIFICATE_PROVIDER, LOCAL_CLUSTER, RESPONSE_HEADERS_KIB_MAX, RESPONSE_HEADERS_MAX,
+};
 pub use start::Sidecar;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use catena_mesh::{Condition, ServiceRules};
+use catena_mesh::{Condition, ServiceRules, header_spellings};
 use envoy_types::{
     pb::envoy::{
         config::{
@@ -37,6 +37,8 @@ pub(super) fn inbound_routes(rules: &ServiceRules) -> Arc<Resource> {
         ..RouteAction::default()
     };
     let mut route = routes::route(routes::all_paths(), action);
+    // Envoy replaces only the first spelling.
+    route.request_headers_to_remove = header_spellings("x-forwarded-client-cert").split_off(1);
     let rbac = Some(filter::Rbac {
         rules: Some(allow(&rules.enforced())),
         shadow_rules: rules.dry_run().as_ref().map(allow),
@@ -80,7 +82,7 @@ fn principal(condition: &Condition) -> Principal {
             principal_name: Some(identity_matcher(service)),
         }),
         Condition::Method(method) => {
-            let pattern = MatchPattern::Exact(method.clone());
+            let pattern = MatchPattern::SafeRegex(regex(&format!("(?i){method}")));
             Identifier::Header(header_matches(":method", pattern))
         }
         Condition::Path(path) => {

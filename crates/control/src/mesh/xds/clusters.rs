@@ -34,6 +34,7 @@ use super::{
     resource::{Caller, Kind, Resource, ads, duration, number},
     tls,
 };
+use crate::mesh::sidecar::{RESPONSE_HEADERS_KIB_MAX, RESPONSE_HEADERS_MAX};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -65,6 +66,8 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan, caller: Caller) -> Arc<R
         upstream_protocol_options: Some(UpstreamProtocolOptions::ExplicitHttpConfig(explicit)),
         common_http_protocol_options: Some(core::HttpProtocolOptions {
             idle_timeout: duration(IDLE_TIMEOUT),
+            max_headers_count: number(RESPONSE_HEADERS_MAX),
+            max_response_headers_kb: number(RESPONSE_HEADERS_KIB_MAX),
             ..core::HttpProtocolOptions::default()
         }),
         ..HttpProtocolOptions::default()

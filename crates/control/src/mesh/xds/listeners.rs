@@ -7,7 +7,7 @@ use envoy_types::{
     pb::{
         envoy::{
             config::{
-                core::v3::{RuntimePercent, RuntimeUInt32, TransportSocket},
+                core::v3::{Http1ProtocolOptions, RuntimePercent, RuntimeUInt32, TransportSocket},
                 listener::v3::{ApiListener, Filter, FilterChain, Listener, filter},
             },
             extensions::filters::{
@@ -31,7 +31,10 @@ use envoy_types::{
                     http_filter,
                 },
             },
-            r#type::v3::{Int32Range, Percent},
+            r#type::{
+                matcher::v3::string_matcher::MatchPattern,
+                v3::{Int32Range, Percent},
+            },
         },
         google::protobuf::{Any, BoolValue},
     },
@@ -40,7 +43,7 @@ use envoy_types::{
 
 use super::{
     access::{INBOUND, RBAC_FILTER},
-    resource::{Kind, Resource, ads, duration, socket_address},
+    resource::{Kind, Resource, ads, duration, socket_address, text_matcher},
     tls,
 };
 
@@ -125,6 +128,16 @@ fn manager(name: &str, filter: Option<HttpFilter>) -> HttpConnectionManager {
         // By default, Envoy ends a stream that is silent for five minutes.
         stream_idle_timeout: duration(Duration::ZERO),
         server_header_transformation: ServerHeaderTransformation::PassThrough.into(),
+        // The program decides whether it wants an upload.
+        proxy_100_continue: true,
+        http_protocol_options: Some(Http1ProtocolOptions {
+            accept_http_10: true,
+            default_host_for_http_10: "localhost".to_owned(),
+            allow_custom_methods: true,
+            // Apache's HttpClient offers this upgrade in each request, and Envoy would answer 403.
+            ignore_http_11_upgrade: vec![text_matcher(MatchPattern::Prefix("TLS/".to_owned()))],
+            ..Http1ProtocolOptions::default()
+        }),
         upgrade_configs: vec![UpgradeConfig {
             upgrade_type: "websocket".to_owned(),
             ..UpgradeConfig::default()

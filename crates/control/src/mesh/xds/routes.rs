@@ -9,7 +9,10 @@ use envoy_types::{
             HeaderMatcher, RetryPolicy, Route, RouteAction, RouteConfiguration, RouteMatch,
             VirtualHost,
             header_matcher::HeaderMatchSpecifier,
-            retry_policy::{RetryHostPredicate, retry_host_predicate::ConfigType},
+            retry_policy::{
+                RateLimitedRetryBackOff, ResetHeader, ResetHeaderFormat, RetryHostPredicate,
+                retry_host_predicate::ConfigType,
+            },
             route::Action,
             route_action::{
                 ClusterSpecifier, HashPolicy, MaxStreamDuration,
@@ -34,6 +37,9 @@ const SKIPS: u32 = 3;
 /// How often Envoy picks again to find an instance that a call has not used. It must be high,
 /// because the weights of a canary make most picks return the same instance.
 const PICKS_MAX: i64 = 20;
+
+/// The longest `Retry-After` that Envoy follows. It cannot leave out a retry because of a longer one.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
     let mut routes = Vec::new();
@@ -125,6 +131,13 @@ fn retries(caller: Caller, count: u32) -> Option<RetryPolicy> {
             name: "envoy.retry_host_predicates.previous_hosts".to_owned(),
             config_type: Some(ConfigType::TypedConfig(pack_any(PreviousHostsPredicate {}))),
         }],
+        rate_limited_retry_back_off: Some(RateLimitedRetryBackOff {
+            reset_headers: vec![ResetHeader {
+                name: "retry-after".to_owned(),
+                format: ResetHeaderFormat::Seconds.into(),
+            }],
+            max_interval: duration(RETRY_AFTER_MAX),
+        }),
         host_selection_retry_max_attempts: PICKS_MAX,
         ..RetryPolicy::default()
     })

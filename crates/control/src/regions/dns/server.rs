@@ -10,7 +10,7 @@ use std::{
 use catena_app::{App, StartError};
 use catena_telemetry::metrics::prometheus::IntCounterVec;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use hickory_server::proto::op::Message;
+use hickory_proto::op::Message;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hickory_server::proto::{
+use hickory_proto::{
     op::{Edns, Message, OpCode, Query, ResponseCode},
     rr::{
         Name, RecordType,
