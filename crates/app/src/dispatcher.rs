@@ -2,15 +2,12 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use axum::{
-    Router,
-    extract::Request,
-    response::{IntoResponse, Response},
-};
+use axum::{Router, extract::Request, response::Response};
 use catena_auth::AuthMiddleware;
 use catena_middleware::{
     chain::RequestHandler,
     compression::{Compression, accepts_gzip},
+    protocol::Protocol,
 };
 use futures_util::{FutureExt, future::BoxFuture};
 use http::Method;
@@ -47,11 +44,11 @@ impl Dispatcher {
         if let Some(guard) = &self.guard
             && let Err(refusal) = guard.admit(&mut request)
         {
-            return refusal.into_response();
+            return Protocol::of(&request).error_response(refusal);
         }
         let gate = self.gate.as_ref();
         if let Some(refusal) = gate.and_then(|gate| gate.refusal(request.uri().path())) {
-            return refusal.into_response();
+            return Protocol::of(&request).error_response(refusal);
         }
         let identity = match &self.authentication {
             Some(authentication) => match authentication.authenticate(&mut request).await {

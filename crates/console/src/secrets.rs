@@ -18,11 +18,12 @@ const MARK: &str = "‹hidden";
 /// Prefixes below which neither keys nor values are shown. The names of sessions and jobs are
 /// secrets too. Gray rules have escaped documents; the page of their document shows them.
 /// The global store of regions has copies of accounts.
-pub(crate) const CLOSED_PREFIXES: [&str; 7] = [
+pub(crate) const CLOSED_PREFIXES: [&str; 8] = [
     "/auth/v1/",
     "/config-gray/v1/",
     "/idempotency/v1/",
     "/jobs/v1/",
+    "/mesh/v1/",
     "/observe/v1/",
     "/order-chain/v1/",
     "/regions/v1/",

@@ -1,9 +1,11 @@
 //! [`Credentials`]: the certificate of a process, in files, and its renewal.
 
 use std::{
-    fs,
+    env,
+    fs::{self, File},
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
+    sync::Once,
     time::{Duration, SystemTime},
 };
 
@@ -24,6 +26,8 @@ pub const IDENTITY_FILE: &str = "identity.pem";
 /// The file with the certificate of the authority.
 pub const AUTHORITY_FILE: &str = "authority.pem";
 
+const DIRECTORY_PREFIX: &str = "catena-mesh-";
+
 /// A certificate is renewed after this share of its lifetime. The spread keeps processes that have
 /// started together from renewing together.
 const RENEWAL_SHARE: std::ops::Range<f64> = 0.6..2.0 / 3.0;
@@ -38,6 +42,8 @@ const SLEEP_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Credentials {
     directory: TempDir,
+    /// Tells other processes that the directory is in use.
+    _lock: File,
     /// Why there is no valid certificate.
     state: watch::Sender<Result<(), String>>,
 }
@@ -45,12 +51,20 @@ pub struct Credentials {
 impl Credentials {
     /// Creates the directory, which is empty until the first certificate is issued.
     pub fn new() -> Result<Self> {
+        static CLEANUP: Once = Once::new();
+        CLEANUP.call_once(remove_abandoned);
         let directory = tempfile::Builder::new()
-            .prefix("catena-mesh-")
+            .prefix(DIRECTORY_PREFIX)
             .permissions(fs::Permissions::from_mode(0o700))
             .tempdir();
+        let directory =
+            directory.context("cannot create a directory for certificates in TMPDIR")?;
+        let lock = File::open(&directory)?;
+        // On a file system without locks, other processes cannot lock it either.
+        let _has_no_locks = lock.lock();
         Ok(Self {
-            directory: directory.context("cannot create a directory for certificates in TMPDIR")?,
+            directory,
+            _lock: lock,
             state: watch::Sender::new(Err("no certificate yet".to_owned())),
         })
     }
@@ -134,6 +148,26 @@ impl Credentials {
         let (new, path) = (self.path(&format!("{file}.new")), self.path(file));
         let written = fs::write(&new, text).and_then(|()| fs::rename(&new, &path));
         written.with_context(|| format!("cannot write {}", path.display()))
+    }
+}
+
+/// Removes the keys that killed processes have left behind.
+fn remove_abandoned() {
+    for entry in fs::read_dir(env::temp_dir())
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        // A directory gets its certificate after its lock.
+        if entry
+            .file_name()
+            .to_string_lossy()
+            .starts_with(DIRECTORY_PREFIX)
+            && entry.path().join(IDENTITY_FILE).exists()
+            && File::open(entry.path()).is_ok_and(|it| it.try_lock().is_ok())
+        {
+            let _belongs_to_another_user = fs::remove_dir_all(entry.path());
+        }
     }
 }
 

@@ -35,7 +35,7 @@ enum End {
 /// Runs until a signal arrives or the command exits.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(options: Options) -> Result<ExitCode> {
-    let settings = options.settings()?;
+    let mut settings = options.settings()?;
     let store = Arc::new(settings.store.connect()?);
     catena_telemetry::log::init(&settings.log)?;
     let registry = Registry::new(store.clone(), settings.registry.clone())?;
@@ -54,6 +54,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
             _request = signals.next() => return Ok(ExitCode::SUCCESS),
         }
     }
+    settings.health.certificate = sidecar.as_ref().and_then(Sidecar::certificate);
     let start = |(name, arguments)| {
         let mut command = Command::new(name);
         if let Some(sidecar) = &sidecar {

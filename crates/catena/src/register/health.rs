@@ -16,6 +16,7 @@ use catena_registry::{
 use futures_util::{Stream, StreamExt, stream};
 use tokio::{
     net::TcpStream,
+    sync::watch,
     time::{sleep, timeout},
 };
 use tonic::Code;
@@ -79,6 +80,8 @@ pub(super) struct HealthCheck {
     pub(super) method: Method,
     pub(super) interval: Duration,
     pub(super) tls: TlsOptions,
+    /// Callers cannot reach a program whose sidecar has no valid certificate.
+    pub(super) certificate: Option<watch::Receiver<Result<(), String>>>,
 }
 
 impl HealthCheck {
@@ -114,6 +117,9 @@ impl HealthCheck {
     }
 
     async fn check(&self, service: &ServiceName) -> Result<()> {
+        if let Some(certificate) = &self.certificate {
+            certificate.borrow().clone().map_err(anyhow::Error::msg)?;
+        }
         let check = async {
             match &self.method {
                 Method::Tcp => self.connect().await,
@@ -259,6 +265,7 @@ mod tests {
             method: Method::parse(method, scheme)?,
             interval: Duration::from_secs(60),
             tls: TlsOptions::default(),
+            certificate: None,
         };
         let serving = axum::serve(listener, routes).into_future();
         let _server = AbortOnDropHandle::new(tokio::spawn(serving));

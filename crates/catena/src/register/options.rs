@@ -213,6 +213,7 @@ impl Options {
             method: method.unwrap_or_else(|| Method::default_for(endpoint.scheme)),
             endpoint,
             interval: interval.unwrap_or(DEFAULT_HEALTH_INTERVAL),
+            certificate: None,
             tls: TlsOptions {
                 roots: roots.unwrap_or_default(),
                 ..TlsOptions::default()

@@ -26,6 +26,7 @@ pub(super) async fn overview(console: &Console) -> Markup {
             tr {
                 td { a href=(link_to("service", "name", name)) { (name) } }
                 td { (service.tokens) }
+                td { (service.instances) }
                 td { @if all > 0 { (badge(tone, &format!("{current} / {all}"))) } }
                 td { (rules(service)) }
             }
@@ -34,6 +35,7 @@ pub(super) async fn overview(console: &Console) -> Markup {
     let titles = [
         t("Service", "服务"),
         t("Tokens", "令牌"),
+        t("Instances", "实例"),
         t("Current proxies", "已同步的代理"),
         t("Rules", "规则"),
     ];

@@ -78,7 +78,14 @@ async fn revoke(app: &App, service: &str, keep: Option<&str>) -> Result<String> 
 }
 
 async fn check(app: &App, [caller, service, method, path]: [&str; 4]) -> Result<String> {
-    ServiceName::new(caller).and(ServiceName::new(service))?;
+    let mut known = Overview::default();
+    known.add_tokens(app).await?;
+    for name in [caller, service] {
+        ensure!(
+            known.services.contains_key(name),
+            "{name} has no token of the mesh"
+        );
+    }
     ensure!(path.starts_with('/'), "the path must begin with /");
     let rules = read_rules(app).await?.0.of(service);
     let call = Call {
@@ -122,11 +129,26 @@ async fn list(app: &App, service: Option<&str>, is_json: bool) -> Result<String>
 }
 
 fn services(overview: &Overview) -> String {
-    let head = ["SERVICE", "TOKENS", "PROXIES", "CURRENT", "RULES"].map(str::to_owned);
+    let head = [
+        "SERVICE",
+        "TOKENS",
+        "INSTANCES",
+        "PROXIES",
+        "CURRENT",
+        "RULES",
+    ]
+    .map(str::to_owned);
     let rows = overview.services.iter().map(|(name, it)| {
-        let counts = [it.tokens, it.proxies.len(), it.current()];
-        let [tokens, proxies, current] = counts.map(|count| count.to_string());
-        [name.clone(), tokens, proxies, current, it.rules.join("; ")]
+        let counts = [it.tokens, it.instances, it.proxies.len(), it.current()];
+        let [tokens, instances, proxies, current] = counts.map(|count| count.to_string());
+        [
+            name.clone(),
+            tokens,
+            instances,
+            proxies,
+            current,
+            it.rules.join("; "),
+        ]
     });
     table(&Vec::from_iter([head].into_iter().chain(rows)))
 }

@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use axum::{body::Bytes, http::Request};
-use catena_app::{App, Keyring, module::SharedKey};
+use catena_app::{App, Keyring, ServiceName, module::SharedKey};
 use catena_client::{pb::RangeRequest, request};
 use catena_config::StoreOptions;
 use catena_mesh::{APPLICATION, ControlPlane, Followed, Keys, Rules};
+use catena_registry::Instance;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -88,6 +89,8 @@ pub struct Overview {
 pub struct ServiceSummary {
     /// The number of valid tokens.
     pub tokens: usize,
+    /// The number of its instances that are up and have TLS.
+    pub instances: usize,
     /// Its proxies.
     pub proxies: Vec<Proxy>,
     /// The rules for calls to it, one line each.
@@ -111,6 +114,7 @@ impl Overview {
         if overview.services.is_empty() && plane.authority().await?.is_none() {
             return Ok(None);
         }
+        overview.add_instances(app).await?;
         if let Err(error) = overview.add_proxies(app, &plane).await {
             overview.problems.push(format!("{error:#}"));
         }
@@ -126,7 +130,7 @@ impl Overview {
         Ok(Some(overview))
     }
 
-    async fn add_tokens(&mut self, app: &App) -> Result<()> {
+    pub(super) async fn add_tokens(&mut self, app: &App) -> Result<()> {
         let prefix = Keys::of(app.namespace()).tokens();
         let read = RangeRequest {
             serializable: true,
@@ -137,6 +141,32 @@ impl Overview {
             let name = String::from_utf8_lossy(&found.key()[prefix.len()..]).into_owned();
             if let Some((service, _digest)) = name.split_once('/') {
                 self.services.entry(service.to_owned()).or_default().tokens += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the registry once. Following each service would take six watches.
+    async fn add_instances(&mut self, app: &App) -> Result<()> {
+        let prefix = format!("/registry/v1/{}/", app.namespace());
+        let read = RangeRequest {
+            serializable: true,
+            ..request::get_prefix(prefix.clone())
+        };
+        for found in app.kv().range(read).await?.kvs {
+            let key = String::from_utf8_lossy(&found.key()[prefix.len()..]).into_owned();
+            let name = key.split('/').next().unwrap_or_default();
+            if let Some(service) = self.services.get_mut(name)
+                && let Some(instance) =
+                    Instance::from_native_value(&ServiceName::new(name)?, &found.value())
+                && instance.is_callable()
+            {
+                match instance.endpoints.iter().all(|it| it.scheme.is_secure()) {
+                    true => service.instances += 1,
+                    false => self.problems.push(format!(
+                        "{name} has an instance outside the mesh, to which no rule applies"
+                    )),
+                }
             }
         }
         Ok(())

@@ -17,7 +17,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(in crate::ctl) async fn warn(kv: Arc<dyn Kv>, namespace: &str, application: &str) {
     if modules::all()
         .iter()
-        .all(|module| module.registered_name() != application)
+        .all(|module| module.name() != application)
     {
         return;
     }

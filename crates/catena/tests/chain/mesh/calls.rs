@@ -21,9 +21,10 @@ async fn split(chain: &Chain, weights: [u32; 3]) -> Result<()> {
     let entries = (1..).zip(weights);
     let entries =
         entries.map(|(version, weight)| format!("{{version: '{version}', weight: {weight}}}"));
-    // No retry may hide a failure.
+    // No retry may hide a failure. Another `concurrency` makes Envoy replace the cluster.
+    let concurrency = 100 + weights[2];
     let settings = format!(
-        "retries: 0, split: [{}]",
+        "retries: 0, concurrency: {concurrency}, split: [{}]",
         Vec::from_iter(entries).join(", ")
     );
     let text = format!("upstreams: {{shop: {{retries: 0}}, greeter: {{{settings}}}}}");
@@ -176,7 +177,11 @@ pub(super) async fn grpc_clients_call_with_and_without_envoy(chain: &mut Chain) 
     )
     .await?;
     let mesh_token = format!("--mesh-token={}", token(chain, "user").await?);
-    chain.add_with("user", &["user"], &[&mesh_token, "--user-database=store:"])?;
+    chain.add_with(
+        "user",
+        &["user"],
+        &[&mesh_token, "--user-database=store:", "--language=en"],
+    )?;
     wait_until_up(chain, "user", chain.address("user", "user")).await?;
 
     let args = [
@@ -199,7 +204,7 @@ pub(super) async fn grpc_clients_call_with_and_without_envoy(chain: &mut Chain) 
     .await?;
 
     let port = free_port();
-    let _envoy = Python::start(chain, "shop", &format!("user={port}")).await?;
+    let envoy = Python::start(chain, "shop", &format!("user={port}")).await?;
     let channel = tonic::transport::Endpoint::new(format!("http://127.0.0.1:{port}"))?;
     let mut users = UsersClient::new(channel.connect().await?);
     users.list(ListUsersRequest::default()).await?;
@@ -210,11 +215,19 @@ pub(super) async fn grpc_clients_call_with_and_without_envoy(chain: &mut Chain) 
         "mesh: {rules: {user: {allow: [{from: [shop]}]}}}",
     )
     .await?;
-    client.wait_for_output("result: PERMISSION_DENIED").await?;
+    client
+        .wait_for_output("result: PERMISSION_DENIED the rules of the mesh")
+        .await?;
     users.list(ListUsersRequest::default()).await?;
     let is_current = |lines: &[String]| lines.iter().any(|it| it.ends_with(" user current"));
-    chain
-        .ctl_until("mesh ls report", is_current)
-        .await
-        .map(drop)
+    chain.ctl_until("mesh ls report", is_current).await?;
+    // Only the cluster changes, and not its endpoints.
+    publish(chain, "_shared", "upstreams: {user: {concurrency: 7}}").await?;
+    poll("Envoy uses the changed cluster", async || {
+        let clusters = http_get(&envoy.admin, "/clusters").await.ok()?.body;
+        clusters
+            .contains("user|grpc::default_priority::max_requests::7")
+            .then_some(())
+    })
+    .await
 }

@@ -15,6 +15,7 @@ use catena_middleware::web_client::WebClient;
 use catena_registry::Instance;
 use tokio::{
     process::Command,
+    sync::watch,
     time::{Instant, sleep, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
@@ -113,6 +114,11 @@ impl Sidecar {
             self.variables.push((url_variable(service), url));
         }
         Ok(())
+    }
+
+    /// Whether Envoy has a valid certificate, and otherwise why not. `None` without Envoy.
+    pub fn certificate(&self) -> Option<watch::Receiver<Result<(), String>>> {
+        self.envoy.as_ref().map(|_| self.member.credentials.state())
     }
 
     /// Completes when Envoy exits; never without Envoy. This is cancel-safe.

@@ -103,7 +103,8 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan, caller: Caller) -> Arc<R
     Resource::new(Kind::Clusters, &caller.cluster(service), cluster)
 }
 
-/// gRPC has one transport for all instances, and its breaker ejects single instances.
+/// gRPC has one transport for all instances. Its outlier detection stays off: it counts codes such as
+/// `NOT_FOUND` as failures, and ejects even the last instance.
 pub(super) fn for_grpc(service: &str, plan: &CallPlan, is_secure: bool) -> Arc<Resource> {
     let policy = match plan.hash_key {
         Some(_) => LbPolicy::RingHash,
@@ -112,16 +113,6 @@ pub(super) fn for_grpc(service: &str, plan: &CallPlan, is_secure: bool) -> Arc<R
     let name = Caller::Grpc.cluster(service);
     let cluster = Cluster {
         transport_socket: tls::grpc_client(service).filter(|_| is_secure),
-        outlier_detection: plan.breaker.map(|breaker| OutlierDetection {
-            interval: duration(breaker.window),
-            max_ejection_percent: number(EJECTED_MAX),
-            enforcing_success_rate: number(0),
-            enforcing_failure_percentage: number(100),
-            failure_percentage_threshold: number((100.0 * breaker.failure_ratio) as u32),
-            failure_percentage_minimum_hosts: number(1),
-            failure_percentage_request_volume: number(breaker.calls_min),
-            ..OutlierDetection::default()
-        }),
         ..cluster(name.clone(), plan, policy)
     };
     Resource::new(Kind::Clusters, &name, cluster)

@@ -87,17 +87,19 @@ fn of_method(
     matcher: RouteMatch,
     method: MethodPlan,
 ) -> Vec<Route> {
+    // After `timeout`, a gRPC call would get UNAVAILABLE instead of DEADLINE_EXCEEDED.
+    let (http_limit, grpc_limit) = match caller {
+        Caller::EnvoyHttp => (method.timeout, None),
+        Caller::EnvoyGrpc | Caller::Grpc => (None, method.timeout),
+    };
     let action = |is_idempotent: bool| RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(caller.cluster(service))),
-        // Envoy reads the first, whose default is 15 s. gRPC reads the second.
-        timeout: duration(method.timeout.unwrap_or(Duration::ZERO)),
-        max_stream_duration: method
-            .timeout
-            .filter(|_| caller == Caller::Grpc)
-            .map(|limit| MaxStreamDuration {
-                max_stream_duration: duration(limit),
-                ..MaxStreamDuration::default()
-            }),
+        // Envoy's default is 15 s.
+        timeout: duration(http_limit.unwrap_or(Duration::ZERO)),
+        max_stream_duration: grpc_limit.map(|limit| MaxStreamDuration {
+            max_stream_duration: duration(limit),
+            ..MaxStreamDuration::default()
+        }),
         retry_policy: retries(caller, if is_idempotent { method.retries } else { 0 }),
         hash_policy: Vec::from_iter(plan.hash_key.as_ref().and_then(hash_policy)),
         ..RouteAction::default()

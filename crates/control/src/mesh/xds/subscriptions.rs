@@ -64,14 +64,6 @@ impl Subscriptions {
         if let Some(reason) = &subscription.rejection {
             tracing::warn!(?kind, reason, "a proxy has rejected an update");
         }
-        // A changed cluster is not used until it has got its endpoints again.
-        if kind == Kind::Clusters
-            && let Some(endpoints) = &mut self.all[Kind::Endpoints as usize]
-            && endpoints.rejection.is_none()
-        {
-            endpoints.sent = None;
-            return true;
-        }
         has_new_names
     }
 
@@ -123,6 +115,13 @@ impl Subscriptions {
                 nonce: self.responses.to_string(),
                 ..DiscoveryResponse::default()
             });
+            // Envoy neither uses nor acknowledges a changed cluster until it has its endpoints again.
+            if kind == Kind::Clusters
+                && let Some(endpoints) = &mut self.all[Kind::Endpoints as usize]
+                && endpoints.rejection.is_none()
+            {
+                endpoints.sent = None;
+            }
         }
         responses
     }

@@ -113,16 +113,16 @@ fn endpoints_follow_their_clusters_and_are_repeated_after_them() {
     assert!(proxy.receive(request(Kind::Clusters, &[], "", None)));
     assert_eq!(sent(proxy, 1, 1), ["1:2", "2:1"]);
     assert!(!proxy.receive(request(Kind::Endpoints, &["b"], "2", None)));
-    assert!(proxy.receive(request(Kind::Clusters, &[], "1", None)));
-    assert_eq!(sent(proxy, 1, 1), ["3:1"]);
+    assert_eq!(sent(proxy, 2, 1), ["3:2", "4:1"]);
+    assert!(!proxy.receive(request(Kind::Clusters, &[], "3", None)));
     // The answer to an earlier response says nothing about the last one.
     assert!(!proxy.receive(request(Kind::Endpoints, &["b"], "2", None)));
     assert_eq!(proxy.state(), ProxyState::Updating);
-    assert!(!proxy.receive(request(Kind::Endpoints, &["b"], "3", None)));
+    assert!(!proxy.receive(request(Kind::Endpoints, &["b"], "4", None)));
     assert_eq!(proxy.state(), ProxyState::Current);
-    assert!(sent(proxy, 1, 1).is_empty());
-    assert!(proxy.receive(request(Kind::Endpoints, &[], "3", None)));
-    assert_eq!(sent(proxy, 1, 1), ["4:0"]);
+    assert!(sent(proxy, 2, 1).is_empty());
+    assert!(proxy.receive(request(Kind::Endpoints, &[], "4", None)));
+    assert_eq!(sent(proxy, 2, 1), ["5:0"]);
 }
 
 #[test]
@@ -138,5 +138,5 @@ fn rejected_version_is_shown_and_not_sent_again() {
     assert_eq!(sent(proxy, 1, 2), ["3:2"]);
     proxy.receive(request(Kind::Endpoints, &["a", "b"], "3", None));
     assert_eq!(proxy.state(), ProxyState::Current);
-    assert_eq!(sent(proxy, 2, 3), ["4:2", "5:1"]);
+    assert_eq!(sent(proxy, 1, 3), ["4:1"]);
 }
