@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use catena_api::errors;
 use catena_app::module::{config_center, parse};
 use catena_client::{Kv, Remote, request};
+use catena_control::regions::Status;
 use catena_registry::{Registry, RegistryOptions};
 use tokio::time::timeout;
 
@@ -109,6 +110,18 @@ pub(crate) async fn run(mut options: CtlOptions) -> Result<ExitCode> {
     let store = options.connect().await?;
     let kv: Arc<dyn Kv> = Arc::new(store.clone());
     let namespace = options.namespace;
+    let is_mirrored_change = match &options.resource {
+        Resource::Config(command) => command.is_change(),
+        Resource::Auth(command) => matches!(
+            command,
+            auth::Command::Put { .. } | auth::Command::Rm { .. }
+        ),
+        _ => false,
+    };
+    if is_mirrored_change && let Some(text) = Status::warning_about_changes(&*kv, &namespace).await
+    {
+        crate::print_to_stderr(catena_text::printable(&format!("warning: {text}")));
+    }
     match options.resource {
         Resource::Svc(command) => {
             let options = RegistryOptions {

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use catena_app::{
     App,
     module::global_store::{WRITER_TTL, Writer},
@@ -34,6 +34,9 @@ use super::{
     view::View,
 };
 use crate::election::{Candidate, Role};
+
+/// The readiness check that fails in the store of another region.
+const NAME_CHECK: &str = "region-name";
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
@@ -114,6 +117,7 @@ impl Controller {
     /// Runs until the process stops. The leases in the global store stay, so that a restart moves nothing.
     pub(super) async fn run(self, id: String, mirror: Mirror) {
         let loops = async {
+            self.wait_for_own_store().await;
             tokio::join!(
                 self.candidate.run(&id),
                 self.coordinate(),
@@ -125,6 +129,28 @@ impl Controller {
         };
         self.app.closing().run_until_cancelled(loops).await;
         let _expires_otherwise = tokio::time::timeout(ROUND_PAUSE, self.candidate.resign()).await;
+    }
+
+    /// With the name of another region, this process would replace that region's keys in the mirror.
+    async fn wait_for_own_store(&self) {
+        let (local, namespace, mut waiting) =
+            (self.app.kv(), self.app.namespace(), Progress::default());
+        // The DNS server must also start while the store is down.
+        while let Ok(Some(Status {
+            region, snapshot, ..
+        })) = Status::stored(&*local, namespace).await
+            && region != self.region
+            && snapshot.state.plan.region(&region).is_some()
+        {
+            let problem = anyhow!(
+                "this is the store of {region}: correct --region-name, or delete {} to rename the region",
+                key(namespace, "status")
+            );
+            self.app.health().set(NAME_CHECK, Err(problem.to_string()));
+            waiting.record("not starting", Err(problem));
+            sleep(ROUND_PAUSE).await;
+        }
+        self.app.health().set(NAME_CHECK, Ok(()));
     }
 
     fn leads(&self) -> Option<Compare> {
@@ -337,8 +363,16 @@ impl Controller {
 
     /// Updates the view of the DNS server, and the metrics.
     async fn show(&self) {
+        let mut listed = Progress::default();
         loop {
             let status = self.status(None);
+            let plan = &status.snapshot.state.plan;
+            let is_listed = plan.regions.is_empty() || plan.region(&self.region).is_some();
+            let unknown = || anyhow!("no document lists {}", self.region);
+            listed.record(
+                "check --region-name",
+                is_listed.then_some(()).ok_or_else(unknown),
+            );
             let is_stale = status.stale_since_ms.is_some();
             let view = View::new(
                 &self.region,

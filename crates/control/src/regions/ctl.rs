@@ -184,7 +184,11 @@ fn list(status: &Status, is_json: bool) -> String {
         [
             it.name.clone(),
             format!("{}{also}", it.health.text()),
-            or_dash(if it.is_writer { "yes" } else { "" }),
+            or_dash(match (it.is_writer, it.is_source) {
+                (true, true) => "yes",
+                (true, false) => "taking over",
+                (false, _) => "",
+            }),
             or_dash(&it.clients_go_to),
             or_dash(&it.reported_down_by.join(",")),
             lag(it),

@@ -57,9 +57,14 @@ impl Snapshot {
             plan: plan.clone(),
             ..State::default()
         };
-        for Region { name, .. } in &plan.regions {
+        for Region { name, gateway, .. } in &plan.regions {
             let is_agreed = |vote| self.voters(plan, name, vote).len() >= plan.majority();
-            if is_agreed(Vote::Down) || (self.state.down.contains(name) && !is_agreed(Vote::Up)) {
+            // A region that is added later gets no clients before it has passed its probes.
+            let is_new = gateway.is_some()
+                && !self.state.plan.regions.is_empty()
+                && self.state.plan.with_gateways().all(|it| it.name != *name);
+            let was_down = is_new || self.state.down.contains(name);
+            if is_agreed(Vote::Down) || (was_down && !is_agreed(Vote::Up)) {
                 next.down.insert(name.clone());
             }
             next.drained.extend(self.state.drained.get(name).cloned());
@@ -81,6 +86,10 @@ impl Snapshot {
             .state
             .best(self.state.plan.with_gateways().filter(can_write));
         let present = best.iter().find(|it| self.is_writer(&it.name));
-        present.or(best.first()).copied()
+        let in_sync = best.iter().find(|it| {
+            let report = self.reports.get(&it.name);
+            report.is_some_and(|it| it.behind_since_ms.is_none())
+        });
+        present.or(in_sync).or(best.first()).copied()
     }
 }

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::global_store::Writer;
 use catena_client::{
     Kv,
@@ -90,10 +90,12 @@ impl Mirror {
         if self.copy_version != version {
             self.copy
                 .refresh(&*self.global, prefixes, snapshot.revisions.store)
-                .await?;
+                .await
+                .context("cannot read the global store")?;
             self.copy_version = version;
         }
-        self.own.refresh(&*self.local, prefixes, 0).await
+        let read = self.own.refresh(&*self.local, prefixes, 0).await;
+        read.context("cannot read the mirrored prefixes in the store of this region")
     }
 
     async fn pull(&mut self, snapshot: &Snapshot, leads: &Compare) -> Result<()> {

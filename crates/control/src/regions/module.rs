@@ -31,6 +31,9 @@ fn dns_listen(text: &str) -> Result<String, String> {
         _ if !cfg!(feature = "dns") => {
             "this program was built without the DNS server; build it with `--features dns`"
         }
+        Ok(address) if address.ip().is_unspecified() => {
+            "name one address of this machine: a response could otherwise come from another address than the one that was asked"
+        }
         Ok(address) if address.port() != 0 => return Ok(address.to_string()),
         Ok(_) | Err(_) => "expected an IP address and a port above 0, such as 192.0.2.1:53",
     };

@@ -106,6 +106,10 @@ impl Plan {
         let names = self.regions.iter().map(|it| &it.name);
         ensure_unique(names, "the name")?;
         ensure_unique(
+            self.regions.iter().flat_map(|it| &it.gateway),
+            "the gateway",
+        )?;
+        ensure_unique(
             self.regions.iter().flat_map(Region::networks),
             "the network",
         )?;

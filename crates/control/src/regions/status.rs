@@ -63,6 +63,8 @@ pub struct Row {
     pub is_drained: bool,
     /// Whether it holds the writer's lease.
     pub is_writer: bool,
+    /// Whether its store is the source of the mirror. A new writer gets the last changes first.
+    pub is_source: bool,
     /// The region to which DNS sends its clients.
     pub clients_go_to: String,
     /// The observers that report it as down.
@@ -85,6 +87,16 @@ impl Status {
             "the region service is not running here".clone_into(&mut status.problem);
         }
         Ok(Some(status))
+    }
+
+    /// Says so if the mirror will undo changes of configuration and accounts in this store.
+    pub async fn warning_about_changes(local: &dyn Kv, namespace: &str) -> Option<String> {
+        let status = Self::stored(local, namespace).await.ok()??;
+        let (region, source) = (&status.region, &status.snapshot.head.source);
+        (!source.is_empty() && source != region).then(|| format!(
+            "this is the store of {region}, and the mirror undoes changes in it: make them in the \
+             store of the writer, {source}"
+        ))
     }
 
     pub(super) async fn stored(local: &dyn Kv, namespace: &str) -> Result<Option<Self>> {
@@ -124,6 +136,7 @@ impl Status {
                 },
                 is_drained: state.drained.contains(name),
                 is_writer: snapshot.is_writer(name),
+                is_source: snapshot.head.source == *name,
                 clients_go_to: destination.map(|it| it.name.clone()).unwrap_or_default(),
                 reported_down_by: voters.into_iter().map(str::to_owned).collect(),
                 lag_seconds: since.map_or(0, |since| (now_ms.saturating_sub(since) / 1000).max(1)),

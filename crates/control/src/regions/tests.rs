@@ -119,6 +119,26 @@ fn region_is_down_after_three_misses_and_up_after_thirty_clean_seconds() {
 }
 
 #[test]
+fn added_region_gets_no_clients_before_it_is_up() {
+    let mut world = World::new();
+    world.snapshot.state.plan.regions.pop();
+    world.observers = Default::default();
+    world.run(30, |_, _| true);
+    assert_eq!(world.outcome(), "aba a");
+    world.run(2, |_, _| true);
+    assert_eq!(world.outcome(), "abc a");
+}
+
+#[test]
+fn next_writer_is_a_region_whose_mirror_keeps_up() {
+    let mut snapshot = World::new().snapshot;
+    snapshot.state.drained.insert("a".to_owned());
+    assert_eq!(snapshot.next_writer().unwrap().name, "b");
+    snapshot.reports.get_mut("b").unwrap().behind_since_ms = Some(1);
+    assert_eq!(snapshot.next_writer().unwrap().name, "c");
+}
+
+#[test]
 fn no_report_of_one_observer_moves_anything() {
     let mut rng = SmallRng::seed_from_u64(1);
     for silent in [vec![], vec!["b"], vec!["a", "b"]] {

@@ -82,6 +82,8 @@ impl SingleWriter {
             store: global_store::connect(context, global_store::REQUEST_TIMEOUT)?,
             roots: global_store::gateway_roots(context),
             region,
+            revision: 0,
+            quiet_until: Instant::now(),
         };
         self.0.store(Arc::new(Holder::Nobody));
         context.spawn(follower.run(self.clone()));
@@ -141,10 +143,14 @@ struct Follower {
     store: Remote,
     roots: Roots,
     region: String,
+    /// The revision of the store's last answer.
+    revision: i64,
+    /// After the store has lost data, the gateway admits nothing until a lost lease has expired.
+    quiet_until: Instant,
 }
 
 impl Follower {
-    async fn run(self, SingleWriter(holder): SingleWriter) {
+    async fn run(mut self, SingleWriter(holder): SingleWriter) {
         let mut has_failed = false;
         loop {
             let read = self.read(&holder.load_full()).await;
@@ -161,12 +167,22 @@ impl Follower {
     }
 
     async fn read(
-        &self,
+        &mut self,
         last: &Holder,
     ) -> Result<Holder, Box<dyn std::error::Error + Send + Sync>> {
         let key = Writer::key(self.app.namespace());
         let found = self.store.range(request::get(key)).await?;
-        let Some(found) = found.kvs.first().map(|it| it.view()) else {
+        let revision = found.header.map_or(0, |it| it.revision);
+        if revision < std::mem::replace(&mut self.revision, revision) {
+            tracing::warn!(pause = ?WRITER_TTL, "the global store has lost data: routes with a single writer pause");
+            self.quiet_until = Instant::now() + WRITER_TTL;
+        }
+        let Some(found) = found
+            .kvs
+            .first()
+            .filter(|_| self.quiet_until <= Instant::now())
+            .map(|it| it.view())
+        else {
             return Ok(Holder::Nobody);
         };
         let writer: Writer = serde_json::from_slice(&found.value)?;

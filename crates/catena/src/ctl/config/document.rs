@@ -182,6 +182,14 @@ impl Command {
             _ => None,
         }
     }
+
+    /// Whether the command publishes or deletes a document.
+    pub(in crate::ctl) fn is_change(&self) -> bool {
+        matches!(
+            self,
+            Self::Put { .. } | Self::Rm { .. } | Self::Rollback { .. }
+        )
+    }
 }
 
 /// Warns if an application has almost the name of a built-in one. Any name is valid, so nothing
@@ -189,7 +197,7 @@ impl Command {
 fn warn_about_similar_application(name: &str) {
     let built_in = crate::modules::all()
         .iter()
-        .map(|module| module.registered_name());
+        .flat_map(|module| [module.name(), module.registered_name()]);
     let near = catena_app::module::nearest(name, built_in.chain(["_shared", "auth"]));
     if let Some(near) = near.filter(|near| *near != name && !name.contains('@')) {
         crate::print_to_stderr(format_args!(

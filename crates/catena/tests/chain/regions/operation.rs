@@ -84,6 +84,15 @@ async fn mirror_follows_the_writer(world: &mut World) -> Result<()> {
         text.contains("is not running here")
     })
     .await?;
+    let warning = catena(&store(3), "ctl auth rm nobody")?.stderr;
+    ensure!(warning.contains("the mirror undoes changes"), "{warning}");
+    let misnamed = format!(
+        "run region --region-name r1 --endpoints {} --region-global-endpoints {GLOBAL}",
+        store(3)
+    );
+    let misnamed = binary().spawn(&Vec::from_iter(misnamed.split(' ')))?;
+    misnamed.wait_for_output("this is the store of r3").await?;
+    drop(misnamed);
     has_keys(2, "/shop/b 2").await?;
     world.spawn("region", 3)?;
     has_keys(3, "/shop/b 2").await?;
