@@ -182,6 +182,7 @@ mod tests {
             authentication: None,
             compression: None,
             gate: None,
+            guard: None,
             routers: routes.into_routers(&process).unwrap(),
         };
         router_for(dispatcher.into_handler())

@@ -158,7 +158,7 @@ fn remove_abandoned() {
         .flatten()
         .flatten()
     {
-        // A directory gets its certificate after its lock.
+        // The owner locks its directory before it writes a certificate.
         if entry
             .file_name()
             .to_string_lossy()

@@ -52,7 +52,7 @@ async fn follow<T: Send + Sync + 'static>(
     let (mut status, mut watched) = (config.status(), config.watch_with(Arc::new(read))?);
     config.confirm();
     loop {
-        // The problem is read first: once it is gone, the watched value has the documents.
+        // The problem is read first: if there is none, the value loaded next has the stored documents.
         let problem = config.problem();
         let value = watched.load();
         values.send_if_modified(|known| {

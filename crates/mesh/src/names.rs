@@ -34,7 +34,7 @@ impl Keys {
         Self(format!("/{KEY_ROOT}/v1/{namespace}"))
     }
 
-    /// The certificate of the authority, in PEM format. Members read no other key.
+    /// The certificate of the authority, in PEM format. Members need no other of these keys.
     pub fn certificate(&self) -> String {
         format!("{}/certificate", self.0)
     }

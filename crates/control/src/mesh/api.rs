@@ -39,7 +39,7 @@ impl Api {
 
     pub(super) async fn issue(&self, service: &str, key: Vec<u8>) -> anyhow::Result<Issued> {
         let open = async || {
-            // The console may only read this key.
+            // Created here, because the console has no right to write it.
             query_key(&self.app).value().await?;
             Authority::open(&self.app, &self.keyring, &self.trust_domain).await
         };

@@ -72,7 +72,7 @@ pub(super) fn grpc(instance: &Instance, credentials: &Credentials, relay: Socket
 pub(super) fn envoy(instance: &Instance, options: &EnvoyOptions, relay: SocketAddr) -> Value {
     let mut node = node(instance);
     node["metadata"] = json!({ "listen": options.listen.to_string(), "calls": options.calls });
-    // Without a time limit, Envoy does not start with a part of its configuration.
+    // After a timeout, Envoy would start with only a part of its configuration.
     let ads = json!({ "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s" });
     json!({
         "node": node,

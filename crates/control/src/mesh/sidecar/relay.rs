@@ -2,7 +2,7 @@
 //!
 //! Their bootstrap files name a port on 127.0.0.1. So the files need no addresses of control planes,
 //! which change, and no settings for TLS. A Unix socket does not work: gRPC's C library sends its
-//! encoded path as the authority, which h2 refuses. No key passes through the port.
+//! encoded path as `:authority`, which h2 refuses. No key passes through the port.
 
 use std::{sync::Arc, time::Duration};
 

@@ -31,7 +31,7 @@ use prost::Name;
 
 use super::{
     endpoints::secure_mark,
-    resource::{Caller, Kind, Resource, ads, duration, number},
+    resource::{ClientKind, Kind, Resource, ads, duration, number},
     tls,
 };
 use crate::mesh::sidecar::{RESPONSE_HEADERS_KIB_MAX, RESPONSE_HEADERS_MAX};
@@ -48,13 +48,13 @@ const RETRIES_MIN: u32 = 64;
 /// The most instances that can be ejected, in percent.
 const EJECTED_MAX: u32 = 50;
 
-pub(super) fn for_envoy(service: &str, plan: &CallPlan, caller: Caller) -> Arc<Resource> {
+pub(super) fn for_envoy(service: &str, plan: &CallPlan, caller: ClientKind) -> Arc<Resource> {
     let (protocol, alpn) = match caller {
-        Caller::EnvoyHttp => {
+        ClientKind::EnvoyHttp => {
             let options = Http1ProtocolOptions::default();
             (ProtocolConfig::HttpProtocolOptions(options), "http/1.1")
         }
-        Caller::EnvoyGrpc | Caller::Grpc => {
+        ClientKind::EnvoyGrpc | ClientKind::Grpc => {
             let options = Http2ProtocolOptions::default();
             (ProtocolConfig::Http2ProtocolOptions(options), "h2")
         }
@@ -110,7 +110,7 @@ pub(super) fn for_grpc(service: &str, plan: &CallPlan, is_secure: bool) -> Arc<R
         Some(_) => LbPolicy::RingHash,
         None => LbPolicy::RoundRobin,
     };
-    let name = Caller::Grpc.cluster(service);
+    let name = ClientKind::Grpc.cluster(service);
     let cluster = Cluster {
         transport_socket: tls::grpc_client(service).filter(|_| is_secure),
         ..cluster(name.clone(), plan, policy)

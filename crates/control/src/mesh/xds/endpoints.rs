@@ -18,7 +18,7 @@ use envoy_types::pb::{
     google::protobuf::{Struct, Value, value},
 };
 
-use super::resource::{Caller, Kind, Resource, number, socket_address};
+use super::resource::{ClientKind, Kind, Resource, number, socket_address};
 
 /// The sum of the weights of gRPC's localities. It must fit into 32 bits.
 const WEIGHT_SUM: f64 = 1e6;
@@ -84,11 +84,11 @@ pub(super) fn groups<'a>(
     groups
 }
 
-pub(super) fn assignment(service: &str, caller: Caller, groups: &[Group<'_>]) -> Arc<Resource> {
+pub(super) fn assignment(service: &str, caller: ClientKind, groups: &[Group<'_>]) -> Arc<Resource> {
     let total: f64 = groups.iter().map(|group| f64::from(group.weight)).sum();
     let mut endpoints = Vec::new();
     for group in groups {
-        if caller != Caller::Grpc {
+        if caller != ClientKind::Grpc {
             let name = format!("entry-{}", group.entry);
             endpoints.push(locality(
                 name,

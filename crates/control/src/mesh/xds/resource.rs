@@ -20,7 +20,7 @@ use envoy_types::{
     },
     util::pack_any,
 };
-use prost::{Message, Name};
+use prost::Name;
 
 /// The types of resources, in the order in which a proxy needs them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,14 +55,14 @@ impl Kind {
 
 /// Who calls a service, and how. Each has a cluster of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Caller {
+pub(super) enum ClientKind {
     EnvoyHttp,
     EnvoyGrpc,
     /// A gRPC client without a proxy.
     Grpc,
 }
 
-impl Caller {
+impl ClientKind {
     /// The name of the cluster and of its endpoints. Names of services have no `|`.
     pub(super) fn cluster(self, service: &str) -> String {
         match self {
@@ -83,7 +83,7 @@ pub(super) struct Resource {
 }
 
 impl Resource {
-    pub(super) fn new(kind: Kind, name: &str, message: impl Name + Message) -> Arc<Self> {
+    pub(super) fn new(kind: Kind, name: &str, message: impl Name) -> Arc<Self> {
         let (encoded, mut hasher) = (pack_any(message), DefaultHasher::new());
         encoded.value.hash(&mut hasher);
         Arc::new(Self {
@@ -95,7 +95,7 @@ impl Resource {
     }
 }
 
-/// The same stream. Without a time limit, Envoy does not use a listener that lacks its rules.
+/// Fetches over the same stream, with no timeout, so Envoy never uses a listener before its rules arrive.
 pub(super) fn ads() -> Option<ConfigSource> {
     Some(ConfigSource {
         config_source_specifier: Some(ConfigSourceSpecifier::Ads(AggregatedConfigSource {})),

@@ -26,7 +26,7 @@ use envoy_types::{
     util::pack_any,
 };
 
-use super::resource::{Caller, Kind, Resource, duration, number, regex, text_matcher};
+use super::resource::{ClientKind, Kind, Resource, duration, number, regex, text_matcher};
 
 /// Failures after which an instance has certainly not processed the request.
 const UNPROCESSED: &str = "connect-failure,refused-stream,reset-before-request";
@@ -38,14 +38,20 @@ const SKIPS: u32 = 3;
 /// because the weights of a canary make most picks return the same instance.
 const PICKS_MAX: i64 = 20;
 
-/// The longest `Retry-After` that Envoy follows. It cannot leave out a retry because of a longer one.
+/// The longest `Retry-After` that Envoy follows. It ignores a longer one, and still retries.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
     let mut routes = Vec::new();
     for (mut matcher, method) in grpc_methods(plan) {
         matcher.grpc = Some(GrpcRouteMatchOptions {});
-        routes.extend(of_method(service, plan, Caller::EnvoyGrpc, matcher, method));
+        routes.extend(of_method(
+            service,
+            plan,
+            ClientKind::EnvoyGrpc,
+            matcher,
+            method,
+        ));
     }
     let named = plan.http.iter().map(|(names, method)| {
         let mut matcher = all_paths();
@@ -54,13 +60,19 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
         (matcher, *method)
     });
     for (matcher, method) in named.chain([(all_paths(), plan.other)]) {
-        routes.extend(of_method(service, plan, Caller::EnvoyHttp, matcher, method));
+        routes.extend(of_method(
+            service,
+            plan,
+            ClientKind::EnvoyHttp,
+            matcher,
+            method,
+        ));
     }
     configuration(service, routes)
 }
 
 pub(super) fn for_grpc(service: &str, plan: &CallPlan) -> Arc<Resource> {
-    let routes = |(matcher, method)| of_method(service, plan, Caller::Grpc, matcher, method);
+    let routes = |(matcher, method)| of_method(service, plan, ClientKind::Grpc, matcher, method);
     configuration(service, grpc_methods(plan).flat_map(routes).collect())
 }
 
@@ -83,14 +95,14 @@ fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan
 fn of_method(
     service: &str,
     plan: &CallPlan,
-    caller: Caller,
+    caller: ClientKind,
     matcher: RouteMatch,
     method: MethodPlan,
 ) -> Vec<Route> {
     // After `timeout`, a gRPC call would get UNAVAILABLE instead of DEADLINE_EXCEEDED.
     let (http_limit, grpc_limit) = match caller {
-        Caller::EnvoyHttp => (method.timeout, None),
-        Caller::EnvoyGrpc | Caller::Grpc => (None, method.timeout),
+        ClientKind::EnvoyHttp => (method.timeout, None),
+        ClientKind::EnvoyGrpc | ClientKind::Grpc => (None, method.timeout),
     };
     let action = |is_idempotent: bool| RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(caller.cluster(service))),
@@ -114,11 +126,11 @@ fn of_method(
     routes
 }
 
-fn retries(caller: Caller, count: u32) -> Option<RetryPolicy> {
+fn retries(caller: ClientKind, count: u32) -> Option<RetryPolicy> {
     let (retry_on, count) = match (caller, count) {
         // gRPC repeats unprocessed calls by itself.
-        (Caller::Grpc, 0) => return None,
-        (Caller::Grpc, _) => ("unavailable".to_owned(), count),
+        (ClientKind::Grpc, 0) => return None,
+        (ClientKind::Grpc, _) => ("unavailable".to_owned(), count),
         (_, 0) => (UNPROCESSED.to_owned(), SKIPS),
         (_, _) => {
             let conditions = format!("{UNPROCESSED},reset,unavailable,retriable-status-codes");

@@ -13,7 +13,7 @@ use super::{
     clusters,
     endpoints::{Backend, assignment, groups},
     listeners,
-    resource::{Caller, Resource},
+    resource::{ClientKind, Resource},
     routes,
 };
 
@@ -75,8 +75,8 @@ impl Target {
         let Self { service, plan, .. } = self;
         let mut resources = vec![routes::for_envoy(service, plan)];
         for (caller, backends) in [
-            (Caller::EnvoyHttp, &self.http),
-            (Caller::EnvoyGrpc, &self.grpc),
+            (ClientKind::EnvoyHttp, &self.http),
+            (ClientKind::EnvoyGrpc, &self.grpc),
         ] {
             resources.push(clusters::for_envoy(service, plan, caller));
             resources.push(assignment(service, caller, &groups(backends, plan, zone)));
@@ -94,7 +94,7 @@ impl Target {
             listeners::for_grpc(service),
             routes::for_grpc(service, plan),
             clusters::for_grpc(service, plan, is_secure),
-            assignment(service, Caller::Grpc, &groups(&backends, plan, zone)),
+            assignment(service, ClientKind::Grpc, &groups(&backends, plan, zone)),
         ]
     }
 }
