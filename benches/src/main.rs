@@ -18,6 +18,7 @@
 //! - [`orders`]: the order chain and the SQL queue;
 //! - [`collector`]: the collector under a stream of spans;
 //! - [`proxy`]: the gateway compared with nginx, HAProxy, Envoy and grpc-gateway;
+//! - [`mesh`]: the control plane of the mesh with many proxies;
 //! - [`causes`]: the ranking of the causes of incidents;
 //! - [`report`]: ratios, tables and plots.
 //!
@@ -50,6 +51,7 @@ mod micro;
 
 mod causes;
 mod etcd_benchmark;
+mod mesh;
 mod proxy;
 mod services;
 
@@ -61,8 +63,8 @@ use mimalloc::MiMalloc;
 
 use crate::{
     command::{
-        Causes, EtcdBenchmark, Full, Growth, Micro, One, Orders, Proxy, Quick, Scenarios, Services,
-        Spans,
+        Causes, EtcdBenchmark, Full, Growth, Mesh, Micro, One, Orders, Proxy, Quick, Scenarios,
+        Services, Spans,
     },
     scratch::Scratch,
 };
@@ -108,6 +110,9 @@ enum Command {
     Orders(Orders),
     /// Collector at 5,000 spans per second, about 5 minutes; writes the report to benches/results
     Spans(Spans),
+    /// Control plane of the mesh with 1,000 services and 2,000 simulated proxies, about 2 minutes;
+    /// writes the report to benches/results
+    Mesh(Mesh),
     /// Ranking of causes on a directory of labelled faults; writes the report to benches/results
     Causes(Causes),
     /// Runs the servers for `services`
@@ -137,6 +142,7 @@ fn main() -> Result<()> {
         Command::Services(services) => services.run(),
         Command::Orders(orders) => orders.run(),
         Command::Spans(spans) => spans.run(),
+        Command::Mesh(mesh) => mesh.run(),
         Command::Proxy(proxy) => proxy.run(),
         Command::Causes(causes) => causes.run(),
         Command::ServicesServer(implementation) => services::serve(implementation),
