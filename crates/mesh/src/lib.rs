@@ -25,5 +25,5 @@ pub use credentials::{AUTHORITY_FILE, Credentials, IDENTITY_FILE};
 pub use documents::Followed;
 pub use member::Member;
 pub use names::{APPLICATION, CONTROL_PLANE, KEY_ROOT, Keys, host_name, identity, service_of};
-pub use rules::{Call, Condition, PROBES, PathRegex, Rules, ServiceRules, header_spellings};
+pub use rules::{Call, Condition, PathRegex, Rules, ServiceRules, header_spellings};
 pub use token::Token;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
 use axum::extract::Request;
-use catena_mesh::{Call, Condition, PROBES, ServiceRules, service_of};
+use catena_mesh::{Call, Condition, ServiceRules, service_of};
 use catena_middleware::{Error, Reason, Result, reasons, serve::PeerUri};
 use catena_telemetry::metrics::prometheus::IntCounterVec;
 
@@ -48,7 +48,7 @@ impl Guard {
     pub(crate) fn admit(&self, request: &mut Request) -> Result<()> {
         let path = request.uri().path();
         // The kubelet and Prometheus have no certificate of the mesh.
-        if PROBES.contains(&path) || path == "/metrics" {
+        if matches!(path, "/healthz" | "/readyz" | "/metrics") {
             return Ok(());
         }
         let identity = request.extensions().get::<PeerUri>();

@@ -214,7 +214,14 @@ pub fn config_center(kv: Arc<dyn Kv>, modules: &[&'static dyn Module]) -> Config
         declare(module, &mut values);
         let check_tables = move |reader: &Reader<'_>| module.check_tables(reader);
         if let Some((layers, parser)) = Documents::source(module, &values, check_tables) {
-            let parser: Parser<()> = Arc::new(move |reader| parser(reader).map(drop));
+            let parser: Parser<()> = Arc::new(move |reader| {
+                // Until an optional service has documents of its own, a key of `_shared` such as
+                // `region` belongs to other programs.
+                match module.is_local() || !reader.own_keys().is_empty() {
+                    true => parser(reader).map(drop),
+                    false => Ok(()),
+                }
+            });
             center = center.with_parser(module.name(), layers.defaults, parser);
         }
     }

@@ -10,14 +10,6 @@ use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
 use super::{Condition, PathRegex, header_spellings};
 
-/// The paths of health checks. Rules do not apply to them, or callers would eject healthy instances.
-pub const PROBES: [&str; 4] = [
-    "/healthz",
-    "/readyz",
-    "/grpc.health.v1.Health/Check",
-    "/grpc.health.v1.Health/Watch",
-];
-
 /// Stands for all services.
 const ALL: &str = "*";
 

@@ -18,5 +18,5 @@ mod path;
 mod tests;
 
 pub use condition::{Call, Condition, header_spellings};
-pub use document::{PROBES, Rules, ServiceRules};
+pub use document::{Rules, ServiceRules};
 pub use path::PathRegex;

@@ -13,7 +13,13 @@ use std::sync::OnceLock;
 
 use regex::Regex;
 
-use super::PROBES;
+/// The paths of health checks. Rules do not apply to them, or callers would eject healthy instances.
+const PROBES: [&str; 4] = [
+    "/healthz",
+    "/readyz",
+    "/grpc.health.v1.Health/Check",
+    "/grpc.health.v1.Health/Watch",
+];
 
 /// The longest pattern. Its expression is about ten times as long.
 const PATTERN_BYTES_MAX: usize = 256;

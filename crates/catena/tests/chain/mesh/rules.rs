@@ -195,6 +195,8 @@ pub(super) async fn invalid_updates_are_shown_and_change_nothing(chain: &mut Cha
     let _taken = TcpListener::bind(("127.0.0.1", port))?;
     start_control_plane(chain, "mesh", &[]).await?;
     chain.add("console", &["console"])?;
+    // Without regions, this key belongs to other programs.
+    publish(chain, "_shared", "region: eu-west").await?;
     publish(
         chain,
         "mesh",
