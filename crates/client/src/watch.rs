@@ -48,7 +48,8 @@ impl WatchResponse {
 #[derive(Debug)]
 pub struct Watcher {
     created: ResponseHeader,
-    responses: mpsc::Receiver<Result<WatchResponse>>,
+    /// Boxed, because even an empty channel has room for 32 values.
+    responses: mpsc::Receiver<Box<Result<WatchResponse>>>,
     progress: Arc<Notify>,
     resumptions: watch::Receiver<u64>,
     ended: Option<Error>,
@@ -57,7 +58,7 @@ pub struct Watcher {
 /// Sends the responses of a watch.
 #[derive(Debug)]
 pub struct WatchSender {
-    responses: mpsc::Sender<Result<WatchResponse>>,
+    responses: mpsc::Sender<Box<Result<WatchResponse>>>,
     progress: Arc<Notify>,
     resumptions: watch::Sender<u64>,
 }
@@ -118,7 +119,7 @@ impl Watcher {
             return Poll::Ready(Err(error.clone()));
         }
         self.responses.poll_recv(cx).map(|received| {
-            let response = received.unwrap_or(Err(Error::Closed));
+            let response = received.map_or(Err(Error::Closed), |response| *response);
             self.ended = response.as_ref().err().cloned();
             response
         })
@@ -142,7 +143,7 @@ impl WatchSender {
     /// [`Watcher`] ignores responses that are sent after it.
     pub async fn send(&self, response: Result<WatchResponse>) -> Result<(), WatcherDropped> {
         self.responses
-            .send(response)
+            .send(Box::new(response))
             .await
             .map_err(|_| WatcherDropped)
     }

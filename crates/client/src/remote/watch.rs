@@ -19,7 +19,7 @@ use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout_at},
 };
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{
     Code, Status, Streaming,
     client::Grpc,
@@ -37,9 +37,8 @@ use crate::{
     watch::{self, WatchResponse, WatchSender, WatcherDropped},
 };
 
-/// The capacity of the queue of requests to the member: one to create the watch and one for
-/// progress. Further progress requests would be redundant.
-const REQUESTS_MAX: usize = 2;
+/// The capacity of the queue of progress requests to the member. Further ones would be redundant.
+const REQUESTS_MAX: usize = 1;
 
 /// Timeout for the confirmation of a new watch. A healthy member confirms it at once.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,7 +92,8 @@ struct WatchTask {
 /// An open stream with a confirmed watch.
 struct Stream {
     index: usize,
-    requests: mpsc::Sender<etcd::WatchRequest>,
+    /// Asks for progress. A queue of whole requests would take 4 KiB.
+    requests: mpsc::Sender<()>,
     responses: Streaming<etcd::WatchResponse>,
     /// Kept because `Member` counts the references to a connection to know how many watches use it.
     _connection: Arc<Channel>,
@@ -124,7 +124,8 @@ impl WatchTask {
             let pause = backoff.pause(&mut rand::rng());
             let reopen = async {
                 sleep(pause).await;
-                self.open_until(None).await
+                // Boxed, so that the task of each open watch stays small.
+                Box::pin(self.open_until(None)).await
             };
             let opened = tokio::select! {
                 opened = reopen => opened,
@@ -161,7 +162,7 @@ impl WatchTask {
                 () = sender.progress_requested() => {
                     // If the queue is full, it already contains such a request. If it is closed,
                     // the stream ends anyway.
-                    let _full_or_closed = stream.requests.try_send(progress_request());
+                    let _full_or_closed = stream.requests.try_send(());
                 }
             }
         }
@@ -221,9 +222,9 @@ impl WatchTask {
         token: Option<&Token>,
     ) -> Result<(Stream, ResponseHeader)> {
         let (requests, rx) = mpsc::channel(REQUESTS_MAX);
-        // The queue is empty, so this cannot fail.
-        let _sent = requests.try_send(self.cursor.create_request());
-        let mut request = tonic::Request::new(ReceiverStream::new(rx));
+        let progress = ReceiverStream::new(rx).map(|()| progress_request());
+        let create = tokio_stream::once(self.cursor.create_request());
+        let mut request = tonic::Request::new(create.chain(progress));
         if self.store.options.require_leader {
             call::require_leader(&mut request);
         }

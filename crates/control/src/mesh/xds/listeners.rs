@@ -1,6 +1,10 @@
 //! The listeners: one for calls from other services, and one for each service that is called.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use catena_app::module::{BreakerPlan, CallPlan};
 use envoy_types::{
@@ -53,7 +57,10 @@ const HTTP_SUCCESSES: [(i32, i32); 3] = [(100, 500), (501, 502), (505, 600)];
 /// All codes but DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, INTERNAL, UNAVAILABLE and DATA_LOSS.
 const GRPC_SUCCESSES: [u32; 12] = [0, 1, 2, 3, 5, 6, 7, 9, 10, 11, 12, 16];
 
-pub(super) fn inbound(address: SocketAddr) -> Arc<Resource> {
+/// The listener for calls from other services, without an address.
+pub(super) static INBOUND_LISTENER: LazyLock<Arc<Resource>> = LazyLock::new(inbound);
+
+fn inbound() -> Arc<Resource> {
     let rbac = http_filter(RBAC_FILTER, pack_any(Rbac::default()));
     let manager = HttpConnectionManager {
         // The program learns the caller's identity from `x-forwarded-client-cert`.
@@ -64,16 +71,20 @@ pub(super) fn inbound(address: SocketAddr) -> Arc<Resource> {
         }),
         ..manager(INBOUND, Some(rbac))
     };
-    listener(INBOUND, address, pack_any(manager), tls::envoy_server())
+    listener(INBOUND, manager, tls::envoy_server())
 }
 
-/// The part of [`outbound`] that all proxies share.
-pub(super) fn outbound_manager(service: &str, plan: &CallPlan) -> Any {
-    pack_any(manager(service, plan.breaker.map(breaker)))
+/// The listener for calls to a service, without an address.
+pub(super) fn outbound(service: &str, plan: &CallPlan) -> Arc<Resource> {
+    listener(service, manager(service, plan.breaker.map(breaker)), None)
 }
 
-pub(super) fn outbound(service: &str, port: u16, manager: Any) -> Arc<Resource> {
-    listener(service, ([127, 0, 0, 1], port).into(), manager, None)
+pub(super) fn at(address: SocketAddr, listener: Arc<Resource>) -> Arc<Resource> {
+    let own = Listener {
+        address: socket_address(address),
+        ..Listener::default()
+    };
+    Resource::with_shared(Kind::Listeners, &listener.name, own, Some(listener.clone()))
 }
 
 /// What a gRPC client gets for `xds:///SERVICE`.
@@ -90,19 +101,17 @@ pub(super) fn for_grpc(service: &str) -> Arc<Resource> {
 
 fn listener(
     name: &str,
-    address: SocketAddr,
-    manager: Any,
+    manager: HttpConnectionManager,
     transport_socket: Option<TransportSocket>,
 ) -> Arc<Resource> {
     let listener = Listener {
         name: name.to_owned(),
-        address: socket_address(address),
         // Otherwise two proxies could share a port, and get each other's calls.
         enable_reuse_port: Some(BoolValue { value: false }),
         filter_chains: vec![FilterChain {
             filters: vec![Filter {
                 name: "envoy.filters.network.http_connection_manager".to_owned(),
-                config_type: Some(filter::ConfigType::TypedConfig(manager)),
+                config_type: Some(filter::ConfigType::TypedConfig(pack_any(manager))),
             }],
             transport_socket,
             ..FilterChain::default()

@@ -77,21 +77,42 @@ impl ClientKind {
 pub(super) struct Resource {
     pub(super) kind: Kind,
     pub(super) name: String,
-    pub(super) encoded: Any,
+    encoded: Any,
+    /// The fields that it has in common with the resources of other proxies.
+    shared: Option<Arc<Self>>,
     /// Equal for equal content, as long as each map in the message has at most one entry.
     pub(super) hash: u64,
 }
 
 impl Resource {
     pub(super) fn new(kind: Kind, name: &str, message: impl Name) -> Arc<Self> {
+        Self::with_shared(kind, name, message, None)
+    }
+
+    pub(super) fn with_shared(
+        kind: Kind,
+        name: &str,
+        message: impl Name,
+        shared: Option<Arc<Self>>,
+    ) -> Arc<Self> {
         let (encoded, mut hasher) = (pack_any(message), DefaultHasher::new());
-        encoded.value.hash(&mut hasher);
+        (&encoded.value, shared.as_ref().map(|it| it.hash)).hash(&mut hasher);
         Arc::new(Self {
             kind,
             name: name.to_owned(),
             encoded,
+            shared,
             hash: hasher.finish(),
         })
+    }
+
+    /// In protobuf, two messages in a row are one message with the fields of both.
+    pub(super) fn to_any(&self) -> Any {
+        let mut whole = self.encoded.clone();
+        if let Some(shared) = &self.shared {
+            whole.value.extend_from_slice(&shared.encoded.value);
+        }
+        whole
     }
 }
 

@@ -7,7 +7,8 @@ use catena_app::{
     UpstreamSettings,
     module::{Context, DocumentResult, Reader},
 };
-use catena_mesh::{Followed, Rules};
+use catena_config::StoreOptions;
+use catena_mesh::{CONTROL_PLANE, Followed, Rules};
 use envoy_types::pb::envoy::service::discovery::v3::DiscoveryResponse;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
@@ -44,7 +45,9 @@ fn read_upstreams(documents: &Reader<'_>) -> DocumentResult<UpstreamSettings> {
 impl Server {
     pub(in crate::mesh) fn start(context: &Context<'_>) -> Self {
         let (app, keys) = (context.app(), context.keyring());
-        let upstreams = Followed::start(status::documents(app), keys.clone(), read_upstreams);
+        // This application has no documents of its own, so only those of `_shared` are parsed.
+        let shared = StoreOptions::new(app.kv(), app.namespace(), CONTROL_PLANE, "reader");
+        let upstreams = Followed::start(shared, keys.clone(), read_upstreams);
         Self(Arc::new(Inner {
             rules: Followed::start(status::documents(app), keys.clone(), Rules::read),
             targets: Targets::new(app.registry(), upstreams.value.clone()),

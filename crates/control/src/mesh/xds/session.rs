@@ -156,8 +156,9 @@ impl Session {
         }
         let mut resources = Vec::new();
         if let Some(address) = self.node.listen {
-            resources.extend(tls::secrets());
-            resources.extend([listeners::inbound(address), access::inbound_routes(&rules)]);
+            resources.extend(tls::SECRETS.clone());
+            let listener = listeners::at(address, listeners::INBOUND_LISTENER.clone());
+            resources.extend([listener, access::inbound_routes(&rules)]);
         }
         self.inbound = Some((rules, resources));
         true

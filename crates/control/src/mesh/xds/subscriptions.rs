@@ -110,7 +110,7 @@ impl Subscriptions {
             subscription.unanswered = Some(self.responses.to_string());
             responses.push(DiscoveryResponse {
                 version_info: format!("{version:016x}"),
-                resources: list.iter().map(|it| it.encoded.clone()).collect(),
+                resources: list.iter().map(|it| it.to_any()).collect(),
                 type_url: kind.type_url().to_owned(),
                 nonce: self.responses.to_string(),
                 ..DiscoveryResponse::default()

@@ -6,7 +6,6 @@ use std::{
 };
 
 use catena_app::module::CallPlan;
-use envoy_types::pb::google::protobuf::Any;
 use parking_lot::Mutex;
 
 use super::{
@@ -25,7 +24,7 @@ pub(super) struct Target {
     grpc: Vec<Backend>,
     /// The settings that proxies do not apply, and the instances that they cannot call.
     pub(super) problems: Vec<String>,
-    outbound_manager: OnceLock<Any>,
+    listener: OnceLock<Arc<Resource>>,
     /// By whether the caller is Envoy, and by a zone in which the service has an instance.
     built: Mutex<HashMap<(bool, Option<String>), Resources>>,
 }
@@ -47,7 +46,7 @@ impl Target {
             http,
             grpc,
             problems,
-            outbound_manager: OnceLock::new(),
+            listener: OnceLock::new(),
             built: Mutex::default(),
         }
     }
@@ -64,9 +63,9 @@ impl Target {
         let key = (port.is_some(), zone.map(str::to_owned));
         let mut resources = self.built.lock().entry(key).or_insert_with(build).clone();
         if let Some(port) = port {
-            let manager = || listeners::outbound_manager(&self.service, &self.plan);
-            let manager = self.outbound_manager.get_or_init(manager).clone();
-            resources.push(listeners::outbound(&self.service, port, manager));
+            let listener = || listeners::outbound(&self.service, &self.plan);
+            let listener = self.listener.get_or_init(listener).clone();
+            resources.push(listeners::at(([127, 0, 0, 1], port).into(), listener));
         }
         resources
     }

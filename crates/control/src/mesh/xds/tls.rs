@@ -1,6 +1,6 @@
 //! Mutual TLS. The secrets name the files of a member, so no key passes through the control plane.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use catena_mesh::{AUTHORITY_FILE, IDENTITY_FILE};
 use envoy_types::{
@@ -29,7 +29,9 @@ use super::resource::{Kind, Resource, ads, identity_matcher};
 use crate::mesh::sidecar::CERTIFICATE_PROVIDER;
 
 /// Envoy runs in the directory of the files, and reads them again after a rename in it.
-pub(super) fn secrets() -> [Arc<Resource>; 2] {
+pub(super) static SECRETS: LazyLock<[Arc<Resource>; 2]> = LazyLock::new(secrets);
+
+fn secrets() -> [Arc<Resource>; 2] {
     let file = |name: &str| {
         Some(DataSource {
             specifier: Some(Specifier::Filename(format!("./{name}"))),
