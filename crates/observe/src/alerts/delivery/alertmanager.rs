@@ -69,11 +69,7 @@ async fn copy_silences(
     let silences = storage.silences().await?.all;
     for silence in &silences {
         if let Entry::Vacant(entry) = sent.silences.entry(silence.id) {
-            let body = postable_silence(silence);
-            let answer = receiver.post("/api/v2/silences", &body).await?;
-            let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
-            let copy = answer["silenceID"].as_str().unwrap_or_default();
-            entry.insert(copy.to_owned());
+            entry.insert(copy_silence(receiver, silence).await?);
             storage.write(DOCUMENT, sent).await?;
         }
     }
@@ -87,6 +83,33 @@ async fn copy_silences(
         }
     }
     Ok(())
+}
+
+/// Returns Alertmanager's id. A collector that was killed may have made the copy already, and a second
+/// copy would keep the alerts silenced after the first one is deleted.
+async fn copy_silence(receiver: &Receiver, silence: &Silence) -> Result<String, Failure> {
+    let body = postable_silence(silence);
+    let path = "/api/v2/silences?filter=source%3Dcatena";
+    let all = receiver.send(Method::GET, path, String::new()).await;
+    let all: Vec<Value> = all
+        .ok()
+        .and_then(|it| serde_json::from_slice(it.body()).ok())
+        .unwrap_or_default();
+    // Alertmanager writes fractions of a second in its own way.
+    let end = |it: &Value| Some(it["endsAt"].as_str()?.split('.').next()?.to_owned());
+    let is_copy = |it: &&Value| {
+        it["status"]["state"] != "expired"
+            && it["comment"] == body["comment"]
+            && end(it) == end(&body)
+    };
+    let id = match all.iter().find(is_copy) {
+        Some(copy) => copy["id"].clone(),
+        None => {
+            let answer = receiver.post("/api/v2/silences", &body).await?;
+            serde_json::from_slice::<Value>(&answer).unwrap_or_default()["silenceID"].take()
+        }
+    };
+    Ok(id.as_str().unwrap_or_default().to_owned())
 }
 
 fn postable(incident: &Incident, alert: &Alert, now_ms: i64) -> Value {
