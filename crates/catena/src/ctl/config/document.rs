@@ -197,7 +197,10 @@ impl Command {
 fn warn_about_similar_application(name: &str) {
     let built_in = crate::modules::all()
         .iter()
-        .flat_map(|module| [module.name(), module.registered_name()]);
+        .map(|module| match module.tables() {
+            [] => module.registered_name(),
+            _ => module.name(),
+        });
     let near = catena_app::module::nearest(name, built_in.chain(["_shared", "auth"]));
     if let Some(near) = near.filter(|near| *near != name && !name.contains('@')) {
         crate::print_to_stderr(format_args!(
