@@ -11,10 +11,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use catena_api::{
-    errors,
-    etcd::etcdserverpb::{self as etcd},
-};
+use catena_api::{errors, etcd::etcdserverpb as etcd};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout_at},
