@@ -11,6 +11,7 @@ use crate::root;
 /// The crates of the workspace that each crate may depend on.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("allocator", &[]),
+    ("batched-io", &[]),
     ("api", &[]),
     ("runtime", &[]),
     ("wal", &["runtime"]),
@@ -25,9 +26,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("config", &["client", "runtime", "telemetry", "text"]),
     (
         "registry",
-        &["client", "config", "runtime", "api", "telemetry", "tls"],
+        &[
+            "batched-io",
+            "client",
+            "config",
+            "runtime",
+            "api",
+            "telemetry",
+            "tls",
+        ],
     ),
-    ("middleware", &["telemetry", "api", "tls"]),
+    ("middleware", &["batched-io", "telemetry", "api", "tls"]),
     ("auth", &["client", "config", "middleware", "redis", "text"]),
     (
         "data",
@@ -315,6 +324,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("services", "catena-app"),
     ("tests", "catena-queue"),
     ("app", "tokio"),
+    ("batched-io", "tokio"),
     ("benches", "catena"),
     ("catena", "[features]"),
     ("catena", "tracing"),

@@ -142,14 +142,15 @@ impl ServiceClient {
         mut request: Request<axum::body::Body>,
     ) -> Result<Response<axum::body::Body>> {
         let deadline = request.extensions_mut().remove();
-        self.forward_until(request, deadline).await
+        self.forward_until(&mut request, deadline).await
     }
 
-    /// Like [`forward`](Self::forward), but without the cost of an extension for the deadline.
+    /// Like [`forward`](Self::forward), but without the cost of an extension for the deadline. It
+    /// takes the request out of the reference, so that the futures of its callers need no copies.
     #[doc(hidden)]
     pub async fn forward_until(
         &self,
-        mut request: Request<axum::body::Body>,
+        request: &mut Request<axum::body::Body>,
         deadline: Option<ResponseDeadline>,
     ) -> Result<Response<axum::body::Body>> {
         let mut options: CallOptions = request.extensions_mut().remove().unwrap_or_default();
@@ -157,7 +158,6 @@ impl ServiceClient {
             Some(_) => CallTimeout::Within(outbound_timeout(Duration::MAX)?),
             None => CallTimeout::Never,
         };
-        let request = request.map(Body::new);
         let response = self.http.send_with(request, options, deadline).await?;
         Ok(response.map(axum::body::Body::new))
     }

@@ -1,12 +1,13 @@
 //! [`Dispatcher`]: authentication, compression, and the choice of the router.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, mem, sync::Arc};
 
 use axum::{Router, extract::Request, response::Response};
 use catena_auth::AuthMiddleware;
 use catena_middleware::{
     chain::RequestHandler,
     compression::{Compression, accepts_gzip},
+    future::boxed,
     protocol::Protocol,
 };
 use futures_util::{FutureExt, future::BoxFuture};
@@ -36,22 +37,25 @@ pub(crate) struct Dispatcher {
 impl Dispatcher {
     pub(crate) fn into_handler(self) -> RequestHandler {
         let dispatcher = Arc::new(self);
-        Arc::new(move |request| Box::pin(dispatcher.clone().respond(request)))
+        Arc::new(move |mut request| {
+            let dispatcher = dispatcher.clone();
+            boxed(|| async move { dispatcher.respond(&mut request).await })
+        })
     }
 
     /// The steps are one function, because each nested future would copy the request and the response.
-    async fn respond(self: Arc<Self>, mut request: Request) -> Response {
+    async fn respond(&self, request: &mut Request) -> Response {
         if let Some(guard) = &self.guard
-            && let Err(refusal) = guard.admit(&mut request)
+            && let Err(refusal) = guard.admit(request)
         {
-            return Protocol::of(&request).error_response(refusal);
+            return Protocol::of(request).error_response(refusal);
         }
         let gate = self.gate.as_ref();
         if let Some(refusal) = gate.and_then(|gate| gate.refusal(request.uri().path())) {
-            return Protocol::of(&request).error_response(refusal);
+            return Protocol::of(request).error_response(refusal);
         }
         let identity = match &self.authentication {
-            Some(authentication) => match authentication.authenticate(&mut request).await {
+            Some(authentication) => match authentication.authenticate(request).await {
                 Ok(identity) => identity,
                 Err(refusal) => return *refusal,
             },
@@ -64,9 +68,9 @@ impl Dispatcher {
         let is_common =
             *request.method() == Method::HEAD || self.routers.may_be_common(request.uri().path());
         let response = match &self.routers.handler {
-            _ if is_common => call(&self.routers.common, request),
-            Some(handler) => handler(request),
-            None => call(&self.routers.program, request),
+            _ if is_common => call(&self.routers.common, mem::take(request)),
+            Some(handler) => handler(mem::take(request)),
+            None => call(&self.routers.program, mem::take(request)),
         };
         let mut response = response.await;
         if !is_common && is_plain_error(&response) {

@@ -131,8 +131,11 @@ impl Routers {
     /// Whether `common` may have a route for a path, because it has one with the same first
     /// segment.
     pub(crate) fn may_be_common(&self, path: &str) -> bool {
-        let first = path.split('/').nth(1);
-        first.is_some_and(|first| self.common_segments.contains(&first))
+        let has_segment = |segment: &&str| {
+            let rest = path.get(1..).and_then(|path| path.strip_prefix(segment));
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        self.common_segments.iter().any(has_segment)
     }
 }
 

@@ -21,6 +21,9 @@ use crate::{
     identity::PublicRequest, revocable_response,
 };
 
+/// What precedes the token in `Authorization`.
+const SCHEME: &str = "Bearer ";
+
 /// The query parameter for browsers, which cannot set headers of WebSockets and event streams.
 const TOKEN_PARAMETER: &str = "access_token=";
 
@@ -150,10 +153,11 @@ impl<'a> SentToken<'a> {
             return Err(missing().with_source("there are two Authorization headers"));
         }
         let value = std::str::from_utf8(header.as_bytes()).unwrap_or_default();
-        let (scheme, token) = value.trim().split_once(' ').unwrap_or_default();
-        match scheme.eq_ignore_ascii_case("bearer") {
+        let parts = value.trim_ascii().split_at_checked(SCHEME.len());
+        let (scheme, token) = parts.unwrap_or_default();
+        match scheme.eq_ignore_ascii_case(SCHEME) {
             true => Ok(Self {
-                text: token.trim(),
+                text: token.trim_ascii(),
                 header: Some(header),
             }),
             false => Err(missing()),
@@ -165,11 +169,12 @@ impl<'a> SentToken<'a> {
         match self.header {
             // Most clients send the value in this form, so it need not be copied.
             Some(value)
-                if value.as_bytes().strip_prefix(b"Bearer ") == Some(self.text.as_bytes()) =>
+                if value.as_bytes().strip_prefix(SCHEME.as_bytes())
+                    == Some(self.text.as_bytes()) =>
             {
                 Some(value.clone())
             }
-            _ => HeaderValue::try_from(format!("Bearer {}", self.text)).ok(),
+            _ => HeaderValue::try_from(format!("{SCHEME}{}", self.text)).ok(),
         }
     }
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use axum::{Router, extract::Request, response::Response};
 use catena_app::{App, UpstreamSettings};
-use catena_middleware::{chain::RequestHandler, lifecycle::record_route};
+use catena_middleware::{
+    chain::RequestHandler, future::boxed, headers::contains, lifecycle::record_route,
+};
 use catena_redis::Redis;
 use futures_util::future::BoxFuture;
 use http::HeaderName;
@@ -143,7 +145,7 @@ struct ServiceState {
 impl ServiceState {
     /// Responds to a request that its policies have admitted.
     fn route(&self, request: Request) -> BoxFuture<'static, Response> {
-        let router = match request.headers().contains_key(IDEMPOTENCY_KEY) {
+        let router = match contains(request.headers(), &IDEMPOTENCY_KEY) {
             true => &self.router_with_keys,
             false => &self.router,
         };
@@ -153,8 +155,8 @@ impl ServiceState {
 
 /// Responds to a request if its policies allow that. Each case has a future of its own, so that a
 /// request pays only for the steps that it needs.
-fn respond(state: &Arc<ServiceState>, request: Request) -> BoxFuture<'static, Response> {
-    if request.headers().contains_key(jobs::PREFER)
+fn respond(state: &Arc<ServiceState>, mut request: Request) -> BoxFuture<'static, Response> {
+    if contains(request.headers(), &jobs::PREFER)
         && state.policies.permits_job(&request)
         && state.jobs.accepts(&request)
     {
@@ -168,12 +170,12 @@ fn respond(state: &Arc<ServiceState>, request: Request) -> BoxFuture<'static, Re
         return state.route(request);
     }
     let state = state.clone();
-    Box::pin(async move {
+    boxed(|| async move {
         let (policies, handler) = (&state.policies, |request| state.route(request));
         let policy = policies.find(&request);
         let further = policies.find_further(&request, &policy);
         match further.as_ref().is_ok_and(Vec::is_empty) {
-            true => policies.protect(policy, request, handler).await,
+            true => policies.protect(policy, &mut request, handler).await,
             false => {
                 let response = policies.protect_with_further(policy, further, request, handler);
                 response.await

@@ -9,9 +9,9 @@
 //! responds to the preflight requests of browsers ([`cors`](crate::cors)).
 //!
 //! All steps are plain or async functions in one service, so a request is a single future without
-//! boxes or locks between the steps. Inner futures are pinned in place: passing them by value would
-//! store each of them twice and enlarge the outer future. The chain wraps the router, so unknown
-//! paths pass it as well.
+//! boxes or locks between the steps. The steps borrow the request, and inner futures are pinned in
+//! place: passing them by value would store each of them twice and enlarge the outer future. The chain
+//! wraps the router, so unknown paths pass it as well.
 //!
 //! A gateway has routes that change while it runs. The route of a request is found before *host*,
 //! because its [rules](RouteRules) can replace the settings of *host* and the steps after it. Gateways
@@ -19,6 +19,7 @@
 
 use std::{
     convert::Infallible,
+    mem,
     pin::pin,
     sync::Arc,
     task::{Context, Poll},
@@ -44,6 +45,7 @@ use crate::{
     cors::{Cors, CorsCheck},
     deadline::{self, Deadline},
     error::{Result, reasons},
+    future::boxed,
     grpc_web::GrpcWebCall,
     observe::{RequestMetrics, RequestObserver},
     protocol::{Protocol, grpc_code},
@@ -213,8 +215,9 @@ impl<S> Layer<S> for Chain {
                 find_rules: None,
                 trusted_proxies: None,
                 tracer: Tracer::default(),
+                handler: None,
             }),
-            inner: Inner::Service(inner),
+            inner: Some(inner),
         }
     }
 }
@@ -223,29 +226,8 @@ impl<S> Layer<S> for Chain {
 #[derive(Clone)]
 pub struct ChainService<S> {
     steps: Arc<Steps>,
-    inner: Inner<S>,
-}
-
-/// The service or the function behind the chain.
-#[derive(Clone)]
-enum Inner<S> {
-    Service(S),
-    Handler(RequestHandler),
-}
-
-impl<S> Inner<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
-{
-    async fn respond(self, request: Request<Body>) -> Response<Body> {
-        match self {
-            Self::Service(service) => {
-                let Ok(response) = service.oneshot(request).await;
-                response
-            }
-            Self::Handler(handler) => handler(request).await,
-        }
-    }
+    /// `None` if a handler replaces the service. Each request then clones only one `Arc`.
+    inner: Option<S>,
 }
 
 /// The chain, and settings that were added later. They are not fields of [`Chain`], because a new
@@ -259,6 +241,7 @@ struct Steps {
     find_rules: Option<FindRules>,
     trusted_proxies: Option<TrustedProxies>,
     tracer: Tracer,
+    handler: Option<RequestHandler>,
 }
 
 impl<S> ChainService<S> {
@@ -297,7 +280,8 @@ impl<S> ChainService<S> {
     /// [`Router`](axum::Router) whose fallback calls the function.
     #[must_use]
     pub fn with_handler(mut self, handler: RequestHandler) -> Self {
-        self.inner = Inner::Handler(handler);
+        Arc::make_mut(&mut self.steps).handler = Some(handler);
+        self.inner = None;
         self
     }
 
@@ -326,28 +310,29 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let (steps, inner) = (self.steps.clone(), self.inner.clone());
-        Box::pin(async move { Ok(steps.respond(inner, request).await) })
+        boxed(|| async move { Ok(steps.respond(inner, &mut request).await) })
     }
 }
 
 impl Steps {
-    async fn respond<S>(&self, inner: Inner<S>, mut request: Request<Body>) -> Response<Body>
+    async fn respond<S>(&self, inner: Option<S>, request: &mut Request<Body>) -> Response<Body>
     where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Send,
+        S::Future: Send,
     {
         if let Some(proxies) = &self.trusted_proxies {
-            proxies.resolve(&mut request);
+            proxies.resolve(request);
         }
         // Only gateways accept gRPC-web, because they check `Host` and `Origin`. Other servers skip these
         // checks for gRPC.
         let grpc_web = match self.find_rules {
-            Some(_) => GrpcWebCall::begin(&mut request),
+            Some(_) => GrpcWebCall::begin(request),
             None => None,
         };
-        let context = RequestContext::with_tracer(&request, &self.tracer);
-        let cors = self.cors.check(&request);
+        let context = RequestContext::with_tracer(request, &self.tracer);
+        let cors = self.cors.check(request);
         let peer = request.extensions().get().copied();
         let observer = RequestObserver::start(context.clone(), self.chain.metrics.clone(), peer);
         let work = pin!(context.clone().scope(async {
@@ -396,16 +381,17 @@ impl Steps {
         &self,
         context: &RequestContext,
         cors: Option<&CorsCheck>,
-        inner: Inner<S>,
-        mut request: Request<Body>,
+        inner: Option<S>,
+        request: &mut Request<Body>,
     ) -> Result<Response<Body>>
     where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Send,
+        S::Future: Send,
     {
         let protocol = context.protocol();
         let limits = **self.limits.load();
         let rules = match &self.find_rules {
-            Some(find) => find(&mut request)?,
+            Some(find) => find(request)?,
             None => None,
         };
         if let Some(rules) = rules {
@@ -418,11 +404,11 @@ impl Steps {
         let is_served = self.chain.grpc && request.version() == Version::HTTP_2;
         let is_grpc = protocol == Protocol::Grpc && (is_served || is_forwarded);
         if (!is_grpc || is_forwarded)
-            && let Some(preflight) = self.check(&request, rules, cors)?
+            && let Some(preflight) = self.check(request, rules, cors)?
         {
             return Ok(preflight);
         }
-        let deadline = self.deadline(context, &request, rules, limits)?;
+        let deadline = self.deadline(context, request, rules, limits)?;
         let grpc_method = is_grpc.then(|| request.uri().path().trim_start_matches('/').to_owned());
         // A known method is recorded now, because a late or cancelled call does not get to the end
         // of this function.
@@ -437,16 +423,22 @@ impl Steps {
             bytes_max: bytes_max.unwrap_or(limits.body.bytes_max),
             ..limits.body
         };
-        let request = match is_grpc {
-            true => request,
-            false => body::admit(request, body_limits)?,
-        };
-        let work = pin!(inner.respond(request));
+        if !is_grpc && !request.body().is_end_stream() {
+            *request = body::admit(mem::take(request), body_limits)?;
+        }
+        let work = pin!(async {
+            if let Some(service) = inner {
+                let Ok(response) = boxed(|| service.oneshot(mem::take(request))).await;
+                return response;
+            }
+            let handler = self.handler.as_ref();
+            handler.expect("it has replaced the service")(mem::take(request)).await
+        });
         let response = match deadline {
             None => work.await,
             Some(deadline) => {
                 let response = deadline.enforce(work).await?;
-                response.map(|body| deadline::body::limit(body, protocol, deadline))
+                response.map(|body| deadline::body::limit(body, protocol, deadline, Body::new))
             }
         };
         // With these codes, the method may not exist. It is not recorded, because otherwise clients

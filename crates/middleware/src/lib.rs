@@ -33,6 +33,8 @@ pub mod deadline;
 mod deprecated;
 pub mod envelope;
 pub mod error;
+#[doc(hidden)]
+pub mod future;
 pub mod grpc_health;
 mod grpc_web;
 #[doc(hidden)]
@@ -61,7 +63,7 @@ pub use envelope::Success;
 pub use error::{Error, Reason, Result, reasons};
 pub use lifecycle::Health;
 #[doc(hidden)]
-pub use request::client_address;
+pub use request::{client_address, headers};
 pub use request::{
     context::{self, RequestContext},
     language::{self, Language},

@@ -1,6 +1,6 @@
 //! [`Policies`]: the middleware.
 
-use std::{future::ready, pin::pin, sync::Arc, time::Duration};
+use std::{future::ready, mem, pin::pin, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use axum::{body::Body, response::IntoResponse};
@@ -164,7 +164,9 @@ impl Policies {
         };
         let mut handler: BoxedHandler<'a> = Box::new(|request| Box::pin(handler(request)));
         for policy in further.into_iter().chain([policy]) {
-            handler = Box::new(move |request| Box::pin(self.protect(policy, request, handler)));
+            handler = Box::new(move |mut request| {
+                Box::pin(async move { self.protect(policy, &mut request, handler).await })
+            });
         }
         handler(request)
     }
@@ -173,16 +175,16 @@ impl Policies {
     pub(crate) async fn protect<F>(
         &self,
         policy: Arc<Policy>,
-        request: Request<Body>,
+        request: &mut Request<Body>,
         handler: impl FnOnce(Request<Body>) -> F,
     ) -> Response<Body>
     where
         F: Future<Output = Response<Body>>,
     {
-        let protocol = Protocol::of(&request);
-        let counted = match policy.count_in_redis(&request) {
+        let protocol = Protocol::of(request);
+        let counted = match policy.count_in_redis(request) {
             Some(future) => future.await,
-            None => policy.count(&request),
+            None => policy.count(request),
         };
         let (result, quota) = match counted {
             Ok(quota) => (policy.admit(&self.0.shedder).await, quota),
@@ -190,7 +192,7 @@ impl Policies {
         };
         let mut response = match result {
             Ok(admission) => {
-                let handler = pin!(handler(request));
+                let handler = pin!(handler(mem::take(request)));
                 admission.run(handler).await
             }
             Err(error) => protocol.error_response(error),

@@ -11,6 +11,7 @@ use catena_middleware::{
     admit::content,
     chain::{FindRules, RouteRules},
     error::{Error, Result, reasons},
+    future::boxed,
     protocol::Protocol,
 };
 use futures_util::{FutureExt, future::BoxFuture};
@@ -175,15 +176,15 @@ pub(crate) fn respond(
     let protocol = Protocol::of(&request);
     let error_response = move |error| protocol.error_response(error);
     match found {
-        FoundRoute::Configured(route) => Box::pin(async move {
-            let response = route.respond(request, protocol).await;
+        FoundRoute::Configured(route) => boxed(|| async move {
+            let response = route.respond(&mut request, protocol).await;
             response.unwrap_or_else(error_response)
         }),
-        FoundRoute::SingleWriter(route, writer) => Box::pin(async move {
+        FoundRoute::SingleWriter(route, writer) => boxed(|| async move {
             let response = writer.respond(&route, request, protocol).await;
             response.unwrap_or_else(error_response)
         }),
-        FoundRoute::Annotated(found, transcoder) => Box::pin(async move {
+        FoundRoute::Annotated(found, transcoder) => boxed(|| async move {
             let response = transcoder.call_built_in(found, request).await;
             response.unwrap_or_else(error_response)
         }),

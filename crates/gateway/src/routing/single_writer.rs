@@ -104,12 +104,12 @@ impl SingleWriter {
         let timeout = route.rules().timeout.unwrap_or(TIMEOUT_MAX);
         match &*self.0.load_full() {
             Holder::Local(until) if ends_in_time(Instant::now(), timeout, *until) => {
-                route.respond(request, protocol).await
+                route.respond(&mut request, protocol).await
             }
             Holder::Remote(gateways, client) if !is_forwarded => {
                 headers.insert(FORWARDED, HeaderValue::from_static("1"));
                 let route = route.to_gateways(gateways, client);
-                let response = route.respond(request, protocol).await;
+                let response = route.respond(&mut request, protocol).await;
                 response.map_err(|error| match error.is(&NO_INSTANCE) {
                     true => no_writer().with_source(error),
                     false => error,

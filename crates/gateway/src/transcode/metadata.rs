@@ -17,6 +17,7 @@ use catena_middleware::{
     Language,
     client_address::TrustedProxy,
     error::{Error, Result},
+    headers::address_value,
     observe::Peer,
     validate::Violation,
 };
@@ -89,7 +90,7 @@ pub(super) fn of_request(request: &Parts) -> Result<HeaderMap> {
 
 fn client_address(request: &Parts) -> Option<HeaderValue> {
     let Peer(address) = request.extensions.get()?;
-    HeaderValue::try_from(address.ip().to_canonical().to_string()).ok()
+    address_value(address.ip().to_canonical())
 }
 
 /// The headers for the client, with the metadata that a call has received so far.

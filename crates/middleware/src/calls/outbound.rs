@@ -20,6 +20,7 @@ use tower::{Layer, Service};
 use crate::{
     deadline::{self, Deadline, GRPC_TIMEOUT, grpc_timeout_value, header},
     error::{Error, reasons},
+    future::boxed,
     protocol::Protocol,
     request::context,
 };
@@ -152,10 +153,10 @@ where
         let clone = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, clone);
         let limit = **self.limit.load();
-        Box::pin(async move {
+        boxed(|| async move {
             let headers = request.headers_mut();
-            let limit = header::grpc_timeout(headers)?.unwrap_or(limit);
-            let limit = deadline::outbound_timeout(limit)?;
+            let requested = header::grpc_timeout(headers)?;
+            let limit = deadline::outbound_timeout(requested.unwrap_or(limit))?;
             context::inject_headers(headers);
             let Some(deadline) = Deadline::after(Instant::now(), limit) else {
                 // The call has no limit.
@@ -165,15 +166,15 @@ where
             };
             // The callee gets the same limit in a header. The limit is enforced here as well, for
             // callees that ignore the header.
-            headers.insert(GRPC_TIMEOUT, grpc_timeout_value(limit));
+            if requested != Some(limit) {
+                headers.insert(GRPC_TIMEOUT, grpc_timeout_value(limit));
+            }
             let response = deadline.enforce(inner.call(request)).await?;
             let response = response
                 .map_err(|error| transport_error(error.into()))?
                 .into_grpc();
-            Ok(response.map(|body| {
-                let body = axum::body::Body::new(body);
-                Body::new(deadline::body::limit(body, Protocol::Grpc, deadline))
-            }))
+            Ok(response
+                .map(|body| deadline::body::limit(body, Protocol::Grpc, deadline, Body::new)))
         })
     }
 }

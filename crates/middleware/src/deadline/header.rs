@@ -5,7 +5,10 @@ use std::time::Duration;
 use catena_api::grpc_timeout;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::error::{Error, Result, reasons};
+use crate::{
+    error::{Error, Result, reasons},
+    headers::contains,
+};
 
 /// The timeout header of gRPC: up to eight digits and a unit.
 pub const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
@@ -34,15 +37,15 @@ fn parse_header(
     name: &HeaderName,
     parse: fn(&str) -> Option<Duration>,
 ) -> Result<Option<Duration>> {
+    if !contains(headers, name) {
+        return Ok(None);
+    }
     let malformed =
         || Error::of(&reasons::DEADLINE_MALFORMED).with_metadata("header", name.as_str());
     let mut values = headers.get_all(name).iter();
-    let Some(value) = values.next() else {
-        return Ok(None);
-    };
-    if values.next().is_some() {
+    let (Some(value), None) = (values.next(), values.next()) else {
         return Err(malformed());
-    }
+    };
     let parsed = value.to_str().ok().and_then(parse);
     parsed.map(Some).ok_or_else(malformed)
 }

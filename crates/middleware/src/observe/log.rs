@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use catena_telemetry::log::skips_repetition;
+
 use super::Outcome;
 use crate::request::RequestContext;
 
@@ -11,6 +13,11 @@ pub(super) const SERVER_ERROR_MIN: u16 = 500;
 
 /// Writes the log line. It has neither bodies nor headers, which may contain secrets of the client.
 pub(super) fn write(context: &RequestContext, outcome: &Outcome, peer: Option<SocketAddr>) {
+    let has_failed = outcome.status >= SERVER_ERROR_MIN;
+    let is_quiet = outcome.status < CLIENT_ERROR_MIN && context.span().tracer().is_quiet();
+    if is_quiet || (!has_failed && skips_repetition("request")) {
+        return;
+    }
     let error = context.error();
     let route = context.route_name();
     let service = Some(context.span().tracer().origin().service()).filter(|name| !name.is_empty());
@@ -39,9 +46,9 @@ pub(super) fn write(context: &RequestContext, outcome: &Outcome, peer: Option<So
             )
         };
     }
-    if outcome.status >= SERVER_ERROR_MIN {
+    if has_failed {
         line!(warn, "request failed");
-    } else if outcome.status >= CLIENT_ERROR_MIN || !context.span().tracer().is_quiet() {
+    } else {
         line!(info, "request");
     }
 }

@@ -1,6 +1,6 @@
 //! [`PathTree`]: a map whose keys are path patterns.
 
-use std::collections::HashMap;
+use foldhash::HashMap;
 
 use super::pattern::{PathPattern, Segment, decode_segment};
 
@@ -24,7 +24,7 @@ struct Node<T> {
 impl<T> Default for Node<T> {
     fn default() -> Self {
         Self {
-            literals: HashMap::new(),
+            literals: HashMap::default(),
             parameter: None,
             end: None,
             rest: None,
@@ -84,8 +84,9 @@ impl<T> Node<T> {
         let found = match segments {
             None => self.end.as_ref().and_then(&mut *accept),
             Some(segments) => {
-                let (first, others) = match segments.split_once('/') {
-                    Some((first, others)) => (first, Some(others)),
+                // Segments are short, so this is faster than `split_once`.
+                let (first, others) = match segments.bytes().position(|byte| byte == b'/') {
+                    Some(end) => (&segments[..end], Some(&segments[end + 1..])),
                     None => (segments, None),
                 };
                 let literal = self.literals.get(first);

@@ -12,6 +12,7 @@ use tonic::{Code, Status};
 
 use crate::{
     error::{Error, table},
+    headers::contains,
     request::RequestContext,
 };
 
@@ -84,7 +85,7 @@ pub fn is_websocket(headers: &HeaderMap) -> bool {
 /// The gRPC code in a response's headers or trailers. If the headers have no code, it follows in
 /// the trailers.
 pub(crate) fn grpc_code(headers: &HeaderMap) -> Option<Code> {
-    let status = headers.get(GRPC_STATUS)?;
+    let status = contains(headers, &GRPC_STATUS).then(|| &headers[GRPC_STATUS])?;
     Some(Code::from_bytes(status.as_bytes()))
 }
 

@@ -18,6 +18,8 @@ use std::fmt;
 use catena_telemetry::trace::{Span, SpanContext, SpanKind, Tracer};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+use super::headers::contains;
+
 /// The header that identifies trace and parent span.
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
@@ -115,10 +117,11 @@ impl Trace {
         let value =
             HeaderValue::from_bytes(&text).expect("digits and dashes are valid in a header");
         headers.insert(TRACEPARENT, value);
-        match &self.state {
-            Some(state) => headers.insert(TRACESTATE, state.clone()),
-            None => headers.remove(TRACESTATE),
-        };
+        if let Some(state) = &self.state {
+            headers.insert(TRACESTATE, state.clone());
+        } else if contains(headers, &TRACESTATE) {
+            headers.remove(TRACESTATE);
+        }
     }
 }
 
@@ -149,6 +152,9 @@ pub(crate) fn parent(headers: &HeaderMap) -> Option<SpanContext> {
     const B3_TRACE: HeaderName = HeaderName::from_static("x-b3-traceid");
     const SW8: HeaderName = HeaderName::from_static("sw8");
     let header = |name: HeaderName| {
+        if !contains(headers, &name) {
+            return None;
+        }
         let mut values = headers.get_all(name).iter();
         let text = values.next()?.to_str().ok()?;
         values.next().is_none().then_some(text)

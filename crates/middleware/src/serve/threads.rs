@@ -1,7 +1,8 @@
 //! The threads that serve the connections of a gateway: one single-threaded tokio runtime per core.
 //!
 //! A connection stays on one thread, and so do the connections that its requests open to services. So
-//! passing a request on wakes no other thread.
+//! passing a request on wakes no other thread. Each thread sends its small writes in
+//! [batches](catena_batched_io).
 //!
 //! The threads run until the process ends, because a request can start tasks that outlive its server,
 //! such as a client that follows the registry.
@@ -13,6 +14,7 @@ use std::{
     thread,
 };
 
+use catena_batched_io::send_batches;
 use tokio::runtime::{self, Handle};
 
 static THREADS: LazyLock<Vec<Thread>> = LazyLock::new(|| {
@@ -44,6 +46,7 @@ impl Thread {
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
+        runtime.spawn(send_batches());
         let handle = runtime.handle().clone();
         thread::Builder::new()
             .name("requests".to_owned())

@@ -30,7 +30,6 @@ use std::{
 use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
     time::{Instant, Sleep, sleep, sleep_until},
 };
 use tokio_rustls::server::TlsStream;
@@ -47,7 +46,7 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0";
 
 /// A connection without or with TLS. The state of TLS is boxed, so that other connections need no
 /// memory for it.
-pub(super) type Stream = Either<WriteTimeout<TcpStream>, Box<TlsStream<WriteTimeout<TcpStream>>>>;
+pub(super) type Stream = Either<WriteTimeout, Box<TlsStream<WriteTimeout>>>;
 
 pub(super) struct TimedStream {
     stream: Stream,
@@ -138,7 +137,8 @@ impl Drop for TimedStream {
                 Either::Left(plain) => plain.get_ref(),
                 Either::Right(tls) => tls.get_ref().0.get_ref(),
             };
-            let _closed_anyway = SockRef::from(socket).set_linger(Some(Duration::ZERO));
+            let _closed_anyway =
+                socket.with_socket(|it| SockRef::from(it).set_linger(Some(Duration::ZERO)));
         }
     }
 }

@@ -127,7 +127,7 @@ impl ServerTls {
         &self,
         stream: TcpStream,
         write_idle: Duration,
-    ) -> io::Result<TlsStream<WriteTimeout<TcpStream>>> {
+    ) -> io::Result<TlsStream<WriteTimeout>> {
         let mut first = [0; 3];
         let received = stream.peek(&mut first).await?;
         if is_plain_http(&first[..received]) {

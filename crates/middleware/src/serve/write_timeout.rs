@@ -8,8 +8,10 @@ use std::{
     time::Duration,
 };
 
+use catena_batched_io::BatchedStream;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
     time::{Sleep, sleep},
 };
 
@@ -19,23 +21,23 @@ use tokio::{
 /// even if the client reads nothing. And flushing its buffer can take long although the client
 /// reads.
 #[derive(Debug)]
-pub(super) struct WriteTimeout<S> {
-    stream: S,
+pub(super) struct WriteTimeout {
+    stream: BatchedStream,
     limit: Duration,
     /// Runs while a write is pending.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> WriteTimeout<S> {
-    pub(super) fn new(stream: S, limit: Duration) -> Self {
+impl WriteTimeout {
+    pub(super) fn new(stream: TcpStream, limit: Duration) -> Self {
         Self {
-            stream,
+            stream: BatchedStream::new(stream),
             limit,
             timer: None,
         }
     }
 
-    pub(super) fn get_ref(&self) -> &S {
+    pub(super) fn get_ref(&self) -> &BatchedStream {
         &self.stream
     }
 
@@ -55,7 +57,7 @@ impl<S> WriteTimeout<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for WriteTimeout<S> {
+impl AsyncRead for WriteTimeout {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -65,7 +67,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WriteTimeout<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
+impl AsyncWrite for WriteTimeout {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -80,7 +82,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        let shut_down = Pin::new(&mut self.stream).poll_shutdown(cx);
+        self.limit_write(cx, shut_down)
     }
 
     fn poll_write_vectored(

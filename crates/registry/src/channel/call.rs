@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{Request, request::Parts};
 use hyper::body::Body as _;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::time::Instant;
 use tonic::body::Body;
 
@@ -41,14 +42,14 @@ pub struct Call {
 struct History {
     /// The instances of all attempts. They are used again if no other instance is left, because a
     /// closed connection or a refused stream does not mean that an instance is unhealthy.
-    used: Vec<InstanceKey>,
+    used: SmallVec<[InstanceKey; 2]>,
     /// Instances to which no connection could be made. They are not used again.
     not_connected: Vec<InstanceKey>,
     /// The number of attempts in a row that no instance has processed.
     skips: usize,
     /// Determines the order of the groups of a split. It stays the same while instances are skipped.
     group_key: u64,
-    last_error: Option<Error>,
+    last_error: Option<Arc<Error>>,
 }
 
 impl Call {
@@ -72,7 +73,7 @@ impl Call {
             split: head.extensions.remove(),
             used_by_caller,
             history: Mutex::new(History {
-                used: used.unwrap_or_default(),
+                used: used.unwrap_or_default().into(),
                 ..History::default()
             }),
             head,
@@ -197,7 +198,7 @@ impl Call {
             };
             balancer.pick(groups, &context.allow_ejected(allow_ejected))
         };
-        let mut picked = pick(&history.used, false);
+        let mut picked = pick(&history.used[..], false);
         if picked.is_err() && !history.used.is_empty() {
             picked = pick(&history.not_connected, false);
         }
@@ -218,7 +219,7 @@ impl Call {
         if let Some(Error::Unreachable { .. }) = error {
             history.not_connected.push(instance);
         }
-        history.last_error = error.cloned();
+        history.last_error = error.cloned().map(Arc::new);
     }
 }
 

@@ -40,7 +40,9 @@ struct Call {
     protocol: Protocol,
     /// The outcome according to the response head. `None` if the trailers will contain it.
     head: Option<Outcome>,
-    deadline: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Instant>,
+    /// The timer for the deadline. Most bodies never wait, and need none.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl ResponseBody {
@@ -58,7 +60,8 @@ impl ResponseBody {
             picked,
             protocol,
             head: head_outcome(protocol, parts.status, &parts.headers),
-            deadline: deadline.map(|deadline| Box::pin(sleep_until(deadline))),
+            deadline,
+            timer: None,
         };
         let mut body = Self {
             inner,
@@ -95,15 +98,18 @@ impl ResponseBody {
 
     /// The deadline, if it has passed.
     fn passed_deadline(&mut self, cx: &mut Context<'_>) -> Option<Instant> {
-        let timer = self.call.as_mut()?.deadline.as_mut()?;
-        let has_passed = timer.as_mut().poll(cx).is_ready();
-        has_passed.then(|| timer.deadline())
+        let call = self.call.as_mut()?;
+        let deadline = call.deadline?;
+        let timer = call
+            .timer
+            .get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+        timer.as_mut().poll(cx).is_ready().then_some(deadline)
     }
 
     /// Whether the deadline has passed. Does not wake the task when it passes.
     fn is_overdue(&self) -> bool {
-        let timer = self.call.as_ref().and_then(|call| call.deadline.as_ref());
-        timer.is_some_and(|timer| timer.deadline() <= Instant::now())
+        let deadline = self.call.as_ref().and_then(|call| call.deadline);
+        deadline.is_some_and(|deadline| deadline <= Instant::now())
     }
 
     fn fail(&mut self, reason: String) -> Error {

@@ -318,12 +318,12 @@ impl Drop for CallGuard {
 pub(super) fn no_instance(
     balancer: &SharedBalancer,
     why: NoInstance,
-    last: Option<Error>,
+    last: Option<Arc<Error>>,
 ) -> Error {
     Error::NoInstance {
         service: balancer.service.to_string(),
         why,
-        last: last.map(Arc::new),
+        last,
     }
 }
 

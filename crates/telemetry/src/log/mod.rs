@@ -19,4 +19,6 @@ mod subscriber;
 pub use config::{Format, LogConfig, LogError, Output};
 pub(crate) use line::is_library;
 pub use line::timestamp;
+#[doc(hidden)]
+pub use sampling::skips_repetition;
 pub use subscriber::{LevelControl, LineWriter, init, init_with_writers};

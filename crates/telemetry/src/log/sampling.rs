@@ -5,11 +5,12 @@ use std::{
     fmt,
     hash::{DefaultHasher, Hasher},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 /// How many repetitions of a message are written in a time window.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rate {
+struct Rate {
     window_secs: u64,
     /// Number of messages written at the start of the window.
     first: u64,
@@ -18,7 +19,7 @@ pub(super) struct Rate {
 }
 
 /// Limit for messages of Catena and of the program that uses it, as in etcd.
-pub(super) const CATENA_RATE: Rate = Rate {
+const CATENA_RATE: Rate = Rate {
     window_secs: 1,
     first: 100,
     thereafter: 100,
@@ -26,11 +27,17 @@ pub(super) const CATENA_RATE: Rate = Rate {
 
 /// Limit for each source line of a library. openraft warns of every failed attempt to reach a peer,
 /// which happens often.
-pub(super) const LIBRARY_RATE: Rate = Rate {
+const LIBRARY_RATE: Rate = Rate {
     window_secs: 10,
     first: 1,
     thereafter: 10_000,
 };
+
+/// The sampler for messages of Catena and of the program that uses it.
+pub(super) static PROGRAM: Sampler = Sampler::new(CATENA_RATE);
+
+/// The sampler for the source lines of libraries.
+pub(super) static LIBRARIES: Sampler = Sampler::new(LIBRARY_RATE);
 
 /// Number of counters. A message is assigned to one by its hash. If two messages share a counter,
 /// both are limited earlier.
@@ -44,7 +51,7 @@ pub(super) struct Sampler {
     rate: Rate,
     /// The window and the number of its messages. Concurrent messages at the start of a window can
     /// be counted wrongly, which changes only how many of them are written.
-    counters: Vec<AtomicU64>,
+    counters: [AtomicU64; SLOTS],
 }
 
 /// Identifies a message by its hash. It implements [`fmt::Write`], so that a message can be hashed
@@ -66,23 +73,54 @@ impl fmt::Write for MessageHash {
 }
 
 impl Sampler {
-    pub(super) fn new(rate: Rate) -> Self {
+    const fn new(rate: Rate) -> Self {
         Self {
             rate,
-            counters: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            counters: [const { AtomicU64::new(0) }; SLOTS],
         }
     }
 
+    /// Counts a message. Returns whether it is written.
     pub(super) fn admits(&self, second: u64, message: &MessageHash) -> bool {
         let window = second / self.rate.window_secs;
-        let counter = &self.counters[message.0.finish() as usize % SLOTS];
+        let counter = self.counter(message);
         if counter.load(Relaxed) >> COUNT_BITS != window {
             counter.store(window << COUNT_BITS, Relaxed);
         }
-        let count = (counter.fetch_add(1, Relaxed) + 1) & ((1 << COUNT_BITS) - 1);
+        self.is_written(counter.fetch_add(1, Relaxed) + 1)
+    }
+
+    /// Counts a message only if [`admits`](Self::admits) would refuse it. Returns whether it would.
+    fn skips(&self, second: u64, message: &MessageHash) -> bool {
+        let window = second / self.rate.window_secs;
+        let skip = |counter: u64| {
+            let is_skipped = counter >> COUNT_BITS == window && !self.is_written(counter + 1);
+            is_skipped.then_some(counter + 1)
+        };
+        self.counter(message)
+            .try_update(Relaxed, Relaxed, skip)
+            .is_ok()
+    }
+
+    fn counter(&self, message: &MessageHash) -> &AtomicU64 {
+        &self.counters[message.0.finish() as usize % SLOTS]
+    }
+
+    /// Whether the message that gives a counter this value is written.
+    fn is_written(&self, counter: u64) -> bool {
+        let count = counter & ((1 << COUNT_BITS) - 1);
         let beyond = count.saturating_sub(self.rate.first);
         beyond.is_multiple_of(self.rate.thereafter)
     }
+}
+
+/// Whether the log would drop the next event with this message, because it was repeated too often. If
+/// so, the event is counted, and the caller need not create it.
+pub fn skips_repetition(message: &str) -> bool {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let mut hash = MessageHash::default();
+    hash.add(message);
+    PROGRAM.skips(now.unwrap_or_default().as_secs(), &hash)
 }
 
 #[cfg(test)]
@@ -103,5 +141,16 @@ mod tests {
         assert_eq!(admitted, 109);
         assert!(sampler.admits(7, &calm));
         assert!(sampler.admits(8, &storm));
+    }
+
+    #[test]
+    fn skipping_leaves_the_same_messages_in_the_log() {
+        let (plain, skipping) = (Sampler::new(CATENA_RATE), Sampler::new(CATENA_RATE));
+        let storm = hash("storm");
+        for second in [7; 450].into_iter().chain([8; 250]) {
+            let is_written = plain.admits(second, &storm);
+            assert_eq!(skipping.skips(second, &storm), !is_written);
+            assert!(!is_written || skipping.admits(second, &storm));
+        }
     }
 }

@@ -21,7 +21,7 @@ use tracing_subscriber::{
 use super::{
     config::{Format, LogConfig, LogError, Output},
     line::{self, Line},
-    sampling::{CATENA_RATE, LIBRARY_RATE, MessageHash, Sampler},
+    sampling::{LIBRARIES, MessageHash, PROGRAM},
 };
 
 /// Changes the log level of a running process.
@@ -108,9 +108,6 @@ impl<S> Filter<S> for EventFilter {
 struct LineLayer {
     format: Format,
     sinks: Mutex<Vec<Sink>>,
-    /// For events of Catena and of the program that uses it.
-    program: Sampler,
-    libraries: Sampler,
 }
 
 enum Sink {
@@ -139,8 +136,6 @@ impl LineLayer {
         Ok(Self {
             format: config.format,
             sinks: Mutex::new(sinks),
-            program: Sampler::new(CATENA_RATE),
-            libraries: Sampler::new(LIBRARY_RATE),
         })
     }
 }
@@ -154,10 +149,10 @@ impl<S: Subscriber> Layer<S> for LineLayer {
         let mut hash = MessageHash::default();
         let sampler = if line::is_library(metadata) {
             hash.add(&line::caller(metadata));
-            &self.libraries
+            &LIBRARIES
         } else {
             line::write_message(event, &mut hash);
-            &self.program
+            &PROGRAM
         };
         // Repeated events are dropped here, before their fields are formatted.
         if !sampler.admits(now.as_secs(), &hash) {

@@ -1,8 +1,15 @@
 //! [`ProtectedClient`]: a client whose calls are protected.
 
-use std::task::{Context, Poll};
+use std::{
+    mem,
+    task::{Context, Poll},
+};
 
-use catena_middleware::{Error, RequestContext, Result, context::STALE, protocol::Protocol};
+use bytes::Bytes;
+use catena_middleware::{
+    Error, RequestContext, Result, context::STALE, future::boxed, headers::contains,
+    outbound::BoxError, protocol::Protocol,
+};
 use catena_registry::channel::{Call, CallOptions};
 use catena_telemetry::trace::{Span, SpanKind};
 use futures_util::future::BoxFuture;
@@ -41,64 +48,77 @@ impl<S: RequestSender> ProtectedClient<S> {
     pub(crate) async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>> {
         let extensions = request.extensions_mut();
         let (options, deadline) = (extensions.remove().unwrap_or_default(), extensions.remove());
-        self.send_with(request, options, deadline).await
+        self.send_with(&mut request, options, deadline).await
     }
 
-    /// Makes a call.
-    pub(crate) async fn send_with(
+    /// Makes a call. Takes the request out of the reference.
+    pub(crate) async fn send_with<B>(
         &self,
-        mut request: Request<Body>,
+        request: &mut Request<B>,
         mut options: CallOptions,
         response_deadline: Option<ResponseDeadline>,
-    ) -> Result<Response<Body>> {
+    ) -> Result<Response<Body>>
+    where
+        B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Default + Send + 'static,
+    {
         if let Some(loaded) = self.upstream.settings_loaded() {
             // Boxed, like other rare steps, so that the futures of all other calls stay small.
             Box::pin(loaded).await;
         }
-        self.upstream.add_balancing(&mut request, &mut options);
+        self.upstream.add_balancing(request, &mut options);
         let method = self.upstream.method(match S::PROTOCOL {
             Protocol::Grpc => request.uri().path().trim_start_matches('/'),
             Protocol::Http => request.method().as_str(),
         });
-        let level = idempotency_level(S::PROTOCOL, &request, method.settings.idempotency);
+        let level = idempotency_level(S::PROTOCOL, request, method.settings.idempotency);
         let mut call = ProtectedCall {
             method: &method,
             sender: &self.sender,
-            call: self.sender.begin(request, options),
+            call: self
+                .sender
+                .begin(mem::take(request).map(Body::new), options),
             level,
             response_deadline,
         };
         if let Some(timeout) = method.settings.timeout {
             call.call.limit(timeout);
         }
-        let parent = Span::current();
-        let span = parent
-            .as_ref()
-            .and_then(|span| span.child(SpanKind::Internal));
-        let response = Span::scope_of(span.clone().or(parent), async {
-            match &method.cache {
-                // After a failed write, a cached response would report a success.
-                Some(cache) if level == IdempotencyLevel::ReadOnly => {
-                    Box::pin(call.with_fallback(cache)).await
-                }
-                Some(_) | None => call.with_retries().await,
-            }
-        });
-        if let Some(span) = &span {
-            span.set_name(&format!("call {}", method.service.name));
-        }
-        let response = response.await;
-        if let (Some(span), Err(error)) = (span, &response) {
-            span.fail(error.reason());
-        }
-        let response = response?;
-        if response.headers().contains_key(STALE)
+        let span = Span::current().and_then(|span| span.child(SpanKind::Internal));
+        let response = match span.is_none() && method.cache.is_none() {
+            true => call.with_retries().await?,
+            false => Box::pin(call.with_span_and_fallback(span)).await?,
+        };
+        if contains(response.headers(), &STALE)
             && let Some(context) = RequestContext::current()
         {
             // The response of this process then contains cached data too.
             context.set_stale();
         }
         Ok(response)
+    }
+}
+
+impl<S: RequestSender> ProtectedCall<'_, S> {
+    /// Makes a call that has a span of its own, a fallback, or both.
+    async fn with_span_and_fallback(&mut self, span: Option<Span>) -> Result<Response<Body>> {
+        let method = self.method;
+        if let Some(span) = &span {
+            span.set_name(&format!("call {}", method.service.name));
+        }
+        let response = Span::scope_of(span.clone().or_else(Span::current), async {
+            match &method.cache {
+                // After a failed write, a cached response would report a success.
+                Some(cache) if self.level == IdempotencyLevel::ReadOnly => {
+                    Box::pin(self.with_fallback(cache)).await
+                }
+                Some(_) | None => self.with_retries().await,
+            }
+        });
+        let response = response.await;
+        if let (Some(span), Err(error)) = (span, &response) {
+            span.fail(error.reason());
+        }
+        response
     }
 }
 
@@ -114,6 +134,6 @@ impl<S: RequestSender> Service<Request<Body>> for ProtectedClient<S> {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let client = self.clone();
-        Box::pin(async move { client.send(request).await })
+        boxed(|| async move { client.send(request).await })
     }
 }

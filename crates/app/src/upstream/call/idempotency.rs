@@ -1,6 +1,6 @@
 //! Decides whether a request can be repeated.
 
-use catena_middleware::protocol::Protocol;
+use catena_middleware::{headers::contains, protocol::Protocol};
 use http::{HeaderName, Method, Request};
 
 use crate::upstream::settings::IdempotencyLevel;
@@ -30,7 +30,7 @@ pub(super) fn idempotency_level<B>(
         (Protocol::Http, method) if IDEMPOTENT_METHODS.contains(method) => {
             IdempotencyLevel::Idempotent
         }
-        _ if request.headers().contains_key(IDEMPOTENCY_KEY) => IdempotencyLevel::Idempotent,
+        _ if contains(request.headers(), &IDEMPOTENCY_KEY) => IdempotencyLevel::Idempotent,
         _ => IdempotencyLevel::Unknown,
     };
     promised.max(declared)

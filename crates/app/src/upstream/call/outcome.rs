@@ -2,10 +2,10 @@
 
 use std::error::Error as StdError;
 
-use catena_middleware::{Error, protocol::Protocol};
+use catena_middleware::{Error, headers::contains, protocol::Protocol};
 use catena_registry::{balance::Class, channel};
 use http::{HeaderMap, Response, StatusCode};
-use tonic::{Code, body::Body};
+use tonic::{Code, Status, body::Body};
 
 /// Whether a request shows that the called method works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ pub(super) fn is_not_failure(protocol: Protocol, response: &Response<Body>) -> b
 
 /// The gRPC status in headers or trailers.
 pub(super) fn grpc_code(headers: &HeaderMap) -> Option<Code> {
-    let code = headers.get("grpc-status")?;
+    let code = contains(headers, &Status::GRPC_STATUS).then(|| &headers[Status::GRPC_STATUS])?;
     Some(Code::from_bytes(code.as_bytes()))
 }
 

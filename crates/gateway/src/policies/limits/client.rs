@@ -2,7 +2,9 @@
 
 use std::{
     borrow::Cow,
+    hash::{BuildHasher, RandomState},
     net::{IpAddr, Ipv6Addr},
+    sync::LazyLock,
 };
 
 use axum::body::Body;
@@ -10,31 +12,42 @@ use catena_app::Identity;
 use catena_middleware::{client_address::parse_forwarded, observe::Peer};
 use http::Request;
 
-use crate::{digest::digest, policies::settings::LimitBy};
+use crate::{
+    digest::digest,
+    policies::settings::{LimitBy, LimitSettings},
+};
 
 /// Identifies a client. It is a hash, so it is short and does not reveal names or API keys.
 pub(crate) type ClientKey = u64;
 
-impl LimitBy {
+/// Calculates a key from its parts.
+type Hash = fn(&[&[u8]]) -> ClientKey;
+
+impl LimitSettings {
     /// The client that sent a request. If the request has no token or header, its address
     /// identifies the client.
     pub(crate) fn client(&self, request: &Request<Body>) -> ClientKey {
-        match self {
-            Self::Address => by_address(request),
-            Self::User => match request.extensions().get::<Identity>() {
+        let hash = if self.is_shared {
+            shared_hash
+        } else {
+            local_hash
+        };
+        match &self.by {
+            LimitBy::Address => by_address(request, hash),
+            LimitBy::User => match request.extensions().get::<Identity>() {
                 Some(user) => hash(&[b"user", user.issuer().as_bytes(), user.subject().as_bytes()]),
-                None => by_address(request),
+                None => by_address(request, hash),
             },
-            Self::Header(name) => match request.headers().get(name) {
+            LimitBy::Header(name) => match request.headers().get(name) {
                 Some(value) => hash(&[b"header", &without_ports(value.as_bytes())]),
-                None => by_address(request),
+                None => by_address(request, hash),
             },
-            Self::Route => hash(&[b"route"]),
+            LimitBy::Route => hash(&[b"route"]),
         }
     }
 }
 
-fn by_address(request: &Request<Body>) -> ClientKey {
+fn by_address(request: &Request<Body>, hash: Hash) -> ClientKey {
     let peer = request.extensions().get::<Peer>();
     match peer.map(|Peer(address)| address.ip().to_canonical()) {
         Some(IpAddr::V4(address)) => hash(&[b"address", &address.octets()]),
@@ -63,7 +76,14 @@ fn without_ports(value: &[u8]) -> Cow<'_, [u8]> {
     items.collect::<Vec<_>>().join(&b", "[..]).into()
 }
 
-fn hash(parts: &[&[u8]]) -> ClientKey {
+/// The key for a limit of this gateway alone. It is cheaper than [`shared_hash`].
+fn local_hash(parts: &[&[u8]]) -> ClientKey {
+    static SECRET: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    SECRET.hash_one(parts)
+}
+
+/// The key for a shared limit, which is the same in all gateways and releases.
+fn shared_hash(parts: &[&[u8]]) -> ClientKey {
     let mut first = [0; size_of::<ClientKey>()];
     first.copy_from_slice(&digest(parts)[..size_of::<ClientKey>()]);
     ClientKey::from_be_bytes(first)

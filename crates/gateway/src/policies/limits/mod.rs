@@ -64,7 +64,7 @@ impl RateLimits {
     pub(crate) fn check(&self, request: &Request<Body>) -> Result<Option<Quota>, LimitExceeded> {
         let mut check = LimitCheck::new(self.limits.len());
         for limit in &self.limits {
-            check.count(limit, limit.settings().by.client(request));
+            check.count(limit, limit.settings().client(request));
         }
         check.finish()
     }
@@ -77,7 +77,7 @@ impl RateLimits {
     ) -> Option<BoxFuture<'_, Result<Option<Quota>, LimitExceeded>>> {
         let redis = self.redis.as_ref()?;
         let limits = self.limits.iter().map(Arc::as_ref);
-        let limits = limits.map(|limit| (limit, limit.settings().by.client(request)));
+        let limits = limits.map(|limit| (limit, limit.settings().client(request)));
         Some(Box::pin(check_in_redis(redis, limits.collect())))
     }
 }

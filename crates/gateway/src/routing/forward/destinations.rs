@@ -1,6 +1,6 @@
 //! [`Destinations`]: the services of a route, and the choice among them.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use axum::body::Body;
 use catena_app::{BREAKER_OPEN, NO_INSTANCE, ResponseDeadline};
@@ -67,15 +67,15 @@ impl Destinations {
     /// Sends a request. Returns the response, and the client of the service that has sent it.
     pub(super) async fn send(
         &self,
-        mut request: Request<Body>,
+        request: &mut Request<Body>,
         protocol: Protocol,
         deadline: Option<ResponseDeadline>,
     ) -> Result<(Response<Body>, &UpstreamClient)> {
         let [only] = self.0.as_slice() else {
             // Boxed, so that the futures of routes with one service stay small.
-            return Box::pin(self.send_by_weight(request, protocol, deadline)).await;
+            return Box::pin(self.send_by_weight(mem::take(request), protocol, deadline)).await;
         };
-        let client = only.prepare(&mut request);
+        let client = only.prepare(request);
         Ok((client.send(request, protocol, deadline).await?, client))
     }
 
@@ -98,7 +98,7 @@ impl Destinations {
             };
             let mut request = Request::from_parts(head.clone(), Body::new(body));
             let client = destination.prepare(&mut request);
-            match client.send(request, protocol, deadline).await {
+            match client.send(&mut request, protocol, deadline).await {
                 // No instance has processed the request, or it is one that may be repeated.
                 Err(error) if error.is(&NO_INSTANCE) || error.is(&BREAKER_OPEN) => {
                     last_error = Some(error);

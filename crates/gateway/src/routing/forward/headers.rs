@@ -26,6 +26,7 @@ use axum::body::Body;
 use catena_middleware::{
     client_address::{TrustedProxy, connection_address},
     context::inject_headers,
+    headers::address_value,
     protocol::Protocol,
     serve::OverTls,
 };
@@ -307,26 +308,6 @@ fn peer_address(request: &Request<Body>) -> Option<IpAddr> {
     Some(address.ip().to_canonical())
 }
 
-/// An address as the value of a header. The formatting of the standard library is slower.
-fn address_value(address: IpAddr) -> Option<HeaderValue> {
-    let IpAddr::V4(address) = address else {
-        return HeaderValue::try_from(address.to_string()).ok();
-    };
-    let mut text = [b'.'; "255.255.255.255.".len()];
-    let mut length = 0;
-    for octet in address.octets() {
-        for unit in [100, 10, 1] {
-            if octet >= unit || unit == 1 {
-                text[length] = b'0' + octet / unit % 10;
-                length += 1;
-            }
-        }
-        // Skips the dot.
-        length += 1;
-    }
-    HeaderValue::from_bytes(&text[..length - 1]).ok()
-}
-
 /// Joins several headers with the same name into one. HTTP/2 clients send several `cookie` headers,
 /// which HTTP/1.1 does not allow.
 fn join_values(headers: &mut HeaderMap, name: &HeaderName, separator: &[u8]) {
@@ -431,13 +412,6 @@ mod tests {
         assert_eq!(headers["x-forwarded-for"], "1.2.3.4, 10.0.0.2");
         assert_eq!(headers["x-forwarded-proto"], "https");
         assert!(!headers.contains_key("x-user-id"));
-    }
-
-    #[test]
-    fn addresses_are_formatted_as_by_the_standard_library() {
-        for text in ["0.9.10.99", "100.105.250.255", "2001:db8::7"] {
-            assert_eq!(address_value(text.parse().unwrap()).unwrap(), text);
-        }
     }
 
     #[test]

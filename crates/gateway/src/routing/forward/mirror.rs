@@ -73,7 +73,7 @@ impl Mirror {
         tokio::spawn(async move {
             let _permit = permit;
             let exchange = async {
-                let response = upstream.send(copied, protocol, None).await?;
+                let response = upstream.send(&mut copied, protocol, None).await?;
                 // The connection can only be used again after the whole response was read.
                 let mut body = response.into_body();
                 while let Some(Ok(_unread)) = body.frame().await {}

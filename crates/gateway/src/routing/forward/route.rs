@@ -1,6 +1,6 @@
 //! [`Route`]: responds to the requests of a route.
 
-use std::{pin::pin, sync::Arc};
+use std::{mem, pin::pin, sync::Arc};
 
 use axum::body::Body;
 use catena_app::{ForwardedResponse, ResponseDeadline};
@@ -8,6 +8,7 @@ use catena_middleware::{
     admit::target::decode,
     chain::RouteRules,
     error::Result,
+    future::boxed,
     integrity::{self, KeepEncoding},
     observe::StreamedBody,
     protocol::Protocol,
@@ -115,39 +116,46 @@ impl Route {
         }
     }
 
-    /// Responds to a request. The middleware enforces the time limit of the route.
+    /// Responds to a request, which it takes out of the reference. The middleware enforces the time
+    /// limit of the route.
     ///
     /// Large futures are boxed, so that the future of a plain request stays small.
     pub(in crate::routing) async fn respond(
         &self,
-        mut request: Request<Body>,
+        request: &mut Request<Body>,
         protocol: Protocol,
     ) -> Result<Response<Body>> {
         let settings = &*self.settings;
         match &settings.target {
-            Target::Grpc(method) => return Box::pin(self.transcode(method, request)).await,
+            Target::Grpc(method) => {
+                return boxed(|| self.transcode(method, mem::take(request))).await;
+            }
             Target::Annotated(service) => {
-                return Box::pin(self.transcoder.call_annotated(service.as_str(), request)).await;
+                return boxed(|| {
+                    self.transcoder
+                        .call_annotated(service.as_str(), mem::take(request))
+                })
+                .await;
             }
             Target::Services(_) | Target::Url(_) => {}
         }
-        let handshake = Handshake::begin(&mut request);
-        let prefix = path::for_service(&mut request, settings)?;
-        headers::for_service(&mut request, protocol, settings.forwarding, prefix);
+        let handshake = Handshake::begin(request);
+        let prefix = path::for_service(request, settings)?;
+        headers::for_service(request, protocol, settings.forwarding, prefix);
         let mut second_handshake = None;
         let mut copy = None;
         if handshake.is_some() {
             headers::request_websocket(request.headers_mut());
             if !settings.forwarding.preserve_host {
-                second_handshake = websocket::without_own_origin(&request);
+                second_handshake = websocket::without_own_origin(request);
             }
         } else if let Some(mirror) = &self.mirror {
-            copy = mirror.copy(&request, protocol);
+            copy = mirror.copy(request, protocol);
         }
         // A gRPC stream can take any time until its first message.
         let is_timed = protocol == Protocol::Http && settings.timeout.is_none();
         let deadline = is_timed.then(|| Instant::now() + body::RESPONSE_TIMEOUT);
-        let upload = body::for_service(&mut request, copy, deadline)?;
+        let upload = body::for_service(request, copy, deadline)?;
         let deadline = deadline.filter(|_| upload.is_none()).map(ResponseDeadline);
         let (mut response, mut upstream) = {
             let sent = pin!(self.destinations.send(request, protocol, deadline));
@@ -156,11 +164,11 @@ impl Route {
                 Some(upload) => upload.watch(sent).await?,
             }
         };
-        if let Some(request) = second_handshake
+        if let Some(mut request) = second_handshake
             && response.status() == StatusCode::FORBIDDEN
         {
             (response, upstream) =
-                Box::pin(self.destinations.send(*request, protocol, deadline)).await?;
+                Box::pin(self.destinations.send(&mut request, protocol, deadline)).await?;
         }
         websocket::relay(handshake, &mut response, &self.closing)?;
         if self.prepare_for_client(&mut response) {

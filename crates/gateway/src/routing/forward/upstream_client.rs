@@ -1,6 +1,6 @@
 //! [`UpstreamClient`]: the client of a service, or of servers outside the registry.
 
-use std::{sync::OnceLock, time::Duration};
+use std::{mem, sync::OnceLock, time::Duration};
 
 use axum::body::Body;
 use catena_app::{App, ResponseDeadline, ServiceClient, balanced_transport};
@@ -47,14 +47,14 @@ impl UpstreamClient {
     /// Sends a request with the protocol of the client.
     pub(super) async fn send(
         &self,
-        request: Request<Body>,
+        request: &mut Request<Body>,
         protocol: Protocol,
         deadline: Option<ResponseDeadline>,
     ) -> Result<Response<Body>> {
         match protocol {
             Protocol::Http => self.http()?.forward_until(request, deadline).await,
             Protocol::Grpc => {
-                let request = request.map(tonic::body::Body::new);
+                let request = mem::take(request).map(tonic::body::Body::new);
                 let response = self.grpc()?.oneshot(request).await?;
                 Ok(response.map(Body::new))
             }

@@ -11,6 +11,8 @@ use catena_middleware::{admit::target::decode, path::PathPattern};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PathTemplate {
     text: String,
+    /// The length of the start of `text` that has neither fields nor wildcards.
+    literal_bytes: usize,
     segments: Vec<Segment>,
     fields: Vec<Field>,
     verb: Option<String>,
@@ -65,6 +67,8 @@ impl PathTemplate {
         let before_last = segments.split_last()?.1;
         (!before_last.contains(&Segment::Rest)).then(|| Self {
             text: text.to_owned(),
+            // `**` also matches a path that ends before its slash.
+            literal_bytes: path.find(['{', '*']).map_or(path.len(), |end| end - 1),
             segments,
             fields,
             verb,
@@ -73,13 +77,16 @@ impl PathTemplate {
 
     /// The fields in a path, decoded. `None` if the path does not match.
     pub(crate) fn parameters(&self, path: &str) -> Option<Vec<(String, String)>> {
+        // Most templates do not match, and differ already in their start.
+        if !path.starts_with(&self.text[..self.literal_bytes]) && !path.contains('%') {
+            return None;
+        }
         let path = match &self.verb {
             Some(verb) => path.strip_suffix(verb.as_str())?.strip_suffix(':')?,
             None => path,
         };
         let parts = path.strip_prefix('/')?.split('/');
         let has_rest = self.segments.last() == Some(&Segment::Rest);
-        // Most templates do not match, and they are refused without an allocation.
         let mut remaining = parts.clone();
         let mut fixed = self
             .segments

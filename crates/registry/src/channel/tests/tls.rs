@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use catena_batched_io::BatchedStream;
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::{
     body::Incoming,
@@ -348,7 +349,8 @@ async fn changed_files_are_reloaded() {
     let connect = async |server: &TlsServer| {
         let endpoint = &server.instance.endpoints[0];
         let stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await;
-        let connected = tls.connect("127.0.0.1", stream.unwrap()).await;
+        let stream = BatchedStream::new(stream.unwrap());
+        let connected = tls.connect("127.0.0.1", stream).await;
         connected.map(drop).map_err(|error| error.to_string())
     };
     // Replaces a file atomically, as tools that renew certificates do.

@@ -33,6 +33,13 @@ impl Attempt<'_> {
         for (name, value) in self.timeout.into_iter().chain(self.trace) {
             request.headers_mut().insert(name, value);
         }
+        // These values differ in each request. Unless they are sensitive, HPACK adds them to its table,
+        // where they displace the values that are repeated.
+        for (name, value) in request.headers_mut() {
+            if matches!(name.as_str(), "grpc-timeout" | "traceparent") {
+                value.set_sensitive(true);
+            }
+        }
         request
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use catena_batched_io::BatchedStream;
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -59,7 +60,8 @@ impl Connector {
             let uri = Uri::try_from(format!("http://{}", endpoint.address()));
             let uri = uri.map_err(|error| error_chain(&error))?;
             let stream = self.tcp.clone().oneshot(uri).await;
-            let stream = stream.map_err(|error| error_chain(&error))?.into_inner();
+            let stream = stream.map_err(|error| error_chain(&error))?;
+            let stream = BatchedStream::new(stream.into_inner());
             let Some(tls) = tls else {
                 return Ok(Stream::Plain(stream));
             };

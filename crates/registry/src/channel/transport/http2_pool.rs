@@ -1,7 +1,6 @@
 //! HTTP/2 connections: one for each instance, and further ones while the others are nearly full.
 
 use std::{
-    collections::HashMap,
     io,
     sync::{
         Arc,
@@ -10,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use foldhash::HashMap;
 use futures_util::{
     FutureExt,
     future::{BoxFuture, Shared},
@@ -430,7 +430,8 @@ async fn connect(connector: Connector, endpoint: Endpoint) -> Result<OpenConnect
         let authority = Authority::try_from(endpoint.address());
         let authority = authority.map_err(|error| error_chain(&error))?;
         let stream = connector.connect(&endpoint).await?;
-        set_socket_options(stream.socket()).map_err(|error| error_chain(&error))?;
+        let configured = stream.tcp().with_socket(set_socket_options);
+        configured.map_err(|error| error_chain(&error))?;
         let (io, first_frame) = FirstFrameReader::new(stream);
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())

@@ -6,22 +6,20 @@ use std::{
     task::{Context, Poll},
 };
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
-};
+use catena_batched_io::BatchedStream;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::client::TlsStream;
 
 /// A connection to an instance.
 #[derive(Debug)]
 pub(in crate::channel) enum Stream {
-    Plain(TcpStream),
+    Plain(BatchedStream),
     /// Boxed, because its state takes several hundred bytes.
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<BatchedStream>>),
 }
 
 impl Stream {
-    pub(super) fn socket(&self) -> &TcpStream {
+    pub(super) fn tcp(&self) -> &BatchedStream {
         match self {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => stream.get_ref().0,

@@ -7,8 +7,9 @@
 
 use std::{fmt, io, path::PathBuf, sync::Arc};
 
+use catena_batched_io::BatchedStream;
 use catena_tls::{FileError, Reloader, Trust, Unusable, handshake_failure, read_identity};
-use tokio::{net::TcpStream, task::spawn_blocking};
+use tokio::task::spawn_blocking;
 use tokio_rustls::{
     TlsConnector,
     client::TlsStream,
@@ -145,8 +146,8 @@ impl TlsClient {
     pub(in crate::channel) async fn connect(
         &self,
         host: &str,
-        stream: TcpStream,
-    ) -> Result<TlsStream<TcpStream>, TlsError> {
+        stream: BatchedStream,
+    ) -> Result<TlsStream<BatchedStream>, TlsError> {
         let config = self.config().await?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = self.options.server_name.as_deref().unwrap_or(host);

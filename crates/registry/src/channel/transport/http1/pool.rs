@@ -1,7 +1,8 @@
 //! [`Http1Pool`]: as many connections to each instance as there are concurrent calls.
 
-use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
+use foldhash::HashMap;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Response, Uri, header};
 use hyper::client::conn::http1;
