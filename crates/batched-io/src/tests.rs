@@ -10,7 +10,9 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{BatchedStream, batch::SOCKETS_MAX, send_batches, socket::LINGER, stream::UNSENT_BYTES_MAX};
+use crate::{
+    BatchedStream, batch::SOCKETS_MAX, send_batches, socket::LINGER, stream::UNSENT_BYTES_MAX,
+};
 
 /// Small buffers in the kernel, so that the tests fill them.
 const KERNEL_BYTES: u32 = 4 << 10;
@@ -37,7 +39,8 @@ async fn connect() -> (BatchedStream, TcpStream) {
 fn receive(peer: &mut net::TcpStream) -> [u8; 2] {
     let mut received = [0; 2];
     peer.set_nonblocking(false).unwrap();
-    peer.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    peer.set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
     peer.read_exact(&mut received).unwrap();
     received
 }
@@ -134,7 +137,11 @@ async fn peer_that_reads_late_gets_all_accepted_bytes_of_a_dropped_stream() {
 #[tokio::test]
 async fn unsent_bytes_are_given_up_only_after_the_stream_is_dropped() {
     start_batches().await;
-    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    let tasks = || {
+        tokio::runtime::Handle::current()
+            .metrics()
+            .num_alive_tasks()
+    };
     let (mut stream, _peer) = connect().await;
     fill(&mut stream).await;
     tokio::time::pause();

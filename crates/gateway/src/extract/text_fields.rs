@@ -87,5 +87,8 @@ pub(crate) fn parse_pairs(text: &str) -> Result<Vec<(String, String)>> {
 
 /// Decodes a name or value, in which `+` is a space as in forms.
 fn decode_form(text: &str) -> Option<String> {
-    decode(&text.replace('+', " "))
+    match text.contains('+') {
+        true => decode(&text.replace('+', " ")),
+        false => decode(text),
+    }
 }

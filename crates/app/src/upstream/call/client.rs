@@ -46,8 +46,7 @@ impl<S: RequestSender> ProtectedClient<S> {
 
     /// Makes a call, with the options in the extensions of the request.
     pub(crate) async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>> {
-        let extensions = request.extensions_mut();
-        let (options, deadline) = (extensions.remove().unwrap_or_default(), extensions.remove());
+        let (options, deadline) = take_options(&mut request);
         self.send_with(&mut request, options, deadline).await
     }
 
@@ -132,8 +131,17 @@ impl<S: RequestSender> Service<Request<Body>> for ProtectedClient<S> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let client = self.clone();
-        boxed(|| async move { client.send(request).await })
+        boxed(|| async move {
+            let (options, deadline) = take_options(&mut request);
+            client.send_with(&mut request, options, deadline).await
+        })
     }
+}
+
+/// Removes the options of a call from the extensions of its request.
+fn take_options(request: &mut Request<Body>) -> (CallOptions, Option<ResponseDeadline>) {
+    let extensions = request.extensions_mut();
+    (extensions.remove().unwrap_or_default(), extensions.remove())
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, request::Parts};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-use super::{http1::Http1Body, http2_pool::StreamGuard};
+use super::{http1::Http1Body, http2::Http2Body};
 use crate::channel::replay_body::RequestBody;
 
 /// The request of one attempt.
@@ -24,21 +24,14 @@ pub(in crate::channel) struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// A copy of the request, for hyper.
-    pub(super) fn into_request(self) -> Request<RequestBody> {
-        let mut request = Request::new(self.body);
+    /// A copy of the head, with the headers of this attempt.
+    pub(super) fn copy_head(&self) -> Request<()> {
+        let mut request = Request::new(());
         *request.method_mut() = self.head.method.clone();
         *request.uri_mut() = self.head.uri.clone();
         *request.headers_mut() = self.head.headers.clone();
-        for (name, value) in self.timeout.into_iter().chain(self.trace) {
-            request.headers_mut().insert(name, value);
-        }
-        // These values differ in each request. Unless they are sensitive, HPACK adds them to its table,
-        // where they displace the values that are repeated.
-        for (name, value) in request.headers_mut() {
-            if matches!(name.as_str(), "grpc-timeout" | "traceparent") {
-                value.set_sensitive(true);
-            }
+        for (name, value) in self.timeout.iter().chain(&self.trace) {
+            request.headers_mut().insert(name, value.clone());
         }
         request
     }
@@ -48,15 +41,16 @@ impl Attempt<'_> {
 #[derive(Debug)]
 pub(in crate::channel) enum ReceivedBody {
     Http1(Http1Body),
-    /// With the guard of an HTTP/2 stream, until the body has ended.
-    Hyper(Incoming, Option<StreamGuard>),
+    Http2(Http2Body),
+    /// The response to a request for another protocol.
+    Hyper(Incoming),
 }
 
 impl ReceivedBody {
     /// Stops counting the stream as open.
     pub(in crate::channel) fn release_stream(&mut self) {
-        if let Self::Hyper(_, stream) = self {
-            *stream = None;
+        if let Self::Http2(body) = self {
+            body.release();
         }
     }
 }
@@ -71,21 +65,24 @@ impl Body for ReceivedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, String>>> {
         match self.get_mut() {
             Self::Http1(body) => body.poll_frame(cx),
-            Self::Hyper(body, _) => Pin::new(body).poll_frame(cx).map_err(|it| error_chain(&it)),
+            Self::Http2(body) => body.poll_frame(cx).map_err(|it| error_chain(&it)),
+            Self::Hyper(body) => Pin::new(body).poll_frame(cx).map_err(|it| error_chain(&it)),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Http1(body) => body.is_end_stream(),
-            Self::Hyper(body, _) => body.is_end_stream(),
+            Self::Http2(body) => body.is_end_stream(),
+            Self::Hyper(body) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Http1(body) => body.size_hint(),
-            Self::Hyper(body, _) => body.size_hint(),
+            Self::Http2(body) => body.size_hint(),
+            Self::Hyper(body) => body.size_hint(),
         }
     }
 }

@@ -2,9 +2,8 @@
 
 mod attempt;
 mod connector;
-mod first_frame;
 mod http1;
-mod http2_pool;
+mod http2;
 mod pool;
 mod stream;
 mod tls;

@@ -7,7 +7,7 @@ use http::{Request, Response};
 use hyper::body::Body;
 use tokio::runtime::{self, Handle};
 
-use super::{Attempt, ReceivedBody, SendFailure, http1::Http1Pool, http2_pool::Http2Pool};
+use super::{Attempt, ReceivedBody, SendFailure, http1::Http1Pool, http2::Http2Pool};
 use crate::{
     Endpoint,
     balance::InstanceKey,
@@ -52,7 +52,7 @@ impl Pool {
         let key = PoolKey { runtime, instance };
         match &self.0 {
             Kind::Http1(pool) => pool.send(key, endpoint, attempt).await,
-            Kind::Http2(pool) => pool.send(key, endpoint, attempt.into_request()).await,
+            Kind::Http2(pool) => pool.send(key, endpoint, attempt).await,
         }
     }
 

@@ -128,6 +128,8 @@ impl Connection {
         let is_head = attempt.head.method == Method::HEAD;
         self.upload = request::write_head(attempt, &self.host, &mut self.output);
         self.sending = Sending::NotBegun;
+        // The start of the buffer is more likely to be in the processor's cache.
+        let _is_shared = !self.input.try_reclaim(HEAD_READ_BYTES);
         async move {
             let head = poll_fn(|cx| self.poll_head(is_head, cx)).await?;
             self.expiry = match head.keep_alive {

@@ -114,7 +114,7 @@ impl Http1Pool {
     ) -> BoxFuture<'a, Result<Response<ReceivedBody>, SendFailure>> {
         Box::pin(async move {
             let (stream, host) = self.connect(endpoint).await?;
-            let mut request = attempt.into_request();
+            let mut request = attempt.copy_head().map(|()| attempt.body);
             let target = request.uri().path_and_query().cloned();
             *request.uri_mut() = target.map(Uri::from).unwrap_or_default();
             request.headers_mut().entry(header::HOST).or_insert(host);
@@ -130,7 +130,7 @@ impl Http1Pool {
             // The task ends with the response, to which it also reports its errors.
             tokio::spawn(connection.with_upgrades());
             let response = sender.send_request(request).await.map_err(failure)?;
-            Ok(response.map(|body| ReceivedBody::Hyper(body, None)))
+            Ok(response.map(ReceivedBody::Hyper))
         })
     }
 

@@ -1,14 +1,14 @@
-//! Reads an HTTP/2 server's first frame while hyper handles the connection.
+//! Reads an HTTP/2 server's first frame while h2 handles the connection.
 //!
 //! The first frame must be SETTINGS (RFC 9113, section 3.4). It contains the limit of concurrent
-//! streams, which hyper does not expose. For example, these 15 bytes allow 100 streams:
+//! streams, and shows whether the server speaks HTTP/2 at all. For example, these 15 bytes allow 100 streams:
 //!
 //! ```text
 //!   00 00 06   04        00     00 00 00 00   00 03                   00 00 00 64
 //!   length 6   SETTINGS  flags  stream 0      MAX_CONCURRENT_STREAMS  100
 //! ```
 //!
-//! A later change of the limit is not noticed here; hyper enforces it. In practice servers do not
+//! A later change of the limit is not noticed here; h2 enforces it. In practice servers do not
 //! change it.
 
 use std::{
@@ -47,7 +47,7 @@ pub(in crate::channel) enum FirstFrame {
     Settings { streams_max: u32 },
     /// A TLS alert: the server expects TLS.
     Tls,
-    /// Something else. hyper will fail the connection.
+    /// Something else. h2 will fail the connection.
     Other,
 }
 
