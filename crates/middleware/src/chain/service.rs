@@ -1,0 +1,119 @@
+//! [`ChainService`]: the chain as a service of tower.
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use arc_swap::ArcSwap;
+use axum::body::Body;
+use catena_telemetry::trace::Tracer;
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
+use tower::{Layer, Service};
+
+use super::{Chain, FindRules, Limits, RequestHandler, steps::Steps};
+use crate::{client_address::TrustedProxies, cors::Cors, future::boxed};
+
+impl<S> Layer<S> for Chain {
+    type Service = ChainService<S>;
+
+    fn layer(&self, inner: S) -> ChainService<S> {
+        ChainService {
+            steps: Arc::new(Steps {
+                chain: self.clone(),
+                limits: Arc::new(ArcSwap::from_pointee(Limits {
+                    body: self.body,
+                    route: self.limits.default,
+                })),
+                cors: Cors::default(),
+                find_rules: None,
+                trusted_proxies: None,
+                tracer: Tracer::default(),
+                handler: None,
+            }),
+            inner: Some(inner),
+        }
+    }
+}
+
+/// A service behind the chain.
+#[derive(Clone)]
+pub struct ChainService<S> {
+    steps: Arc<Steps>,
+    /// `None` if a handler replaces the service. Each request then clones only one `Arc`.
+    inner: Option<S>,
+}
+
+impl<S> ChainService<S> {
+    /// Sets the web pages of other sites that may use the server.
+    #[must_use]
+    pub fn with_cors(mut self, cors: Cors) -> Self {
+        Arc::make_mut(&mut self.steps).cors = cors;
+        self
+    }
+
+    /// Sets the function that finds the rules for a request, if routes can change while requests
+    /// are served.
+    #[must_use]
+    pub fn with_rules(mut self, find: Option<FindRules>) -> Self {
+        Arc::make_mut(&mut self.steps).find_rules = find;
+        self
+    }
+
+    /// Sets the proxies that may report the client's address.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_trusted_proxies(mut self, proxies: Option<TrustedProxies>) -> Self {
+        Arc::make_mut(&mut self.steps).trusted_proxies = proxies;
+        self
+    }
+
+    /// Sets the tracer that records the spans of requests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_tracer(mut self, tracer: Tracer) -> Self {
+        Arc::make_mut(&mut self.steps).tracer = tracer;
+        self
+    }
+
+    /// Sets a function that responds to requests instead of the inner service. It is faster than a
+    /// [`Router`](axum::Router) whose fallback calls the function.
+    #[must_use]
+    pub fn with_handler(mut self, handler: RequestHandler) -> Self {
+        Arc::make_mut(&mut self.steps).handler = Some(handler);
+        self.inner = None;
+        self
+    }
+
+    /// Changes the limits of this service and all its clones. Requests in progress keep their
+    /// limits.
+    pub fn set_limits(&self, limits: Limits) {
+        self.steps.limits.store(Arc::new(limits));
+    }
+}
+
+impl<S> Service<Request<Body>> for ChainService<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
+        + Clone
+        + Send
+        + 'static,
+    S::Future: Send,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        // The chain itself is always ready. The inner service is polled for readiness when its
+        // request arrives.
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let (steps, inner) = (self.steps.clone(), self.inner.clone());
+        boxed(|| async move { Ok(steps.respond(inner, &mut request).await) })
+    }
+}
