@@ -12,6 +12,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 use tokio_util::task::AbortOnDropHandle;
+use tonic::Code;
 
 use super::{
     fixtures::{List, TIMEOUT, instance, listen, options, wait_until},
@@ -153,7 +154,7 @@ async fn first_connection_remains_when_a_second_is_refused() {
 /// gRPC servers in Go count pings within 5 minutes after the last message, and close the connection
 /// at the fourth.
 #[tokio::test]
-async fn a_quiet_stream_is_not_pinged_within_5_minutes() {
+async fn a_quiet_stream_is_pinged_after_5_minutes_and_fails_without_a_reply() {
     const PREFACE_LEN: usize = 24;
     const HEADER_LEN: usize = 9;
     const EMPTY_SETTINGS: [u8; HEADER_LEN] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
@@ -167,7 +168,7 @@ async fn a_quiet_stream_is_not_pinged_within_5_minutes() {
         limit: CallTimeout::Never,
         ..CallOptions::default()
     };
-    let _call = AbortOnDropHandle::new(tokio::spawn(async move {
+    let call = AbortOnDropHandle::new(tokio::spawn(async move {
         client.call_with("Wait", without_limit).await
     }));
     let (mut stream, _) = listener.accept().await.unwrap();
@@ -187,6 +188,8 @@ async fn a_quiet_stream_is_not_pinged_within_5_minutes() {
     while let Ok(kind) = timeout_at(end, next_frame()).await {
         assert_ne!(kind, PING);
     }
+    while next_frame().await != PING {}
+    assert_eq!(call.await.unwrap().unwrap_err().code(), Code::Unavailable);
 }
 
 #[tokio::test]

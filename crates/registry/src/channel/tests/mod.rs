@@ -7,5 +7,6 @@ mod faulty_server;
 mod fixtures;
 mod grpc_server;
 mod http1;
+mod http2;
 mod http_server;
 mod tls;
