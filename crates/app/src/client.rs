@@ -19,7 +19,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use tonic::body::Body;
+use tonic::{Code, Status, body::Body};
 
 use crate::{
     ResponseDeadline,
@@ -159,7 +159,7 @@ impl ServiceClient {
             None => CallTimeout::Never,
         };
         let response = self.http.send_with(request, options, deadline).await?;
-        Ok(response.map(axum::body::Body::new))
+        Ok(response.map(|body| axum::body::Body::new(body.map_err(body_error))))
     }
 
     async fn call<T: DeserializeOwned>(
@@ -297,6 +297,15 @@ fn parse_response<T: DeserializeOwned>(response: &Response<Bytes>) -> Result<T> 
     }
 }
 
+/// The error for a response whose body has failed.
+fn body_error(status: Status) -> Error {
+    let reason = match status.code() {
+        Code::DeadlineExceeded => &reasons::DEADLINE_EXCEEDED,
+        _ => &reasons::BAD_UPSTREAM_RESPONSE,
+    };
+    Error::of(reason).with_source(status)
+}
+
 /// Reads the data of an envelope. `Success::empty()` sends `{}`, which can be read as `()` too.
 fn parse_data<T: DeserializeOwned>(data: Value) -> serde_json::Result<T> {
     let is_empty = data.as_object().is_some_and(|fields| fields.is_empty());
@@ -348,6 +357,12 @@ mod tests {
         assert!(parse(200, empty).unwrap().is_object());
         let error = parse_response::<String>(&response(200, "")).unwrap_err();
         assert!(error.is(&reasons::BAD_UPSTREAM_RESPONSE), "{error}");
+    }
+
+    #[test]
+    fn failed_body_is_a_failure_of_the_service() {
+        assert!(body_error(Status::unavailable("cut off")).is(&reasons::BAD_UPSTREAM_RESPONSE));
+        assert!(body_error(Status::deadline_exceeded("")).is(&reasons::DEADLINE_EXCEEDED));
     }
 
     #[test]

@@ -33,11 +33,11 @@ use super::{
 use crate::{admit::target::HeadLimits, observe::Peer};
 
 /// Flow control window of a stream: bytes that a client may send before the handler reads them.
-const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 
 /// Flow control window of a connection: bytes that a client may send on all streams together before
-/// the handlers read them.
-const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+/// the handlers read them. So 63 unread streams leave room for another one.
+const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
 /// Streams that a client may reset before they are accepted. With more, the connection is closed
 /// (rapid reset, CVE-2023-44487).

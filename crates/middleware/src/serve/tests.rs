@@ -6,6 +6,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::{Request, Response};
+use http_body_util::BodyExt;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::{
@@ -106,4 +107,38 @@ async fn early_response_over_http2_does_not_reset_the_upload() {
     let response = sender.send_request(request.unwrap()).await.unwrap();
     assert_eq!(response.status(), 413);
     is_finished.await.expect("the upload was cancelled");
+}
+
+#[tokio::test]
+async fn unread_uploads_leave_room_for_other_requests_of_their_connection() {
+    // The body of the response is that of the request, so it is read only as far as the client reads.
+    let echo = service_fn(async |request: Request<Body>| {
+        Ok::<_, Infallible>(Response::new(request.into_body()))
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = serve_on(
+        Threads::PerCore,
+        listener,
+        echo,
+        ConnectionLimits::HTTP,
+        None,
+    )
+    .unwrap();
+    let client = TokioIo::new(TcpStream::connect(server.address()).await.unwrap());
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let handshake = builder.initial_stream_window_size(1000).handshake(client);
+    let (mut sender, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    let mut send = async |body| {
+        let request = Request::post(format!("http://{}/", server.address())).body(body);
+        sender.send_request(request.unwrap()).await.unwrap()
+    };
+    let mut unread = Vec::new();
+    for _ in 0..50 {
+        unread.push(send(Body::from(vec![0; 1 << 20])).await);
+    }
+    let sent = vec![1; 100_000];
+    let echoed = send(Body::from(sent.clone())).await.into_body().collect();
+    let echoed = timeout(STEP_TIMEOUT, echoed).await.unwrap().unwrap();
+    assert!(echoed.to_bytes() == sent);
 }

@@ -92,6 +92,7 @@ pub use {
     call::Call,
     client::Client,
     retry::{Attempts, retry, retry_after},
+    transport::EndsWithResponse,
 };
 pub(crate) use {shared_balancer::SharedBalancer, transport::Pool};
 

@@ -11,7 +11,7 @@ use catena_middleware::{
 };
 use catena_registry::{
     Change, Discovery, Endpoint, Instance, ServiceName, balance,
-    channel::{Channel, ChannelOptions, HttpClient, TlsOptions},
+    channel::{Channel, ChannelOptions, EndsWithResponse, HttpClient, TlsOptions},
 };
 use futures_util::stream;
 use http::{Request, Response};
@@ -54,6 +54,8 @@ impl UpstreamClient {
         match protocol {
             Protocol::Http => self.http()?.forward_until(request, deadline).await,
             Protocol::Grpc => {
+                // While the service does not read, the body cannot show that the client has cancelled.
+                request.extensions_mut().insert(EndsWithResponse);
                 let request = mem::take(request).map(tonic::body::Body::new);
                 let response = self.grpc()?.oneshot(request).await?;
                 Ok(response.map(Body::new))

@@ -1,6 +1,7 @@
 //! The HTTP/2 client against a server whose streams the tests control.
 
 use std::{
+    future::poll_fn,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -23,7 +24,7 @@ use tonic::{Status, body::Body};
 use tower::ServiceExt;
 
 use super::fixtures::{List, TIMEOUT, instance, listen, options};
-use crate::channel::Channel;
+use crate::channel::{Channel, EndsWithResponse};
 
 type Call = AbortOnDropHandle<Result<Response<Body>, Status>>;
 type Exchange = (Request<RecvStream>, SendResponse<Bytes>);
@@ -83,8 +84,10 @@ fn streaming(
     empty("/upload").map(|_| Body::new(StreamBody::new(frames)))
 }
 
+/// Larger than a frame, as the details of an error can be.
 fn trailers() -> HeaderMap {
-    HeaderMap::from_iter([(header::ETAG, HeaderValue::from_static("7"))])
+    let value = HeaderValue::try_from("7".repeat(70_000)).unwrap();
+    HeaderMap::from_iter([(header::ETAG, value)])
 }
 
 async fn read_to_end(body: &mut RecvStream) -> Result<Vec<u8>, h2::Error> {
@@ -140,16 +143,30 @@ async fn upload_waits_for_the_server_and_arrives_whole() {
 }
 
 #[tokio::test]
-async fn upload_continues_after_the_head_of_the_response() {
+async fn upload_continues_after_the_response_is_dropped() {
     let mut peer = Peer::start().await;
     let (send, sent) = oneshot::channel();
     let frames = stream::once(async { Ok(Frame::data(sent.await.unwrap())) });
-    let call = peer.call(streaming(frames));
+    let call = peer.call(streaming(frames.chain(stream::pending())));
     let (mut request, mut respond) = peer.accept().await;
     let _body = respond.send_response(Response::new(()), false).unwrap();
-    let _response = call.await.unwrap().unwrap();
+    drop(call.await.unwrap().unwrap());
     send.send("late".into()).unwrap();
-    assert_eq!(read_to_end(request.body_mut()).await.unwrap(), b"late");
+    assert_eq!(request.body_mut().data().await.unwrap().unwrap(), "late");
+}
+
+#[tokio::test]
+async fn blocked_upload_can_end_with_the_response() {
+    let mut peer = Peer::start().await;
+    let frames = stream::repeat_with(|| Ok(Frame::data(vec![0; 1000].into())));
+    let mut request = streaming(frames);
+    request.extensions_mut().insert(EndsWithResponse);
+    let call = peer.call(request);
+    let (_request, mut respond) = peer.accept().await;
+    let mut body = respond.send_response(Response::new(()), false).unwrap();
+    drop(call.await.unwrap().unwrap());
+    let reset = timeout(TIMEOUT, poll_fn(|cx| body.poll_reset(cx))).await;
+    assert_eq!(reset.unwrap().unwrap(), Reason::CANCEL);
 }
 
 #[tokio::test]
@@ -162,7 +179,7 @@ async fn body_that_fails_resets_the_stream() {
     let (mut request, _respond) = peer.accept().await;
     fail.send(Status::aborted("cut off")).unwrap();
     let error = read_to_end(request.body_mut()).await.unwrap_err();
-    assert_eq!(error.reason(), Some(Reason::INTERNAL_ERROR));
+    assert_eq!(error.reason(), Some(Reason::CANCEL));
     call.await.unwrap().unwrap_err();
 }
 

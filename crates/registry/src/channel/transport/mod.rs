@@ -10,9 +10,15 @@ mod tls;
 
 pub(super) use self::attempt::{Attempt, FailureKind, ReceivedBody, SendFailure, error_chain};
 pub(crate) use self::pool::Pool;
-pub use self::tls::{Identity, Roots, TlsOptions};
 #[cfg(test)]
 pub(super) use self::{
     connector::NAME_VALIDITY,
     tls::{HTTP2, TlsClient},
 };
+pub use self::{
+    http2::EndsWithResponse,
+    tls::{Identity, Roots, TlsOptions},
+};
+
+/// The longest head of a response, and the longest trailers. Large cookies fit many times.
+const HEAD_BYTES_MAX: usize = 256 << 10;

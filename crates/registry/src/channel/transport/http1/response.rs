@@ -7,11 +7,10 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Version, he
 use httparse::{ParserConfig, Status};
 use hyper::{body::Frame, ext::ReasonPhrase};
 
+use crate::channel::transport::HEAD_BYTES_MAX;
+
 /// The most headers or trailers of a response. The parser needs room for them on the stack.
 const FIELDS_MAX: usize = 256;
-
-/// The longest head of a response, and the longest trailers. Large cookies fit many times.
-const HEAD_BYTES_MAX: usize = 256 << 10;
 
 /// The longest line with the size of a chunk and its extensions.
 const CHUNK_LINE_BYTES_MAX: usize = 4 << 10;

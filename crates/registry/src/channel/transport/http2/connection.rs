@@ -9,9 +9,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use h2::{Ping, PingPong, RecvStream, client::SendRequest};
+use h2::{Ping, PingPong, client::SendRequest};
 use http::{
-    Request, Response,
+    Response,
     uri::{Authority, Scheme},
 };
 use hyper::body::Body;
@@ -25,14 +25,14 @@ use tracing::debug;
 
 use super::{
     first_frame::{FirstFrame, FirstFrameReader},
-    pool::OpenStreams,
-    request,
+    pool::{OpenStreams, StreamGuard},
+    request::{self, EndsWithResponse},
+    response::Http2Body,
 };
 use crate::{
     Endpoint,
-    channel::{
-        replay_body::RequestBody,
-        transport::{FailureKind, SendFailure, connector::Connector, error_chain},
+    channel::transport::{
+        Attempt, FailureKind, HEAD_BYTES_MAX, SendFailure, connector::Connector, error_chain,
     },
 };
 
@@ -56,9 +56,6 @@ const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// How much data an instance may send on all streams together. An unread stream can fill only its
 /// own window. Even 255 unread streams leave room for another one.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
-
-/// The most bytes of the headers or the trailers of a response.
-const HEADER_BYTES_MAX: u32 = 16 << 10;
 
 /// The unsent bytes of a stream at which its body is no longer read.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
@@ -121,7 +118,7 @@ impl Connection {
             .enable_push(false)
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_header_list_size(HEADER_BYTES_MAX)
+            .max_header_list_size(HEAD_BYTES_MAX as u32)
             .max_send_buffer_size(UNSENT_BYTES_MAX)
             .handshake(io)
             .await
@@ -172,15 +169,19 @@ impl Connection {
     }
 
     /// Sends a request, and waits for the head of the response. Dropping the future resets the stream.
+    /// `guard` counts the stream until the response ends.
     pub(super) async fn send(
         &self,
-        mut head: Request<()>,
-        body: RequestBody,
-    ) -> Result<Response<RecvStream>, SendFailure> {
+        attempt: Attempt<'_>,
+        guard: StreamGuard,
+    ) -> Result<Response<Http2Body>, SendFailure> {
         let failure = |kind, error| SendFailure {
             kind,
             reason: error_chain(&error),
         };
+        let extensions = &attempt.head.extensions;
+        let ends_with_response = extensions.get::<EndsWithResponse>().is_some();
+        let (mut head, body) = (attempt.copy_head(), attempt.body);
         request::prepare(&mut head, &self.scheme, &self.authority);
         let has_body = !body.is_end_stream();
         let mut sender = self.sender.lock().await;
@@ -190,13 +191,13 @@ impl Connection {
         // Waits until the stream is open. Until then, h2 has one waker for this and for the body.
         let _response_fails_too = poll_fn(|cx| sender.poll_ready(cx)).await;
         drop(sender);
-        let upload = has_body.then(|| request::send_body(body, stream)).flatten();
+        let mut upload = has_body.then(|| request::send_body(body, stream)).flatten();
         match response.await {
             Ok(response) => {
-                if let Some(upload) = upload {
+                if let Some(upload) = upload.take_if(|_| !ends_with_response) {
                     upload.detach();
                 }
-                Ok(response)
+                Ok(response.map(|stream| Http2Body::new(stream, guard, upload)))
             }
             Err(error) if is_unprocessed(&error) => Err(failure(FailureKind::Refused, error)),
             Err(error) => Err(failure(FailureKind::Lost, error)),

@@ -11,4 +11,5 @@ mod request;
 mod response;
 
 pub(super) use self::pool::Http2Pool;
+pub use self::request::EndsWithResponse;
 pub(in crate::channel) use self::response::Http2Body;

@@ -17,10 +17,7 @@ use http::Response;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{
-    Http2Body,
-    connection::{ConnectError, Connection},
-};
+use super::connection::{ConnectError, Connection};
 use crate::{
     Endpoint,
     balance::InstanceKey,
@@ -322,7 +319,7 @@ impl Http2Pool {
             kind: FailureKind::Unreachable,
             reason: error.to_string(),
         })?;
-        let response = connection.send(attempt.copy_head(), attempt.body).await?;
-        Ok(response.map(|stream| ReceivedBody::Http2(Http2Body::new(stream, guard))))
+        let response = connection.send(attempt, guard).await?;
+        Ok(response.map(ReceivedBody::Http2))
     }
 }

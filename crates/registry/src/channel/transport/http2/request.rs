@@ -17,6 +17,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::channel::replay_body::RequestBody;
 
+/// An extension of a gRPC request: dropping the response cancels the call. Without it, the rest of the
+/// request is still sent.
+#[derive(Clone, Copy, Debug)]
+pub struct EndsWithResponse;
+
+/// The task that sends the rest of a body.
+pub(super) type UploadTask = AbortOnDropHandle<Result<(), h2::Error>>;
+
 /// Converts the head of a request to HTTP/2. Its `Host` takes precedence over `authority`.
 pub(super) fn prepare(request: &mut Request<()>, scheme: &Scheme, authority: &Authority) {
     let headers = request.headers_mut();
@@ -48,10 +56,7 @@ pub(super) fn prepare(request: &mut Request<()>, scheme: &Scheme, authority: &Au
 
 /// Sends a body. Returns the task that sends the rest, unless the whole body has arrived. The response
 /// reports all errors.
-pub(super) fn send_body(
-    body: RequestBody,
-    stream: SendStream<Bytes>,
-) -> Option<AbortOnDropHandle<Result<(), h2::Error>>> {
+pub(super) fn send_body(body: RequestBody, stream: SendStream<Bytes>) -> Option<UploadTask> {
     let mut upload = Upload {
         body,
         stream,
@@ -104,7 +109,7 @@ impl Upload {
                     return Poll::Ready(self.stream.send_trailers(trailers));
                 }
                 Some(Err(_failed)) => {
-                    self.stream.send_reset(Reason::INTERNAL_ERROR);
+                    self.stream.send_reset(Reason::CANCEL);
                     return Poll::Ready(Ok(()));
                 }
                 None => return Poll::Ready(self.stream.send_data(Bytes::new(), true)),

@@ -6,19 +6,24 @@ use bytes::Bytes;
 use h2::RecvStream;
 use hyper::body::{Frame, SizeHint};
 
-use super::pool::StreamGuard;
+use super::{pool::StreamGuard, request::UploadTask};
 
 /// The body of a response.
 #[derive(Debug)]
 pub(in crate::channel) struct Http2Body {
     stream: RecvStream,
     guard: Option<StreamGuard>,
+    /// Ends with this body.
+    _upload: Option<UploadTask>,
 }
 
 impl Http2Body {
-    pub(super) fn new(stream: RecvStream, guard: StreamGuard) -> Self {
-        let guard = Some(guard);
-        Self { stream, guard }
+    pub(super) fn new(stream: RecvStream, guard: StreamGuard, upload: Option<UploadTask>) -> Self {
+        Self {
+            stream,
+            guard: Some(guard),
+            _upload: upload,
+        }
     }
 
     /// Stops counting the stream as open.
