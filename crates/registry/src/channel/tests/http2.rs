@@ -35,7 +35,7 @@ const SETTLE: Duration = Duration::from_millis(200);
 /// A server that accepts one connection with one stream at a time, and a channel to it.
 struct Peer {
     channel: Channel,
-    exchanges: mpsc::UnboundedReceiver<Exchange>,
+    exchanges: mpsc::Receiver<Exchange>,
     _list: List,
     _task: AbortOnDropHandle<()>,
 }
@@ -45,7 +45,7 @@ impl Peer {
         let listener = listen().await;
         let endpoint = format!("grpc://{}", listener.local_addr().unwrap());
         let list = List::of(&[instance("a", &endpoint)]);
-        let (accepted, exchanges) = mpsc::unbounded_channel();
+        let (accepted, exchanges) = mpsc::channel(16);
         let task = tokio::spawn(async move {
             let (stream, _) = listener.accept().await.unwrap();
             drop(listener);
@@ -53,7 +53,7 @@ impl Peer {
             let connection = server.max_concurrent_streams(1).handshake(stream);
             let mut connection = connection.await.unwrap();
             while let Some(Ok(exchange)) = connection.accept().await {
-                accepted.send(exchange).unwrap();
+                accepted.try_send(exchange).unwrap();
             }
         });
         Self {
