@@ -224,8 +224,14 @@ impl fmt::Display for ViolationList<'_> {
     }
 }
 
-/// The value of `found` in [`Error::Mistyped`] for a key that the type does not have.
+/// The value of `found` in [`Error::Mistyped`] for a key that the type does not have. `expected` is then
+/// the key that may be meant, or [`KNOWN_KEY`].
 pub(crate) const UNKNOWN_KEY: &str = "an unknown key";
+
+pub(crate) const KNOWN_KEY: &str = "a known key";
+
+/// The value of `found` in [`Error::Mistyped`] if the type has not said what it found.
+pub(crate) const UNNAMED_VALUE: &str = "something else";
 
 /// The value of `found` in [`Error::Mistyped`] for a value of the right type that is not valid.
 pub(crate) const INVALID_VALUE: &str = "an invalid value";
@@ -242,7 +248,9 @@ struct TypeMismatch<'a> {
 impl fmt::Display for TypeMismatch<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.found {
-            UNKNOWN_KEY => f.write_str("unknown key"),
+            UNKNOWN_KEY if self.expected == KNOWN_KEY => f.write_str("unknown key"),
+            UNKNOWN_KEY => write!(f, "unknown key; did you mean {}?", self.expected),
+            UNNAMED_VALUE => write!(f, "expected {}", self.expected),
             INVALID_VALUE => f.write_str("invalid value"),
             EXPLAINED => f.write_str(&printable(self.expected)),
             found => write!(f, "expected {}, found {found}", self.expected),

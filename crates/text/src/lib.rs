@@ -15,11 +15,13 @@
 //! | URL | [`Url`], [`MemberUrl`] |
 //!
 //! Errors of [`decode`] and of values say what is expected, and never contain the text, because it
-//! may be a secret. [`printable`] prepares untrusted text for a terminal.
+//! may be a secret. [`printable`] prepares untrusted text for a terminal, and [`nearest`] suggests a name for a
+//! misspelt one.
 
 mod decode;
 mod list;
 mod member_url;
+mod nearest;
 mod printable;
 mod type_description;
 mod url;
@@ -28,6 +30,7 @@ mod value;
 pub use decode::{DecodeError, decode, position, read_file, secret};
 pub use list::{list, trim};
 pub use member_url::MemberUrl;
+pub use nearest::nearest;
 pub use printable::printable;
 pub use type_description::type_description;
 pub use url::{Url, UrlError, without_user};

@@ -308,12 +308,7 @@ fn variable(name: &str) -> String {
 
 /// The most similar of the known names, if `name` can be a misspelling of it.
 pub fn nearest<T: AsRef<str>>(name: &str, known: impl IntoIterator<Item = T>) -> Option<T> {
-    // The common prefix of variables would make all short names look similar.
-    let plain = |name: &str| name.trim_start_matches(PREFIX).to_ascii_lowercase();
-    let name = plain(name);
-    let distance = |known: &T| strsim::osa_distance(&name, &plain(known.as_ref()));
-    let nearest = known.into_iter().min_by_key(distance)?;
-    (distance(&nearest) <= name.len().max(3) / 3).then_some(nearest)
+    catena_text::nearest(name, PREFIX, known)
 }
 
 /// The end of a message about an unknown name.

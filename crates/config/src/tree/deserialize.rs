@@ -26,7 +26,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     Error, Result,
-    error::{INVALID_VALUE, UNKNOWN_KEY},
+    error::{INVALID_VALUE, KNOWN_KEY, UNKNOWN_KEY, UNNAMED_VALUE},
     tree,
 };
 
@@ -80,7 +80,8 @@ enum Problem {
     /// The value has the right type, but not the form that its type requires.
     Invalid,
     Missing,
-    UnknownKey,
+    /// With the known key that may be meant.
+    UnknownKey(Option<&'static str>),
 }
 
 impl DeserializeError {
@@ -104,9 +105,9 @@ impl DeserializeError {
                 found: INVALID_VALUE,
             },
             Problem::Missing => Error::Missing { path },
-            Problem::UnknownKey => Error::Mistyped {
+            Problem::UnknownKey(nearest) => Error::Mistyped {
                 path,
-                expected: "a known key".to_owned(),
+                expected: nearest.unwrap_or(KNOWN_KEY).to_owned(),
                 found: UNKNOWN_KEY,
             },
         }
@@ -170,10 +171,11 @@ impl de::Error for DeserializeError {
         )
     }
 
-    fn unknown_field(field: &str, _expected: &'static [&'static str]) -> Self {
+    fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
+        let nearest = catena_text::nearest(field, "", expected.iter().copied());
         Self {
             steps: vec![field.to_owned()],
-            problem: Problem::UnknownKey,
+            problem: Problem::UnknownKey(nearest),
         }
     }
 
@@ -195,7 +197,7 @@ fn type_name(found: &Unexpected<'_>) -> &'static str {
         Unexpected::Unit | Unexpected::Option => "nothing",
         Unexpected::Seq => "a list",
         Unexpected::Map => "a map",
-        _ => "something else",
+        _ => UNNAMED_VALUE,
     }
 }
 

@@ -197,20 +197,24 @@ async fn errors_name_the_routes_and_no_values() {
             "gateway.routes.1.target: unknown key",
         ),
         (
+            json!({"path": "/b", "service": "shop", "preserve_host": true}),
+            "gateway.routes.1.preserve_host: unknown key; did you mean preserve-host?",
+        ),
+        (
             json!({"path": "/a/{other}", "service": "shop", "methods": ["POST", "GET"]}),
-            "gateway.routes: expected one route for each path, method and condition (routes.1 repeats routes.0), found something else",
+            "gateway.routes: expected one route for each path, method and condition (routes.1 repeats routes.0)",
         ),
         (
             json!({"path": "/b", "service": "shop", "body-bytes-max": "1MB"}),
-            "gateway.routes.1.body-bytes-max: expected a number of bytes above 0, such as 1048576, found something else",
+            "gateway.routes.1.body-bytes-max: expected a number of bytes above 0, such as 1048576",
         ),
         (
             json!({"path": "/b", "service": "shop", "timeout": 30}),
-            "gateway.routes.1.timeout: expected a duration above 0, such as 3s, found something else",
+            "gateway.routes.1.timeout: expected a duration above 0, such as 3s",
         ),
         (
             json!({"path": "/b", "service": "shop", "methods": "GET"}),
-            "gateway.routes.1.methods: expected a list of HTTP methods, such as [GET, POST], found something else",
+            "gateway.routes.1.methods: expected a list of HTTP methods, such as [GET, POST]",
         ),
         (
             json!("/b"),
