@@ -146,8 +146,9 @@ impl Body for ResponseBody {
         }
         match ready!(polled) {
             // The instance has data ready, so the caller reads too slowly. The call ends as
-            // cancelled, not as a failure of the instance.
-            Some(Ok(frame)) if frame.is_data() && self.is_overdue() => {
+            // cancelled, not as a failure of the instance. The last part is still returned: it can be
+            // the instance's own report that the deadline has passed.
+            Some(Ok(frame)) if frame.is_data() && !self.is_end_stream() && self.is_overdue() => {
                 self.end();
                 Poll::Ready(Some(Err(Error::Deadline)))
             }

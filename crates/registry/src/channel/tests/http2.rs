@@ -121,6 +121,24 @@ async fn headers_of_the_connection_are_left_out() {
 }
 
 #[tokio::test]
+async fn last_part_that_has_arrived_is_returned_after_the_deadline() {
+    let mut peer = Peer::start().await;
+    let call = peer.call(empty("/late"));
+    let (_request, mut respond) = peer.accept().await;
+    let mut body = respond.send_response(Response::new(()), false).unwrap();
+    body.send_data(Bytes::from_static(b"late"), true).unwrap();
+    let body = call.await.unwrap().unwrap().into_body();
+    // The server sends in order, so the first response has arrived when the second one has.
+    let second = peer.call(empty("/second"));
+    let (_request, mut respond) = peer.accept().await;
+    respond.send_response(Response::new(()), true).unwrap();
+    second.await.unwrap().unwrap();
+    tokio::time::pause();
+    tokio::time::advance(TIMEOUT).await;
+    assert_eq!(body.collect().await.unwrap().to_bytes(), "late");
+}
+
+#[tokio::test]
 async fn upload_waits_for_the_server_and_arrives_whole() {
     const PART_BYTES: usize = 64 << 10;
     const PARTS: u8 = 100;
