@@ -394,6 +394,36 @@ async fn grpc_calls_and_streams_are_passed_on() {
 }
 
 #[tokio::test]
+async fn grpc_stream_of_a_service_that_dies_ends_as_unavailable() {
+    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let service = testbed.grpc.address();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let connection = tokio::spawn(async move {
+        let (mut from, _) = listener.accept().await.unwrap();
+        let mut to = TcpStream::connect(service).await.unwrap();
+        tokio::io::copy_bidirectional(&mut from, &mut to).await
+    });
+    gateway.set_routes(json!([{"path": "/grpc.health.v1.Health/Watch", "url": url}]));
+    let mut health = HealthClient::new(channel(gateway.address()));
+    let watch = health.watch(HealthCheckRequest::default()).await;
+    let mut statuses = watch.unwrap().into_inner();
+    statuses.message().await.unwrap().unwrap();
+    connection.abort();
+    let status = statuses.message().await.unwrap_err();
+    assert_eq!(status.code(), Code::Unavailable, "{status}");
+    assert!(!status.message().contains("127.0.0.1"), "{status}");
+    assert_eq!(Error::from(status).reason(), "UPSTREAM_UNAVAILABLE");
+    let mut client = gateway.client().await;
+    let metrics = client.call("GET", "/metrics", None).await.body;
+    assert!(
+        metrics.contains(r#"Health/Watch",status="503"} 1"#),
+        "{metrics}"
+    );
+}
+
+#[tokio::test]
 async fn failures_of_a_service_have_their_own_reasons() {
     let gateway = LiveGateway::start(STEP_TIMEOUT).await;
     let (sender, mut begun) = mpsc::channel(1);

@@ -29,7 +29,7 @@ const CLIENT_CLOSED_REQUEST: u16 = 499;
 const PANICKED: u16 = 500;
 
 /// The status in the log and the metrics if a response body failed after its headers were sent,
-/// unless the client is the cause.
+/// unless the client is the cause. gRPC calls have a status of their own.
 const BODY_FAILED: u16 = 500;
 
 /// The client's address. The server adds it to the extensions of each request. Behind trusted proxies,
@@ -169,9 +169,9 @@ impl ObservedBody {
         self.observer.report(status, self.grpc);
     }
 
-    /// Reports that the body has failed. Returns the error for the server, which closes the stream
-    /// or the connection.
-    fn report_failure(&mut self, error: axum::Error) -> axum::Error {
+    /// Reports that the body has failed. Returns the trailers with the status of a gRPC call, or else
+    /// the error for the server, which closes the stream or the connection.
+    fn report_failure(&mut self, error: axum::Error) -> Result<Frame<Bytes>, axum::Error> {
         let error = match Error::find(&error) {
             Some(error) => error.clone(),
             None => Error::internal(error),
@@ -182,8 +182,16 @@ impl ObservedBody {
             code @ 400..500 => code,
             _ => BODY_FAILED,
         };
-        self.observer.report(status, self.grpc);
-        axum::Error::new(error)
+        let last = self.observer.context.protocol().error_frame(error);
+        match last.as_ref().ok().and_then(Frame::trailers_ref) {
+            Some(trailers) => {
+                self.grpc = grpc_code(trailers);
+                self.body = Body::empty();
+                self.report_end();
+            }
+            None => self.observer.report(status, self.grpc),
+        }
+        last
     }
 }
 
@@ -224,13 +232,16 @@ impl http_body::Body for ObservedBody {
                 }
                 Poll::Ready(Some(Ok(frame)))
             }
-            Some(Err(error)) => {
-                // At an error, hyper discards what it has not written yet, even the status. It writes
-                // when the body is pending.
-                this.failure = Some(this.report_failure(error));
-                cx.waker().wake_by_ref();
-                Poll::Pending
-            }
+            Some(Err(error)) => match this.report_failure(error) {
+                Ok(trailers) => Poll::Ready(Some(Ok(trailers))),
+                Err(error) => {
+                    // At an error, hyper discards what it has not written yet, even the status. It
+                    // writes when the body is pending.
+                    this.failure = Some(error);
+                    cx.waker().wake_by_ref();
+                    Poll::Pending
+                }
+            },
             None => {
                 this.report_end();
                 Poll::Ready(None)

@@ -6,7 +6,7 @@ use axum::body::Body;
 use catena_app::{App, ResponseDeadline, ServiceClient, balanced_transport};
 use catena_middleware::{
     Outbound, Transport,
-    error::{Error, Result},
+    error::{Error, Result, reasons},
     protocol::Protocol,
 };
 use catena_registry::{
@@ -15,6 +15,8 @@ use catena_registry::{
 };
 use futures_util::stream;
 use http::{Request, Response};
+use http_body_util::BodyExt;
+use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use crate::routing::settings::{Address, BaseUrl, Servers};
@@ -58,7 +60,7 @@ impl UpstreamClient {
                 request.extensions_mut().insert(EndsWithResponse);
                 let request = mem::take(request).map(tonic::body::Body::new);
                 let response = self.grpc()?.oneshot(request).await?;
-                Ok(response.map(Body::new))
+                Ok(response.map(|body| Body::new(body.map_err(stream_error))))
             }
         }
     }
@@ -116,6 +118,16 @@ impl UpstreamClient {
         let transport = balanced_transport(channel, &Outbound::without_limit());
         Ok(self.grpc.get_or_init(|| transport).clone())
     }
+}
+
+/// The error for a gRPC response that has broken off. The client gets the code that it would get without
+/// the gateway. The message of `status` names the instance, so it is only logged.
+fn stream_error(status: Status) -> Error {
+    let reason = match status.code() {
+        Code::DeadlineExceeded => &reasons::DEADLINE_EXCEEDED,
+        _ => &reasons::UPSTREAM_UNAVAILABLE,
+    };
+    Error::of(reason).with_source(status)
 }
 
 /// Servers outside the registry, as the instances of one service.
