@@ -38,6 +38,40 @@ impl BatchedStream {
     pub fn with_socket<T>(&self, call: impl FnOnce(&TcpStream) -> T) -> T {
         call(&self.0.0.lock().stream)
     }
+
+    /// Waits until the kernel has sent all data, which the peer must have room for. Other systems than
+    /// Linux only wait until the kernel has the data. Call it after the last write, because it makes
+    /// large writes slow.
+    pub fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.0.0.lock();
+        ready!(state.poll_sent(cx))?;
+        #[cfg(target_os = "linux")]
+        ready!(poll_kernel_buffer_empty(&state.stream, cx))?;
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn poll_kernel_buffer_empty(stream: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+    // With this option, the socket is writable only while it has no unsent byte.
+    socket2::SockRef::from(stream).set_tcp_notsent_lowat(1)?;
+    loop {
+        ready!(stream.poll_write_ready(cx))?;
+        // tokio remembers that the socket was writable, so the kernel is asked.
+        let checked = stream.try_io(tokio::io::Interest::WRITABLE, || {
+            let sockets = &mut [PollFd::new(stream, PollFlags::OUT)];
+            match poll(sockets, Some(&Timespec::default()))? {
+                0 => Err(io::ErrorKind::WouldBlock.into()),
+                _ => Ok(()),
+            }
+        });
+        match checked {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            checked => return Poll::Ready(checked),
+        }
+    }
 }
 
 impl AsyncRead for BatchedStream {

@@ -29,8 +29,6 @@ pub(super) struct Activity {
     /// Whether the client is sending the headers of a request. On HTTP/2, this is only true until
     /// the preface has arrived.
     is_reading_head: AtomicBool,
-    /// Whether the body of the last request was not read to its end.
-    is_reading_body: AtomicBool,
     /// Whether the last request has used HTTP/1.0.
     is_http10: AtomicBool,
     opened: Instant,
@@ -49,7 +47,6 @@ impl Activity {
         Self {
             active: AtomicUsize::new(0),
             is_reading_head: AtomicBool::new(true),
-            is_reading_body: AtomicBool::new(false),
             is_http10: AtomicBool::new(false),
             opened: Instant::now(),
             last_response_micros: AtomicU64::new(0),
@@ -71,24 +68,14 @@ impl Activity {
         self.is_reading_head.store(is_reading, Ordering::Relaxed);
     }
 
-    /// Whether an HTTP/1 client may still be sending its last request.
-    pub(super) fn is_request_incomplete(&self) -> bool {
-        self.is_reading_head() || self.is_reading_body.load(Ordering::Relaxed)
-    }
-
     pub(super) fn is_http10(&self) -> bool {
         self.is_http10.load(Ordering::Relaxed)
     }
 
-    /// Notes the version of a request, and whether it has a body.
-    pub(super) fn set_request(&self, version: Version, has_body: bool) {
+    /// Notes the version of a request.
+    pub(super) fn set_version(&self, version: Version) {
         let is_http10 = version == Version::HTTP_10;
         self.is_http10.store(is_http10, Ordering::Relaxed);
-        self.is_reading_body.store(has_body, Ordering::Relaxed);
-    }
-
-    pub(super) fn end_request_body(&self) {
-        self.is_reading_body.store(false, Ordering::Relaxed);
     }
 
     /// Sets the task that is woken when the connection must be closed.

@@ -27,7 +27,7 @@ use tokio_util::{either::Either, sync::CancellationToken};
 use tower::{Service, ServiceExt};
 
 use super::{
-    ConnectionLimits, OverTls, PeerUri, ServerTls, activity::Activity, linger::RequestBody,
+    ConnectionLimits, OverTls, PeerUri, ServerTls, activity::Activity, linger::LingeringBody,
     timed_stream::TimedStream, write_timeout::WriteTimeout,
 };
 use crate::{admit::target::HeadLimits, observe::Peer};
@@ -112,7 +112,8 @@ pub(super) async fn serve_connection<S>(
     );
     let handler = service_fn(|request: Request<Incoming>| {
         let active = activity.start_request();
-        let mut request = RequestBody::wrap(request, &activity);
+        activity.set_version(request.version());
+        let mut request = LingeringBody::wrap(request);
         request.extensions_mut().insert(Peer(peer));
         if let Some(over_tls) = over_tls {
             request.extensions_mut().insert(over_tls);

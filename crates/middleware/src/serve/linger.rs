@@ -1,15 +1,15 @@
-//! Reads what a client is still sending after an early response.
+//! Reads what a client still sends after the last response of a connection.
 //!
-//! If a socket with unread data is closed, the kernel resets the connection. A client that is still
-//! uploading then gets an error instead of the response, such as a 413. So the server first closes only
-//! its own direction, and discards what arrives, as nginx does (`lingering_close`).
+//! If a closed socket has or gets unread data, the kernel resets the connection, and the client loses the
+//! rest of the response. Such data can be an upload that was refused early, a further request, or the
+//! flow control of HTTP/2. So the server waits until the kernel has sent everything, closes only its own
+//! direction, and discards what arrives (RFC 9112, section 9.6).
 //!
 //! In HTTP/2, hyper resets the stream of a body that is dropped. Some clients, such as curl 7.88, then
 //! discard the response. So the rest of such a body is discarded too.
 
 use std::{
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -26,28 +26,36 @@ use tokio::{
     time::{Instant, Sleep, sleep, timeout},
 };
 
-use super::activity::Activity;
 use crate::protocol::Protocol;
 
 /// A client that sends nothing for this time has stopped sending.
 const IDLE_MAX: Duration = Duration::from_secs(1);
+
+/// Replaces [`IDLE_MAX`] for a client that reads slowly, because it still has a full buffer to read.
+const SLOW_CLIENT_IDLE_MAX: Duration = Duration::from_secs(5);
 
 /// The longest time for which a client's data is discarded.
 const TOTAL_MAX: Duration = Duration::from_secs(30);
 
 const READ_BYTES: usize = 16 << 10;
 
-/// Discards the data of an HTTP/1 connection.
+/// Discards the data of a connection.
 pub(super) struct Linger {
+    idle_max: Duration,
     end: Instant,
     timer: Pin<Box<Sleep>>,
 }
 
 impl Linger {
-    pub(super) fn start() -> Self {
+    pub(super) fn start(is_client_slow: bool) -> Self {
+        let idle_max = match is_client_slow {
+            true => SLOW_CLIENT_IDLE_MAX,
+            false => IDLE_MAX,
+        };
         Self {
+            idle_max,
             end: Instant::now() + TOTAL_MAX,
-            timer: Box::pin(sleep(IDLE_MAX)),
+            timer: Box::pin(sleep(idle_max)),
         }
     }
 
@@ -63,7 +71,7 @@ impl Linger {
             match Pin::new(&mut *stream).poll_read(cx, &mut buffer) {
                 Poll::Pending => return self.timer.as_mut().poll(cx),
                 Poll::Ready(Ok(())) if !buffer.filled().is_empty() && Instant::now() < self.end => {
-                    self.timer.as_mut().reset(Instant::now() + IDLE_MAX);
+                    self.timer.as_mut().reset(Instant::now() + self.idle_max);
                 }
                 Poll::Ready(_ended) => return Poll::Ready(()),
             }
@@ -71,34 +79,23 @@ impl Linger {
     }
 }
 
-/// The body of a request. It notes whether it is read to its end.
-pub(super) struct RequestBody {
-    /// `None` after the end.
-    body: Option<Incoming>,
-    activity: Arc<Activity>,
-    /// Whether the rest is read when the body is dropped. gRPC clients expect the reset.
-    lingers: bool,
-}
+/// The body of an HTTP/2 request, whose rest is discarded when it is dropped. `None` after its end.
+pub(super) struct LingeringBody(Option<Incoming>);
 
-impl RequestBody {
-    pub(super) fn wrap(request: Request<Incoming>, activity: &Arc<Activity>) -> Request<Body> {
-        let (version, has_body) = (request.version(), !request.body().is_end_stream());
-        activity.set_request(version, has_body);
-        if !has_body {
+impl LingeringBody {
+    /// Wraps the body of a request if it needs that. gRPC clients expect the reset.
+    pub(super) fn wrap(request: Request<Incoming>) -> Request<Body> {
+        if request.body().is_end_stream() {
             return request.map(|_empty| Body::empty());
         }
-        let lingers = version == Version::HTTP_2 && Protocol::of(&request) == Protocol::Http;
-        request.map(|body| {
-            Body::new(Self {
-                body: Some(body),
-                activity: activity.clone(),
-                lingers,
-            })
-        })
+        match request.version() == Version::HTTP_2 && Protocol::of(&request) == Protocol::Http {
+            true => request.map(|body| Body::new(Self(Some(body)))),
+            false => request.map(Body::new),
+        }
     }
 }
 
-impl http_body::Body for RequestBody {
+impl http_body::Body for LingeringBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -106,31 +103,29 @@ impl http_body::Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let Some(body) = &mut self.body else {
+        let Some(body) = &mut self.0 else {
             return Poll::Ready(None);
         };
         let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
         if frame.is_none() || body.is_end_stream() {
-            self.body = None;
-            self.activity.end_request_body();
+            self.0 = None;
         }
         Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_none()
+        self.0.is_none()
     }
 
     fn size_hint(&self) -> SizeHint {
-        let body = self.body.as_ref();
+        let body = self.0.as_ref();
         body.map_or(SizeHint::with_exact(0), Incoming::size_hint)
     }
 }
 
-impl Drop for RequestBody {
+impl Drop for LingeringBody {
     fn drop(&mut self) {
-        if self.lingers
-            && let Some(mut body) = self.body.take()
+        if let Some(mut body) = self.0.take()
             && let Ok(runtime) = Handle::try_current()
         {
             // The number of these tasks is limited by that of the open streams.

@@ -24,12 +24,16 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// More than the buffers of two sockets hold.
 const UPLOAD_BYTES: usize = 64 << 20;
 
+/// The server's socket can hold this, but not the socket of a client that does not read.
+const DOWNLOAD_BYTES: usize = 300_000;
+
 fn respond(request: &Request<Body>) -> Response<Body> {
     let part = stream::iter([Ok(Bytes::from_static(b"part"))]);
     let failure = stream::iter([Err(io::Error::other("the service has ended"))]);
     let (status, body) = match request.uri().path() {
         "/stream" => (200, Body::from_stream(part)),
         "/broken" => (200, Body::from_stream(part.chain(failure))),
+        "/download" => (200, Body::from(vec![0; DOWNLOAD_BYTES])),
         "/refuse" => (413, Body::empty()),
         _ => (200, Body::empty()),
     };
@@ -61,6 +65,21 @@ async fn early_response_reaches_a_client_that_sends_everything_first() {
     let request = [head.into_bytes(), vec![0; UPLOAD_BYTES]].concat();
     let response = exchange(&mut client, &request).await.unwrap();
     assert!(response.starts_with("HTTP/1.1 413"), "{response}");
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn last_response_reaches_a_slow_client_that_sends_more() {
+    let (server, mut client) = start().await;
+    let request = b"GET /download HTTP/1.1\r\n\r\n";
+    client.write_all(request).await.unwrap();
+    client.peek(&mut [0]).await.unwrap();
+    server.stop_accepting();
+    // Longer than the server waits for a client that has got everything.
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    let response = exchange(&mut client, request).await.unwrap();
+    let (_head, body) = response.split_once("\r\n\r\n").unwrap();
+    assert!(body.len() >= DOWNLOAD_BYTES, "{}", body.len());
 }
 
 #[tokio::test]

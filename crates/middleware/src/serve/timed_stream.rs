@@ -15,7 +15,7 @@
 //! HTTP/2 clients also send control frames between requests, so on HTTP/2 only the idle limit
 //! applies.
 //!
-//! The stream also decides how the connection ends: slowly if the client is still sending
+//! The stream also decides how the connection ends: in stages, so that the client gets the last response
 //! ([`Linger`]), and with a reset if the response to an HTTP/1.0 client is cut off.
 
 use std::{
@@ -58,6 +58,8 @@ pub(super) struct TimedStream {
     head_timer: Option<Pin<Box<Sleep>>>,
     /// Whether this side has ended the connection in order.
     is_shut_down: bool,
+    /// Whether the shutdown had to wait for the client to read.
+    is_client_slow: bool,
     linger: Option<Linger>,
     /// Reports the end of the connection when the stream is dropped. After an upgrade, that happens
     /// later than the end of hyper's connection.
@@ -102,6 +104,7 @@ impl TimedStream {
             preface: Preface(Some(HTTP2_PREFACE)),
             head_timer: Some(Box::pin(sleep_until(head_deadline))),
             is_shut_down: false,
+            is_client_slow: false,
             linger: None,
             _closed: closed,
         }
@@ -192,10 +195,13 @@ impl AsyncWrite for TimedStream {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         if !this.is_shut_down {
-            ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
+            let shut_down = Pin::new(&mut this.stream).poll_shutdown(cx);
+            this.is_client_slow |= shut_down.is_pending();
+            ready!(shut_down)?;
             this.is_shut_down = true;
-            let is_sending = this.preface.is_http1() && this.activity.is_request_incomplete();
-            this.linger = is_sending.then(Linger::start);
+            // The owner of an upgraded connection still reads from it.
+            let is_upgraded = this.preface.is_http1() && this.activity.is_responding();
+            this.linger = (!is_upgraded).then(|| Linger::start(this.is_client_slow));
         }
         if let Some(linger) = &mut this.linger {
             ready!(linger.poll(&mut this.stream, cx));

@@ -26,6 +26,8 @@ pub(super) struct WriteTimeout {
     limit: Duration,
     /// Runs while a write is pending.
     timer: Option<Pin<Box<Sleep>>>,
+    /// Whether the shutdown no longer waits for the kernel to send the last data.
+    has_waited_for_kernel: bool,
 }
 
 impl WriteTimeout {
@@ -34,6 +36,7 @@ impl WriteTimeout {
             stream: BatchedStream::new(stream),
             limit,
             timer: None,
+            has_waited_for_kernel: false,
         }
     }
 
@@ -82,6 +85,12 @@ impl AsyncWrite for WriteTimeout {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.has_waited_for_kernel {
+            let transmitted = self.stream.poll_transmitted(cx);
+            // After the time limit, the kernel goes on sending, unless the client sends something.
+            let _shut_down_anyway = ready!(self.limit_write(cx, transmitted));
+            (self.has_waited_for_kernel, self.timer) = (true, None);
+        }
         let shut_down = Pin::new(&mut self.stream).poll_shutdown(cx);
         self.limit_write(cx, shut_down)
     }
