@@ -175,16 +175,17 @@ async fn follow_top_level(mut keys: WatchedValue<TopLevel>) {
 
 fn warn_of_misplaced_keys(keys: &TopLevel) {
     for key in keys.keys().filter(|key| is_misplaced(key)) {
-        let message = format!(
-            "this key has no effect at the top level: write `{TABLE}:` once, and indent its settings below it"
-        );
-        warn_of(key, &message);
+        warn_of(key, MISPLACED);
     }
 }
 
+/// The warning for a key that [`is_misplaced`].
+pub(crate) const MISPLACED: &str =
+    "this key has no effect at the top level: write `auth:` once, and indent its settings below it";
+
 /// Whether a key at the top level is meant for the table: `access`, `auth.access` or `Auth`. Other
 /// keys can be the settings of a program that shares the file.
-fn is_misplaced(key: &str) -> bool {
+pub(crate) fn is_misplaced(key: &str) -> bool {
     let first = key.split('.').next().unwrap_or(key);
     let mut names = KEYS.into_iter().chain([TABLE]);
     key != TABLE && names.any(|name| first.eq_ignore_ascii_case(name))

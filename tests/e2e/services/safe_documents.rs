@@ -32,6 +32,7 @@ async fn mistakes_are_refused_with_the_reason(f: &Fixture<'_>) -> Result<()> {
         ("gateway", "auth: { access: [] }", "cannot be set in a document"),
         ("gateway", "gateway: { policies: { paths: [{ path: /a, methods: [DELTE] }] } }", "DELETE"),
         ("gateway", "log: { level: debug }", "the level is set with log-level"),
+        ("auth", "access: []", "no effect at the top level"),
         ("_shared", "upstream: { shop: {} }", "did you mean upstreams?"),
         ("user", "user: { ttl: 1ms }", "must be at least 1s"),
         ("_shared", "log-level: loud", "expected debug, info, warn or error"),

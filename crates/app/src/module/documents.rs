@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     Settings, UpstreamSettings,
+    authentication::{MISPLACED, is_misplaced},
     settings::{
         keys::{LOG_LEVEL, TTL, is_process_setting},
         suggest,
@@ -230,6 +231,9 @@ pub fn config_center(kv: Arc<dyn Kv>, modules: &[&'static dyn Module]) -> Config
 
 /// Checks the documents that `--auth store` follows.
 fn check_authentication(reader: &Reader<'_>) -> Result<()> {
+    for key in reader.own_keys().iter().filter(|key| is_misplaced(key)) {
+        reader.warn(key, MISPLACED);
+    }
     let settings: Option<AuthSettings> = reader.get("auth")?;
     for (path, warning) in settings.iter().flat_map(AuthSettings::warnings) {
         reader.warn(&format!("auth.{path}"), warning);
