@@ -103,7 +103,7 @@ impl<'de> Deserialize<'de> for Issuer {
         let key_source = match &fields.jwks_url {
             Some(url) => {
                 let source = KeySource::key_set(url);
-                Some(source.ok_or_else(|| invalid("a URL such as https://host/jwks.json"))?)
+                Some(source.ok_or_else(|| invalid("a jwks-url such as https://host/jwks.json"))?)
             }
             None if fields.keys.is_empty() => {
                 let expected =

@@ -114,6 +114,8 @@ impl fmt::Display for Rate {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
+    // With this attribute, serde reports the key as missing. Without it, `Rate` would get no value.
+    #[serde(deserialize_with = "Rate::deserialize")]
     rate: Rate,
     #[serde(default, deserialize_with = "burst")]
     burst: Option<NonZeroU32>,
@@ -200,9 +202,10 @@ fn burst<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU32>, D::Er
 }
 
 fn header_name<'de, D: Deserializer<'de>>(from: D) -> Result<HeaderName, D::Error> {
-    let text = String::deserialize(from)?;
+    let expected = "the name of a header, as in { header: x-api-key }";
+    let text: String = value(from, expected)?;
     let name = catena_text::trim(&text).parse::<HeaderName>();
-    name.map_err(|_invalid| invalid("the name of a header, such as x-api-key"))
+    name.map_err(|_invalid| invalid(expected))
 }
 
 #[cfg(test)]

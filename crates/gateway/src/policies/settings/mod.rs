@@ -149,6 +149,14 @@ mod tests {
                 "policies.paths.0.limits.0.by: expected one of address, user",
             ),
             (
+                json!([{"path": "/a", "limits": [{"rate": "1/s", "by": "header"}]}]),
+                "policies.paths.0.limits.0.by: expected the name of a header, as in",
+            ),
+            (
+                json!([{"path": "/a", "limits": [{"by": "user"}]}]),
+                "policies.paths.0.limits.0.rate",
+            ),
+            (
                 json!([{"path": "/a", "serve": "pool", "limits": ["1/s"]}]),
                 "policies.paths.0: expected `serve: guarded` for",
             ),
