@@ -91,7 +91,7 @@ impl Plan {
                 Some(flag) => bail!("--{flag} cannot be used with --members-only"),
                 None => Vec::new(),
             },
-            false => services(options, count, &data_dir)?,
+            false => services(options, &members, count, &data_dir)?,
         };
         Ok(Self {
             data_dir,
@@ -333,7 +333,12 @@ fn flags(member: &MemberSpec, cluster: &str) -> Vec<String> {
 
 /// The services, on consecutive ports. If the first port is 0, free ports are selected, so that
 /// `catena up` can print them.
-fn services(options: &UpOptions, count: u8, data_dir: &Path) -> Result<Vec<ServiceSpec>> {
+fn services(
+    options: &UpOptions,
+    members: &[MemberSpec],
+    count: u8,
+    data_dir: &Path,
+) -> Result<Vec<ServiceSpec>> {
     let values = options.services.values(data_dir)?;
     // The processes inherit the variables.
     let flags = values
@@ -342,11 +347,21 @@ fn services(options: &UpOptions, count: u8, data_dir: &Path) -> Result<Vec<Servi
     let flags: Vec<String> = flags
         .map(|setting| format!("--{}={}", setting.flag(), setting.text))
         .collect();
+    let first_ports = modules::local().iter();
+    let first_ports = first_ports.map(|module| options.services.port(*module));
+    let planned: Vec<u16> = first_ports
+        .flat_map(|first| (first..=u16::MAX).take(count.into()))
+        .chain(
+            members
+                .iter()
+                .flat_map(|member| [member.client_port, member.peer_port]),
+        )
+        .collect();
     // Selected ports stay in use until the end of this function, so that they differ.
     let mut listeners = Vec::new();
     let mut port = |first: u16, index: u8| -> Result<u16> {
         if first == 0 {
-            let listener = free_listener().context("cannot find a free port")?;
+            let listener = free_listener(&planned).context("cannot find a free port")?;
             let port = listener.local_addr()?.port();
             listeners.push(listener);
             return Ok(port);

@@ -22,11 +22,12 @@ const SPARE_STEP: u32 = 2;
 const UNASSIGNED_MIN: u16 = 61_000;
 const UNASSIGNED_COUNT: u16 = 2000;
 
-/// Listens on a free port. It is outside the range for port 0 if possible, so that no other service
-/// gets it before its own service has started.
-pub(super) fn free_listener() -> io::Result<TcpListener> {
+/// Listens on a free port that is not `planned` for something else. It is outside the range for port 0
+/// if possible, so that no other service gets it before its own service has started.
+pub(super) fn free_listener(planned: &[u16]) -> io::Result<TcpListener> {
     let random = |attempt| RandomState::new().hash_one(attempt) as u16;
     let ports = (0..20).map(|attempt| UNASSIGNED_MIN + random(attempt) % UNASSIGNED_COUNT);
+    let ports = ports.filter(|port| !planned.contains(port));
     let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
     let found = ports.map(bind).find(Result::is_ok);
     found.unwrap_or_else(|| bind(0))

@@ -177,6 +177,15 @@ fn port_0_selects_a_free_port_for_each_service() {
 }
 
 #[test]
+fn selected_port_is_not_planned_for_something_else() {
+    let planned: Vec<u16> = (61_000..=u16::MAX).filter(|port| port % 4 != 0).collect();
+    for _ in 0..20 {
+        let listener = super::ports::free_listener(&planned).unwrap();
+        assert!(!planned.contains(&listener.local_addr().unwrap().port()));
+    }
+}
+
+#[test]
 fn services_run_in_catena_members_or_in_own_processes() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = with_flags(dir.path(), &["--chat-port=50061"]);
