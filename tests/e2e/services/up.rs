@@ -202,7 +202,8 @@ async fn services_survive_the_kill_of_any_up_process(f: &Fixture<'_>) -> Result<
         up.answers_until(is_catena.then_some(index), again)
             .await
             .with_context(|| name)?;
-        wait_ready(&up.gateways[index]).await?;
+        let ready = wait_ready(&up.gateways[index]).await;
+        ready.with_context(|| logs(&up.dir.path().join("data")).unwrap_or_default())?;
     }
     let (code, printed) = up.running.interrupt().await?;
     ensure!(code == 0, "{printed}");
