@@ -196,7 +196,10 @@ async fn report_readiness(
                 tracing::warn!(%error, %service, "cannot write the status of this instance yet");
             }
         }
-        let registered = registration_problem(&state.borrow_and_update()).and_then(|()| {
+        // The borrow must end here. `readiness` reads the state too, and would wait for a writer that
+        // waits for this borrow.
+        let registered = registration_problem(&state.borrow_and_update());
+        let registered = registered.and_then(|()| {
             let Readiness { reasons } = registry.readiness();
             if !reasons.is_empty() {
                 Err(reasons.join("; "))
