@@ -22,7 +22,6 @@ pub(crate) const CASES: &[Case] = &[
     case!(later_process_uses_the_last_valid_version_of_each_document),
     case!(documents_that_are_only_valid_together_are_kept),
     case!(invalid_gray_document_gives_way_to_the_published_one),
-    case!(versions_of_other_programs_are_found_until_a_compaction),
     case!(process_that_connects_late_uses_the_last_valid_version),
     case!(document_without_its_key_does_not_count_as_absent),
     case!(parser_decides_every_way_of_publishing),
@@ -31,6 +30,11 @@ pub(crate) const CASES: &[Case] = &[
     case!(warning_is_reported_with_its_document),
     case!(ctl_reports_the_verdict_of_the_instances),
 ];
+
+/// Cases that read earlier revisions, and therefore need a store that no other case compacts.
+pub(crate) const REVISION_CASES: &[Case] = &[case!(
+    versions_of_other_programs_are_found_until_a_compaction
+)];
 
 type Limits = BTreeMap<String, u64>;
 
