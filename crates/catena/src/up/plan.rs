@@ -15,7 +15,7 @@ use catena_runtime::{Disk, SystemDisk};
 use super::{
     UpOptions,
     certificate::DevelopmentCertificate,
-    ports::{free_listener, member_ports},
+    ports::{ReservedPort, member_ports},
     spec::{MemberSpec, ProcessSpec, ServiceSpec, StoreKind},
     store_tls::StoreTls,
 };
@@ -37,7 +37,7 @@ const MEMBER_COUNT_FILE: &str = "members";
 const TLS_DIR: &str = "tls";
 
 /// Everything that `catena up` starts.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Plan {
     pub(super) data_dir: PathBuf,
     /// Store members: Catena's, or with `--etcd PATH` those of a real etcd.
@@ -51,6 +51,8 @@ pub(super) struct Plan {
     pub(super) note: Option<String>,
     /// Whether the data directory already holds a cluster.
     pub(super) is_existing: bool,
+    /// The ports that were selected for services with port 0.
+    _reserved: Vec<ReservedPort>,
 }
 
 impl Plan {
@@ -86,10 +88,10 @@ impl Plan {
                 members(options, count, &data_dir, &store, store_tls.as_ref())?
             }
         };
-        let services = match options.members_only {
+        let (services, reserved) = match options.members_only {
             true => match options.services.first_setting() {
                 Some(flag) => bail!("--{flag} cannot be used with --members-only"),
-                None => Vec::new(),
+                None => (Vec::new(), Vec::new()),
             },
             false => services(options, &members, count, &data_dir)?,
         };
@@ -101,6 +103,7 @@ impl Plan {
             store_tls,
             note,
             is_existing: existing.is_some(),
+            _reserved: reserved,
         })
     }
 
@@ -338,7 +341,7 @@ fn services(
     members: &[MemberSpec],
     count: u8,
     data_dir: &Path,
-) -> Result<Vec<ServiceSpec>> {
+) -> Result<(Vec<ServiceSpec>, Vec<ReservedPort>)> {
     let values = options.services.values(data_dir)?;
     // The processes inherit the variables.
     let flags = values
@@ -357,14 +360,11 @@ fn services(
                 .flat_map(|member| [member.client_port, member.peer_port]),
         )
         .collect();
-    // Selected ports stay in use until the end of this function, so that they differ.
-    let mut listeners = Vec::new();
+    let mut reserved = Vec::new();
     let mut port = |first: u16, index: u8| -> Result<u16> {
         if first == 0 {
-            let listener = free_listener(&planned).context("cannot find a free port")?;
-            let port = listener.local_addr()?.port();
-            listeners.push(listener);
-            return Ok(port);
+            let port = ReservedPort::select(&planned).context("cannot find a free port")?;
+            return Ok(reserved.push_mut(port).number);
         }
         let port = first.checked_add(u16::from(index));
         port.with_context(|| format!("port {first} leaves no room for {count} services"))
@@ -389,7 +389,8 @@ fn services(
             name,
         })
     };
-    (0..count).map(service).collect()
+    let services = (0..count).map(service).collect::<Result<_>>()?;
+    Ok((services, reserved))
 }
 
 /// Parses `--etcd`: the path or name of a program, or endpoints.

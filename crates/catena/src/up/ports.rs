@@ -3,7 +3,7 @@
 use std::{
     hash::{BuildHasher, RandomState},
     io,
-    net::{Ipv4Addr, TcpListener},
+    net::{Ipv4Addr, TcpListener, UdpSocket},
 };
 
 use anyhow::{Result, ensure};
@@ -22,15 +22,37 @@ const SPARE_STEP: u32 = 2;
 const UNASSIGNED_MIN: u16 = 61_000;
 const UNASSIGNED_COUNT: u16 = 2000;
 
-/// Listens on a free port that is not `planned` for something else. It is outside the range for port 0
-/// if possible, so that no other service gets it before its own service has started.
-pub(super) fn free_listener(planned: &[u16]) -> io::Result<TcpListener> {
-    let random = |attempt| RandomState::new().hash_one(attempt) as u16;
-    let ports = (0..20).map(|attempt| UNASSIGNED_MIN + random(attempt) % UNASSIGNED_COUNT);
-    let ports = ports.filter(|port| !planned.contains(port));
-    let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
-    let found = ports.map(bind).find(Result::is_ok);
-    found.unwrap_or_else(|| bind(0))
+/// A free TCP port that no other `catena up` selects while this value exists.
+#[derive(Debug)]
+pub(super) struct ReservedPort {
+    pub(super) number: u16,
+    /// The UDP port of the same number is the lock. A TCP socket cannot be: the service must bind
+    /// the port, at its first start and after each restart.
+    _lock: UdpSocket,
+}
+
+impl ReservedPort {
+    /// Selects a port that is not `planned` for something else. It is outside the range for port 0
+    /// if possible, so that no other service gets it before its own service has started.
+    pub(super) fn select(planned: &[u16]) -> io::Result<Self> {
+        let random = |attempt| RandomState::new().hash_one(attempt) as u16;
+        let ports = (0..20).map(|attempt| UNASSIGNED_MIN + random(attempt) % UNASSIGNED_COUNT);
+        let ports = ports.filter(|port| !planned.contains(port));
+        // The TCP port may be in use although the system assigns the UDP port.
+        let found = ports.chain([0; 10]).map(Self::reserve).find(Result::is_ok);
+        found.unwrap_or_else(|| Self::reserve(0))
+    }
+
+    /// Fails if the port is reserved or in use.
+    pub(super) fn reserve(port: u16) -> io::Result<Self> {
+        let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
+        let number = lock.local_addr()?.port();
+        TcpListener::bind((Ipv4Addr::LOCALHOST, number))?;
+        Ok(Self {
+            number,
+            _lock: lock,
+        })
+    }
 }
 
 /// The client port of each member, and a remark if some ports are unusual. The usual ports are the

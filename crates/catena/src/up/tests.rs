@@ -10,7 +10,7 @@ use std::{
 use super::{
     UpOptions,
     plan::{Plan, REAL_ETCD_DIR},
-    ports::{FIRST_PORT, member_ports},
+    ports::{FIRST_PORT, ReservedPort, member_ports},
     spec::ProcessSpec,
 };
 
@@ -180,9 +180,17 @@ fn port_0_selects_a_free_port_for_each_service() {
 fn selected_port_is_not_planned_for_something_else() {
     let planned: Vec<u16> = (61_000..=u16::MAX).filter(|port| port % 4 != 0).collect();
     for _ in 0..20 {
-        let listener = super::ports::free_listener(&planned).unwrap();
-        assert!(!planned.contains(&listener.local_addr().unwrap().port()));
+        assert!(!planned.contains(&ReservedPort::select(&planned).unwrap().number));
     }
+}
+
+#[test]
+fn selected_port_is_free_for_its_service_but_not_for_another_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let plan = Plan::new(&with_flags(dir.path(), &["--http-port=0"])).unwrap();
+    let port = plan.services[0].ports[0];
+    assert!(ReservedPort::reserve(port).is_err());
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
 }
 
 #[test]
