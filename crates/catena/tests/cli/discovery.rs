@@ -7,8 +7,10 @@ use std::{
     thread,
 };
 
+use framework::free_port;
+
 use crate::{
-    RunningProgram, catena, free_ports,
+    RunningProgram, catena,
     member::{Member, READY, succeed},
     output, stderr, stdout, wait_until,
 };
@@ -21,7 +23,7 @@ struct NameServer(u16);
 
 impl NameServer {
     fn start(records: Records) -> Self {
-        let port = free_ports(1);
+        let port = free_port();
         let datagrams = UdpSocket::bind(("127.0.0.1", port)).unwrap();
         let streams = TcpListener::bind(("127.0.0.1", port)).unwrap();
         let copy = records.clone();

@@ -5,7 +5,9 @@ use std::{
     net::{Ipv4Addr, TcpStream},
 };
 
-use crate::{RunningProgram, STEP_TIMEOUT, catena, free_ports, wait_until};
+use framework::free_port_range;
+
+use crate::{RunningProgram, STEP_TIMEOUT, catena, wait_until};
 
 /// The status of `GET /healthz` with a query of this length and with these headers.
 fn status(port: u16, query_bytes: usize, headers: &str) -> Option<u16> {
@@ -21,7 +23,7 @@ fn status(port: u16, query_bytes: usize, headers: &str) -> Option<u16> {
 #[test]
 fn flags_raise_the_limits_for_urls_and_headers() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_ports(3);
+    let port = free_port_range(3);
     let [client, peer] = [1, 2].map(|offset| format!("http://127.0.0.1:{}", port + offset));
     let args = format!(
         "run gateway --registry embedded --data-dir data --gateway-listen 127.0.0.1:{port} \

@@ -7,9 +7,10 @@ use std::{
     process::Command,
 };
 
+use framework::free_port_range;
+
 use crate::{
-    RunningProgram, catena, free_ports, is_running, output, signal, stderr, stdout, under_name,
-    wait_until,
+    RunningProgram, catena, is_running, output, signal, stderr, stdout, under_name, wait_until,
 };
 
 /// The ports of three members that `catena up` starts. If there is no room for its usual distances, it
@@ -17,7 +18,7 @@ use crate::{
 const MEMBER_PORTS: u16 = 6;
 
 fn up(data_dir: &Path, port: u16) -> Command {
-    let [http, grpc] = [(); 2].map(|()| free_ports(3).to_string());
+    let [http, grpc] = [(); 2].map(|()| free_port_range(3).to_string());
     let mut command = catena();
     command
         .args(["up", "--first-port", &port.to_string()])
@@ -46,7 +47,7 @@ fn all_ready(running: &mut RunningProgram) -> Vec<u32> {
 fn a_cluster_survives_the_death_of_a_member_and_continues_with_its_data() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let port = free_ports(MEMBER_PORTS);
+    let port = free_port_range(MEMBER_PORTS);
     let mut running = RunningProgram::start(&mut up(&data, port));
     let pids = all_ready(&mut running);
     assert_eq!(pids.len(), 3);
@@ -85,7 +86,7 @@ fn a_member_is_restarted_after_the_program_was_replaced() {
     let mut command = under_name(&program);
     command
         .args(["up", "--members", "1", "--members-only", "--first-port"])
-        .arg(free_ports(2).to_string())
+        .arg(free_port_range(2).to_string())
         .arg("--data-dir")
         .arg(dir.path().join("data"));
     let mut running = RunningProgram::start(&mut command);
@@ -101,7 +102,7 @@ fn a_member_is_restarted_after_the_program_was_replaced() {
 fn member_that_cannot_start_is_reported_with_its_error() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let port = free_ports(MEMBER_PORTS);
+    let port = free_port_range(MEMBER_PORTS);
     let mut running = RunningProgram::start(up(&data, port).args(["--members", "1"]));
     running.wait_for("All members are ready");
     running.signal("INT");
@@ -118,7 +119,7 @@ fn member_that_cannot_start_is_reported_with_its_error() {
 fn damaged_member_gets_commands_for_users_of_up() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let port = free_ports(MEMBER_PORTS);
+    let port = free_port_range(MEMBER_PORTS);
     let mut running = RunningProgram::start(&mut up(&data, port));
     all_ready(&mut running);
     running.signal("INT");
@@ -138,8 +139,10 @@ fn damaged_member_gets_commands_for_users_of_up() {
 #[test]
 fn no_member_outlives_a_killed_supervisor() {
     let dir = tempfile::tempdir().unwrap();
-    let mut running =
-        RunningProgram::start(&mut up(&dir.path().join("data"), free_ports(MEMBER_PORTS)));
+    let mut running = RunningProgram::start(&mut up(
+        &dir.path().join("data"),
+        free_port_range(MEMBER_PORTS),
+    ));
     let pids = all_ready(&mut running);
     running.signal("KILL");
     running.wait();
@@ -152,7 +155,7 @@ fn no_member_outlives_a_killed_supervisor() {
 fn ports_in_use_are_named_and_nothing_is_started() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let port = free_ports(MEMBER_PORTS);
+    let port = free_port_range(MEMBER_PORTS);
     let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port + 2)).unwrap();
     let refused = output(&mut up(&data, port));
     assert_eq!(refused.status.code(), Some(1));
@@ -176,7 +179,7 @@ fn wrong_numbers_of_members_are_refused() {
 #[test]
 fn members_do_not_inherit_etcd_variables() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = up(&dir.path().join("data"), free_ports(MEMBER_PORTS));
+    let mut command = up(&dir.path().join("data"), free_port_range(MEMBER_PORTS));
     let mut running =
         RunningProgram::start(command.args(["--members", "1"]).env("ETCD_NAME", "other"));
     running.wait_for("All members are ready");
@@ -185,9 +188,9 @@ fn members_do_not_inherit_etcd_variables() {
 #[test]
 fn dev_deletes_its_data() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_ports(2);
+    let port = free_port_range(2);
     let (client, peer) = (port.to_string(), (port + 1).to_string());
-    let [http, grpc] = [(); 2].map(|()| free_ports(3).to_string());
+    let [http, grpc] = [(); 2].map(|()| free_port_range(3).to_string());
     let mut command = catena();
     command
         .args(["dev", "--client-port", &client, "--peer-port", &peer])
@@ -272,7 +275,7 @@ fn documents_are_explained_only_for_services_that_follow_them() {
 fn a_store_with_tls_accepts_only_clients_with_its_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("the data");
-    let port = free_ports(MEMBER_PORTS);
+    let port = free_port_range(MEMBER_PORTS);
     let mut running = RunningProgram::start(up(&data, port).arg("--store-tls"));
     all_ready(&mut running);
     let source = running.wait_for("store-tls/env");

@@ -23,13 +23,9 @@ mod store_security;
 
 use std::{
     io::{BufRead, BufReader},
-    net::{Ipv4Addr, TcpListener},
     path::Path,
     process::{Child, Command, ExitStatus, Output, Stdio},
-    sync::{
-        atomic::{AtomicU16, Ordering},
-        mpsc::{Receiver, RecvTimeoutError, channel},
-    },
+    sync::mpsc::{Receiver, RecvTimeoutError, channel},
     time::{Duration, Instant},
 };
 
@@ -170,20 +166,5 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
             "not within {STEP_TIMEOUT:?}: {what}"
         );
         std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
-/// The first of `count` consecutive free ports. They are above the range of outgoing connections, one
-/// of which could take the port of a member before it starts, and below the ports that
-/// `tests/framework` uses for `catena up`. Each caller gets different ones.
-fn free_ports(count: u16) -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = 61_000 + (std::process::id() % 10) as u16 * 150;
-    loop {
-        let port = first + NEXT.fetch_add(count, Ordering::Relaxed) % 500;
-        let free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        if (port..port + count).all(free) {
-            return port;
-        }
     }
 }

@@ -5,7 +5,9 @@ use std::{
     process::Command,
 };
 
-use crate::{RunningProgram, catena, free_ports, output, stderr, stdout};
+use framework::free_port_range;
+
+use crate::{RunningProgram, catena, output, stderr, stdout};
 
 pub(crate) const READY: &str = "ready to serve client requests";
 
@@ -19,7 +21,7 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn new(dir: &Path, name: &str) -> Self {
-        let port = free_ports(2);
+        let port = free_port_range(2);
         Self {
             name: name.to_owned(),
             data_dir: dir.join(name),

@@ -1,6 +1,8 @@
 //! Ports that other machines can use without authentication.
 
-use crate::{catena, free_ports, member::Member, output, stdout};
+use framework::free_port;
+
+use crate::{catena, member::Member, output, stdout};
 
 #[test]
 fn member_warns_about_its_open_ports() {
@@ -26,7 +28,7 @@ fn member_warns_about_its_open_ports() {
 fn doctor_fails_for_a_member_with_an_open_port() {
     let dir = tempfile::tempdir().unwrap();
     for (host, is_open) in [("0.0.0.0", true), ("127.0.0.1", false)] {
-        let port = free_ports(1);
+        let port = free_port();
         let checked = output(catena().current_dir(dir.path()).args([
             "doctor",
             "chat",

@@ -8,10 +8,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::{RunningProgram, STEP_TIMEOUT, catena, free_ports, output, stderr, stdout};
+use framework::free_port_range;
+
+use crate::{RunningProgram, STEP_TIMEOUT, catena, output, stderr, stdout};
 
 fn member(data_dir: &Path) -> Command {
-    let port = free_ports(2);
+    let port = free_port_range(2);
     let client = format!("http://127.0.0.1:{port}");
     let peer = format!("http://127.0.0.1:{}", port + 1);
     let mut command = catena();

@@ -11,9 +11,10 @@ use catena_store::{
     backend::{Bucket, Change, Engine, View},
     bbolt::Writer,
 };
+use framework::free_port_range;
 
 use crate::{
-    RunningProgram, catena, free_ports,
+    RunningProgram, catena,
     member::{Member, succeed},
     output, stderr, stdout, under_name,
 };
@@ -172,7 +173,7 @@ fn member_starts_from_a_restored_directory() {
     let dir = tempfile::tempdir().unwrap();
     let file = file(dir.path());
     let data = dir.path().join("data");
-    let port = free_ports(2);
+    let port = free_port_range(2);
     let (client, peer) = (
         format!("http://127.0.0.1:{port}"),
         format!("http://127.0.0.1:{}", port + 1),

@@ -2,8 +2,10 @@
 
 use std::{fs, path::Path, process::Command};
 
+use framework::free_port;
+
 use crate::{
-    RunningProgram, catena, free_ports,
+    RunningProgram, catena,
     member::{Member, READY, succeed},
     output, stderr, stdout,
 };
@@ -31,7 +33,7 @@ fn doctor_judges_the_certificate_of_a_member() {
     let dir = tempfile::tempdir().unwrap();
     init(dir.path());
     for (host, is_refused) in [("127.0.0.1", false), ("localhost", true)] {
-        let url = format!("https://{host}:{}", free_ports(1));
+        let url = format!("https://{host}:{}", free_port());
         let arguments = format!(
             "doctor chat --registry=embedded {FILES} --listen-client-urls={url} --advertise-client-urls={url}"
         );
@@ -55,7 +57,7 @@ fn expiry_and_a_port_that_also_serves_http_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     init(dir.path());
     let member = Member::new(dir.path(), "a");
-    let (both, only_tls) = (member.client_port, free_ports(1));
+    let (both, only_tls) = (member.client_port, free_port());
     let urls =
         format!("http://127.0.0.1:{both},https://127.0.0.1:{both},https://127.0.0.1:{only_tls}");
     let mut command = member.command();
