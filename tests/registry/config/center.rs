@@ -564,16 +564,16 @@ async fn start_without_the_store_can_use_defaults(fixture: &Fixture) -> Result<(
     let name = main_document(fixture)?;
     let switch = SwitchableKv::new(fixture.kv.clone());
     switch.disconnect();
-    let own = || ConfigOptions {
+    let own = |cold_patience| ConfigOptions {
         defaults: serde_json::json!({"limits": {"rate": 1}}),
         store: Some(StoreOptions {
-            cold_patience: Duration::from_millis(200),
+            cold_patience,
             begins_without: true,
             ..options(switch.clone(), fixture, "u-1")
         }),
         ..ConfigOptions::default()
     };
-    let config = Config::open(own()).await?;
+    let config = Config::open(own(Duration::from_millis(200))).await?;
     let watched = config.watch::<Limits>("limits")?;
     ensure!(watched.load().rate == 1);
     ensure!(matches!(
@@ -592,7 +592,7 @@ async fn start_without_the_store_can_use_defaults(fixture: &Fixture) -> Result<(
     // rejection.
     let bad = change("[limits]\nrate = 'no'\n");
     center.publish(&name, bad, ExpectedVersion::Any).await?;
-    let config = Config::open(own()).await?;
+    let config = Config::open(own(STEP_TIMEOUT)).await?;
     let watched = config.watch::<Limits>("limits")?;
     config.confirm();
     ensure!(watched.load().rate == 2);

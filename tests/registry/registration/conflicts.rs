@@ -6,7 +6,7 @@ use catena_registry::{
     Error, Layout, OnConflict, RegisterOptions, Registrar, Registration, RegistrationState, Status,
 };
 
-use crate::fixture::{Case, Fixture, case, wait_for_state, wait_registered};
+use crate::fixture::{Case, Fixture, HISTORY_LOCK, case, wait_for_state, wait_registered};
 
 pub(crate) const CASES: &[Case] = &[
     case!(second_registration_waits_for_the_first),
@@ -110,6 +110,8 @@ async fn replaced_registration_returns_when_the_other_ends(fixture: &Fixture) ->
 }
 
 async fn two_registrations_with_takeover_settle(fixture: &Fixture) -> Result<()> {
+    // A registration whose watch is compacted checks its keys, and reports a later revision.
+    let _history = HISTORY_LOCK.read().await;
     let first = register(fixture, OnConflict::Takeover).await?;
     wait_registered(&first).await?;
     let second = register(fixture, OnConflict::Takeover).await?;

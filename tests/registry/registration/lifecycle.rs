@@ -9,7 +9,8 @@ use catena_registry::{
 };
 
 use crate::fixture::{
-    Case, Fixture, case, instance, next, wait_for_ids, wait_for_state, wait_registered,
+    Case, Fixture, HISTORY_LOCK, case, instance, next, wait_for_ids, wait_for_state,
+    wait_registered,
 };
 
 pub(crate) const CASES: &[Case] = &[
@@ -196,6 +197,8 @@ async fn draining_is_visible_to_watchers(fixture: &Fixture) -> Result<()> {
 }
 
 async fn lease_is_renewed_beyond_its_ttl(fixture: &Fixture) -> Result<()> {
+    // A registration whose watch is compacted checks its keys, and reports a later revision.
+    let _history = HISTORY_LOCK.read().await;
     let options = RegisterOptions {
         // The lease must not expire when the machine pauses for a second.
         ttl: Duration::from_secs(4),
