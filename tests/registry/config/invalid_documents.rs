@@ -26,6 +26,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(document_without_its_key_does_not_count_as_absent),
     case!(parser_decides_every_way_of_publishing),
     case!(faults_of_other_documents_do_not_block_a_publication),
+    case!(check_sees_the_other_documents_despite_a_compaction),
     case!(values_that_only_the_service_knows_are_not_refused),
     case!(warning_is_reported_with_its_document),
     case!(ctl_reports_the_verdict_of_the_instances),
@@ -56,8 +57,12 @@ fn plain_center(fixture: &Fixture) -> ConfigCenter {
 }
 
 fn checking_center(fixture: &Fixture) -> ConfigCenter {
+    with_parser(plain_center(fixture))
+}
+
+fn with_parser(center: ConfigCenter) -> ConfigCenter {
     let parser: Parser<()> = Arc::new(|reader| parse(reader).map(drop));
-    plain_center(fixture).with_parser("user", json!({"limits": {}}), parser)
+    center.with_parser("user", json!({"limits": {}}), parser)
 }
 
 /// A name from `{application}/{document}`, or from a document of `user`.
@@ -288,6 +293,15 @@ async fn faults_of_other_documents_do_not_block_a_publication(fixture: &Fixture)
     publish(&center, fixture, "b.yaml", "limits: {b: 1}").await?;
     let published = publish(&center, fixture, "b.yaml", "limits: {b: soon}").await;
     expect_refusal(published, "limits.b")
+}
+
+async fn check_sees_the_other_documents_despite_a_compaction(fixture: &Fixture) -> Result<()> {
+    store(fixture, &[("a.yaml", "limits: {min: 1, max: 2}")]).await?;
+    let switch = SwitchableKv::new(fixture.kv.clone());
+    let center = with_parser(ConfigCenter::new(switch.clone()));
+    switch.compact_next_listing();
+    // Without `a.yaml`, this document lacks `min`.
+    publish(&center, fixture, "b.yaml", "limits: {max: 3}").await
 }
 
 async fn values_that_only_the_service_knows_are_not_refused(fixture: &Fixture) -> Result<()> {

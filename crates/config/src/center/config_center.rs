@@ -17,7 +17,7 @@ use crate::{
     listener::ListenerRecord,
 };
 
-/// The most retries of reading a document's keys while the store compacts its history.
+/// The most retries of reading keys at one revision while the store compacts its history.
 const READ_RETRIES_MAX: usize = 4;
 
 /// Reads and publishes the configuration documents of all applications. Cloning is cheap.
@@ -117,14 +117,7 @@ impl ConfigCenter {
     /// Each key is read with a separate request, because a read-only transaction that its client
     /// cancels crashes etcd before 3.5.5.
     pub(super) async fn read(&self, name: &DocumentName) -> Result<(StoredState, i64)> {
-        for _ in 0..READ_RETRIES_MAX {
-            match self.try_read(name).await {
-                // The revision of the first read was compacted before the other reads.
-                Err(Error::Store(error)) if error.is_compacted() => {}
-                read => return read,
-            }
-        }
-        self.try_read(name).await
+        retry_compacted(|| self.try_read(name)).await
     }
 
     async fn try_read(&self, name: &DocumentName) -> Result<(StoredState, i64)> {
@@ -219,4 +212,17 @@ pub(super) fn parse_by_name<T>(
         Some((name, parse(&kv.value)?))
     });
     entries.collect()
+}
+
+/// Repeats reads at one revision if a compaction removes that revision before the last of them.
+pub(super) async fn retry_compacted<T, F: Future<Output = Result<T>>>(
+    read: impl Fn() -> F,
+) -> Result<T> {
+    for _ in 0..READ_RETRIES_MAX {
+        match read().await {
+            Err(Error::Store(error)) if error.is_compacted() => {}
+            result => return result,
+        }
+    }
+    read().await
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::ConfigCenter;
+use super::{ConfigCenter, config_center::retry_compacted};
 use crate::{
     DocumentName, Error, Format, Layer, Outcome, Parser, Result, SHARED,
     apply::{Applier, Fallbacks, Startup, Warning, watched_value},
@@ -81,8 +81,11 @@ impl ConfigCenter {
                 continue;
             }
             let scope = Scope::new(name.app().ns(), &parser.application, profile)?;
-            let (stored, histories) = match read_published(&*self.kv, &scope).await {
-                Err(error) if error.is_transient() => return Err(error.into()),
+            let read = || async { Ok(read_published(&*self.kv, &scope).await?) };
+            let (stored, histories) = match retry_compacted(read).await {
+                Err(Error::Store(error)) if error.is_transient() || error.is_compacted() => {
+                    return Err(error.into());
+                }
                 // The publisher may have no permission to read the other documents.
                 read => read.unwrap_or_default(),
             };
