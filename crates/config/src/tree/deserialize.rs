@@ -11,24 +11,21 @@
 //! - Errors name the path and the expected type. They do not quote the value, which may be
 //!   confidential.
 
-use std::{borrow::Cow, fmt};
+use std::borrow::Cow;
 
 use serde::{
     Deserializer,
     de::{
-        self, DeserializeOwned, DeserializeSeed, EnumAccess, Expected, IntoDeserializer, MapAccess,
-        SeqAccess, Unexpected, VariantAccess, Visitor,
+        DeserializeOwned, DeserializeSeed, EnumAccess, Expected, IntoDeserializer, MapAccess,
+        SeqAccess, VariantAccess, Visitor,
         value::{MapDeserializer, StrDeserializer},
     },
     forward_to_deserialize_any,
 };
 use serde_json::{Map, Value};
 
-use crate::{
-    Error, Result,
-    error::{INVALID_VALUE, KNOWN_KEY, UNKNOWN_KEY, UNNAMED_VALUE},
-    tree,
-};
+use super::deserialize_error::DeserializeError;
+use crate::{Error, Result, tree};
 
 /// Deserializes the value at a path.
 ///
@@ -60,144 +57,6 @@ fn missing(tree: &Value, path: &str) -> Error {
         None => Error::Missing {
             path: path.to_owned(),
         },
-    }
-}
-
-/// A deserialization error.
-#[derive(Debug)]
-struct DeserializeError {
-    /// The path from the deserialized value to the error, innermost key first.
-    steps: Vec<String>,
-    problem: Problem,
-}
-
-#[derive(Debug)]
-enum Problem {
-    WrongType {
-        expected: String,
-        found: &'static str,
-    },
-    /// The value has the right type, but not the form that its type requires.
-    Invalid,
-    Missing,
-    /// With the known key that may be meant.
-    UnknownKey(Option<&'static str>),
-}
-
-impl DeserializeError {
-    fn within(mut self, step: impl Into<String>) -> Self {
-        self.steps.push(step.into());
-        self
-    }
-
-    fn into_error(self, path: &str) -> Error {
-        let steps = self.steps.iter().rev();
-        let path = steps.fold(path.to_owned(), |path, step| tree::join(&path, step));
-        match self.problem {
-            Problem::WrongType { expected, found } => Error::Mistyped {
-                path,
-                expected,
-                found,
-            },
-            Problem::Invalid => Error::Mistyped {
-                path,
-                expected: "a valid value".to_owned(),
-                found: INVALID_VALUE,
-            },
-            Problem::Missing => Error::Missing { path },
-            Problem::UnknownKey(nearest) => Error::Mistyped {
-                path,
-                expected: nearest.unwrap_or(KNOWN_KEY).to_owned(),
-                found: UNKNOWN_KEY,
-            },
-        }
-    }
-
-    /// Names the expected form, unless the error has a more precise reason.
-    fn or_expected(mut self, expected: String) -> Self {
-        if let Problem::Invalid = self.problem {
-            self.problem = Problem::WrongType {
-                expected: catena_text::type_description(&expected).to_owned(),
-                found: "another value",
-            };
-        }
-        self
-    }
-
-    fn wrong_type(expected: impl fmt::Display, found: &'static str) -> Self {
-        Self {
-            steps: Vec::new(),
-            problem: Problem::WrongType {
-                expected: catena_text::type_description(&expected.to_string()).to_owned(),
-                found,
-            },
-        }
-    }
-}
-
-impl fmt::Display for DeserializeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not what is expected")
-    }
-}
-
-impl std::error::Error for DeserializeError {}
-
-impl de::Error for DeserializeError {
-    /// The text is dropped because it may quote the value.
-    fn custom<T: fmt::Display>(_text: T) -> Self {
-        Self {
-            steps: Vec::new(),
-            problem: Problem::Invalid,
-        }
-    }
-
-    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        Self::wrong_type(expected, type_name(&found))
-    }
-
-    fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        Self::wrong_type(expected, type_name(&found))
-    }
-
-    fn invalid_length(_length: usize, expected: &dyn Expected) -> Self {
-        Self::wrong_type(expected, "another length")
-    }
-
-    fn unknown_variant(_variant: &str, expected: &'static [&'static str]) -> Self {
-        Self::wrong_type(
-            format_args!("one of {}", expected.join(", ")),
-            "another value",
-        )
-    }
-
-    fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
-        let nearest = catena_text::nearest(field, "", expected.iter().copied());
-        Self {
-            steps: vec![field.to_owned()],
-            problem: Problem::UnknownKey(nearest),
-        }
-    }
-
-    fn missing_field(field: &'static str) -> Self {
-        Self {
-            steps: vec![field.to_owned()],
-            problem: Problem::Missing,
-        }
-    }
-}
-
-fn type_name(found: &Unexpected<'_>) -> &'static str {
-    match found {
-        Unexpected::Bool(_) => "a boolean",
-        Unexpected::Unsigned(_) | Unexpected::Signed(_) => "an integer",
-        Unexpected::Float(_) => "a number",
-        Unexpected::Char(_) | Unexpected::Str(_) => "a string",
-        Unexpected::Bytes(_) => "bytes",
-        Unexpected::Unit | Unexpected::Option => "nothing",
-        Unexpected::Seq => "a list",
-        Unexpected::Map => "a map",
-        _ => UNNAMED_VALUE,
     }
 }
 

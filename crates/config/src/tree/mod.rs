@@ -4,6 +4,7 @@
 //! The last key of a path may itself contain dots, such as `motd.txt`.
 
 mod deserialize;
+mod deserialize_error;
 mod diff;
 mod merge;
 mod path;
