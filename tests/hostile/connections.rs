@@ -68,16 +68,17 @@ async fn connections_above_the_limit_wait(_: &Testbed) -> Result<()> {
             .await?;
         held.push(raw);
     }
+    // The operating system completes connections before the member accepts them.
+    wait_until("the limit is logged", CLOSE_TIMEOUT, async || {
+        let log = limited.member.log();
+        log.contains("connection limit reached").then_some(())
+    })
+    .await?;
     for round in 0..20 {
         connected.put("others", round.to_string()).await?;
     }
-    let log = limited.member.log();
     ensure!(
-        log.contains("connection limit reached"),
-        "the limit is not logged"
-    );
-    ensure!(
-        !log.contains("failed to accept"),
+        !limited.member.log().contains("failed to accept"),
         "the member ran out of file descriptors"
     );
     drop(held);
