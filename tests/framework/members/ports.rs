@@ -54,7 +54,7 @@ struct Ports {
     /// Blocks in the range.
     blocks: u16,
     /// A UDP socket on the first port of each block that was taken. It shows other test processes
-    /// that the block is taken; members use only TCP.
+    /// that the block is taken. This port is never returned, because a test may need it for UDP.
     locks: Vec<UdpSocket>,
     /// What is left of the last block.
     rest: Range<u16>,
@@ -95,6 +95,6 @@ impl Ports {
         });
         let (first, lock) = taken.expect("some ports are not in use");
         self.locks.push(lock);
-        self.rest = first..first + BLOCK;
+        self.rest = first + 1..first + BLOCK;
     }
 }
