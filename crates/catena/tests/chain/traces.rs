@@ -124,8 +124,19 @@ async fn one_trace_covers_an_order_across_crashes(chain: &mut Chain) -> Result<(
     open_shop(chain, "ann").await?;
     let first = chain.gateway.place("ann", "first", 1).await?;
     assert_eq!(chain.gateway.result("ann", &first).await?, "CONFIRMED");
-    trace_of_order(chain, &first, &["catena-payment process"]).await?;
+    let trace = trace_of_order(chain, &first, &["catena-payment process"]).await?;
     wait_for_edges(chain, &EDGES).await?;
+
+    // Only the first order is sure to call the inventory service: later ones may get a cached price.
+    for (process, service) in [("gateway", "gateway"), ("inventory", "catena-inventory")] {
+        let log = chain.process(process)?.wait_for_output(&trace.id).await?;
+        let line = log.lines().find(|line| line.contains(&trace.id));
+        let line: Value = serde_json::from_str(line.context("no line")?)?;
+        assert_eq!(
+            (text(&line["trace-id"]), text(&line["service"])),
+            (&*trace.id, service)
+        );
+    }
 
     // The order waits for the payment service, while the order service is killed.
     chain.kill("payment")?;
@@ -150,16 +161,6 @@ async fn one_trace_covers_an_order_across_crashes(chain: &mut Chain) -> Result<(
         "catena-notification POST",
     ];
     let trace = trace_with(chain, &begun.id, &spans).await?;
-
-    for (process, service) in [("gateway", "gateway"), ("inventory", "catena-inventory")] {
-        let log = chain.process(process)?.wait_for_output(&trace.id).await?;
-        let line = log.lines().find(|line| line.contains(&trace.id));
-        let line: Value = serde_json::from_str(line.context("no line")?)?;
-        assert_eq!(
-            (text(&line["trace-id"]), text(&line["service"])),
-            (&*trace.id, service)
-        );
-    }
 
     chain.kill("collector")?;
     chain.start("collector")?;
