@@ -26,8 +26,8 @@ const UNASSIGNED_COUNT: u16 = 2000;
 #[derive(Debug)]
 pub(super) struct ReservedPort {
     pub(super) number: u16,
-    /// The UDP port of the same number is the lock. A TCP socket cannot be: the service must bind
-    /// the port, at its first start and after each restart.
+    /// A UDP socket on the same port number serves as the lock. The TCP port must stay free, because
+    /// the service binds it at each start.
     _lock: UdpSocket,
 }
 
@@ -38,7 +38,7 @@ impl ReservedPort {
         let random = |attempt| RandomState::new().hash_one(attempt) as u16;
         let ports = (0..20).map(|attempt| UNASSIGNED_MIN + random(attempt) % UNASSIGNED_COUNT);
         let ports = ports.filter(|port| !planned.contains(port));
-        // The TCP port may be in use although the system assigns the UDP port.
+        // Port 0 needs several attempts too: the system assigns a UDP port, whose TCP port may be in use.
         let found = ports.chain([0; 10]).map(Self::reserve).find(Result::is_ok);
         found.unwrap_or_else(|| Self::reserve(0))
     }
