@@ -24,6 +24,8 @@ mod backoff;
 mod deprecated;
 pub mod election;
 mod error;
+#[doc(hidden)]
+pub mod follow;
 mod keepalive;
 mod kv;
 pub mod mutex;

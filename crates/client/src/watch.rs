@@ -23,7 +23,7 @@ use crate::{
 
 /// The capacity of the queue, in responses. It is short because one response can contain all events
 /// of a large transaction.
-const RESPONSES_MAX: usize = 16;
+pub(crate) const RESPONSES_MAX: usize = 16;
 
 /// Events of one or more complete revisions, in order. A response without events is a progress
 /// notification.
