@@ -7,12 +7,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use catena_app::module::{Examples, Source};
+use catena_app::module::{Examples, Values};
 use catena_telemetry::log::{self, LevelControl};
 
 use crate::{
-    local::{self, ServiceFlags},
-    modules,
+    local::{self, Mode, ServiceFlags, ServicePorts},
     run::{
         self, Process, report,
         settings::{RunSettings, SettingValues, StoreSettings},
@@ -23,44 +22,42 @@ use crate::{
 /// Flags of `catena dev`.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Options {
-    /// Port of the store for clients, such as etcdctl; 0 selects a free port
+    /// Client port of the store
+    ///
+    /// 0 selects a free port.
     #[arg(long, value_name = "PORT", default_value_t = 2379)]
     client_port: u16,
 
-    /// Port of the store for other members; `dev` runs only one member
+    /// Peer port of the store
+    ///
+    /// `dev` runs only one member. 0 selects a free port.
     #[arg(long, value_name = "PORT", default_value_t = 2380)]
     peer_port: u16,
 
     #[command(flatten)]
     services: ServiceFlags,
-
-    /// Lowest level of log lines to print: debug, info, warn or error
-    #[arg(long, value_name = "LEVEL", default_value = "warn")]
-    log_level: String,
 }
 
 /// Runs until a signal. The data directory is temporary and is deleted at exit, unless the process
 /// is killed.
 pub(crate) fn main(options: &Options) -> Result<ExitCode> {
-    local::warn_about_variables("dev");
     let dir = tempfile::Builder::new().prefix("catena-dev-").tempdir();
     let dir = dir.context("cannot create a temporary directory")?;
-    let settings = settings(options, dir.path())?;
+    let mut values = options.services.values(Mode::Dev, dir.path())?;
+    let mut ports = ServicePorts::new(&values, 1, vec![options.client_port, options.peer_port])?;
+    ports.assign(&mut values, 0)?;
+    let settings = settings(options, values, dir.path())?;
+    for note in &ports.notes {
+        crate::print(note);
+    }
     let log_level = log::init(&settings.log)?;
     run(settings, log_level)
 }
 
-fn settings(options: &Options, dir: &Path) -> Result<RunSettings> {
-    let mut values = options.services.values(dir)?;
-    for module in modules::local() {
-        let address = format!("127.0.0.1:{}", options.services.port(*module));
-        values.set_default(&format!("{}.listen", module.name()), &address);
-    }
+fn settings(options: &Options, mut values: Values, dir: &Path) -> Result<RunSettings> {
     values.set_default("registry", "embedded");
-    values.set_default("log-format", "console");
-    // Documents can change the level, as if it came from a file.
-    values.set("log-level", &options.log_level, Source::File, "--log-level");
     let mut values = SettingValues::new(values);
+    values.derive_layouts();
     let client_url = format!("http://127.0.0.1:{}", options.client_port);
     let peer_url = format!("http://127.0.0.1:{}", options.peer_port);
     for (flag, text) in [
@@ -93,6 +90,7 @@ fn settings(options: &Options, dir: &Path) -> Result<RunSettings> {
 async fn run(settings: RunSettings, log_level: LevelControl) -> Result<ExitCode> {
     let started = Instant::now();
     let mut requests = StopRequests::listen().context("cannot listen for signals")?;
+    let values = settings.values.clone();
     let process = tokio::select! {
         process = Process::start(settings, log_level) => process?,
         _ = requests.next() => return Ok(ExitCode::SUCCESS),
@@ -107,13 +105,12 @@ async fn run(settings: RunSettings, log_level: LevelControl) -> Result<ExitCode>
         endpoints: client_url.clone(),
         ..Examples::default()
     };
-    let examples = local::examples(examples, |name| {
+    let examples = local::examples(examples, &values, |name| {
         let url = process
             .urls
             .iter()
             .find(|(module, _)| module.name() == name);
-        let address = url.and_then(|(_, url)| url.split_once("://"));
-        address.map_or("", |(_, address)| address).to_owned()
+        url.map(|(_, url)| url.clone()).unwrap_or_default()
     });
     run::serve(process, &mut requests, || {
         crate::print(&format!(

@@ -4,7 +4,7 @@ use std::{io::IsTerminal, pin::pin, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result};
 use catena_app::{Health, module::variables};
-use catena_telemetry::log::{self, LevelControl};
+use catena_telemetry::log::{self, Format, LevelControl};
 
 use super::{
     process::Process,
@@ -41,10 +41,12 @@ pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
         StoreSettings::Embedded(member) => crate::server::init_log(member)?,
         StoreSettings::Remote(_) => log::init(&settings.log)?,
     };
+    // `catena up` finds the last error of a process in JSON or in plain text.
+    let is_plain = std::io::stderr().is_terminal()
+        || (StopRequests::is_supervised() && matches!(settings.log.format, Format::Console));
     let ended = run_until_stopped(settings, log_level);
     match ended {
-        // On a terminal, the error is printed as plain text instead.
-        Err(error) if !std::io::stderr().is_terminal() => {
+        Err(error) if !is_plain => {
             let causes: Vec<String> = error.chain().skip(1).map(ToString::to_string).collect();
             tracing::error!(error = causes.join(": "), "{error}");
             Ok(ExitCode::FAILURE)

@@ -14,10 +14,7 @@ use super::{
     ports, report,
     supervisor::{ProcessEvent, STOP_TIMEOUT, StopLevel, Supervisor},
 };
-use crate::{
-    local::{self, ServiceFlags},
-    shutdown::StopRequests,
-};
+use crate::{local::ServiceFlags, shutdown::StopRequests};
 
 /// Events that can wait to be printed: a few for each of up to fourteen processes, so that none of
 /// them waits for the terminal.
@@ -26,21 +23,25 @@ const EVENTS_QUEUED_MAX: usize = 32;
 /// Flags of `catena up`.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct UpOptions {
-    /// Directory for the data and logs of all members
+    /// Data and logs
     #[arg(long, value_name = "DIR", default_value = "./catena-data")]
     pub(super) data_dir: PathBuf,
 
-    /// Number of members, from 1 to 7 [default: 3, or the number in the data directory]
+    /// 1 to 7 members [default: 3, or as before]
+    ///
+    /// A cluster keeps the number of members that its data directory was created with.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MEMBERS_MAX)))]
     pub(super) members: Option<u8>,
 
     /// Storage engine of the members. It must be the same at every start, and has no effect with
     /// --etcd
-    #[arg(long, value_name = "ENGINE", default_value = "redb", value_parser = ["redb", "sled"])]
+    #[arg(long, value_name = "ENGINE", default_value = "redb", value_parser = ["redb", "sled"], hide_short_help = true)]
     pub(super) storage_engine: String,
 
-    /// Client port of the first member; the next members use this port + 20000, + 30000, …, and
-    /// each peer port is the client port plus 1
+    /// First client port of the store
+    ///
+    /// The next members use this port + 20000, + 30000, …, and each peer port is the client port
+    /// plus 1.
     #[arg(
         long,
         value_name = "PORT",
@@ -52,35 +53,33 @@ pub(crate) struct UpOptions {
     #[command(flatten)]
     pub(super) services: ServiceFlags,
 
-    /// Serve the gateways over HTTPS, with a certificate for localhost that is created in the data
-    /// directory
+    /// Serve the gateways over HTTPS
+    ///
+    /// A certificate for localhost is created in the data directory.
     #[arg(long, conflicts_with = "members_only")]
     pub(super) tls: bool,
 
-    /// Use TLS on the client and peer ports of the store, and require certificates, which are
-    /// created in the data directory. It must be the same at every start
+    /// Require TLS and certificates in the store
+    ///
+    /// It applies to the client and peer ports. The certificates are created in the data directory.
+    /// The flag must be the same at every start.
     #[arg(long, conflicts_with = "etcd")]
     pub(super) store_tls: bool,
-
-    /// Require a token for requests to the services, with the settings in this file (`catena ctl
-    /// auth init` creates one); with `store` instead of a file, the settings are in the
-    /// configuration documents of the application named `auth`
-    #[arg(long, value_name = "FILE", conflicts_with = "members_only")]
-    pub(super) auth: Option<String>,
 
     /// Start only the store members, without services
     #[arg(long, conflicts_with = "etcd")]
     pub(super) members_only: bool,
 
-    /// Run the services on a real etcd: the path of an etcd program, to start members of it, or the
-    /// endpoints of a running cluster
+    /// Run the services on a real etcd
+    ///
+    /// The value is the path of an etcd program, to start members of it, or the endpoints of a
+    /// running cluster.
     #[arg(long, value_name = "PATH|ENDPOINTS")]
     pub(super) etcd: Option<String>,
 }
 
 /// Runs the cluster until a signal, then stops it.
 pub(crate) fn main(options: UpOptions) -> Result<ExitCode> {
-    local::warn_about_variables("up");
     let plan = Plan::new(&options)?;
     plan.check_ports()?;
     plan.prepare()?;
@@ -97,6 +96,9 @@ async fn run(plan: Plan) -> Result<ExitCode> {
     let (events, mut received) = mpsc::channel(EVENTS_QUEUED_MAX);
     let (stop, stop_receiver) = watch::channel(StopLevel::KeepRunning);
     crate::print(&report::starting(&plan));
+    for note in &plan.service_ports.notes {
+        crate::print(note);
+    }
     let mut supervisors = tokio::task::JoinSet::new();
     let processes = plan.processes();
     for process in &processes {

@@ -1,15 +1,15 @@
 //! `catena up`: starts and supervises a cluster on this machine.
 //!
 //! ```text
-//! catena up ─┬─ catena run user gateway chat --registry=embedded --name infra1 …   stdin: a pipe held by `up`; stderr: <data-dir>/infra1.log
-//!            ├─ catena run user gateway chat --registry=embedded --name infra2 …
-//!            └─ catena run user gateway chat --registry=embedded --name infra3 …
+//! catena up ─┬─ catena run SERVICES --registry=embedded --name infra1 …   stdin: a pipe held by `up`; stderr: <data-dir>/infra1.log
+//!            ├─ catena run SERVICES --registry=embedded --name infra2 …
+//!            └─ catena run SERVICES --registry=embedded --name infra3 …
 //!
 //! catena up --etcd PATH|ENDPOINTS ─┬─ etcd --name infra1 …   three processes, or none with ENDPOINTS
-//!                                  └─ catena run user gateway chat --endpoints …   three processes
+//!                                  └─ catena run SERVICES --endpoints …   three processes
 //! ```
 //!
-//! Each member also runs the user service, the gateway and the chat service, which register in the
+//! Each member also runs the gateway and the other local services, which register in the
 //! cluster and find each other there; with `--members-only` it is a plain `catena server`. With
 //! `--etcd`, the same services run on a real etcd. With `--tls`, the gateways serve HTTPS. With
 //! `--store-tls`, the members use TLS and require certificates.
@@ -31,6 +31,7 @@ mod exit_reason;
 mod plan;
 mod ports;
 mod report;
+mod services;
 mod spec;
 mod store_tls;
 mod supervisor;

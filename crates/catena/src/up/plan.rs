@@ -4,22 +4,26 @@
 use std::{
     collections::BTreeMap,
     fs, io,
-    net::{Ipv4Addr, TcpListener},
+    net::TcpListener,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use catena_app::module::Source;
 use catena_runtime::{Disk, SystemDisk};
 
 use super::{
     UpOptions,
     certificate::DevelopmentCertificate,
-    ports::{ReservedPort, member_ports},
+    ports::member_ports,
+    services,
     spec::{MemberSpec, ProcessSpec, ServiceSpec, StoreKind},
     store_tls::StoreTls,
 };
-use crate::{config::syntax, modules};
+use crate::{
+    config::syntax,
+    local::{Address, Mode, ServicePorts},
+    modules,
+};
 
 const DEFAULT_MEMBERS: u8 = 3;
 
@@ -51,8 +55,7 @@ pub(super) struct Plan {
     pub(super) note: Option<String>,
     /// Whether the data directory already holds a cluster.
     pub(super) is_existing: bool,
-    /// The ports that were selected for services with port 0.
-    _reserved: Vec<ReservedPort>,
+    pub(super) service_ports: ServicePorts,
 }
 
 impl Plan {
@@ -88,13 +91,7 @@ impl Plan {
                 members(options, count, &data_dir, &store, store_tls.as_ref())?
             }
         };
-        let (services, reserved) = match options.members_only {
-            true => match options.services.first_setting() {
-                Some(flag) => bail!("--{flag} cannot be used with --members-only"),
-                None => (Vec::new(), Vec::new()),
-            },
-            false => services(options, &members, count, &data_dir)?,
-        };
+        let (services, service_ports) = services(options, &members, count, &data_dir)?;
         Ok(Self {
             data_dir,
             members,
@@ -103,7 +100,7 @@ impl Plan {
             store_tls,
             note,
             is_existing: existing.is_some(),
-            _reserved: reserved,
+            service_ports,
         })
     }
 
@@ -181,8 +178,9 @@ impl Plan {
             shared.join("\n  ")
         );
         let mut unavailable = Vec::new();
-        for (port, usage) in ports {
-            if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+        for (address, usage) in ports {
+            let port = address.port;
+            if let Err(error) = TcpListener::bind(address.to_string()) {
                 unavailable.push(match error.kind() {
                     io::ErrorKind::AddrInUse => format!("port {port} ({usage}) is in use"),
                     _ => format!("port {port} ({usage}): {error}"),
@@ -198,19 +196,23 @@ impl Plan {
     }
 
     /// Every planned port with its use, such as `infra1, clients`.
-    fn ports(&self) -> Vec<(u16, String)> {
+    fn ports(&self) -> Vec<(Address, String)> {
+        let local = |port| Address {
+            host: "127.0.0.1".to_owned(),
+            port,
+        };
         let members = self.members.iter().flat_map(|member| {
             let name = &member.name;
             [
-                (member.client_port, format!("{name}, clients")),
-                (member.peer_port, format!("{name}, peers")),
+                (local(member.client_port), format!("{name}, clients")),
+                (local(member.peer_port), format!("{name}, peers")),
             ]
         });
         let services = self.services.iter().flat_map(|services| {
-            let ports = services.ports.iter().zip(modules::local());
-            ports.map(|(port, module)| {
+            let addresses = services.addresses.iter().zip(modules::local());
+            addresses.map(|(address, module)| {
                 (
-                    *port,
+                    address.clone(),
                     format!("{}, {}", services.name, module.title().to_lowercase()),
                 )
             })
@@ -251,10 +253,12 @@ impl Plan {
 
 /// Describes the ports that have more than one use. Port 0 means any free port, so any number of
 /// services can have it.
-fn shared_ports(ports: &[(u16, String)]) -> Vec<String> {
+fn shared_ports(ports: &[(Address, String)]) -> Vec<String> {
     let mut uses: BTreeMap<u16, Vec<String>> = BTreeMap::new();
-    for (port, usage) in ports.iter().filter(|(port, _)| *port != 0) {
-        uses.entry(*port).or_default().push(format!("({usage})"));
+    for (address, usage) in ports.iter().filter(|(address, _)| address.port != 0) {
+        uses.entry(address.port)
+            .or_default()
+            .push(format!("({usage})"));
     }
     uses.retain(|_, uses| uses.len() > 1);
     let describe = |(port, uses): (&u16, &Vec<String>)| {
@@ -334,63 +338,28 @@ fn flags(member: &MemberSpec, cluster: &str) -> Vec<String> {
     ]
 }
 
-/// The services, on consecutive ports. If the first port is 0, free ports are selected, so that
-/// `catena up` can print them.
+/// The services of `count` processes, and their ports.
 fn services(
     options: &UpOptions,
     members: &[MemberSpec],
     count: u8,
     data_dir: &Path,
-) -> Result<(Vec<ServiceSpec>, Vec<ReservedPort>)> {
-    let values = options.services.values(data_dir)?;
-    // The processes inherit the variables.
-    let flags = values
-        .iter()
-        .filter(|setting| setting.source == Source::Flag);
-    let flags: Vec<String> = flags
-        .map(|setting| format!("--{}={}", setting.flag(), setting.text))
-        .collect();
-    let first_ports = modules::local().iter();
-    let first_ports = first_ports.map(|module| options.services.port(*module));
-    let planned: Vec<u16> = first_ports
-        .flat_map(|first| (first..=u16::MAX).take(count.into()))
-        .chain(
-            members
-                .iter()
-                .flat_map(|member| [member.client_port, member.peer_port]),
-        )
-        .collect();
-    let mut reserved = Vec::new();
-    let mut port = |first: u16, index: u8| -> Result<u16> {
-        if first == 0 {
-            let port = ReservedPort::select(&planned).context("cannot find a free port")?;
-            return Ok(reserved.push_mut(port).number);
-        }
-        let port = first.checked_add(u16::from(index));
-        port.with_context(|| format!("port {first} leaves no room for {count} services"))
+) -> Result<(Vec<ServiceSpec>, ServicePorts)> {
+    let (mode, count) = match (options.members_only, members.is_empty()) {
+        (true, _) => (Mode::MembersOnly, 0),
+        (false, true) => (Mode::ServicesOnly, count),
+        (false, false) => (Mode::Up, count),
     };
+    let values = options.services.values(mode, data_dir)?;
+    let store_ports = members
+        .iter()
+        .flat_map(|member| [member.client_port, member.peer_port]);
+    let mut ports = ServicePorts::new(&values, count, store_ports.collect())?;
     let certificate = options
         .tls
         .then(|| DevelopmentCertificate::new(options.data_dir.join(TLS_DIR)));
-    let service = |index: u8| -> Result<ServiceSpec> {
-        let name = format!("services{}", index + 1);
-        let ports = modules::local()
-            .iter()
-            .map(|module| match options.services.port(*module) {
-                0 if module.port_flag().is_none() => Ok(0),
-                first => port(first, index),
-            });
-        Ok(ServiceSpec {
-            ports: ports.collect::<Result<_>>()?,
-            certificate: certificate.clone(),
-            auth: options.auth.clone(),
-            flags: flags.clone(),
-            log: data_dir.join(format!("{name}.log")),
-            name,
-        })
-    };
-    let services = (0..count).map(service).collect::<Result<_>>()?;
-    Ok((services, reserved))
+    let services = services::plan(&values, count, &mut ports, certificate.as_ref(), data_dir)?;
+    Ok((services, ports))
 }
 
 /// Parses `--etcd`: the path or name of a program, or endpoints.

@@ -1,10 +1,4 @@
-//! The ports of the members, and free ports for services.
-
-use std::{
-    hash::{BuildHasher, RandomState},
-    io,
-    net::{Ipv4Addr, TcpListener, UdpSocket},
-};
+//! The ports of the members.
 
 use anyhow::{Result, ensure};
 
@@ -17,43 +11,6 @@ const PORT_STEP: u32 = 10_000;
 
 /// Distance used when the usual ports run out: room for a client port and a peer port.
 const SPARE_STEP: u32 = 2;
-
-/// The first port above the range from which Linux assigns port 0, and how many are used.
-const UNASSIGNED_MIN: u16 = 61_000;
-const UNASSIGNED_COUNT: u16 = 2000;
-
-/// A free TCP port that no other `catena up` selects while this value exists.
-#[derive(Debug)]
-pub(super) struct ReservedPort {
-    pub(super) number: u16,
-    /// A UDP socket on the same port number serves as the lock. The TCP port must stay free, because
-    /// the service binds it at each start.
-    _lock: UdpSocket,
-}
-
-impl ReservedPort {
-    /// Selects a port that is not `planned` for something else. It is outside the range for port 0
-    /// if possible, so that no other service gets it before its own service has started.
-    pub(super) fn select(planned: &[u16]) -> io::Result<Self> {
-        let random = |attempt| RandomState::new().hash_one(attempt) as u16;
-        let ports = (0..20).map(|attempt| UNASSIGNED_MIN + random(attempt) % UNASSIGNED_COUNT);
-        let ports = ports.filter(|port| !planned.contains(port));
-        // Port 0 needs several attempts too: the system assigns a UDP port, whose TCP port may be in use.
-        let found = ports.chain([0; 10]).map(Self::reserve).find(Result::is_ok);
-        found.unwrap_or_else(|| Self::reserve(0))
-    }
-
-    /// Fails if the port is reserved or in use.
-    pub(super) fn reserve(port: u16) -> io::Result<Self> {
-        let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
-        let number = lock.local_addr()?.port();
-        TcpListener::bind((Ipv4Addr::LOCALHOST, number))?;
-        Ok(Self {
-            number,
-            _lock: lock,
-        })
-    }
-}
 
 /// The client port of each member, and a remark if some ports are unusual. The usual ports are the
 /// first one, 20000 above it, and every 10000 from there up to the highest port. Further members

@@ -154,18 +154,13 @@ fn examples(services: &ServiceSpec, endpoints: String, commands: Vec<String>) ->
     let examples = Examples {
         gateway: services.gateway_url(),
         curl: services.curl(),
-        token: match services.auth {
-            Some(_) => " -H 'authorization: Bearer TOKEN'",
-            None => "",
-        },
         endpoints,
         commands,
         ..Examples::default()
     };
-    local::examples(examples, |name| {
-        let mut ports = services.ports.iter().zip(modules::local());
-        let port = ports.find(|(_, module)| module.name() == name);
-        format!("127.0.0.1:{}", port.map_or(0, |(port, _)| *port))
+    local::examples(examples, &services.values, |name| {
+        let index = modules::local().iter().position(|it| it.name() == name);
+        index.map(|index| services.url(index)).unwrap_or_default()
     })
 }
 

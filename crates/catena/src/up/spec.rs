@@ -1,9 +1,11 @@
 //! The processes of a local cluster, and the store that they use.
 
-use std::path::PathBuf;
+use std::{fmt, path::PathBuf};
 
-use super::certificate::DevelopmentCertificate;
-use crate::{modules, server::shell_quoted};
+use catena_app::module::Values;
+
+use super::{certificate::DevelopmentCertificate, services};
+use crate::{local::Address, modules, server::shell_quoted};
 
 /// Which store the services use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,29 +19,30 @@ pub(super) enum StoreKind {
 }
 
 /// The services of one process.
-#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ServiceSpec {
     /// Name of their process, if they have their own.
     pub(super) name: String,
-    /// The port of each service of [`modules::local`]; 0 means any free port.
-    pub(super) ports: Vec<u16>,
-    /// The certificate of the gateway, if it serves HTTPS.
+    /// The address of each service of [`modules::local`].
+    pub(super) addresses: Vec<Address>,
+    /// The certificate that `--tls` creates for the gateway.
     pub(super) certificate: Option<DevelopmentCertificate>,
-    /// The value of `--auth`, if requests need a token.
-    pub(super) auth: Option<String>,
-    /// Further flags of `catena run`.
-    pub(super) flags: Vec<String>,
+    /// The settings of `catena run`, without those that select the store.
+    pub(super) values: Values,
     pub(super) log: PathBuf,
 }
 
 impl ServiceSpec {
     /// The URL of the service at an index of [`modules::local`].
     pub(super) fn url(&self, index: usize) -> String {
-        let port = self.ports[index];
-        match (modules::local()[index].is_entry_point(), &self.certificate) {
-            (true, Some(_)) => format!("https://localhost:{port}"),
-            (true, None) => format!("http://127.0.0.1:{port}"),
-            (false, _) => format!("grpc://127.0.0.1:{port}"),
+        let address = &self.addresses[index];
+        let (host, port) = (address.client_host(), address.port);
+        let has = |name| !self.values.text(name).is_empty();
+        match modules::local()[index].is_entry_point() {
+            true if self.certificate.is_some() => format!("https://localhost:{port}"),
+            true if has("gateway.tls-cert") || has("tls-cert") => format!("https://{host}:{port}"),
+            true => format!("http://{host}:{port}"),
+            false if has("tls-cert") => format!("grpcs://{host}:{port}"),
+            false => format!("grpc://{host}:{port}"),
         }
     }
 
@@ -66,23 +69,15 @@ impl ServiceSpec {
                 .iter()
                 .map(|module| module.name().to_owned()),
         );
-        for (module, port) in modules::local().iter().zip(&self.ports) {
-            let name = module.name();
-            args.push(format!("--{name}-listen=127.0.0.1:{port}"));
-            if let Some(tls) = self
-                .certificate
-                .as_ref()
-                .filter(|_| module.is_entry_point())
-            {
-                args.push(format!("--{name}-tls-cert={}", tls.certificate().display()));
-                args.push(format!("--{name}-tls-key={}", tls.key().display()));
-                args.push(format!("--console-gateway={}", self.gateway_url()));
-                args.push(format!("--console-gateway-ca={}", tls.ca().display()));
-            }
-        }
-        args.extend(self.auth.iter().map(|auth| format!("--auth={auth}")));
-        args.extend(self.flags.iter().cloned());
+        args.extend(services::flags(&self.values));
         args
+    }
+}
+
+/// Leaves out the settings, which can contain secrets.
+impl fmt::Debug for ServiceSpec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {:?}", self.name, self.addresses)
     }
 }
 

@@ -325,12 +325,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_secrets_are_passed_on_from_the_environment() {
-        for name in ["ETCD_NAME", "CATENA_USER_LISTEN"] {
+    fn only_settings_that_apply_are_passed_on_from_the_environment() {
+        for name in ["ETCD_NAME", "CATENA_ENDPOINTS", "CATENA_CACERT"] {
             assert!(is_removed_from_environment(name), "{name}");
         }
         for name in [
             "PATH",
+            "CATENA_USER_LAYOUTS",
             "CATENA_CONFIG_KEY",
             "CATENA_CONFIG_KEYS",
             "CATENA_GATEWAY_REDIS",

@@ -10,9 +10,10 @@ use std::{
 use super::{
     UpOptions,
     plan::{Plan, REAL_ETCD_DIR},
-    ports::{FIRST_PORT, ReservedPort, member_ports},
+    ports::{FIRST_PORT, member_ports},
     spec::ProcessSpec,
 };
+use crate::local::ReservedPort;
 
 #[derive(clap::Parser)]
 struct CommandLine {
@@ -171,7 +172,7 @@ fn port_0_selects_a_free_port_for_each_service() {
     let services = Plan::new(&options).unwrap().services;
     let ports = services
         .iter()
-        .flat_map(|services| [services.ports[0], services.ports[1]]);
+        .flat_map(|services| [services.addresses[0].port, services.addresses[1].port]);
     let ports: BTreeSet<u16> = ports.collect();
     assert!(ports.len() == 6 && !ports.contains(&0), "{ports:?}");
 }
@@ -188,7 +189,7 @@ fn selected_port_is_not_planned_for_something_else() {
 fn selected_port_is_free_for_its_service_but_not_for_another_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let plan = Plan::new(&with_flags(dir.path(), &["--http-port=0"])).unwrap();
-    let port = plan.services[0].ports[0];
+    let port = plan.services[0].addresses[0].port;
     assert!(ReservedPort::reserve(port).is_err());
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
 }
@@ -295,4 +296,45 @@ fn members_only_runs_plain_servers() {
     let plan = Plan::new(&options).unwrap();
     assert_eq!(plan.processes()[0].args[0], "server");
     assert!(plan.services.is_empty());
+}
+
+#[test]
+fn each_process_gets_its_own_address_id_and_cache_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = [
+        "--insecure",
+        "--user-listen=:7000",
+        "--user-advertise=localhost:7100",
+        "--user-id=ann",
+        "--cache-file=cache/known.json",
+        "--gateway-nacos",
+    ];
+    let plan = Plan::new(&with_flags(dir.path(), &flags)).unwrap();
+    assert_eq!(plan.services[1].url(1), "grpc://127.0.0.1:7001");
+    let args = plan.services[1].args();
+    for word in [
+        "--user-listen=0.0.0.0:7001",
+        "--user-advertise=localhost:7101",
+        "--user-id=ann-2",
+        "--cache-file=cache/known-2.json",
+        "--gateway-nacos=true",
+    ] {
+        assert!(args.iter().any(|found| found == word), "{word} in {args:?}");
+    }
+}
+
+#[test]
+fn settings_that_do_not_fit_together_are_reported_before_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    for (flags, reason) in [
+        (&["--gateway-listen=:8080"][..], "--insecure"),
+        (&["--members-only", "--language=en"], "starts no services"),
+        (
+            &["--tls", "--gateway-listen=127.0.0.2:8080"],
+            "for localhost",
+        ),
+    ] {
+        let error = Plan::new(&with_flags(dir.path(), flags)).unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
 }

@@ -13,6 +13,7 @@ mod discovery;
 mod flags;
 mod head_limits;
 mod local;
+mod local_settings;
 mod log_rotation;
 mod member;
 mod open_ports;

@@ -95,17 +95,22 @@ impl SettingValues {
             this.values
                 .set("services", &names.join(","), Source::Flag, "arguments");
         }
-        if this.values.text("namespace") != "default" {
-            // The layouts of other frameworks have no namespaces.
-            for module in modules::all() {
-                this.values
-                    .set_default(&format!("{}.layouts", module.name()), "native");
-            }
-        }
+        this.derive_layouts();
         if this.is_embedded() {
             addresses::derive(&mut this)?;
         }
         Ok(this)
+    }
+
+    /// Sets the default layouts for the namespace.
+    pub(crate) fn derive_layouts(&mut self) {
+        if self.values.text("namespace") != "default" {
+            // The layouts of other frameworks have no namespaces.
+            for module in modules::all() {
+                self.values
+                    .set_default(&format!("{}.layouts", module.name()), "native");
+            }
+        }
     }
 
     fn read_file(&mut self, path: &str) -> Result<()> {

@@ -1,0 +1,175 @@
+//! [`ServiceFlags`]: the flags for the settings and the ports of the services.
+
+use std::path::Path;
+
+use anyhow::{Result, bail, ensure};
+use catena_app::module::{self, CONFIG_KEY_VARIABLE, Module, Setting, Source, Values};
+use clap::{Arg, ArgMatches, Command};
+
+use super::{Address, Mode, ports};
+use crate::{modules, run::settings::all_settings};
+
+/// The settings that `-h` shows, with texts that fit into 80 columns. `--help` shows all.
+const SUMMARIES: [(&str, &str); 4] = [
+    ("auth", "Require tokens, with these settings"),
+    ("language", "Language of errors: en or zh"),
+    ("trace-sampling", "Share of traces to record"),
+    ("trace-rate-max", "Most new traces per second"),
+];
+
+/// Settings whose variables are for `catena ctl`, which is usually run from the same shell.
+const FOR_CLIENTS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
+
+const AFTER_HELP: &str = "The services take the settings of `catena run`; --help lists them.";
+
+const AFTER_LONG_HELP: &str = "\
+DATA_DIR stands for the data directory. The default language follows LC_ALL, LC_MESSAGES or LANG.
+Each setting of the services also has a variable: --user-age-min is CATENA_USER_AGE_MIN.";
+
+/// The flags that the services add to the two commands.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ServiceFlags(ArgMatches);
+
+impl ServiceFlags {
+    /// The settings of `catena run` for services that keep their data in `dir`. Prints a warning
+    /// for each variable that has no effect.
+    pub(crate) fn values(&self, mode: Mode, dir: &Path) -> Result<Values> {
+        let variables = module::variables().map_err(anyhow::Error::msg)?;
+        let (values, warnings) = self.read(mode, dir, &variables)?;
+        for warning in warnings {
+            crate::print_to_stderr(format_args!("warning: {warning}"));
+        }
+        Ok(values)
+    }
+
+    /// The settings with these environment variables, and the warnings.
+    pub(super) fn read(
+        &self,
+        mode: Mode,
+        dir: &Path,
+        variables: &[(String, String)],
+    ) -> Result<(Values, Vec<String>)> {
+        let mut given = all_settings();
+        // A variable that resembles no setting can be meant for another program.
+        given.read_variables(variables, |name| {
+            module::nearest(name, all_settings().iter().map(Setting::variable)).is_none()
+        });
+        given.read_flags(&self.0);
+        let mut warnings = given.warnings().to_vec();
+        let mut values = mode.defaults(dir, variables);
+        let key = variables
+            .iter()
+            .find(|(name, _)| name == CONFIG_KEY_VARIABLE);
+        values.read_variables(key.cloned().as_slice(), |_| true);
+        for setting in given.iter().filter(|it| it.source != Source::Default) {
+            let (name, origin, command) = (setting.name.as_str(), &setting.origin, mode.command());
+            match mode.refusal(setting) {
+                // In `dev`, documents can change the level in spite of the flag.
+                None if mode == Mode::Dev && name == "log-level" => {
+                    values.set(name, &setting.text, Source::File, origin);
+                }
+                None => values.set(name, &setting.text, setting.source, origin),
+                Some(reason) if setting.source == Source::Flag => {
+                    bail!("{origin} cannot be used with `{command}`: {reason}");
+                }
+                Some(_) if FOR_CLIENTS.contains(&name) => {}
+                Some(reason) => warnings.push(format!(
+                    "the variable {origin} has no effect on `{command}`: {reason}"
+                )),
+            }
+        }
+        values.check().map_err(anyhow::Error::msg)?;
+        self.apply_ports(&mut values)?;
+        Ok((values, warnings))
+    }
+
+    /// A flag such as `--http-port` sets the port in the address on which its service listens.
+    fn apply_ports(&self, values: &mut Values) -> Result<()> {
+        for module in modules::local() {
+            if let Some(flag) = module.port_flag()
+                && let Some(port) = self.0.get_one::<u16>(flag.name)
+                && let Some(listen) = values.get(&ports::listen_setting(*module)).cloned()
+            {
+                let origin = format!("--{}", flag.name);
+                ensure!(
+                    listen.source != Source::Flag,
+                    "{origin} and {} set the same port: remove one of them",
+                    listen.origin
+                );
+                let address = format!("{}:{port}", Address::parse(&listen.text)?.host);
+                values.set(&listen.name, &address, Source::Flag, &origin);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl clap::FromArgMatches for ServiceFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(matches.clone()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0 = matches.clone();
+        Ok(())
+    }
+}
+
+impl clap::Args for ServiceFlags {
+    fn augment_args(command: Command) -> Command {
+        let mode = match command.get_name() {
+            "dev" => Mode::Dev,
+            // This mode of `up` takes the most settings.
+            _ => Mode::ServicesOnly,
+        };
+        let variables = module::variables().unwrap_or_default();
+        let defaults = mode.defaults(Path::new("DATA_DIR"), &variables);
+        command
+            .args(
+                modules::local()
+                    .iter()
+                    .filter_map(|module| port_argument(*module, mode)),
+            )
+            .args(defaults.iter().map(|setting| argument(setting, mode)))
+            .after_help(AFTER_HELP)
+            .after_long_help(AFTER_LONG_HELP)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+/// A setting that cannot apply has a hidden flag, so that the error can give the reason.
+fn argument(setting: &Setting, mode: Mode) -> Arg {
+    let argument = setting.argument().hide(mode.refusal(setting).is_some());
+    let Some((_, summary)) = SUMMARIES.iter().find(|(name, _)| *name == setting.name) else {
+        return argument.hide_short_help(true);
+    };
+    let long = argument.get_help().cloned().unwrap_or_default();
+    let short = match setting.shown().as_str() {
+        "" => (*summary).to_owned(),
+        default => format!("{summary} [default: {default}]"),
+    };
+    argument.help_heading(None).help(short).long_help(long)
+}
+
+fn port_argument(module: &dyn Module, mode: Mode) -> Option<Arg> {
+    let (flag, title) = (module.port_flag()?, module.title().to_lowercase());
+    let port = ports::default_port(module);
+    let default = match ports::preferred_port(module) {
+        Some(_) => format!("[default: {port} if free]"),
+        None => format!("[default: {port}]"),
+    };
+    let details = match mode == Mode::Dev {
+        true => "0 selects a free port",
+        false => "each further instance uses the next port. 0 selects free ports",
+    };
+    let argument = Arg::new(flag.name)
+        .long(flag.name)
+        .value_name("PORT")
+        .value_parser(clap::value_parser!(u16))
+        .help(format!("Port of the {title} {default}"))
+        .long_help(format!("Port of the {title}; {details} {default}"));
+    Some(argument.hide_short_help(port == 0))
+}

@@ -1,0 +1,21 @@
+//! What `catena up` and `catena dev` have in common: the settings and ports of their services, and
+//! the examples that they print.
+//!
+//! Both commands have a flag and a variable for every setting of `catena run`. A setting that
+//! cannot apply is refused with its reason. Its variable gives only a warning, because the variable
+//! can be meant for other commands in the same shell.
+
+mod examples;
+mod flags;
+mod language;
+mod ports;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use examples::examples;
+pub(crate) use flags::ServiceFlags;
+#[cfg(test)]
+pub(crate) use ports::ReservedPort;
+pub(crate) use ports::{Address, ServicePorts};
+pub(crate) use settings::{Mode, is_passed_on};

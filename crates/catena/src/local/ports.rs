@@ -1,0 +1,182 @@
+//! The ports of the services.
+
+use std::{
+    fmt,
+    hash::{BuildHasher, RandomState},
+    io,
+    net::{Ipv4Addr, TcpListener, UdpSocket},
+};
+
+use anyhow::{Context, Result};
+use catena_app::module::{Module, Source, Values};
+
+use crate::modules;
+
+/// Ports that services get if they are free, so that exporters and bookmarks keep working after a
+/// restart. 4318 is the standard port of OTLP over HTTP.
+const PREFERRED: [(&str, u16); 2] = [("collector", 4318), ("console", 9000)];
+
+/// The first port above the range from which Linux assigns port 0, and how many are used.
+const UNASSIGNED_MIN: u16 = 61_000;
+const UNASSIGNED_COUNT: u16 = 2000;
+
+pub(super) fn preferred_port(module: &dyn Module) -> Option<u16> {
+    let found = PREFERRED.iter().find(|(name, _)| *name == module.name());
+    found.map(|(_, port)| *port)
+}
+
+/// The port of a service's first instance; 0 for a free port.
+pub(super) fn default_port(module: &dyn Module) -> u16 {
+    preferred_port(module).unwrap_or_else(|| module.port_flag().map_or(0, |flag| flag.default))
+}
+
+/// The name of the setting with the address on which a service listens.
+pub(super) fn listen_setting(module: &dyn Module) -> String {
+    format!("{}.listen", module.name())
+}
+
+/// The address of a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Address {
+    /// A name or an IP address; IPv6 is in brackets.
+    pub(crate) host: String,
+    /// 0 means any free port.
+    pub(crate) port: u16,
+}
+
+impl Address {
+    pub(crate) fn parse(text: &str) -> Result<Self> {
+        let address = text.rsplit_once(':').and_then(|(host, port)| {
+            let (host, port) = (host.to_owned(), port.parse().ok()?);
+            Some(Self { host, port })
+        });
+        address.with_context(|| format!("expected HOST:PORT, found {text:?}"))
+    }
+
+    /// The address of the instance at `index`, if this is the address of the first instance.
+    pub(crate) fn of_instance(mut self, index: u8) -> Result<Self> {
+        let (first, count) = (self.port, index + 1);
+        if first != 0 {
+            let port = first.checked_add(index.into());
+            self.port =
+                port.with_context(|| format!("port {first} leaves no room for {count} services"))?;
+        }
+        Ok(self)
+    }
+
+    /// The host for clients on this machine.
+    pub(crate) fn client_host(&self) -> &str {
+        match self.host.as_str() {
+            "0.0.0.0" => "127.0.0.1",
+            "[::]" => "[::1]",
+            host => host,
+        }
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
+    }
+}
+
+/// Assigns ports to services. Keep it while they run: it reserves the ports that it has selected.
+#[derive(Debug, Default)]
+pub(crate) struct ServicePorts {
+    /// The ports that the store and the services need in any case.
+    planned: Vec<u16>,
+    reserved: Vec<ReservedPort>,
+    /// A line for each service whose first instance has not got its preferred port.
+    pub(crate) notes: Vec<String>,
+}
+
+impl ServicePorts {
+    /// For `count` instances of each service, beside a store on `store_ports`.
+    pub(crate) fn new(values: &Values, count: u8, store_ports: Vec<u16>) -> Result<Self> {
+        let mut planned = store_ports;
+        for module in modules::local()
+            .iter()
+            .filter(|it| !is_preference(**it, values))
+        {
+            let first = Address::parse(values.text(&listen_setting(*module)))?.port;
+            planned.extend((first..=u16::MAX).take(count.into()));
+        }
+        Ok(Self {
+            planned,
+            ..Self::default()
+        })
+    }
+
+    /// Sets the addresses of the instances at `index`, and returns them in the order of
+    /// [`modules::local`]. A service with a port flag gets a definite port, which can be printed.
+    pub(crate) fn assign(&mut self, values: &mut Values, index: u8) -> Result<Vec<Address>> {
+        let mut addresses = Vec::new();
+        for module in modules::local() {
+            let name = listen_setting(*module);
+            let mut address = Address::parse(values.text(&name))?.of_instance(index)?;
+            if is_preference(*module, values) && !self.reserve(address.port) {
+                if index == 0 {
+                    let (port, title) = (address.port, module.title().to_lowercase());
+                    self.notes.push(format!(
+                        "port {port} is in use, so the {title} takes a free port"
+                    ));
+                }
+                address.port = 0;
+            }
+            if address.port == 0 && module.port_flag().is_some() {
+                let port =
+                    ReservedPort::select(&self.planned).context("cannot find a free port")?;
+                address.port = self.reserved.push_mut(port).number;
+            }
+            values.set(&name, &address.to_string(), Source::Flag, &name);
+            addresses.push(address);
+        }
+        Ok(addresses)
+    }
+
+    /// Reserves a port, and returns whether it was available.
+    fn reserve(&mut self, port: u16) -> bool {
+        !self.planned.contains(&port)
+            && ReservedPort::reserve(port)
+                .map(|port| self.reserved.push(port))
+                .is_ok()
+    }
+}
+
+/// Whether a service may get another port than that in its settings.
+fn is_preference(module: &dyn Module, values: &Values) -> bool {
+    preferred_port(module).is_some() && values.given(&listen_setting(module)).is_none()
+}
+
+/// A free TCP port that no other `catena up` or `catena dev` selects while this value exists.
+#[derive(Debug)]
+pub(crate) struct ReservedPort {
+    pub(crate) number: u16,
+    /// A UDP socket on the same port number serves as the lock. The TCP port must stay free, because
+    /// the service binds it at each start.
+    _lock: UdpSocket,
+}
+
+impl ReservedPort {
+    /// Selects a port that is not `planned` for something else. It is outside the range for port 0
+    /// if possible, so that no other service gets it before its own service has started.
+    pub(crate) fn select(planned: &[u16]) -> io::Result<Self> {
+        let random = |attempt| RandomState::new().hash_one(attempt) as u16;
+        let ports = (0..20).map(|attempt| UNASSIGNED_MIN + random(attempt) % UNASSIGNED_COUNT);
+        let ports = ports.filter(|port| !planned.contains(port));
+        // Port 0 needs several attempts too: the system assigns a UDP port, whose TCP port may be in use.
+        let found = ports.chain([0; 10]).map(Self::reserve).find(Result::is_ok);
+        found.unwrap_or_else(|| Self::reserve(0))
+    }
+
+    /// Fails if the port is reserved or in use.
+    pub(crate) fn reserve(port: u16) -> io::Result<Self> {
+        let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
+        let number = lock.local_addr()?.port();
+        TcpListener::bind((Ipv4Addr::LOCALHOST, number))?;
+        Ok(Self {
+            number,
+            _lock: lock,
+        })
+    }
+}
