@@ -61,7 +61,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 /// A replicated key-value store with etcd's API, a service registry, and services that use them
 #[derive(Debug, Parser)]
-#[command(name = "catena", version = version::catena_version())]
+#[command(name = "catena", version = version::catena_version(), long_version = version::with_build())]
 struct Catena {
     #[command(subcommand)]
     command: Command,
@@ -213,7 +213,7 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
         Command::Restore(options) => snapshot::main(&options),
         Command::Rebuild(options) => rebuild::run(&options),
         Command::Version => {
-            print(&format!("catena {}", version::catena_version()));
+            print(&format!("catena {}", version::with_build()));
             Ok(ExitCode::SUCCESS)
         }
     };

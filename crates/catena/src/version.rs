@@ -41,6 +41,31 @@ pub(crate) fn catena_version() -> &'static str {
     &VERSION
 }
 
+/// [`catena_version`], and lines with the profile and the features of this build.
+pub(crate) fn with_build() -> String {
+    let build = describe_build(env!("BUILD_PROFILE"), env!("BUILD_FEATURES"));
+    format!("{}\n{build}", catena_version())
+}
+
+/// `features` are separated by commas.
+fn describe_build(profile: &str, features: &str) -> String {
+    let remark = match profile {
+        "dev" => " (not optimised)",
+        "quick" => " (partly optimised)",
+        "release" | "dist" => " (fully optimised)",
+        _ => "",
+    };
+    // These two only select other features.
+    let features = catena_text::list(features).filter(|name| !["default", "full"].contains(name));
+    let features = Vec::from_iter(features).join(", ");
+    let features = if features.is_empty() {
+        "none"
+    } else {
+        &features
+    };
+    format!("profile: {profile}{remark}\nfeatures: {features}")
+}
+
 /// Go's name for the operating system.
 fn go_os() -> &'static str {
     match std::env::consts::OS {
@@ -56,5 +81,29 @@ fn go_arch() -> &'static str {
         "aarch64" => "arm64",
         "x86" => "386",
         arch => arch,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn build_is_described_by_its_profile_and_features() {
+        assert_eq!(
+            describe_build("quick", ""),
+            "profile: quick (partly optimised)\nfeatures: none"
+        );
+        assert_eq!(
+            describe_build("own", "dns,full,redis"),
+            "profile: own\nfeatures: dns, redis"
+        );
+    }
+
+    #[test]
+    fn this_build_is_known() {
+        let text = with_build();
+        assert!(!text.contains("unknown"), "{text}");
+        assert_eq!(text.contains("redis"), cfg!(feature = "redis"), "{text}");
     }
 }
