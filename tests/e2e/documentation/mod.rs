@@ -9,6 +9,8 @@
 //! - The commands of a page run from top to bottom, in one directory, beside a cluster from
 //!   `catena up`. Write its default ports; the test replaces them with free ones. A page may also
 //!   run `catena up` itself, with other flags.
+//! - `catena register` keeps running until the cluster stops; give its service the port 8091.
+//!   [`page::KILL_LEADER`] kills the leader of the page's cluster. The locale is English.
 //! - Commands that could not work here are skipped: other programs than [`page::PROGRAMS`],
 //!   processes that do not end, addresses of other machines, and placeholders like `<name>`. To
 //!   skip a block, write `<!-- not run -->` above it.

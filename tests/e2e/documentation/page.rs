@@ -12,7 +12,10 @@ pub(super) const PROGRAMS: [&str; 9] = [
 const ENDLESS: [&str; 3] = ["server", "run", "dev"];
 
 /// Ways to start the program from a checkout, which mean `catena`.
-const FROM_CHECKOUT: [&str; 4] = [
+const FROM_CHECKOUT: [&str; 7] = [
+    "cargo run --profile quick -- ",
+    "./target/quick/catena ",
+    "target/quick/catena ",
     "cargo run --release -- ",
     "cargo run -- ",
     "./target/release/catena ",
@@ -21,6 +24,9 @@ const FROM_CHECKOUT: [&str; 4] = [
 
 /// Languages of blocks in which each line is a command.
 const SHELLS: [&str; 3] = ["sh", "bash", "shell"];
+
+/// The only command with a placeholder that the test runs.
+pub(super) const KILL_LEADER: &str = "kill -9 <leader-pid>";
 
 const NOT_RUN: &str = "<!-- not run -->";
 
@@ -37,6 +43,11 @@ impl Step {
     pub(super) fn starts_cluster(&self) -> bool {
         let mut words = self.command.split_whitespace();
         words.next() == Some("catena") && words.next() == Some("up")
+    }
+
+    /// Whether the command is `catena register`, which runs until the cluster stops.
+    pub(super) fn starts_service(&self) -> bool {
+        self.command.starts_with("catena register ")
     }
 
     /// Whether the command only reads, so that it can be repeated until its output is as expected:
@@ -92,7 +103,7 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
             above = text;
         }
     }
-    steps.retain(Step::can_run);
+    steps.retain(|step| step.can_run() || step.command == KILL_LEADER);
     steps
 }
 

@@ -3,9 +3,9 @@
 use std::{env, path::Path};
 
 use anyhow::{Context, Result, ensure};
-use framework::{RunningTool, Tool, free_port_range, wait_until};
+use framework::{RunningTool, Tool, free_port, free_port_range, wait_until};
 
-use super::page::{Step, matches};
+use super::page::{KILL_LEADER, Step, matches};
 use crate::services::process::{STEP_TIMEOUT, wait_ready};
 
 /// `catena up` prints this after the table of addresses.
@@ -21,6 +21,10 @@ const MEMBER_PORTS: [u16; MEMBERS_MAX as usize] = [2379, 22379, 32379, 42379, 52
 const GATEWAY_PORT: u16 = 8080;
 /// The default port of the first user service.
 const USER_PORT: u16 = 50051;
+/// The preferred port of the first collector.
+const COLLECTOR_PORT: u16 = 4318;
+/// The port of a service that a page starts.
+const SERVICE_PORT: u16 = 8091;
 
 pub(super) struct Session {
     directory: tempfile::TempDir,
@@ -30,6 +34,11 @@ pub(super) struct Session {
     ports: [u16; 3],
     /// The client port and peer port of each member, as `catena up` printed them.
     members: Vec<[u16; 2]>,
+    /// The port of the first collector, as `catena up` printed it.
+    collector_port: Option<u16>,
+    /// The process of `catena register`.
+    service: Option<RunningTool>,
+    service_port: u16,
 }
 
 impl Session {
@@ -49,11 +58,15 @@ impl Session {
             directory: tempfile::tempdir()?,
             shell: Tool::new("/bin/sh".into())
                 .env("PATH", path)
+                .env("LC_ALL", "en_US.UTF-8")
                 .env("CATENA_ENDPOINTS", &endpoint)
                 .env("ETCDCTL_ENDPOINTS", &endpoint),
             cluster: None,
             ports,
             members: Vec::new(),
+            collector_port: None,
+            service: None,
+            service_port: free_port(),
         })
     }
 
@@ -62,6 +75,12 @@ impl Session {
         let expected = self.with_own_ports(&step.output);
         if step.starts_cluster() {
             return self.start_cluster(&step.command, &expected).await;
+        }
+        if step.starts_service() {
+            return self.start_service(&step.command).await;
+        }
+        if step.command == KILL_LEADER {
+            return self.kill_leader().await;
         }
         let line = self.line(&self.with_own_ports(&step.command));
         let run = || self.shell.run(&["-c", &line])?.ok();
@@ -96,6 +115,8 @@ impl Session {
         let cluster = self.cluster.insert(self.shell.spawn(&["-c", &line])?);
         let printed = cluster.wait_for_output(CLUSTER_READY).await?;
         self.members = member_ports(&printed);
+        let collector = printed.lines().find(|line| line.contains("OTLP"));
+        self.collector_port = collector.and_then(port);
         if !command.contains("--members-only") {
             for index in 0..self.members.len() as u16 {
                 let ready = wait_ready(&format!("127.0.0.1:{}", gateway + index)).await;
@@ -113,10 +134,48 @@ impl Session {
         Ok(())
     }
 
-    /// Stops the cluster as Ctrl-C does.
+    async fn start_service(&mut self, command: &str) -> Result<()> {
+        // A member that was killed may still be starting its services.
+        for gateway in (self.ports[1]..).take(self.members.len()) {
+            wait_ready(&format!("127.0.0.1:{gateway}")).await?;
+        }
+        let line = self.line(&format!("exec {}", self.with_own_ports(command)));
+        self.service = Some(self.shell.spawn(&["-c", &line])?);
+        Ok(())
+    }
+
+    /// Finds the process id as a reader does: by the status of the members, and the output of `up`.
+    async fn kill_leader(&self) -> Result<()> {
+        let cluster = self.cluster.as_ref().context("no cluster runs")?;
+        let index = wait_until("a member leads", STEP_TIMEOUT, async || {
+            let status = self
+                .shell
+                .run(&["-c", "etcdctl endpoint status --cluster"])
+                .ok()?
+                .stdout;
+            let row = status.lines().find(|row| row.contains(", true,"))?;
+            let leader = port(row.split(',').next()?)?;
+            self.members
+                .iter()
+                .position(|[client, _]| *client == leader)
+        });
+        let (name, printed) = (format!("infra{}", index.await? + 1), cluster.output());
+        let ready = printed.rsplit_once(&format!("{name} is ready (pid "));
+        let (pid, _) = ready
+            .and_then(|(_, rest)| rest.split_once(','))
+            .context("no process id")?;
+        self.shell.run(&["-c", &format!("kill -9 {pid}")])?.ok()?;
+        cluster.wait_for_output(&format!("{name} died")).await?;
+        Ok(())
+    }
+
+    /// Stops the service and then the cluster, as Ctrl-C does.
     pub(super) async fn stop_cluster(&mut self) -> Result<()> {
-        if let Some(cluster) = self.cluster.take() {
-            let (code, printed) = cluster.interrupt().await?;
+        for running in [self.service.take(), self.cluster.take()]
+            .into_iter()
+            .flatten()
+        {
+            let (code, printed) = running.interrupt().await?;
             ensure!(code == 0, "exit code {code}: {printed}");
         }
         Ok(())
@@ -151,6 +210,11 @@ impl Session {
 
     /// The port of this cluster in place of a default one.
     fn own_port(&self, port: u16) -> Option<u16> {
+        match port {
+            COLLECTOR_PORT => return self.collector_port,
+            SERVICE_PORT => return Some(self.service_port),
+            _ => {}
+        }
         let [_, gateway, user] = self.ports;
         for (client, own) in MEMBER_PORTS.iter().zip(&self.members) {
             if let Some(offset) = port.checked_sub(*client).filter(|offset| *offset < 2) {
@@ -166,11 +230,15 @@ impl Session {
 
 /// Reads the ports of the members from the table that `catena up` prints.
 fn member_ports(printed: &str) -> Vec<[u16; 2]> {
-    let port = |url: &str| url.rsplit(':').next()?.parse().ok();
     let rows = printed.lines().filter(|line| line.starts_with("infra"));
     rows.filter_map(|row| {
         let mut urls = row.split_whitespace().filter(|word| word.contains("://"));
         Some([port(urls.next()?)?, port(urls.next()?)?])
     })
     .collect()
+}
+
+/// The port at the end of a URL.
+fn port(url: &str) -> Option<u16> {
+    url.rsplit(':').next()?.parse().ok()
 }
