@@ -1,19 +1,17 @@
-//! Finds secrets in stored text, so that no page shows them.
-//!
-//! A secret is recognised by its form (a sealed value, a private key, a password hash, a JSON Web
-//! Token, the password in a URL) or by the name before it, such as `password`. The editor shows
-//! numbered placeholders instead, and [`restore`] puts the secrets back before a publication.
+//! Keeps secrets off all pages. The editor shows numbered placeholders instead, and [`restore`] puts
+//! the secrets back before a publication.
 
 use std::ops::Range;
 
 use catena_middleware::Result;
+use catena_util::secrets::{
+    document::{MARK, find},
+    is_secret_name,
+};
 
 use crate::{console::invalid, view::t};
 
 pub(crate) const HIDDEN: &str = "‹hidden›";
-
-/// The start of all placeholders.
-const MARK: &str = "‹hidden";
 
 /// Prefixes below which neither keys nor values are shown. The names of sessions and jobs are
 /// secrets too. Gray rules have escaped documents; the page of their document shows them.
@@ -28,21 +26,6 @@ pub(crate) const CLOSED_PREFIXES: [&str; 8] = [
     "/order-chain/v1/",
     "/regions/v1/",
 ];
-
-/// The ends of the names of secrets, in lower case and without punctuation. The digest of a document
-/// would let a reader test guesses.
-#[rustfmt::skip]
-const NAMES: [&str; 16] = [
-    "password", "passwords", "passwd", "passwordhash", "passphrase", "secret", "secrets", "token", "tokens",
-    "apikey", "privatekey", "secretkey", "signingkey", "credentials", "authorization", "sha256",
-];
-
-const HASHES: [&str; 8] = [
-    "$argon2", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$scrypt$", "$pbkdf2",
-];
-
-/// The bytes before `:` or `=` that are read as a name.
-const NAME_BYTES_MAX: usize = 24;
 
 pub(crate) fn closed_prefix(key: &[u8]) -> Option<&'static str> {
     let mut prefixes = CLOSED_PREFIXES.into_iter();
@@ -67,12 +50,6 @@ pub(crate) fn hide_value(name: &[u8], value: &[u8]) -> String {
 pub(crate) fn is_auth_document(key: &[u8]) -> bool {
     let application = key.split(|byte| *byte == b'/').nth(4).unwrap_or_default();
     key.starts_with(b"/config") && (application == b"auth" || application.starts_with(b"auth@"))
-}
-
-/// Whether a text can have settings for authentication. A secret for HS256 has neither a form nor
-/// a name that would reveal it, so all of the text is hidden.
-pub(crate) fn has_signing_keys(text: &str) -> bool {
-    text.contains("issuers") && text.contains("algorithm")
 }
 
 /// A text with a numbered placeholder for each secret.
@@ -126,116 +103,6 @@ fn replace(text: &str, placeholder: fn(usize) -> String) -> String {
         end = secret.end;
     }
     shown + &text[end..]
-}
-
-/// The secrets of a text, in order.
-fn find(text: &str) -> Vec<Range<usize>> {
-    if has_signing_keys(text) {
-        return Vec::from_iter(Some(0..text.len()));
-    }
-    let (mut secrets, mut at) = (Vec::new(), 0);
-    while at < text.len() {
-        match secret_at(text, at).filter(|secret| !secret.is_empty()) {
-            Some(secret) => {
-                at = secret.end;
-                secrets.push(secret);
-            }
-            None => at += 1,
-        }
-    }
-    secrets
-}
-
-/// The secret that begins at a byte, or that the byte introduces.
-fn secret_at(text: &str, at: usize) -> Option<Range<usize>> {
-    let bytes = &text.as_bytes()[at..];
-    let starts = |prefix: &str| bytes.starts_with(prefix.as_bytes());
-    let word = || {
-        at..end_of(text, at, |c| {
-            !c.is_ascii_alphanumeric() && !"$+,-./:=_".contains(c)
-        })
-    };
-    match bytes[0] {
-        b'e' if starts("enc:v") || starts("eyJ") => Some(word()),
-        b'$' if HASHES.into_iter().any(starts) => Some(word()),
-        b'-' if starts("-----BEGIN ") => Some(at..pem_end(text, at)),
-        b':' if starts("://") => url_password(text, at + 3),
-        b':' | b'=' if is_secret_name(&text.as_bytes()[..at]) => Some(named_value(text, at)),
-        // Stored text that looks like a placeholder must survive an edit too.
-        0xe2 if starts(MARK) => Some(at..at + MARK.len()),
-        _ => None,
-    }
-}
-
-fn is_secret_name(before: &[u8]) -> bool {
-    let before = before.trim_ascii_end();
-    let mut name = before[before.len().saturating_sub(NAME_BYTES_MAX)..].to_ascii_lowercase();
-    name.retain(|byte| !matches!(byte, b'-' | b'_' | b'"' | b'\'' | b'\\'));
-    NAMES.iter().any(|end| name.ends_with(end.as_bytes()))
-}
-
-fn end_of(text: &str, start: usize, is_end: fn(char) -> bool) -> usize {
-    text[start..]
-        .find(is_end)
-        .map_or(text.len(), |length| start + length)
-}
-
-/// Certificates are hidden too, since a file often has both a certificate and its key.
-fn pem_end(text: &str, start: usize) -> usize {
-    let Some(length) = text[start..].find("-----END ") else {
-        return text.len();
-    };
-    let label = start + length + "-----END ".len();
-    end_of(text, label, |c| {
-        !c.is_ascii_uppercase() && !" -".contains(c)
-    })
-}
-
-fn url_password(text: &str, start: usize) -> Option<Range<usize>> {
-    let end = end_of(text, start, |c| c.is_whitespace() || "/\"'".contains(c));
-    let (user, _host) = text[start..end].rsplit_once('@')?;
-    Some(start + user.find(':')? + 1..start + user.len())
-}
-
-/// The value after a separator: a quoted text, a list or table, or the rest of the line with the
-/// lines that continue it.
-fn named_value(text: &str, separator: usize) -> Range<usize> {
-    let start = end_of(text, separator + 1, |c| !" \t".contains(c));
-    let rest = &text[start..];
-    let quotes = ["\"\"\"", "'''", "\"", "'"];
-    if let Some(quote) = quotes.into_iter().find(|quote| rest.starts_with(quote)) {
-        return start + quote.len()..start + quoted_length(rest, quote);
-    }
-    let line = text[..separator].rfind('\n').map_or(0, |end| end + 1);
-    let indent = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
-    let own_indent = end_of(text, line, |c| !" \t-".contains(c)) - line;
-    let mut lines = rest.split_inclusive('\n');
-    let first = lines.next().unwrap_or_default();
-    let (mut length, mut previous) = (first.len(), first);
-    for next in lines {
-        let is_item = indent(next) == own_indent && next.trim_start().starts_with(['-', '"', '\'']);
-        let is_open = first.trim_end().len() <= 1;
-        let continues = indent(next) > own_indent || next.trim().is_empty() || (is_open && is_item);
-        if !continues && !previous.trim_end().ends_with('\\') {
-            break;
-        }
-        (length, previous) = (length + next.len(), next);
-    }
-    start..start + rest[..length].trim_end().len()
-}
-
-/// The position of the closing quote. YAML escapes `'` by doubling it.
-fn quoted_length(text: &str, quote: &str) -> usize {
-    let (bytes, mut at) = (text.as_bytes(), quote.len());
-    while at < bytes.len() {
-        match &bytes[at..] {
-            [b'\\', ..] if quote.starts_with('"') => at += 2,
-            [b'\'', b'\'', ..] if quote == "'" => at += 2,
-            rest if rest.starts_with(quote.as_bytes()) => return at,
-            _ => at += 1,
-        }
-    }
-    bytes.len()
 }
 
 #[cfg(test)]

@@ -65,7 +65,6 @@
 
 mod barrier;
 mod cache;
-mod clock;
 mod connection;
 mod error;
 mod hash;
@@ -90,7 +89,7 @@ mod store;
 
 pub use cache::{Cache, Cached};
 pub use catena_redis::{Redis, RedisUrl};
-pub use clock::{millis, now_ms};
+pub use catena_util::{millis, now_ms};
 #[doc(hidden)]
 pub use connection::{Connection, Statement};
 #[doc(hidden)]

@@ -16,6 +16,7 @@ use catena_telemetry::trace::{
         trace::v1::{Span, status::StatusCode},
     },
 };
+use catena_util::hex;
 use http::Uri;
 use serde_json::{Value, json};
 
@@ -130,8 +131,4 @@ fn text(attribute: &KeyValue) -> String {
         Some(AnyValue::BoolValue(value)) => value.to_string(),
         Some(_) | None => String::new(),
     }
-}
-
-fn hex(id: &[u8]) -> String {
-    id.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -14,6 +14,7 @@ use catena_app::{
 };
 use catena_data::{Database, Tables, sqlite_file};
 use catena_exporter::{COLLECTOR, check_url};
+use catena_util::secrets::without_path;
 
 use crate::{
     Client,
@@ -28,7 +29,7 @@ const SETTINGS: [Key; 4] = [
     Key::new("database", "URL", "SQLite file for spans, figures and alerts").default("sqlite:traces.db").parse(sqlite_url).local(),
     Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. The windows of alerts are multiples of it, so only tests should change it")
         .parse(resolution).local(),
-    Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(alerts::without_secret).local(),
+    Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(without_path).local(),
     Key::new("alertmanager", "URL", "Alertmanager that gets alerts and silences, such as http://127.0.0.1:9093").parse(check_url).local(),
 ];
 

@@ -12,6 +12,8 @@ use std::{
 use catena_config::Keyring;
 use catena_registry::{Endpoint, Layout, Scheme};
 use catena_text::Url;
+pub(crate) use catena_util::secrets::without_users;
+pub use catena_util::secrets::{hidden, without_password, without_passwords};
 
 use super::keys::CONFIG_KEY_VARIABLE;
 
@@ -35,6 +37,15 @@ pub fn duration(text: &str) -> Result<String, String> {
     match catena_text::duration(text) {
         Ok(time) if !time.is_zero() => Ok(text.to_owned()),
         Ok(_) | Err(_) => Err("expected a duration above 0, with its unit, such as 3s".to_owned()),
+    }
+}
+
+/// A duration from `min` to `max`, such as `1s` and `5m`.
+pub fn duration_between(text: &str, min: &str, max: &str) -> Result<String, String> {
+    let time = |text: &str| catena_text::duration(text).map_err(|error| error.to_string());
+    match (time(min)?..=time(max)?).contains(&time(text)?) {
+        true => Ok(text.to_owned()),
+        false => Err(format!("expected {min} to {max}")),
     }
 }
 
@@ -166,72 +177,6 @@ pub fn keyring(file: Option<&str>, variable: Option<&str>) -> Result<Keyring, St
         let path = file.map_or_else(String::new, |path| format!("{path} and "));
         format!("invalid encryption keys in {path}{CONFIG_KEY_VARIABLE}: {error}")
     })
-}
-
-/// Endpoints without their users and passwords.
-pub(crate) fn without_users(endpoints: &str) -> String {
-    // A user without a scheme after a comma is probably the rest of a password with a comma.
-    let mut others = catena_text::list(endpoints).skip(1);
-    if others.any(|url| url.contains('@') && !url.contains("://")) {
-        return catena_text::without_user(endpoints);
-    }
-    let endpoints = catena_text::list(endpoints).map(catena_text::without_user);
-    endpoints.collect::<Vec<_>>().join(",")
-}
-
-/// Replaces the password in `scheme://user:password@host/database?password=…` with stars.
-pub fn without_password(url: &str) -> String {
-    let shown = without_login_password(url).unwrap_or_else(|| url.to_owned());
-    let Some((address, parameters)) = shown.split_once('?') else {
-        return shown;
-    };
-    let parameters = parameters
-        .split('&')
-        .map(|pair| match pair.split_once('=') {
-            Some((name, _)) if name.to_ascii_lowercase().contains("password") => {
-                format!("{name}=***")
-            }
-            _ => pair.to_owned(),
-        });
-    format!("{address}?{}", parameters.collect::<Vec<_>>().join("&"))
-}
-
-/// Like [`without_password`], for URLs that are separated by commas. A password can contain a comma
-/// by mistake, so a new URL begins only at a scheme.
-pub fn without_passwords(urls: &str) -> String {
-    let mut list: Vec<String> = Vec::new();
-    for part in urls.split(',') {
-        match list.last_mut() {
-            Some(last) if !part.contains("://") => *last = format!("{last},{part}"),
-            Some(_) | None => list.push(part.to_owned()),
-        }
-    }
-    list.iter()
-        .map(|url| without_password(url))
-        .collect::<Vec<_>>()
-        .join(",")
-}
-
-/// Replaces a secret with stars, if it is set.
-pub fn hidden(secret: &str) -> String {
-    if secret.is_empty() { "" } else { "***" }.to_owned()
-}
-
-/// Replaces the password before the host, if there is one.
-fn without_login_password(url: &str) -> Option<String> {
-    let (scheme, rest) = url.split_once("://")?;
-    let before_parameters = rest.split('?').next()?;
-    // A password must not contain `/` or `?`, but errors show invalid URLs too. Text after the
-    // first colon that is not a port is then the beginning of a password.
-    let has_password = || {
-        let authority = before_parameters.split('/').next()?;
-        let (_, port) = authority.split_once(':')?;
-        let is_port = port.bytes().all(|byte| byte.is_ascii_digit());
-        (!is_port).then(|| rest.rfind('@'))?
-    };
-    let at = before_parameters.rfind('@').or_else(has_password)?;
-    let (user, _password) = rest[..at].split_once(':')?;
-    Some(format!("{scheme}://{user}:***{}", &rest[at..]))
 }
 
 /// Prints an error of the command line, or its help, and ends the process. clap would quote a private key

@@ -7,13 +7,14 @@ use catena_middleware::Result;
 use catena_registry::config::{
     self, DocumentName, DocumentVersion, GrayMatch, GrayRule, ListenerOutcome, ListenerState, Meta,
 };
+use catena_util::secrets::document::has_signing_keys;
 use maud::{Markup, html};
 
 use super::{Page, keys::tabs};
 use crate::{
     console::{Console, invalid, part},
     params::{Params, link},
-    secrets::{HIDDEN, has_signing_keys, hide, is_auth_document, with_placeholders},
+    secrets::{HIDDEN, hide, is_auth_document, with_placeholders},
     session::User,
     sources::store::document_error,
     view::{

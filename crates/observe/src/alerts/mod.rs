@@ -21,7 +21,7 @@ mod storage;
 mod text;
 
 pub(crate) use ctl::{command, run_command};
-pub(crate) use delivery::{Protocol, Receiver, without_secret};
+pub(crate) use delivery::{Protocol, Receiver};
 pub(crate) use detect::objectives::Objectives;
 pub use diagnose::rank;
 pub(crate) use evaluator::Alerts;

@@ -12,12 +12,13 @@
 use std::borrow::Cow;
 
 use catena_telemetry::trace::otlp::common::v1::{AnyValue, KeyValue, any_value::Value};
+use catena_util::secrets::{
+    attributes::{HIDDEN, Secrets},
+    mentions_secret,
+};
 use serde_json::Value as Json;
 
-use super::{
-    Attributes, ids,
-    secrets::{HIDDEN, Secrets, has_mark},
-};
+use super::{Attributes, ids};
 
 const NEXT: u8 = 0xff;
 const EQUALS: u8 = 0xfe;
@@ -142,7 +143,7 @@ fn text(value: Option<&AnyValue>) -> Cow<'_, str> {
 
 /// The decoders limit the depth of a value.
 fn json(value: Option<&AnyValue>) -> Json {
-    let entry = |it: &KeyValue| match has_mark(&it.key) {
+    let entry = |it: &KeyValue| match mentions_secret(&it.key) {
         true => (it.key.clone(), HIDDEN.into()),
         false => (it.key.clone(), json(it.value.as_ref())),
     };

@@ -12,12 +12,12 @@ use catena_telemetry::trace::otlp::{
     common::v1::KeyValue,
     trace::v1::{Span, status::StatusCode},
 };
+use catena_util::secrets::attributes::{Secrets, without_url_secrets};
 
 use super::{
     attributes::{self, cut, find},
     figures::Observation,
     ids,
-    secrets::{Secrets, without_url_secrets},
 };
 
 /// Longer names of services and spans, and longer reasons of errors, are cut.

@@ -13,12 +13,12 @@ use std::{
 use catena_data::QUEUE;
 use catena_exporter::{Figures, Kind, Series, SeriesKey};
 use catena_telemetry::trace::{latency_bucket, otlp::trace::v1::Span};
+use catena_util::secrets::attributes::without_url_secrets;
 
 use super::{
     SpanKind,
     attributes::{cut, find},
     batch::{Head, NAME_BYTES_MAX, Resource},
-    secrets::without_url_secrets,
 };
 
 /// How long a span waits. SDKs send their spans every 5 seconds.

@@ -20,7 +20,6 @@ mod otlp;
 mod repair;
 mod routes;
 mod search;
-mod secrets;
 mod service;
 mod store;
 #[cfg(test)]

@@ -12,6 +12,7 @@ use catena_app::{
 };
 use catena_data::Tables;
 use catena_queue::Schedule;
+use catena_util::secrets::without_paths;
 
 use super::{
     inbox::{self, Expiry, Inbox},
@@ -39,7 +40,7 @@ const TABLES: Tables = Tables::new(
 const SETTINGS: [Key; 4] = [
     database_key("sqlite:notifications.db").local(),
     Key::new("webhooks", "URLS", "URLs that get the result of every order, separated by commas")
-        .parse(webhooks::check_urls).redact(webhooks::without_paths).local(),
+        .parse(webhooks::check_urls).redact(without_paths).local(),
     Key::new("webhook-secret", "SECRET", "Key that signs webhooks: whsec_ and at least 24 bytes in base64")
         .parse(|text| webhooks::key(text).map(|_| text.to_owned())).redact(parse::hidden).local(),
     Key::duration("retention", "720h", "How long notifications are kept, and webhooks are repeated").local(),

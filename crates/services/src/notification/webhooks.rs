@@ -17,22 +17,6 @@ pub(super) fn check_urls(urls: &str) -> Result<String, String> {
     Ok(urls.to_owned())
 }
 
-/// The path of a webhook is often its password.
-pub(super) fn without_paths(urls: &str) -> String {
-    let shown = |url| match web_url(url).map(Uri::into_parts) {
-        Ok(http::uri::Parts {
-            scheme: Some(scheme),
-            authority: Some(host),
-            ..
-        }) => format!("{scheme}://{host}/***"),
-        Ok(_) | Err(_) => "***".to_owned(),
-    };
-    catena_text::list(urls)
-        .map(shown)
-        .collect::<Vec<_>>()
-        .join(",")
-}
-
 /// The key in a secret. An empty secret is not set.
 pub(super) fn key(secret: &str) -> Result<hmac::Key, String> {
     let bytes = BASE64_STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret));

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use catena_util::secrets::may_be_secret;
 use tracing::{
     Level, Subscriber,
     field::{Field, Visit},
@@ -11,14 +12,6 @@ use tracing_subscriber::{Layer, filter::filter_fn, layer::Context, registry::Loo
 
 use super::{Attribute, Span, SpanKind, current};
 use crate::log::is_library;
-
-/// A field is hidden if its name or its text contains one of these, in any letter case.
-/// `#[instrument]` records all arguments, including structs with a password.
-#[rustfmt::skip]
-const SECRET_MARKS: [&str; 15] = [
-    "passw", "pwd", "passphrase", "secret", "token", "authorization", "bearer ", "cookie", "credential", "jwt", "apikey", "api_key",
-    "api-key", "private_key", "session",
-];
 
 /// The layer for the program's own spans of level info and above.
 pub(crate) fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
@@ -104,7 +97,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for ChildSpans {
     }
 }
 
-/// Records fields as attributes.
+/// Records fields as attributes. `#[instrument]` records all arguments, even those with a password.
 struct Fields<'a>(&'a Span);
 
 impl Fields<'_> {
@@ -114,15 +107,6 @@ impl Fields<'_> {
         let value = if is_hidden { "[hidden]".into() } else { value };
         self.0.set(field.name(), value);
     }
-}
-
-fn may_be_secret(text: &str) -> bool {
-    let lower = text.to_ascii_lowercase();
-    let has_user = |(_, rest): (&str, &str)| rest.contains('@');
-    // Every JSON Web Token begins with `eyJ`.
-    SECRET_MARKS.iter().any(|mark| lower.contains(mark))
-        || text.contains("eyJ")
-        || text.split_once("://").is_some_and(has_user)
 }
 
 impl Visit for Fields<'_> {

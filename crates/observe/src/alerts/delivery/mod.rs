@@ -8,4 +8,4 @@ mod alertmanager;
 mod receiver;
 mod webhook;
 
-pub(crate) use receiver::{Protocol, Receiver, without_secret};
+pub(crate) use receiver::{Protocol, Receiver};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use catena_data::now_ms;
 use catena_middleware::{Error, web_client::WebClient};
-use http::{Method, Request, Response, Uri, header};
+use http::{Method, Request, Response, header};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
@@ -97,14 +97,5 @@ impl Receiver {
         let response = timeout(TIMEOUT, self.client.send(request)).await;
         let response = response.unwrap_or_else(|_| Err("no answer in time".to_owned()));
         response.map_err(Failure)
-    }
-}
-
-/// Hides the path and the query of a URL, in which webhooks have their tokens.
-pub(crate) fn without_secret(text: &str) -> String {
-    let url: Uri = text.parse().unwrap_or_default();
-    match (url.scheme_str(), url.host()) {
-        (Some(scheme), Some(host)) => format!("{scheme}://{host}/***"),
-        _ => catena_app::module::parse::hidden(text),
     }
 }

@@ -2,14 +2,10 @@
 
 use std::{borrow::Cow, collections::HashMap};
 
-pub(super) const HIDDEN: &str = "(hidden)";
+use super::mentions_secret;
 
-/// An attribute is hidden if its key contains one of these, in any letter case.
-#[rustfmt::skip]
-const MARKS: [&str; 14] = [
-    "authorization", "cookie", "passw", "pwd", "passphrase", "secret", "token", "credential", "apikey", "api_key", "api-key",
-    "private_key", "signature", "catena-trace-key",
-];
+/// The text in place of a secret.
+pub const HIDDEN: &str = "(hidden)";
 
 /// The attributes whose values can have a secret among other text.
 #[rustfmt::skip]
@@ -29,11 +25,11 @@ enum Class {
 
 /// Remembers the classes of keys, which most spans of a request share.
 #[derive(Default)]
-pub(super) struct Secrets(HashMap<String, Class>);
+pub struct Secrets(HashMap<String, Class>);
 
 impl Secrets {
     /// The text that replaces a value, if the value may have a secret.
-    pub(super) fn replacement(&mut self, key: &str, value: &str) -> Option<String> {
+    pub fn replacement(&mut self, key: &str, value: &str) -> Option<String> {
         match self.class(key) {
             Class::Plain if !value.starts_with("Bearer ") => match without_url_secrets(value) {
                 Cow::Borrowed(_) => None,
@@ -49,7 +45,7 @@ impl Secrets {
             return *class;
         }
         let class = match key {
-            _ if has_mark(key) => Class::Secret,
+            _ if mentions_secret(key) => Class::Secret,
             _ if COMPOUND.contains(&key) => Class::Compound,
             _ => Class::Plain,
         };
@@ -60,17 +56,12 @@ impl Secrets {
     }
 }
 
-pub(super) fn has_mark(text: &str) -> bool {
-    let text = text.to_ascii_lowercase().replace("_trace_", "-trace-");
-    MARKS.iter().any(|mark| text.contains(mark))
-}
-
 /// `sig` signs URLs of Azure, and `key` is the API key at Google.
 fn is_secret_query(query: &str) -> bool {
     let mut names = query
         .split('&')
         .filter_map(|it| Some(it.split_once('=')?.0));
-    has_mark(query)
+    mentions_secret(query)
         || names.any(|name| {
             ["sig", "key"]
                 .iter()
@@ -79,7 +70,7 @@ fn is_secret_query(query: &str) -> bool {
 }
 
 /// Hides the secrets of the URLs in a text, such as an error message.
-pub(super) fn without_url_secrets(text: &str) -> Cow<'_, str> {
+pub fn without_url_secrets(text: &str) -> Cow<'_, str> {
     if !text.contains('/') || !(text.contains('@') || text.contains('?')) {
         return text.into();
     }

@@ -1,0 +1,10 @@
+//! Internal: hiding of [`secrets`], and small helpers that several crates share.
+
+mod clock;
+pub mod de;
+mod hex;
+pub mod private;
+pub mod secrets;
+
+pub use clock::{millis, now_ms, since_1970};
+pub use hex::hex;
