@@ -4,7 +4,7 @@ use std::{sync::OnceLock, time::Duration};
 
 use catena_app::{
     Access, RunningService, Service, StartError,
-    module::{Context, Examples, Key, Module, ModuleSettings, PortFlag},
+    module::{Context, Examples, Key, KeyPrefix, Module, ModuleSettings, PortFlag, TypedKey},
 };
 
 use crate::{
@@ -15,10 +15,11 @@ use crate::{
 };
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 2] = [
-    Key::new("gateway", "URL", "Gateway that the API page sends to; by default the gateway of the same process").parse(gateway::check_url),
-    Key::new("gateway-ca", "FILE", "Authority that has signed the certificate of the gateway, in PEM format; by default those of the system"),
-];
+pub(crate) const GATEWAY: TypedKey<Option<String>> = Key::new("gateway", "URL", "Gateway that the API page sends to; by default the gateway of the same process").parse(gateway::check_url).typed();
+#[rustfmt::skip]
+pub(crate) const GATEWAY_CA: TypedKey<Option<String>> = Key::new("gateway-ca", "FILE", "Authority that has signed the certificate of the gateway, in PEM format; by default those of the system").typed();
+
+const SETTINGS: [Key; 2] = [GATEWAY.key, GATEWAY_CA.key];
 
 /// The time limit of requests. Pages have shorter limits for each of their parts; a reconciliation
 /// can take this long.
@@ -82,6 +83,10 @@ impl Module for ConsoleModule {
             .without_mesh()
             .without_traces();
         context.serve(service).await
+    }
+
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        const { &[KeyPrefix::visible(crate::KEY_ROOT)] }
     }
 
     fn port_flag(&self) -> Option<PortFlag> {

@@ -1,15 +1,12 @@
 //! The collector as a part of the `catena` program.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 use catena_app::{
     Access, App, RunningService, Service, StartError,
     module::{
-        Context, DocumentResult, Examples, Key, Module, ModuleSettings, PortFlag, Reader, clap,
-        sqlite_directory,
+        Context, DatabaseFile, DocumentResult, Examples, Key, KeyPrefix, Module, ModuleSettings,
+        Placement, PortFlag, Reader, TypedKey, clap, parse, sqlite_directory,
     },
 };
 use catena_data::{Database, Tables, sqlite_file};
@@ -25,25 +22,18 @@ use crate::{
 };
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 4] = [
-    Key::new("database", "URL", "SQLite file for spans, figures and alerts").default("sqlite:traces.db").parse(sqlite_url).local(),
-    Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. The windows of alerts are multiples of it, so only tests should change it")
-        .parse(resolution).local(),
-    Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(without_path).local(),
-    Key::new("alertmanager", "URL", "Alertmanager that gets alerts and silences, such as http://127.0.0.1:9093").parse(check_url).local(),
-];
+pub(crate) const DATABASE: TypedKey<String> = Key::new("database", "URL", "SQLite file for spans, figures and alerts").default("sqlite:traces.db").parse(sqlite_url).local().typed();
+#[rustfmt::skip]
+const RESOLUTION: TypedKey<Duration> = Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. The windows of alerts are multiples of it, so only tests should change it")
+    .parse(|text| parse::duration_between(text, "100ms", "1m")).local().typed();
+#[rustfmt::skip]
+const WEBHOOK: TypedKey<Option<String>> = Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(without_path).local().typed();
+#[rustfmt::skip]
+const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URL", "Alertmanager that gets alerts and silences, such as http://127.0.0.1:9093").parse(check_url).local().typed();
 
 fn sqlite_url(url: &str) -> Result<String, String> {
     let is_file = url.starts_with("sqlite:") && sqlite_file(url).is_some();
     (is_file.then(|| url.to_owned())).ok_or_else(|| "expected sqlite:FILE".to_owned())
-}
-
-fn resolution(text: &str) -> Result<String, String> {
-    let time = catena_text::duration(text).map_err(|error| error.to_string())?;
-    match (Duration::from_millis(100)..=Duration::from_secs(60)).contains(&time) {
-        true => Ok(text.to_owned()),
-        false => Err("expected 100ms to 1m".to_owned()),
-    }
 }
 
 /// The collector.
@@ -68,7 +58,11 @@ impl Module for CollectorModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        [&SETTINGS[..], &traces::SETTINGS].concat()
+        [
+            &[DATABASE.key, RESOLUTION.key, WEBHOOK.key, ALERTMANAGER.key][..],
+            &traces::SETTINGS,
+        ]
+        .concat()
     }
 
     fn tables(&self) -> &'static [&'static str] {
@@ -86,7 +80,7 @@ impl Module for CollectorModule {
             Err(error) => return traces::without_file(context, error).await,
         };
         let database = open(settings, &history::TABLES).await?;
-        let history = History::new(settings.duration("resolution"));
+        let history = History::new(settings.get(&RESOLUTION));
         context.spawn(history::keep(history.clone(), database.clone()));
         context.after_shutdown(async move { database.close().await });
         let alerts = Box::pin(start_alerts(context, &history)).await?;
@@ -107,7 +101,7 @@ impl Module for CollectorModule {
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(settings.text("database"))
+        sqlite_directory(&settings.get(&DATABASE))
     }
 
     fn port_flag(&self) -> Option<PortFlag> {
@@ -123,11 +117,15 @@ impl Module for CollectorModule {
         examples.pages.push(line);
     }
 
-    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
-        vec![(
-            "database",
-            format!("sqlite:{}", dir.join("traces.db").display()),
-        )]
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        const { &[KeyPrefix::secret(crate::KEY_ROOT)] }
+    }
+
+    fn database(&self) -> Option<DatabaseFile> {
+        Some(DatabaseFile {
+            name: "traces.db",
+            in_cluster: Placement::Volume,
+        })
     }
 
     fn commands(&self) -> Vec<clap::Command> {
@@ -156,11 +154,12 @@ async fn start_alerts(context: &Context<'_>, history: &History) -> Result<Alerts
     let alerts = Alerts::new(history.clone(), database.clone());
     context.after_shutdown(async move { database.close().await });
     context.spawn(alerts.clone().evaluate(context.app().clone()));
-    for (name, protocol) in [
-        ("webhook", Protocol::Webhook),
-        ("alertmanager", Protocol::Alertmanager),
+    for (setting, protocol) in [
+        (WEBHOOK, Protocol::Webhook),
+        (ALERTMANAGER, Protocol::Alertmanager),
     ] {
-        if let Some(url) = context.settings.optional(name) {
+        if let Some(url) = context.settings.get(&setting) {
+            let name = setting.key.name;
             let receiver = Receiver::new(protocol, &url);
             let unusable =
                 |cause| StartError::Setting(format!("cannot use --collector-{name}: {cause}"));
@@ -172,7 +171,7 @@ async fn start_alerts(context: &Context<'_>, history: &History) -> Result<Alerts
 
 /// Opens the collector's file, and migrates these tables.
 async fn open(settings: &ModuleSettings, tables: &Tables) -> Result<Database, StartError> {
-    let database = Box::pin(Database::connect(settings.text("database"), tables)).await;
+    let database = Box::pin(Database::connect(&settings.get(&DATABASE), tables)).await;
     database.map_err(|error| {
         StartError::Setting(format!(
             "cannot use --collector-database: {}",

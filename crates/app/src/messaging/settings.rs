@@ -1,13 +1,16 @@
 //! The settings of a program's database and queue.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use catena_data::{Database, sqlite_file};
 use catena_queue::{Options, PARTITIONS_MAX};
 
 use crate::{
     Settings, StartError,
-    settings::{Key, Values, parse},
+    settings::{Key, SettingValue, TypedKey, Values, parse},
 };
 
 /// The name of the setting with the queue's URL.
@@ -16,22 +19,44 @@ pub const QUEUE_URL: &str = "queue.url";
 const TOPIC: &str = "Queue";
 
 #[rustfmt::skip]
+const URL: TypedKey<String> = Key::new("url", "URL", "Queue between the services: sqlite:FILE on one machine, mysql://…, mariadb://…, postgres://… or kafka://…")
+    .default("sqlite:queue.db").parse(|url| catena_queue::check_url(url).map(|()| url.to_owned())).redact(parse::without_password).typed();
+#[rustfmt::skip]
+const PARTITIONS: TypedKey<u32> = Key::new("partitions", "NUMBER", "Partitions of a new topic")
+    .default("8").parse(|text| parse::number(text, "a number of partitions", 1..=PARTITIONS_MAX as u64)).typed();
+#[rustfmt::skip]
+const RETENTION: TypedKey<Duration> = Key::duration("retention", "1h", "How long an SQL queue keeps messages that all groups have consumed").typed();
+#[rustfmt::skip]
+const MAX_BYTES: TypedKey<u64> = Key::new("max-bytes", "BYTES", "Size of an SQL queue above which publishing fails")
+    .default("1073741824").parse(|text| parse::number(text, "a number of bytes", 1 << 16..=1 << 50)).typed();
+#[rustfmt::skip]
+const OUTBOX_MAX: TypedKey<u64> = Key::new("outbox-max", "NUMBER", "Unsent messages of a service above which it refuses new work")
+    .default("100000").parse(|text| parse::number(text, "a number of messages", 1..=100_000_000)).typed();
+#[rustfmt::skip]
+const ATTEMPTS: TypedKey<u32> = Key::new("attempts", "NUMBER", "How often a message is handled before it becomes a dead letter")
+    .default("5").parse(|text| parse::number(text, "a number of attempts", 2..=1_000_000)).typed();
+#[rustfmt::skip]
+const RETRY_PAUSE: TypedKey<Duration> = Key::duration("retry-pause", "1s", "Pause after the first failed attempt; it doubles each time, up to 5 minutes").typed();
+#[rustfmt::skip]
+const BARRIER_RETENTION: TypedKey<Duration> = Key::duration("barrier-retention", "168h", "How long a service recognises the copies of a message that it has consumed").typed();
+#[rustfmt::skip]
+const LEASE_TIME: TypedKey<Duration> = Key::duration("lease-time", "10s", "Time after which other instances take over the work of an instance that has died").parse(lease_time).typed();
+
 const QUEUE: [Key; 9] = [
-    Key::new("url", "URL", "Queue between the services: sqlite:FILE on one machine, mysql://…, mariadb://…, postgres://… or kafka://…")
-        .default("sqlite:queue.db").parse(|url| catena_queue::check_url(url).map(|()| url.to_owned())).redact(parse::without_password),
-    Key::new("partitions", "NUMBER", "Partitions of a new topic")
-        .default("8").parse(|text| parse::number(text, "a number of partitions", 1..=PARTITIONS_MAX as u64)),
-    Key::duration("retention", "1h", "How long an SQL queue keeps messages that all groups have consumed"),
-    Key::new("max-bytes", "BYTES", "Size of an SQL queue above which publishing fails")
-        .default("1073741824").parse(|text| parse::number(text, "a number of bytes", 1 << 16..=1 << 50)),
-    Key::new("outbox-max", "NUMBER", "Unsent messages of a service above which it refuses new work")
-        .default("100000").parse(|text| parse::number(text, "a number of messages", 1..=100_000_000)),
-    Key::new("attempts", "NUMBER", "How often a message is handled before it becomes a dead letter")
-        .default("5").parse(|text| parse::number(text, "a number of attempts", 2..=1_000_000)),
-    Key::duration("retry-pause", "1s", "Pause after the first failed attempt; it doubles each time, up to 5 minutes"),
-    Key::duration("barrier-retention", "168h", "How long a service recognises the copies of a message that it has consumed"),
-    Key::duration("lease-time", "10s", "Time after which other instances take over the work of an instance that has died").parse(lease_time),
+    URL.key,
+    PARTITIONS.key,
+    RETENTION.key,
+    MAX_BYTES.key,
+    OUTBOX_MAX.key,
+    ATTEMPTS.key,
+    RETRY_PAUSE.key,
+    BARRIER_RETENTION.key,
+    LEASE_TIME.key,
 ];
+
+fn get<T: SettingValue>(values: &Values, key: &TypedKey<T>) -> T {
+    key.read(values.text(&format!("queue.{}", key.key.name)))
+}
 
 /// A lease is renewed after a third of its time, with a commit.
 fn lease_time(text: &str) -> Result<String, String> {
@@ -106,7 +131,7 @@ impl Settings {
     #[must_use]
     pub fn with_queue(mut self) -> Self {
         self.messaging.get_or_insert_with(|| MessagingSettings {
-            queue_url: QUEUE[0].default.to_owned(),
+            queue_url: URL.key.default.to_owned(),
             options: Options::default(),
             databases: Vec::new(),
         });
@@ -132,18 +157,16 @@ impl MessagingSettings {
         if values.get(QUEUE_URL).is_none() {
             return Ok(());
         }
-        let text = |name| values.text(&format!("queue.{name}"));
-        let duration = |name| catena_text::duration(text(name)).unwrap_or_default();
         let options = &mut self.options;
-        text("url").clone_into(&mut self.queue_url);
-        options.partitions = text("partitions").parse().unwrap_or_default();
-        options.retention = Some(duration("retention"));
-        options.max_bytes = text("max-bytes").parse().unwrap_or_default();
-        options.outbox_max = text("outbox-max").parse().unwrap_or_default();
-        options.attempts = text("attempts").parse().unwrap_or_default();
-        options.retry_pause = duration("retry-pause");
-        options.barrier_retention = duration("barrier-retention");
-        options.lease_time = duration("lease-time");
+        self.queue_url = get(values, &URL);
+        options.partitions = get(values, &PARTITIONS);
+        options.retention = Some(get(values, &RETENTION));
+        options.max_bytes = get(values, &MAX_BYTES);
+        options.outbox_max = get(values, &OUTBOX_MAX);
+        options.attempts = get(values, &ATTEMPTS);
+        options.retry_pause = get(values, &RETRY_PAUSE);
+        options.barrier_retention = get(values, &BARRIER_RETENTION);
+        options.lease_time = get(values, &LEASE_TIME);
         if let Some(first) = values.get("database") {
             let urls = [first.text.as_str()]
                 .into_iter()

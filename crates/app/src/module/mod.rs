@@ -10,6 +10,8 @@
 //! | [`grpc_services`](Module::grpc_services) with `google.api.http` options | the routes and `/openapi.json` of every gateway |
 //! | settings that are [`live`](Key::live), [`tables`](Module::tables) | the service while it runs; `ctl config put`, which refuses what the service would reject |
 //! | [`check`](Module::check), [`examine`](Module::examine) | `doctor` |
+//! | [`key_prefixes`](Module::key_prefixes), [`queue`](Module::queue) | `ctl grant`; the console, which hides secret keys |
+//! | [`database`](Module::database), [`port_flag`](Module::port_flag) | `up`, `dev`; the manifests for Kubernetes |
 //! | [`commands`](Module::commands) | `ctl` |
 //!
 //! `crates/catena/tests/module/notes` is a small service that uses all of these.
@@ -30,7 +32,7 @@ pub use clap;
 pub use documents::{Documents, config_center};
 pub use finding::{Finding, Severity};
 pub use host::{Context, Host, Local};
-pub use module::{Examples, Module, PortFlag};
+pub use module::{DatabaseFile, Examples, KeyPrefix, Module, Placement, PortFlag};
 pub use settings::{ModuleSettings, check, declare};
 pub use shared_key::SharedKey;
 pub use table::table;
@@ -38,7 +40,8 @@ pub use table::table;
 #[cfg(feature = "queue")]
 pub use crate::messaging::{QUEUE_URL, database_key, shards_key, sqlite_directory};
 pub use crate::settings::{
-    Key, Setting, Source, Values, keys::CONFIG_KEY_VARIABLE, nearest, parse, toml_text, variables,
+    Key, Setting, SettingValue, Source, TypedKey, Values, keys::CONFIG_KEY_VARIABLE, nearest,
+    parse, toml_text, variables,
 };
 pub use crate::{
     mesh::report_certificate,

@@ -74,6 +74,21 @@ pub trait Module: Sync {
     /// Starts the service with [`Context::serve`]. Must not wait for the store or other services.
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError>;
 
+    /// The keys in the store that hold its data. Its role may write them.
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        &[]
+    }
+
+    /// Its database, if it has the setting `database`.
+    fn database(&self) -> Option<DatabaseFile> {
+        None
+    }
+
+    /// The name under which it claims the queue, if it uses the queue.
+    fn queue(&self) -> Option<&'static str> {
+        None
+    }
+
     /// The directory that the service writes to, so that `catena doctor` can measure its disk.
     fn data_directory(&self, _settings: &ModuleSettings) -> Option<PathBuf> {
         None
@@ -91,8 +106,8 @@ pub trait Module: Sync {
     }
 
     /// Its settings in `catena up` and `catena dev`, whose services keep their data in `dir`.
-    fn local_settings(&self, _dir: &Path) -> Vec<(&'static str, String)> {
-        Vec::new()
+    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
+        Vec::from_iter(self.database().map(|file| file.setting_in(dir)))
     }
 
     /// Adds what a user of `catena up` or `catena dev` can try.
@@ -112,6 +127,63 @@ pub trait Module: Sync {
     ) -> Result<String, StartError> {
         Ok(String::new())
     }
+}
+
+/// The keys below `/{root}/v1/{namespace}/`.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyPrefix {
+    /// The first part of the keys, such as `users`.
+    pub root: &'static str,
+    /// Whether the console hides the keys and their values.
+    pub is_secret: bool,
+}
+
+impl KeyPrefix {
+    /// Keys that the console shows.
+    pub const fn visible(root: &'static str) -> Self {
+        Self {
+            root,
+            is_secret: false,
+        }
+    }
+
+    /// Keys that the console hides.
+    pub const fn secret(root: &'static str) -> Self {
+        Self {
+            root,
+            is_secret: true,
+        }
+    }
+}
+
+/// The SQLite file that the instances of a service share on one machine.
+#[derive(Clone, Copy, Debug)]
+pub struct DatabaseFile {
+    /// The name of the file, such as `users.db`.
+    pub name: &'static str,
+    /// Where the data is if the instances cannot share a file, as in Kubernetes.
+    pub in_cluster: Placement,
+}
+
+impl DatabaseFile {
+    /// The setting `database` for the file in this directory.
+    pub fn setting_in(self, dir: &Path) -> (&'static str, String) {
+        (
+            "database",
+            format!("sqlite:{}", dir.join(self.name).display()),
+        )
+    }
+}
+
+/// Where a service keeps its data in a cluster of several machines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Placement {
+    /// In the replicated store, with the URL `store:`.
+    Store,
+    /// On a database server, whose URL is a secret.
+    Server,
+    /// In the file, on the volume of a single instance.
+    Volume,
 }
 
 /// A flag of `catena up` and `catena dev` for the port of a service.

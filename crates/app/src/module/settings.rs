@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use catena_registry::ServiceName;
 
-use super::{Key, Module, Values};
+use super::{Key, Module, SettingValue, TypedKey, Values};
 use crate::{
     Settings,
     app::unprotected,
@@ -25,7 +25,12 @@ impl ModuleSettings {
         Self(keys(module).into_iter().map(value).collect())
     }
 
-    /// A value as text.
+    /// The value of a setting.
+    pub fn get<T: SettingValue>(&self, key: &TypedKey<T>) -> T {
+        key.read(self.text(key.key.name))
+    }
+
+    /// A value as text. Prefer [`get`](Self::get), whose key the compiler checks.
     pub fn text(&self, name: &str) -> &str {
         debug_assert!(self.0.contains_key(name), "{name} is not declared");
         self.0.get(name).map_or("", String::as_str)

@@ -16,9 +16,11 @@ pub mod parse;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod typed_key;
 mod values;
 
 pub use key::Key;
 pub use settings::Settings;
+pub use typed_key::{SettingValue, TypedKey};
 pub(crate) use values::suggest;
 pub use values::{Setting, Source, Values, nearest, toml_text, variables};

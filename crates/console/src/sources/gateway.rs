@@ -18,7 +18,11 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
-use crate::{console::unavailable, module::OWN_GATEWAY, view::t};
+use crate::{
+    console::unavailable,
+    module::{GATEWAY, GATEWAY_CA, OWN_GATEWAY},
+    view::t,
+};
 
 /// A body is read until it has this size, or for this time. Event streams never end.
 const BODY_BYTES_MAX: usize = 2 << 20;
@@ -55,8 +59,8 @@ pub(crate) fn check_url(text: &str) -> Result<String, String> {
 
 impl Gateway {
     pub(crate) fn new(settings: &ModuleSettings) -> Result<Self, String> {
-        let url = settings.optional("gateway");
-        let file = settings.optional("gateway-ca");
+        let url = settings.get(&GATEWAY);
+        let file = settings.get(&GATEWAY_CA);
         if file.is_some() && url.as_ref().is_some_and(|url| url.starts_with("http:")) {
             return Err("--console-gateway-ca needs an https URL in --console-gateway".to_owned());
         }

@@ -5,7 +5,7 @@ use std::{future::ready, sync::Arc, time::Duration};
 use axum::{Router, routing::any};
 use catena_app::{
     Access, RunningService, Service, StartError,
-    module::{Context, Key, parse},
+    module::{Context, Key, TypedKey, parse},
 };
 use catena_data::{Database, sqlite_file};
 use catena_exporter::COLLECTOR;
@@ -20,17 +20,19 @@ use super::{
 use crate::{
     access::{ingest_key, protect, query_key},
     history::History,
+    module::DATABASE,
 };
 
 /// The default timeout of OTLP's exporters.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 #[rustfmt::skip]
-pub(crate) const SETTINGS: [Key; 2] = [
-    Key::new("size-mib", "NUMBER", "Largest size of the collector's file with its WAL, in MiB. The oldest traces are deleted first").default("256")
-        .parse(|text| parse::number(text, "a number of MiB", 32..=1 << 20)).local(),
-    Key::duration("retention", "72h", "How long traces are kept, if the file has room").local(),
-];
+const SIZE_MIB: TypedKey<i64> = Key::new("size-mib", "NUMBER", "Largest size of the collector's file with its WAL, in MiB. The oldest traces are deleted first").default("256")
+    .parse(|text| parse::number(text, "a number of MiB", 32..=1 << 20)).local().typed();
+#[rustfmt::skip]
+const RETENTION: TypedKey<Duration> = Key::duration("retention", "72h", "How long traces are kept, if the file has room").local().typed();
+
+pub(crate) const SETTINGS: [Key; 2] = [SIZE_MIB.key, RETENTION.key];
 
 /// Adds OTLP and the queries. `database` has [`TABLES`](super::TABLES).
 pub(crate) fn add_to(
@@ -44,9 +46,9 @@ pub(crate) fn add_to(
     context.after_shutdown(async move { closed.close().await });
     let store = Arc::new(Store::new(
         database,
-        sqlite_file(settings.text("database")).unwrap_or_default(),
-        settings.number::<i64>("size-mib") << 20,
-        settings.duration("retention"),
+        sqlite_file(&settings.get(&DATABASE)).unwrap_or_default(),
+        settings.get(&SIZE_MIB) << 20,
+        settings.get(&RETENTION),
     ));
     let ingest = Ingest::new(store.clone(), history);
     context.spawn(ingest.clone().maintain());
@@ -62,7 +64,7 @@ pub(crate) async fn without_file(
     context: &Context<'_>,
     error: StartError,
 ) -> Result<RunningService, StartError> {
-    let file = sqlite_file(context.settings.text("database"));
+    let file = sqlite_file(&context.settings.get(&DATABASE));
     let Some(file) = file.filter(|file| file.is_file()) else {
         return Err(error);
     };

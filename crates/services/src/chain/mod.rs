@@ -17,6 +17,7 @@ mod setup;
 pub(crate) use callers::Callers;
 pub(crate) use calls::{CALLS_MAX, Calls, Finished, Outcome, send, stored_trace};
 
+pub(crate) use key::KEY_PREFIXES;
 pub use key::{KEY_ROOT, chain_key, queue_location};
 pub(crate) use ledger::{Ledger, entries};
 pub(crate) use requests::{
@@ -24,4 +25,4 @@ pub(crate) use requests::{
     idempotency_key, is_new_request, page_size, parse_id, split, timestamp,
 };
 pub use setup::SYSTEM;
-pub(crate) use setup::{local_database, open, retry_due, service, web_url};
+pub(crate) use setup::{database, open, retry_due, service, web_url};

@@ -1,8 +1,11 @@
 //! How the services of the chain start.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
-use catena_app::{Access, ConnectionLimits, Service, StartError, module::Context};
+use catena_app::{
+    Access, ConnectionLimits, Service, StartError,
+    module::{Context, DatabaseFile, Placement, TypedKey},
+};
 use catena_data::{Tables, millis, now_ms};
 use catena_queue::Messaging;
 use http::Uri;
@@ -17,10 +20,12 @@ const CALL_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) async fn open(
     context: &Context<'_>,
     tables: &Tables,
+    database: &TypedKey<String>,
     flag: &'static str,
     shards: &str,
 ) -> Result<Messaging, StartError> {
-    let urls = [context.settings.text("database")]
+    let first = context.settings.get(database);
+    let urls = [first.as_str()]
         .into_iter()
         .chain(catena_text::list(shards));
     let urls: Vec<&str> = urls.collect();
@@ -37,9 +42,12 @@ pub(crate) fn service(name: &str) -> Service {
         .access("/catena.order.v1.OrderOperations/{method}", Access::Public)
 }
 
-/// The setting `database` in `catena up` and `catena dev`, whose instances share one file.
-pub(crate) fn local_database(dir: &Path, file: &str) -> (&'static str, String) {
-    ("database", format!("sqlite:{}", dir.join(file).display()))
+/// The database of a service of the chain.
+pub(crate) fn database(name: &'static str) -> DatabaseFile {
+    DatabaseFile {
+        name,
+        in_cluster: Placement::Server,
+    }
 }
 
 /// Parses the URL of a webhook or a payment provider.

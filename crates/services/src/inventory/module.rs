@@ -7,7 +7,10 @@ use catena_api::{
 };
 use catena_app::{
     RunningService, StartError,
-    module::{Context, Key, Module, ModuleSettings, database_key, sqlite_directory},
+    module::{
+        Context, DatabaseFile, Key, KeyPrefix, Module, ModuleSettings, TypedKey, database_key,
+        sqlite_directory,
+    },
 };
 use catena_data::Tables;
 
@@ -27,6 +30,10 @@ const TABLES: Tables = Tables::new(
             state BIGINT NOT NULL, PRIMARY KEY (order_id, sku))",
     ],
 );
+
+const DATABASE: TypedKey<String> = database_key("sqlite:inventory.db").local().typed();
+#[rustfmt::skip]
+const EXAMPLES: TypedKey<bool> = Key::boolean("examples", "Create the products tea, coffee and cake, if they are missing").local().typed();
 
 /// The inventory service.
 pub struct InventoryModule;
@@ -50,14 +57,7 @@ impl Module for InventoryModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        let examples = Key::boolean(
-            "examples",
-            "Create the products tea, coffee and cake, if they are missing",
-        );
-        vec![
-            database_key("sqlite:inventory.db").local(),
-            examples.local(),
-        ]
+        vec![DATABASE.key, EXAMPLES.key]
     }
 
     fn grpc_services(&self) -> &'static [&'static str] {
@@ -65,9 +65,10 @@ impl Module for InventoryModule {
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
-        let messaging = chain::open(context, &TABLES, "--inventory-database", "").await?;
+        let messaging =
+            chain::open(context, &TABLES, &DATABASE, "--inventory-database", "").await?;
         let database = messaging.database().clone();
-        if context.settings.boolean("examples") {
+        if context.settings.get(&EXAMPLES) {
             messaging.once("create the example products", products::create_examples);
         }
         messaging.consume(INVENTORY_COMMANDS, Reservations)?;
@@ -86,13 +87,24 @@ impl Module for InventoryModule {
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(settings.text("database"))
+        sqlite_directory(&settings.get(&DATABASE))
+    }
+
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        chain::KEY_PREFIXES
+    }
+
+    fn database(&self) -> Option<DatabaseFile> {
+        Some(chain::database("inventory.db"))
+    }
+
+    fn queue(&self) -> Option<&'static str> {
+        Some(chain::SYSTEM)
     }
 
     fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
-        vec![
-            chain::local_database(dir, "inventory.db"),
-            ("examples", "true".to_owned()),
-        ]
+        let mut settings = Vec::from_iter(self.database().map(|file| file.setting_in(dir)));
+        settings.push((EXAMPLES.key.name, "true".to_owned()));
+        settings
     }
 }

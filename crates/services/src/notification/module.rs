@@ -1,14 +1,14 @@
 //! The notification service as a part of the `catena` program.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 use catena_api::notification::notifications_server::NotificationsServer;
 use catena_app::{
     RunningService, StartError,
-    module::{Context, Key, Module, ModuleSettings, database_key, parse, sqlite_directory},
+    module::{
+        Context, DatabaseFile, Key, KeyPrefix, Module, ModuleSettings, TypedKey, database_key,
+        parse, sqlite_directory,
+    },
 };
 use catena_data::Tables;
 use catena_queue::Schedule;
@@ -36,15 +36,15 @@ const TABLES: Tables = Tables::new(
     ],
 );
 
+const DATABASE: TypedKey<String> = database_key("sqlite:notifications.db").local().typed();
 #[rustfmt::skip]
-const SETTINGS: [Key; 4] = [
-    database_key("sqlite:notifications.db").local(),
-    Key::new("webhooks", "URLS", "URLs that get the result of every order, separated by commas")
-        .parse(webhooks::check_urls).redact(without_paths).local(),
-    Key::new("webhook-secret", "SECRET", "Key that signs webhooks: whsec_ and at least 24 bytes in base64")
-        .parse(|text| webhooks::key(text).map(|_| text.to_owned())).redact(parse::hidden).local(),
-    Key::duration("retention", "720h", "How long notifications are kept, and webhooks are repeated").local(),
-];
+const WEBHOOKS: TypedKey<String> = Key::new("webhooks", "URLS", "URLs that get the result of every order, separated by commas")
+    .parse(webhooks::check_urls).redact(without_paths).local().typed();
+#[rustfmt::skip]
+const WEBHOOK_SECRET: TypedKey<String> = Key::new("webhook-secret", "SECRET", "Key that signs webhooks: whsec_ and at least 24 bytes in base64")
+    .parse(|text| webhooks::key(text).map(|_| text.to_owned())).redact(parse::hidden).local().typed();
+#[rustfmt::skip]
+const RETENTION: TypedKey<Duration> = Key::duration("retention", "720h", "How long notifications are kept, and webhooks are repeated").local().typed();
 
 /// The notification service.
 pub struct NotificationModule;
@@ -68,7 +68,12 @@ impl Module for NotificationModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        SETTINGS.to_vec()
+        vec![
+            DATABASE.key,
+            WEBHOOKS.key,
+            WEBHOOK_SECRET.key,
+            RETENTION.key,
+        ]
     }
 
     fn grpc_services(&self) -> &'static [&'static str] {
@@ -76,27 +81,29 @@ impl Module for NotificationModule {
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
-        match settings.text("webhooks").is_empty() == settings.text("webhook-secret").is_empty() {
+        match settings.get(&WEBHOOKS).is_empty() == settings.get(&WEBHOOK_SECRET).is_empty() {
             true => Ok(()),
             false => Err("--notification-webhooks and --notification-webhook-secret belong together: set both, or neither".to_owned()),
         }
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
-        let messaging = chain::open(context, &TABLES, "--notification-database", "").await?;
+        let messaging =
+            chain::open(context, &TABLES, &DATABASE, "--notification-database", "").await?;
         let (app, database, settings) = (context.app(), messaging.database(), &context.settings);
         let help = "Attempts to deliver a webhook, by their result: delivered or failed.";
         let attempts =
             app.metrics()
                 .counters("catena_webhook_attempts_total", help, &["result"])?;
         attempts.with_label_values(&["failed"]);
-        let urls: Vec<&str> = catena_text::list(settings.text("webhooks")).collect();
+        let urls = settings.get(&WEBHOOKS);
+        let urls: Vec<&str> = catena_text::list(&urls).collect();
         for (number, url) in (1..).zip(&urls) {
             let receiver = Receiver::new(
                 database.clone(),
                 number,
                 url,
-                settings.text("webhook-secret"),
+                &settings.get(&WEBHOOK_SECRET),
                 attempts.clone(),
                 context.app().tracer(TABLES.owner()),
             );
@@ -109,7 +116,7 @@ impl Module for NotificationModule {
                 Box::new(receiver),
             );
         }
-        let retention = settings.duration("retention");
+        let retention = settings.get(&RETENTION);
         let expiry = Expiry {
             database: database.clone(),
             retention,
@@ -134,10 +141,18 @@ impl Module for NotificationModule {
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(settings.text("database"))
+        sqlite_directory(&settings.get(&DATABASE))
     }
 
-    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
-        vec![chain::local_database(dir, "notifications.db")]
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        chain::KEY_PREFIXES
+    }
+
+    fn database(&self) -> Option<DatabaseFile> {
+        Some(chain::database("notifications.db"))
+    }
+
+    fn queue(&self) -> Option<&'static str> {
+        Some(chain::SYSTEM)
     }
 }

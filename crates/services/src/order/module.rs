@@ -1,9 +1,6 @@
 //! The order service as a part of the `catena` program.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 use catena_api::{
     inventory::inventory_client::InventoryClient,
@@ -13,8 +10,8 @@ use catena_api::{
 use catena_app::{
     App, Outbound, RunningService, StartError, balanced_transport,
     module::{
-        Context, Examples, Key, Module, ModuleSettings, clap, database_key, parse, shards_key,
-        sqlite_directory,
+        Context, DatabaseFile, Examples, Key, KeyPrefix, Module, ModuleSettings, TypedKey, clap,
+        database_key, parse, shards_key, sqlite_directory,
     },
 };
 use catena_client::request;
@@ -39,16 +36,17 @@ const PAYMENT: &str = "catena-payment";
 /// The time limit of the reconciliation's calls.
 const LEDGER_LIMIT: Duration = Duration::from_secs(10);
 
+const DATABASE: TypedKey<String> = database_key("sqlite:orders.db").local().typed();
+const SHARDS: TypedKey<String> = shards_key().local().typed();
 #[rustfmt::skip]
-const SETTINGS: [Key; 6] = [
-    database_key("sqlite:orders.db").local(),
-    shards_key().local(),
-    Key::new("redis", "URL", "Redis through which the instances share prices and stock")
-        .parse(redis_url).redact(parse::without_password).local(),
-    Key::duration("step-timeout", "30s", "Time after which a step without a reply is repeated; also the interval of the reconciliation").local(),
-    Key::duration("payment-timeout", "15m", "Time after which an order that is not paid is cancelled").local(),
-    Key::duration("manual-after", "24h", "Time in one state after which an order needs a person").local(),
-];
+const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis through which the instances share prices and stock")
+    .parse(redis_url).redact(parse::without_password).local().typed();
+#[rustfmt::skip]
+const STEP_TIMEOUT: TypedKey<Duration> = Key::duration("step-timeout", "30s", "Time after which a step without a reply is repeated; also the interval of the reconciliation").local().typed();
+#[rustfmt::skip]
+const PAYMENT_TIMEOUT: TypedKey<Duration> = Key::duration("payment-timeout", "15m", "Time after which an order that is not paid is cancelled").local().typed();
+#[rustfmt::skip]
+const MANUAL_AFTER: TypedKey<Duration> = Key::duration("manual-after", "24h", "Time in one state after which an order needs a person").local().typed();
 
 fn redis_url(url: &str) -> Result<String, String> {
     if !url.is_empty() {
@@ -81,7 +79,14 @@ impl Module for OrderModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        SETTINGS.to_vec()
+        vec![
+            DATABASE.key,
+            SHARDS.key,
+            REDIS.key,
+            STEP_TIMEOUT.key,
+            PAYMENT_TIMEOUT.key,
+            MANUAL_AFTER.key,
+        ]
     }
 
     fn grpc_services(&self) -> &'static [&'static str] {
@@ -93,17 +98,18 @@ impl Module for OrderModule {
         let messaging = chain::open(
             context,
             &TABLES,
+            &DATABASE,
             "--order-database and --order-shards",
-            settings.text("shards"),
+            &settings.get(&SHARDS),
         )
         .await?;
-        let step = settings.duration("step-timeout");
+        let step = settings.get(&STEP_TIMEOUT);
         let book = OrderBook {
             shards: messaging.shards().clone(),
             timeouts: Timeouts {
                 step,
-                payment: settings.duration("payment-timeout"),
-                manual: settings.duration("manual-after"),
+                payment: settings.get(&PAYMENT_TIMEOUT),
+                manual: settings.get(&MANUAL_AFTER),
             },
             transitions: metrics.counters(
                 "catena_order_transitions_total",
@@ -175,11 +181,19 @@ impl Module for OrderModule {
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(settings.text("database"))
+        sqlite_directory(&settings.get(&DATABASE))
     }
 
-    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
-        vec![chain::local_database(dir, "orders.db")]
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        chain::KEY_PREFIXES
+    }
+
+    fn database(&self) -> Option<DatabaseFile> {
+        Some(chain::database("orders.db"))
+    }
+
+    fn queue(&self) -> Option<&'static str> {
+        Some(chain::SYSTEM)
     }
 
     fn examples(&self, examples: &mut Examples) {
@@ -217,7 +231,7 @@ impl Module for OrderModule {
 
 fn cache(context: &Context<'_>) -> Result<Cache, StartError> {
     let cache = Cache::new(FRESH_FOR);
-    let Some(url) = context.settings.optional("redis") else {
+    let Some(url) = context.settings.get(&REDIS) else {
         return Ok(cache);
     };
     let redis = Redis::connect(&url.into())

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use catena_api::{ledger::ledger_server::LedgerServer, payment::payments_server::PaymentsServer};
 use catena_app::{
     RunningService, StartError,
-    module::{Context, Key, Module, ModuleSettings, database_key, parse, sqlite_directory},
+    module::{
+        Context, DatabaseFile, Key, KeyPrefix, Module, ModuleSettings, TypedKey, database_key,
+        parse, sqlite_directory,
+    },
 };
 use catena_data::Tables;
 use catena_queue::Schedule;
@@ -30,15 +33,15 @@ const TABLES: Tables = Tables::new(
     ],
 );
 
+const DATABASE: TypedKey<String> = database_key("sqlite:payments.db").local().typed();
 #[rustfmt::skip]
-const SETTINGS: [Key; 4] = [
-    database_key("sqlite:payments.db").local(),
-    Key::new("provider", "URL", "HTTP payment provider; without one, orders are paid from balances in the database")
-        .parse(provider::check_url).local(),
-    Key::new("provider-token", "TOKEN", "Bearer token for the payment provider")
-        .parse(provider::check_token).redact(parse::hidden).local(),
-    Key::boolean("examples", "Give the user guest a balance of 100,000 cents, if it has none").local(),
-];
+const PROVIDER: TypedKey<Option<String>> = Key::new("provider", "URL", "HTTP payment provider; without one, orders are paid from balances in the database")
+    .parse(provider::check_url).local().typed();
+#[rustfmt::skip]
+const PROVIDER_TOKEN: TypedKey<Option<String>> = Key::new("provider-token", "TOKEN", "Bearer token for the payment provider")
+    .parse(provider::check_token).redact(parse::hidden).local().typed();
+#[rustfmt::skip]
+const EXAMPLES: TypedKey<bool> = Key::boolean("examples", "Give the user guest a balance of 100,000 cents, if it has none").local().typed();
 
 /// The payment service.
 pub struct PaymentModule;
@@ -62,7 +65,7 @@ impl Module for PaymentModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        SETTINGS.to_vec()
+        vec![DATABASE.key, PROVIDER.key, PROVIDER_TOKEN.key, EXAMPLES.key]
     }
 
     fn grpc_services(&self) -> &'static [&'static str] {
@@ -70,26 +73,24 @@ impl Module for PaymentModule {
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
-        match (settings.text("provider"), settings.text("provider-token")) {
-            ("", token) if !token.is_empty() => {
-                Err("--payment-provider-token needs --payment-provider".to_owned())
-            }
+        match (settings.get(&PROVIDER), settings.get(&PROVIDER_TOKEN)) {
+            (None, Some(_)) => Err("--payment-provider-token needs --payment-provider".to_owned()),
             _ => Ok(()),
         }
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
-        let messaging = chain::open(context, &TABLES, "--payment-database", "").await?;
+        let messaging = chain::open(context, &TABLES, &DATABASE, "--payment-database", "").await?;
         let (database, settings) = (messaging.database().clone(), &context.settings);
-        if settings.boolean("examples") {
+        if settings.get(&EXAMPLES) {
             messaging.once("create the example balance", balances::create_example);
         }
-        let url = settings.optional("provider");
+        let url = settings.get(&PROVIDER);
         if let Some(url) = &url {
             let provider = Provider::new(
                 database.clone(),
                 url,
-                settings.optional("provider-token"),
+                settings.get(&PROVIDER_TOKEN),
                 context.app().tracer(TABLES.owner()),
             );
             let provider = provider
@@ -116,13 +117,24 @@ impl Module for PaymentModule {
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(settings.text("database"))
+        sqlite_directory(&settings.get(&DATABASE))
+    }
+
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        chain::KEY_PREFIXES
+    }
+
+    fn database(&self) -> Option<DatabaseFile> {
+        Some(chain::database("payments.db"))
+    }
+
+    fn queue(&self) -> Option<&'static str> {
+        Some(chain::SYSTEM)
     }
 
     fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
-        vec![
-            chain::local_database(dir, "payments.db"),
-            ("examples", "true".to_owned()),
-        ]
+        let mut settings = Vec::from_iter(self.database().map(|file| file.setting_in(dir)));
+        settings.push((EXAMPLES.key.name, "true".to_owned()));
+        settings
     }
 }

@@ -1,15 +1,13 @@
 //! The user service as a part of the `catena` program.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use catena_api::{example::user_service_server, user::users_server::Users};
 use catena_app::{
     ConnectionLimits, Outbound, RunningService, StartError,
     module::{
-        Context, Examples, Key, Local, Module, ModuleSettings, PortFlag, parse, sqlite_directory,
+        Context, DatabaseFile, Examples, Key, KeyPrefix, Local, Module, ModuleSettings, Placement,
+        PortFlag, TypedKey, parse, sqlite_directory,
     },
 };
 use catena_middleware::{Limits, admit::body::BodyLimits};
@@ -17,13 +15,13 @@ use catena_middleware::{Limits, admit::body::BodyLimits};
 use super::{NAME, UserService, check_database_url};
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 3] = [
-    Key::new("database", "URL", "Database for the users: sqlite:FILE, mysql://…, mariadb://…, postgres://…, or store: for the replicated store")
-        .default("sqlite:users.db").parse(|url| check_database_url(url).map(|()| url.to_owned())).redact(parse::without_password),
-    Key::new("age-min", "YEARS", "Minimum age of a user")
-        .default("0").parse(|text| parse::number(text, "a number of years", 0..=255)),
-    Key::duration("call-timeout", "30s", "Time limit for a call, even if the caller allows more").live(),
-];
+const DATABASE: TypedKey<String> = Key::new("database", "URL", "Database for the users: sqlite:FILE, mysql://…, mariadb://…, postgres://…, or store: for the replicated store")
+    .default("sqlite:users.db").parse(|url| check_database_url(url).map(|()| url.to_owned())).redact(parse::without_password).typed();
+#[rustfmt::skip]
+const AGE_MIN: TypedKey<u8> = Key::new("age-min", "YEARS", "Minimum age of a user")
+    .default("0").parse(|text| parse::number(text, "a number of years", 0..=255)).typed();
+#[rustfmt::skip]
+const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "30s", "Time limit for a call, even if the caller allows more").live().typed();
 
 /// The user service.
 pub struct UserModule;
@@ -43,7 +41,7 @@ impl Module for UserModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        SETTINGS.to_vec()
+        vec![DATABASE.key, AGE_MIN.key, CALL_TIMEOUT.key]
     }
 
     fn defaults(&self) -> &'static [(&'static str, &'static str)] {
@@ -55,8 +53,8 @@ impl Module for UserModule {
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let settings = &context.settings;
-        let (database, age_min) = (settings.text("database"), settings.number("age-min"));
-        let service = UserService::open_in(context.app(), database, age_min).await;
+        let (database, age_min) = (settings.get(&DATABASE), settings.get(&AGE_MIN));
+        let service = UserService::open_in(context.app(), &database, age_min).await;
         let service = service.map_err(|error| {
             let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
             let causes: Vec<String> = causes.map(ToString::to_string).collect();
@@ -91,7 +89,7 @@ impl Module for UserModule {
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(settings.text("database"))
+        sqlite_directory(&settings.get(&DATABASE))
     }
 
     fn port_flag(&self) -> Option<PortFlag> {
@@ -101,10 +99,15 @@ impl Module for UserModule {
         })
     }
 
-    /// All instances run on one machine, so they share one file.
-    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
-        let file = dir.join("users.db");
-        vec![("database", format!("sqlite:{}", file.display()))]
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        const { &[KeyPrefix::visible("users")] }
+    }
+
+    fn database(&self) -> Option<DatabaseFile> {
+        Some(DatabaseFile {
+            name: "users.db",
+            in_cluster: Placement::Store,
+        })
     }
 
     fn examples(&self, examples: &mut Examples) {
@@ -132,6 +135,6 @@ impl Module for UserModule {
 fn limits(settings: &ModuleSettings) -> Limits {
     Limits {
         body: BodyLimits::default(),
-        route: Some(settings.duration("call-timeout")),
+        route: Some(settings.get(&CALL_TIMEOUT)),
     }
 }
