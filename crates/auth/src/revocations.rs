@@ -11,14 +11,14 @@ use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use catena_client::{
-    Backoff, Kv, Result,
-    pb::{EventType, PutRequest, WatchCreateRequest},
+    Backoff, Kv, Result, Watcher,
+    follow::{Follower, async_trait, follow},
+    pb::{Event, EventType, PutRequest, WatchCreateRequest},
     request,
 };
 use catena_middleware::Error;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
@@ -82,17 +82,18 @@ impl Revocations {
     pub(crate) fn watch(kv: Arc<dyn Kv>, namespace: &str) -> Self {
         let prefix = prefix(namespace);
         let revoked: Arc<RevokedIds> = Arc::default();
-        let watcher = Watcher {
+        let mut task = WatchTask {
             kv: kv.clone(),
             prefix: prefix.clone(),
             revoked: revoked.clone(),
             is_first_read: true,
         };
+        let following = async move { follow(&mut task, BACKOFF).await };
         Self {
             kv,
             prefix,
             revoked,
-            _watcher: AbortOnDropHandle::new(tokio::spawn(watcher.run())),
+            _watcher: AbortOnDropHandle::new(tokio::spawn(following)),
         }
     }
 
@@ -173,7 +174,7 @@ async fn put(kv: &dyn Kv, prefix: &str, id: RevocationId, ttl: Duration) -> Resu
     Ok(())
 }
 
-struct Watcher {
+struct WatchTask {
     kv: Arc<dyn Kv>,
     prefix: String,
     revoked: Arc<RevokedIds>,
@@ -181,28 +182,9 @@ struct Watcher {
     is_first_read: bool,
 }
 
-impl Watcher {
-    async fn run(mut self) {
-        let mut backoff = BACKOFF;
-        loop {
-            if let Err(error) = self.follow(&mut backoff).await {
-                match std::mem::take(&mut self.is_first_read) {
-                    true => warn!(
-                        %error,
-                        "cannot read the revoked tokens from the store; until it answers, they are accepted"
-                    ),
-                    false => debug!(%error, "cannot read the revoked tokens from the store"),
-                }
-            }
-            let pause = backoff.pause(&mut rand::rng());
-            sleep(pause).await;
-        }
-    }
-
-    /// Reads all revocations, and follows their changes until the watch fails. Also returns after
-    /// the watch was interrupted, because somebody may have restored the store from a backup in the
-    /// meantime.
-    async fn follow(&mut self, backoff: &mut Backoff) -> Result<()> {
+#[async_trait]
+impl Follower for WatchTask {
+    async fn start(&mut self) -> Result<Watcher> {
         let previous = self.revoked.snapshot();
         let response = self
             .kv
@@ -217,25 +199,33 @@ impl Watcher {
             start_revision: next,
             ..request::watch_prefix(self.prefix.clone())
         };
-        let mut watcher = self.kv.watch(request).await?;
-        let mut resumptions = watcher.resumptions();
-        backoff.reset();
-        loop {
-            let response = tokio::select! {
-                response = watcher.next() => response?,
-                Ok(()) = resumptions.changed() => return Ok(()),
-            };
-            for event in &response.events {
-                let key = event.kv().map(|kv| kv.view().key).unwrap_or_default();
-                let Some(id) = self.parse(&key) else { continue };
-                match event.kind() {
-                    EventType::Put => self.revoked.insert(id),
-                    EventType::Delete => self.revoked.remove(id),
-                };
-            }
-        }
+        self.kv.watch(request).await
     }
 
+    async fn apply(&mut self, events: Vec<Event>) -> Result<()> {
+        for event in events {
+            let key = event.kv().map(|kv| kv.view().key).unwrap_or_default();
+            let Some(id) = self.parse(&key) else { continue };
+            match event.kind() {
+                EventType::Put => self.revoked.insert(id),
+                EventType::Delete => self.revoked.remove(id),
+            }
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, error: &catena_client::Error) {
+        match std::mem::take(&mut self.is_first_read) {
+            true => warn!(
+                %error,
+                "cannot read the revoked tokens from the store; until it answers, they are accepted"
+            ),
+            false => debug!(%error, "cannot read the revoked tokens from the store"),
+        }
+    }
+}
+
+impl WatchTask {
     fn parse(&self, key: &[u8]) -> Option<RevocationId> {
         RevocationId::from_key(key.strip_prefix(self.prefix.as_bytes())?)
     }

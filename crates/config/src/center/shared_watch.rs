@@ -32,9 +32,11 @@ use std::{
 
 use catena_client::{
     Backoff, Error, Kv, Result, WatchResponse,
+    follow::{WatchItem, watch_items},
     pb::{EventType, KeyValue, RangeRequest, WatchCreateRequest},
     request,
 };
+use futures_util::StreamExt;
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
@@ -157,7 +159,7 @@ impl WatchTask {
 
     /// Reads events until the watch ends.
     async fn follow(&mut self) -> Result<Infallible> {
-        let mut watcher = self
+        let watcher = self
             .kv
             .watch(WatchCreateRequest {
                 start_revision: self.seen_revision + 1,
@@ -167,15 +169,14 @@ impl WatchTask {
                 ..request::watch_prefix(self.prefix.clone())
             })
             .await?;
-        let mut resumptions = watcher.resumptions();
+        let mut items = watch_items(watcher);
         self.keys = self.read_keys().await?;
         self.log.send_modify(|log| log.is_open = true);
         loop {
-            tokio::select! {
-                // The history is checked before its events are used.
-                biased;
-                Ok(()) = resumptions.changed() => self.check_history().await?,
-                response = watcher.next() => self.apply(&response?).await,
+            match items.next().await.ok_or(Error::Closed)? {
+                WatchItem::Resumed => self.check_history().await?,
+                WatchItem::Response(response) => self.apply(&response).await,
+                WatchItem::Ended(error) => return Err(error),
             }
         }
     }

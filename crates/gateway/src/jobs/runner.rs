@@ -7,9 +7,12 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::response::IntoResponse;
-use catena_client::{Backoff, LeaseState, Result, Session, SessionOptions};
+use catena_client::{
+    Backoff, LeaseState, Result, Session, SessionOptions, Watcher,
+    follow::{Follower, async_trait, follow},
+    pb::Event,
+};
 use catena_middleware::error::Error;
-use futures_util::FutureExt;
 use tokio::{
     task::{AbortHandle, JoinSet},
     time::{sleep, timeout},
@@ -69,7 +72,7 @@ impl Runner {
     /// Runs jobs until `closing` is cancelled.
     pub(super) async fn run(mut self, closing: CancellationToken) {
         tokio::select! {
-            () = self.follow_queue() => {}
+            () = follow(&mut self, BACKOFF) => {}
             () = closing.cancelled() => {}
         }
         // The shutdown can have interrupted a claim.
@@ -78,37 +81,6 @@ impl Runner {
         let _late = timeout(SHUTDOWN_TIMEOUT, finished).await;
         self.stopping.cancel();
         while self.running.join_next().await.is_some() {}
-    }
-
-    async fn follow_queue(&mut self) {
-        let mut backoff = BACKOFF;
-        loop {
-            if let Err(error) = self.start_jobs(&mut backoff).await {
-                tracing::debug!(%error, "cannot read the queue of jobs from the store");
-            }
-            let pause = backoff.pause(&mut rand::rng());
-            sleep(pause).await;
-        }
-    }
-
-    /// Starts all jobs in the queue, and those that are added later. Returns if the store fails,
-    /// and after an interruption of the watch: if the store was restored from a backup, the watch
-    /// waits for a revision that the store may reach much later.
-    async fn start_jobs(&mut self, backoff: &mut Backoff) -> Result<()> {
-        let mut watcher = self.store.watch().await?;
-        let mut resumptions = watcher.resumptions();
-        loop {
-            self.start_waiting_jobs().await?;
-            backoff.reset();
-            tokio::select! {
-                response = watcher.next() => { response?; }
-                Ok(()) = resumptions.changed() => return Ok(()),
-            }
-            // The queue is read once for all changes until now.
-            while let Some(response) = watcher.next().now_or_never() {
-                response?;
-            }
-        }
     }
 
     async fn start_waiting_jobs(&mut self) -> Result<()> {
@@ -174,6 +146,23 @@ impl Runner {
         let lease = session.lease();
         self.session = Some(session);
         Ok(lease)
+    }
+}
+
+#[async_trait]
+impl Follower for Runner {
+    async fn start(&mut self) -> Result<Watcher> {
+        let watcher = self.store.watch().await?;
+        self.start_waiting_jobs().await?;
+        Ok(watcher)
+    }
+
+    async fn apply(&mut self, _events: Vec<Event>) -> Result<()> {
+        self.start_waiting_jobs().await
+    }
+
+    fn report(&mut self, error: &catena_client::Error) {
+        tracing::debug!(%error, "cannot read the queue of jobs from the store");
     }
 }
 

@@ -32,6 +32,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use catena_client::{
     Backoff, Error, Kv, WatchResponse,
+    follow::{WatchItem, watch_items},
     pb::{KeyValueView, RangeRequest, RangeResponse, WatchCreateRequest},
     request,
 };
@@ -55,7 +56,7 @@ use super::{
 use crate::{
     ServiceName,
     layout::Area,
-    store::{STORE_BACKOFF, StoreStatus, WatchItem, recovered, watch_items},
+    store::{STORE_BACKOFF, StoreStatus, recovered},
 };
 
 /// Timeout for reading all areas, and for opening a watch.

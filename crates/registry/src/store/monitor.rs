@@ -8,7 +8,7 @@
 //!
 //! A restore between two reads goes unnoticed if the store is written so fast that its revision
 //! passes the old revision before the second read. Such a restore also interrupts all watches, and
-//! their users verify their keys then ([`WatchItem::Resumed`](super::WatchItem::Resumed)).
+//! their users verify their keys then ([`WatchItem::Resumed`](catena_client::follow::WatchItem::Resumed)).
 
 use std::{sync::Arc, time::Duration};
 

@@ -17,11 +17,16 @@ use std::{
 };
 
 use catena_api::example::Message;
-use catena_client::{Backoff, Error, Kv, Result};
+use catena_client::{
+    Backoff, Error, Kv, Result, Watcher,
+    follow::{Follower, async_trait, follow},
+    pb::Event,
+};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
-    time::{Instant, interval_at, sleep, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
@@ -87,7 +92,6 @@ impl Rooms {
         let task = WatchTask {
             store: store.clone(),
             log: sender,
-            backoff: BACKOFF,
         };
         let room = Arc::new(Room {
             store,
@@ -158,54 +162,51 @@ impl Drop for Room {
 struct WatchTask {
     store: Arc<RoomStore>,
     log: watch::Sender<RoomLog>,
-    backoff: Backoff,
 }
 
-impl WatchTask {
-    async fn run(mut self) {
-        loop {
-            let Err(error) = self.follow().await;
-            let room = self.store.room();
-            match error.is_transient() {
-                true => debug!(%error, room, "chat room interrupted, watching again"),
-                false => warn!(%error, room, "cannot watch a chat room, trying again"),
-            }
-            let pause = self.backoff.pause(&mut rand::rng());
-            sleep(pause).await;
-        }
-    }
-
-    /// Adds new messages to the log until the watch is interrupted.
-    async fn follow(&mut self) -> Result<Infallible> {
-        let mut watcher = self.store.watch().await?;
-        let mut resumptions = watcher.resumptions();
+#[async_trait]
+impl Follower for WatchTask {
+    async fn start(&mut self) -> Result<Watcher> {
+        let watcher = self.store.watch().await?;
         // Clients enter when the log is open. From then on, the room must not be deleted.
         self.store.renew_lease().await?;
-        let mut renewals = interval_at(Instant::now() + RENEWAL_INTERVAL, RENEWAL_INTERVAL);
         if self.log.borrow().is_open() {
             self.catch_up().await?;
         } else {
             let start = to_seq(watcher.created().revision);
             self.log.send_modify(|log| log.open(start));
         }
-        self.backoff.reset();
-        loop {
-            let response = tokio::select! {
-                biased;
-                // The watcher has reconnected by itself. The store may have been restored from a
-                // backup in the meantime, so the log is compared with it again.
-                Ok(()) = resumptions.changed() => {
-                    return Err(Error::Lost("the watch was interrupted".to_owned()));
-                }
-                _now = renewals.tick() => {
-                    self.store.renew_lease().await?;
-                    continue;
-                }
-                response = watcher.next() => response?,
-            };
-            let kvs = response.events.iter().filter_map(|event| event.kv());
-            self.push(kvs.filter_map(|kv| self.store.decode(&kv)));
+        Ok(watcher)
+    }
+
+    async fn apply(&mut self, events: Vec<Event>) -> Result<()> {
+        let kvs = events.iter().filter_map(Event::kv);
+        self.push(kvs.filter_map(|kv| self.store.decode(&kv)));
+        Ok(())
+    }
+
+    fn report(&mut self, error: &Error) {
+        let room = self.store.room();
+        match error.is_transient() {
+            true => debug!(%error, room, "chat room interrupted, watching again"),
+            false => warn!(%error, room, "cannot watch a chat room, trying again"),
         }
+    }
+
+    fn background(&self) -> BoxFuture<'static, Result<Infallible>> {
+        let store = self.store.clone();
+        Box::pin(async move {
+            loop {
+                sleep(RENEWAL_INTERVAL).await;
+                store.renew_lease().await?;
+            }
+        })
+    }
+}
+
+impl WatchTask {
+    async fn run(mut self) {
+        follow(&mut self, BACKOFF).await;
     }
 
     /// Adds the messages that were sent during an interruption.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use catena_client::{
     Error as StoreError,
+    follow::{WatchItem, watch_items},
     pb::{RangeResponse, WatchCreateRequest},
     request,
 };
@@ -19,7 +20,6 @@ use super::task::RegistrationTask;
 use crate::{
     Error, Result,
     register::desired_keys::{ConflictingKey, DesiredKeys, KeyState, ObservedKeys},
-    store::{WatchItem, watch_items},
 };
 
 /// Timeout of one request to the store. A member that hangs must not delay a registration for

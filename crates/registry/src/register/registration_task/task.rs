@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use catena_client::{Backoff, Error as StoreError, KeepAlive, pb::LeaseTimeToLiveRequest, request};
+use catena_client::{
+    Backoff, Error as StoreError, KeepAlive, follow::WatchItem, pb::LeaseTimeToLiveRequest, request,
+};
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -22,7 +24,7 @@ use crate::{
         Command, OnConflict,
         desired_keys::{ConflictingKey, KeyState},
     },
-    store::{STORE_BACKOFF, WatchItem, recovered, return_jitter},
+    store::{STORE_BACKOFF, recovered, return_jitter},
 };
 
 /// How often a key that another process holds is checked, if no event reports a change.
