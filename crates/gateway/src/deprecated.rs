@@ -4,27 +4,11 @@
 
 use catena_middleware::Transport;
 
-use catena_middleware::error::Result;
-
-use crate::{
-    UserClient,
-    extract::{JsonFields, json::Value},
-};
+use crate::UserClient;
 pub use catena_app::balanced_transport as balanced;
 
 #[deprecated(note = "renamed to `UserClient`")]
 pub type UserCalls = UserClient;
-
-#[deprecated(note = "renamed to `JsonFields`")]
-pub type Form = JsonFields;
-
-#[doc(hidden)]
-impl Value {
-    #[deprecated(note = "renamed to `fields`")]
-    pub fn form(self) -> Result<JsonFields> {
-        self.fields()
-    }
-}
 
 #[doc(hidden)]
 impl UserClient {

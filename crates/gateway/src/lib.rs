@@ -28,13 +28,11 @@ pub mod chat;
 pub mod config_api;
 mod deprecated;
 mod digest;
-pub mod extract;
 mod gateway;
 mod idempotency;
 mod invalid;
 mod jobs;
 mod live;
-mod long_requests;
 mod module;
 pub mod nacos;
 mod page;
@@ -45,9 +43,9 @@ pub mod routing;
 pub mod transcode;
 mod user_client;
 pub mod web;
-mod websocket;
 
 pub use catena_app::{NO_INSTANCE, balanced_transport};
+pub use catena_middleware::extract;
 #[doc(hidden)]
 #[allow(deprecated, reason = "old names still compile")]
 pub use deprecated::{UserCalls, balanced};

@@ -17,7 +17,7 @@ use axum::{
     },
     response::Response,
 };
-use catena_middleware::error::Error;
+use catena_middleware::{error::Error, websocket::close};
 use futures_util::{
     Sink, SinkExt, Stream, StreamExt,
     stream::{self, BoxStream},
@@ -28,8 +28,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
-
-use crate::websocket::close;
 
 /// The largest text that is read at all. If a client sends a larger one, the connection is closed
 /// before the whole text has arrived, so the client may not get the close frame.

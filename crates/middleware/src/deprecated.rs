@@ -11,8 +11,12 @@ use axum::body::Body;
 use http::{Request, Response};
 
 use crate::{
-    Error, Limits, Outbound, RequestContext, chain::ChainService, context::LoggedError,
-    protocol::Protocol, serve::ServerHandle,
+    Error, Limits, Outbound, RequestContext,
+    chain::ChainService,
+    context::LoggedError,
+    extract::{JsonFields, json::Value},
+    protocol::Protocol,
+    serve::ServerHandle,
 };
 pub use crate::{
     admit::origin::refuse_browsers as admit_programs,
@@ -91,6 +95,17 @@ impl Outbound {
     #[deprecated(note = "renamed to `set_limit`")]
     pub fn adjust(&self, limit: Duration) {
         self.set_limit(limit);
+    }
+}
+
+#[deprecated(note = "renamed to `JsonFields`")]
+pub type Form = JsonFields;
+
+#[doc(hidden)]
+impl Value {
+    #[deprecated(note = "renamed to `fields`")]
+    pub fn form(self) -> crate::Result<JsonFields> {
+        self.fields()
     }
 }
 

@@ -13,6 +13,7 @@
 //! | the JSON of a response | [`Success`] (`envelope.rs`), [`Error`] (`error/response.rs`) |
 //! | how long a request may take | [`Deadline`], [`RouteLimits`] |
 //! | the log line and the metrics of a request | [`observe`] |
+//! | how bodies, queries and forms are parsed | [`extract`] |
 //! | the rules for fields of requests | [`validate`] |
 //! | limits of connections | [`serve`] |
 //! | how often a client may do something | [`rate_limit`] |
@@ -33,6 +34,7 @@ pub mod deadline;
 mod deprecated;
 pub mod envelope;
 pub mod error;
+pub mod extract;
 #[doc(hidden)]
 pub mod future;
 pub mod grpc_health;
@@ -40,6 +42,8 @@ mod grpc_web;
 #[doc(hidden)]
 pub mod integrity;
 pub mod lifecycle;
+#[doc(hidden)]
+pub mod long_requests;
 pub mod observe;
 pub mod path;
 pub mod rate_limit;
@@ -49,6 +53,8 @@ pub mod serve;
 pub mod validate;
 #[doc(hidden)]
 pub mod web_client;
+#[doc(hidden)]
+pub mod websocket;
 
 pub use calls::{
     local::{self, LocalCalls},

@@ -32,14 +32,13 @@ use std::sync::Arc;
 use axum::{Extension, Router, extract::State, response::Response};
 use catena_api::example::chat_service_client::ChatServiceClient;
 use catena_app::Identity;
-use catena_middleware::{Transport, error::Result};
+use catena_middleware::{Transport, error::Result, long_requests, websocket::Upgrade};
 use tokio_util::sync::CancellationToken;
 
 use self::{conversation::Chat, json::JsonCache};
 use crate::{
-    long_requests, page, relay,
+    page, relay,
     routes::{CHAT, CHAT_SCRIPT},
-    websocket::Upgrade,
 };
 
 /// The path. [`RouteLimits`](catena_middleware::RouteLimits) must exempt it from time limits.

@@ -10,6 +10,8 @@ use catena_config::{Change, CurrentDocument, DocumentName, DocumentVersion, Form
 use catena_middleware::{
     Success,
     error::{Error, reasons},
+    extract::Query,
+    long_requests,
     validate::Violation,
 };
 use http::{HeaderMap, StatusCode, header};
@@ -22,7 +24,6 @@ use super::{
     extract::{AppPath, DocumentPath, JsonBody},
     router::{Api, REQUEST_TIMEOUT},
 };
-use crate::{extract::Query, long_requests};
 
 /// The longest time that a request waits for a change.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -33,7 +33,13 @@ use axum::{
     },
 };
 use catena_config::{AppName, Meta, center::Watch};
-use catena_middleware::{error::Error, validate::Violation};
+use catena_middleware::{
+    error::Error,
+    extract::Query,
+    long_requests::{self, KEEP_ALIVE, UNBUFFERED},
+    validate::Violation,
+    websocket::Upgrade,
+};
 use futures_util::{Stream, StreamExt, stream};
 use http::HeaderMap;
 use serde::Serialize;
@@ -43,11 +49,6 @@ use tokio::{
 };
 
 use super::{error::Result, event_id::EventId, extract::AppPath, router::Api, websocket};
-use crate::{
-    extract::Query,
-    long_requests::{self, KEEP_ALIVE, UNBUFFERED},
-    websocket::Upgrade,
-};
 
 /// Pause before a request to the store is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

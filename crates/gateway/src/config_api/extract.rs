@@ -8,12 +8,11 @@ use catena_config::{AppName, DocumentName};
 use catena_middleware::{
     admit::body,
     error::{Error, Result, reasons},
+    extract::json,
     validate::Violation,
 };
 use http::request::Parts;
 use serde::de::DeserializeOwned;
-
-use crate::extract::json;
 
 /// A JSON body, deserialized into a type. Like all JSON bodies of the gateway, it is refused if it
 /// has a repeated key (see [`json`]).

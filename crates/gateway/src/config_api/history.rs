@@ -4,7 +4,7 @@ use axum::{
     extract::State,
     response::{IntoResponse, Response},
 };
-use catena_middleware::Success;
+use catena_middleware::{Success, extract::Query};
 use http::HeaderMap;
 use serde::Deserialize;
 
@@ -15,7 +15,6 @@ use super::{
     extract::{DocumentPath, JsonBody},
     router::Api,
 };
-use crate::extract::Query;
 
 pub(super) async fn history(
     State(api): State<Api>,

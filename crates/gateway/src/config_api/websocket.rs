@@ -8,11 +8,11 @@ use axum::{
     extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code},
     response::Response,
 };
+use catena_middleware::{long_requests::KEEP_ALIVE, websocket::close};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 use super::events::{Event, EventStream};
-use crate::{long_requests::KEEP_ALIVE, websocket::close};
 
 /// The largest message that a client may send. Control frames are smaller.
 const RECEIVED_BYTES_MAX: usize = 4 << 10;

@@ -3,11 +3,12 @@
 use catena_app::Identity;
 use catena_middleware::{
     error::Result,
+    extract::Headers,
     validate::{Checker, Field, Rule},
 };
 use http::{HeaderMap, request::Parts};
 
-use crate::{digest::digest, extract::Headers};
+use crate::digest::digest;
 
 /// The name of the header.
 pub(crate) const HEADER: &str = "idempotency-key";

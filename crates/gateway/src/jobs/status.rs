@@ -6,6 +6,7 @@ use axum::extract::State;
 use catena_middleware::{
     Success,
     error::{Error, Reason, Result},
+    extract::Param,
 };
 use http::request::Parts;
 use serde::Serialize;
@@ -16,7 +17,7 @@ use super::{
     response::JobResponse,
     store::{JobState, job_name},
 };
-use crate::{extract::Param, idempotency};
+use crate::idempotency;
 
 /// The job does not exist, has expired, or belongs to another user.
 pub(crate) static JOB_NOT_FOUND: Reason = Reason::new(

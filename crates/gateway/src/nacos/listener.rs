@@ -21,6 +21,7 @@ use catena_config::DocumentName;
 use catena_middleware::{
     admit::target::decode,
     error::{Error, reasons},
+    long_requests,
     validate::Violation,
 };
 use futures_util::future::{select_all, try_join_all};
@@ -33,7 +34,7 @@ use super::{
     params::{Params, refused},
     router::Nacos,
 };
-use crate::{config_api::error::Result, long_requests};
+use crate::config_api::error::Result;
 
 const FIELD_END: char = '\u{2}';
 const ENTRY_END: char = '\u{1}';

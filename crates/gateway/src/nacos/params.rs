@@ -5,15 +5,17 @@ use axum::{
     extract::{FromRequest, Request},
 };
 use catena_config::DocumentName;
-use catena_middleware::{admit::body, error::Error, validate::Violation};
+use catena_middleware::{
+    admit::body,
+    error::Error,
+    extract::{Query, form},
+    validate::Violation,
+};
 use catena_text::boolean;
 use http::HeaderMap;
 
 use super::router::Nacos;
-use crate::{
-    config_api::error::{ApiError, Result},
-    extract::{Query, form},
-};
+use crate::config_api::error::{ApiError, Result};
 
 /// The group that clients use by default. Its documents belong to the application [`DEFAULT_APP`].
 /// So do those of the group `default_group`, because version 0.1.0 stored them there.

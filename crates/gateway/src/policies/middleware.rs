@@ -7,6 +7,7 @@ use axum::{body::Body, response::IntoResponse};
 use catena_app::App;
 use catena_middleware::{
     Result,
+    long_requests::RELEASE_ADMISSION,
     path::{PathRules, Spelling},
     protocol::Protocol,
 };
@@ -18,6 +19,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
+    Admission,
     limits::{Exchange, RedisLimiter, SharedLimits},
     metrics::PolicyMetrics,
     policy::{Policy, RateLimited},
@@ -63,6 +65,7 @@ impl Policies {
     /// Creates the middleware without policies. A process can have only one. With `redis`, requests
     /// for shared limits are counted there.
     pub(crate) fn new(app: &App, redis: Option<Redis>) -> Self {
+        RELEASE_ADMISSION.get_or_init(|| Admission::release_current);
         let metrics = PolicyMetrics::register(&app.metrics())
             .expect("a process has one gateway, which registers the metrics once");
         let others = PathPolicy {

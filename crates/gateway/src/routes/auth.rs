@@ -6,6 +6,7 @@ use catena_app::auth::{Authenticator, Tokens};
 use catena_middleware::{
     Success,
     error::Result,
+    extract::Json,
     observe::Peer,
     validate::{Field, Rule},
 };
@@ -13,7 +14,6 @@ use http::StatusCode;
 use serde::Serialize;
 
 use super::{LOG_IN, LOG_OUT, PUBLIC_KEYS, REFRESH};
-use crate::extract::Json;
 
 pub(super) static USERNAME: Field = Field::new(
     "username",

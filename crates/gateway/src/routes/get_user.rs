@@ -2,11 +2,11 @@
 
 use axum::extract::State;
 use catena_api::example::UserRequest;
-use catena_middleware::{Success, error::Result};
+use catena_middleware::{Success, error::Result, extract::Param};
 use serde::Serialize;
 use tonic::Request;
 
-use crate::{UserClient, extract::Param};
+use crate::UserClient;
 
 #[derive(Serialize)]
 pub(super) struct UserResponse {

@@ -8,16 +8,14 @@ use catena_api::user::{
 use catena_middleware::{
     Success,
     error::Result,
+    extract::{Json, Param, Query},
     validate::{fields, parse_id},
 };
 use http::StatusCode;
 use serde::Serialize;
 use tonic::Request;
 
-use crate::{
-    UserClient,
-    extract::{Json, Param, Query},
-};
+use crate::UserClient;
 
 /// A user in responses. A missing age is `null`, since 0 is a valid age.
 #[derive(Debug, Serialize)]

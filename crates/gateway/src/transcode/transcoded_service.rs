@@ -8,6 +8,8 @@ use catena_middleware::{
     Transport,
     admit::{body, content},
     error::{Error, Result},
+    long_requests,
+    websocket::Upgrade,
 };
 use http::{Request, request::Parts};
 use tokio_util::sync::CancellationToken;
@@ -22,11 +24,7 @@ use super::{
     schema::method_cache::MethodCache,
     websocket::{self, WebSocketTranscoder},
 };
-use crate::{
-    long_requests,
-    relay::{self, GrpcStream},
-    websocket::Upgrade,
-};
+use crate::relay::{self, GrpcStream};
 
 /// A gRPC service that is called with JSON.
 pub(super) struct TranscodedService {

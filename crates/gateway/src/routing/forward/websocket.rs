@@ -3,6 +3,7 @@
 use axum::body::Body;
 use catena_middleware::{
     error::{Error, Result, reasons},
+    long_requests,
     protocol::is_websocket,
 };
 use http::{Method, Request, Response, StatusCode, Version, header};
@@ -13,7 +14,6 @@ use tokio::io::copy_bidirectional;
 use tokio_util::sync::CancellationToken;
 
 use super::headers::FORWARDED_HOST;
-use crate::long_requests;
 
 /// The client's part of a handshake, which the service accepts or refuses.
 pub(super) struct Handshake {

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt::Write};
 use catena_middleware::{
     Language,
     error::{Error, Result},
+    extract::json::Value as Json,
     validate::{VIOLATIONS_MAX, Violation},
 };
 use prost::{
@@ -15,12 +16,9 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
 use serde::de::value::{self, StrDeserializer};
 
 use super::{field_mask, parameter::text_to_json, scalar};
-use crate::{
-    extract::json::Value as Json,
-    transcode::schema::{
-        any_types::TypeResolver,
-        fields::{WellKnown, find, is_null_value},
-    },
+use crate::transcode::schema::{
+    any_types::TypeResolver,
+    fields::{WellKnown, find, is_null_value},
 };
 
 /// The capacity of the buffer at the start. Most messages are smaller.

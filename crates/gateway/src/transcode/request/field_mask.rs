@@ -3,13 +3,11 @@
 use catena_middleware::{
     Language,
     error::{Error, Result, reasons},
+    extract::json::Value as Json,
 };
 use prost_reflect::{FieldDescriptor, MessageDescriptor, prost_types::FieldMask};
 
-use crate::{
-    extract::json::Value as Json,
-    transcode::fields::{WellKnown, find, single_message},
-};
+use crate::transcode::fields::{WellKnown, find, single_message};
 
 /// The largest total length of the paths for a body. Each path repeats the names of the objects
 /// around it, so the paths can be much longer than the body.

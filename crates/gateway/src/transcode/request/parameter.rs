@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use catena_middleware::error::{Error, Result};
-use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, prost_types::Duration};
-
-use super::encoder::{Encoder, oneof_violation};
-use crate::{
+use catena_middleware::{
+    error::{Error, Result},
     extract::{
         json::{self, Value as Json},
         parse_pairs,
     },
-    transcode::fields::{WellKnown, resolve},
 };
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, prost_types::Duration};
+
+use super::encoder::{Encoder, oneof_violation};
+use crate::transcode::fields::{WellKnown, resolve};
 
 /// A field, and its values as text.
 pub(super) struct Parameter {

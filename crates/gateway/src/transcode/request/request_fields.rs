@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catena_middleware::error::{Error, Result};
+use catena_middleware::{
+    error::{Error, Result},
+    extract::json::{self, Value as Json},
+};
 use http::{Method, header, request::Parts};
 use prost_reflect::FieldDescriptor;
 
 use super::{encoder::Encoder, field_mask, parameter::Parameter};
-use crate::{
-    extract::json::{self, Value as Json},
-    transcode::{
-        binding::{Binding, BodyTarget, HttpBody},
-        schema::any_types::TypeResolver,
-    },
+use crate::transcode::{
+    binding::{Binding, BodyTarget, HttpBody},
+    schema::any_types::TypeResolver,
 };
 
 /// Creates messages from the body, the query and the path of a request. The path takes precedence

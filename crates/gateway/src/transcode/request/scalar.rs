@@ -7,10 +7,11 @@ use base64::{
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
 use bytes::BufMut;
+use catena_middleware::extract::json::Value as Json;
 use prost::encoding::encode_varint;
 use prost_reflect::Kind;
 
-use crate::{extract::json::Value as Json, transcode::fields::is_null_value};
+use crate::transcode::fields::is_null_value;
 
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_allow_trailing_bits(true)

@@ -6,17 +6,17 @@ use axum::{
     body::Body,
     response::{IntoResponse, Response},
 };
-use catena_middleware::error::{Error, Result, reasons};
+use catena_middleware::{
+    error::{Error, Result, reasons},
+    long_requests::UNBUFFERED,
+};
 use futures_util::{StreamExt, stream};
 use http::header;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use super::ResponseFormat;
-use crate::{
-    long_requests::UNBUFFERED,
-    transcode::{client::Call, metadata},
-};
+use crate::transcode::{client::Call, metadata};
 
 /// Sends the bytes of all messages, with the media type of the first.
 ///

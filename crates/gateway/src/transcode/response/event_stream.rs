@@ -10,7 +10,12 @@ use axum::{
     },
 };
 use bytes::Bytes;
-use catena_middleware::{RequestContext, admit::body, error::Result};
+use catena_middleware::{
+    RequestContext,
+    admit::body,
+    error::Result,
+    long_requests::{KEEP_ALIVE, UNBUFFERED},
+};
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, header};
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
@@ -18,10 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::ResponseFormat;
-use crate::{
-    long_requests::{KEEP_ALIVE, UNBUFFERED},
-    transcode::{client::Call, metadata},
-};
+use crate::transcode::{client::Call, metadata};
 
 /// The content type of server-sent events.
 const EVENTS: &str = "text/event-stream";

@@ -1,8 +1,7 @@
 //! Finds fields by name, and recognises the types that have a JSON format of their own.
 
+use catena_middleware::extract::json::DEPTH_MAX;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
-
-use crate::extract::json::DEPTH_MAX;
 
 /// The field with a name in lowerCamelCase or as in the proto file.
 pub(crate) fn find(descriptor: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {

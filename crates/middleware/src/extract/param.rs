@@ -1,8 +1,9 @@
 //! [`Param`]: the parameter of a path.
 
 use axum::extract::{FromRequestParts, Path};
-use catena_middleware::error::{Error, Result, reasons};
 use http::request::Parts;
+
+use crate::error::{Error, Result, reasons};
 
 /// The only parameter of the path, decoded.
 #[derive(Clone, Debug)]

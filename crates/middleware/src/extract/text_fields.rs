@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use catena_middleware::{
+use crate::{
     admit::target::decode,
     error::{Error, Result, reasons},
     validate::{Checker, Field},
@@ -75,7 +75,8 @@ pub(super) fn integer(checker: &mut Checker, field: &Field, text: Option<&str>) 
 }
 
 /// Parses `name=value&…`, as in queries and forms. Names can occur several times.
-pub(crate) fn parse_pairs(text: &str) -> Result<Vec<(String, String)>> {
+#[doc(hidden)]
+pub fn parse_pairs(text: &str) -> Result<Vec<(String, String)>> {
     let pairs = text.split('&').filter(|pair| !pair.is_empty());
     let pairs = pairs.map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));

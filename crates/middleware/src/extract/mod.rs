@@ -9,7 +9,8 @@
 //! - [`Headers`]: the headers, each at most once.
 
 mod body;
-pub(crate) mod form;
+#[doc(hidden)]
+pub mod form;
 mod headers;
 pub mod json;
 mod json_fields;
@@ -29,4 +30,5 @@ pub use multipart::{Multipart, PARTS_MAX, UploadedFile};
 pub use param::Param;
 pub use query::Query;
 pub use text_fields::TextFields;
-pub(crate) use text_fields::parse_pairs;
+#[doc(hidden)]
+pub use text_fields::parse_pairs;

@@ -4,12 +4,12 @@ use axum::{
     body::Body,
     extract::{FromRequest, Request},
 };
-use catena_middleware::{
+
+use super::json::{self, Value};
+use crate::{
     admit::body,
     error::{Error, Result, reasons},
 };
-
-use super::json::{self, Value};
 
 /// A JSON body.
 #[derive(Clone, Debug)]

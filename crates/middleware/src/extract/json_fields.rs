@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use catena_middleware::{
+use super::json::Value;
+use crate::{
     error::{Error, Result, reasons},
     validate::{Checker, Field, Violation},
 };
-
-use super::json::Value;
 
 /// A JSON object that is being read. Names of fields can have any letter case. Unknown fields are
 /// ignored.
@@ -127,9 +126,8 @@ impl Value {
 
 #[cfg(test)]
 mod tests {
-    use catena_middleware::validate::fields;
-
     use super::{super::json, *};
+    use crate::validate::fields;
 
     #[test]
     fn fields_are_found_in_any_letter_case() {

@@ -1,13 +1,13 @@
 //! [`Query`]: query parameters.
 
 use axum::extract::FromRequestParts;
-use catena_middleware::{
-    error::{Error, Result},
-    validate::Field,
-};
 use http::request::Parts;
 
 use super::TextFields;
+use crate::{
+    error::{Error, Result},
+    validate::Field,
+};
 
 /// Query parameters. Each may occur once; unknown ones are ignored.
 #[derive(Debug)]
@@ -22,7 +22,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Query {
 }
 
 impl Query {
-    pub(crate) fn parse(query: &str) -> Result<Self> {
+    #[doc(hidden)]
+    pub fn parse(query: &str) -> Result<Self> {
         TextFields::parse(query).map(Self)
     }
 
@@ -44,9 +45,8 @@ impl Query {
 
 #[cfg(test)]
 mod tests {
-    use catena_middleware::{error::reasons, validate::fields::LIMIT};
-
     use super::*;
+    use crate::{error::reasons, validate::fields::LIMIT};
 
     #[test]
     fn parameters_are_decoded_and_must_be_unique() {

@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeMap, str::Chars};
 
-use catena_middleware::{
+use crate::{
     Language,
     error::{Error, Result, reasons},
 };

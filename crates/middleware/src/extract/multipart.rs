@@ -10,16 +10,16 @@ use axum::{
     extract::{FromRequest, Request},
 };
 use bytes::Bytes;
-use catena_middleware::{
-    admit::body,
-    error::{Error, Result, reasons},
-};
 use futures_util::stream::once;
 use http::{HeaderMap, HeaderName, header};
 
 use super::{
     TextFields,
     form::{media_type, unsupported},
+};
+use crate::{
+    admit::body,
+    error::{Error, Result, reasons},
 };
 
 /// The media type of forms with files.
@@ -34,7 +34,7 @@ const HEADERS_BYTES_MAX: usize = 4 << 10;
 /// The fields and files of an HTML form.
 ///
 /// The whole form is in memory, so the limit for request bodies applies to it. A service accepts
-/// forms only below the path in [`Service::forms_below`](catena_app::Service::forms_below).
+/// forms only below the path in `Service::forms_below`.
 #[derive(Debug)]
 pub struct Multipart {
     /// The fields.
@@ -150,11 +150,11 @@ fn quoted_end(text: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use catena_middleware::validate::fields;
     use futures_util::FutureExt;
     use proptest::prelude::*;
 
     use super::*;
+    use crate::validate::fields;
 
     async fn read(body: impl Into<Body>) -> Result<Multipart> {
         let request = http::Request::post("/")

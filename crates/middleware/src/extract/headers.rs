@@ -1,13 +1,13 @@
 //! [`Headers`]: headers of a request.
 
 use axum::extract::FromRequestParts;
-use catena_middleware::{
-    error::{Error, Result},
-    validate::{Checker, Field},
-};
 use http::{HeaderMap, request::Parts};
 
 use super::text_fields;
+use crate::{
+    error::{Error, Result},
+    validate::{Checker, Field},
+};
 
 /// The headers of a request. A header that is read must not occur twice.
 #[derive(Debug)]
@@ -25,7 +25,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Headers {
 }
 
 impl Headers {
-    pub(crate) fn new(values: HeaderMap) -> Self {
+    #[doc(hidden)]
+    pub fn new(values: HeaderMap) -> Self {
         Self {
             values,
             checker: Checker::new(),
@@ -71,9 +72,8 @@ impl Headers {
 
 #[cfg(test)]
 mod tests {
-    use catena_middleware::validate::Rule;
-
     use super::*;
+    use crate::validate::Rule;
 
     static NAME: Field = Field::new("x-name", "名称", &[Rule::Required, Rule::MaxChars(3)]);
     static COUNT: Field = Field::new("X-Count", "数量", &[Rule::Gte(1)]);

@@ -6,19 +6,20 @@ use axum::extract::{
     FromRequestParts,
     ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade},
 };
-use catena_middleware::{
+use http::request::Parts;
+use tokio::time::timeout;
+
+use crate::{
     error::{Error, Result},
     protocol::is_websocket,
     validate::Violation,
 };
-use http::request::Parts;
-use tokio::time::timeout;
 
 /// Time limit for the closing handshake.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The WebSocket handshake, if the client requested one.
-pub(crate) struct Upgrade(pub(crate) Option<WebSocketUpgrade>);
+pub struct Upgrade(pub Option<WebSocketUpgrade>);
 
 impl<S: Send + Sync> FromRequestParts<S> for Upgrade {
     type Rejection = Error;
@@ -38,7 +39,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Upgrade {
 
 /// Performs the closing handshake: sends a close frame, or replies to the client's, and waits until
 /// the connection is closed.
-pub(crate) async fn close(mut socket: WebSocket, close_frame: Option<CloseFrame>) {
+pub async fn close(mut socket: WebSocket, close_frame: Option<CloseFrame>) {
     let handshake = async {
         // Sending and receiving fail if the client has disconnected already, which is fine.
         let _sent = socket.send(Message::Close(close_frame)).await;

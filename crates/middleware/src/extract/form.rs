@@ -4,13 +4,13 @@ use axum::{
     body::Body,
     extract::{FromRequest, Request},
 };
-use catena_middleware::{
-    admit::body,
-    error::{Error, Result, reasons},
-};
 use http::{HeaderMap, header};
 
 use super::TextFields;
+use crate::{
+    admit::body,
+    error::{Error, Result, reasons},
+};
 
 /// The media type of forms without files.
 const MEDIA_TYPE: &str = "application/x-www-form-urlencoded";
@@ -18,7 +18,7 @@ const MEDIA_TYPE: &str = "application/x-www-form-urlencoded";
 /// The fields of an HTML form without files.
 ///
 /// A service accepts forms only below the path in
-/// [`Service::forms_below`](catena_app::Service::forms_below).
+/// `Service::forms_below`.
 #[derive(Debug)]
 pub struct FormBody(pub TextFields);
 
@@ -33,7 +33,8 @@ impl<S: Send + Sync> FromRequest<S> for FormBody {
 }
 
 /// The text of a form. Fails if the body is something else.
-pub(crate) fn text<'a>(headers: &HeaderMap, body: &'a [u8]) -> Result<&'a str> {
+#[doc(hidden)]
+pub fn text<'a>(headers: &HeaderMap, body: &'a [u8]) -> Result<&'a str> {
     if !media_type(headers).eq_ignore_ascii_case(MEDIA_TYPE) {
         return Err(unsupported(MEDIA_TYPE));
     }
@@ -59,9 +60,8 @@ pub(super) fn unsupported(kind: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use catena_middleware::validate::fields;
-
     use super::*;
+    use crate::validate::fields;
 
     fn form(kind: &str, text: &'static str) -> Request<Body> {
         let request = http::Request::post("/").header("content-type", kind);
