@@ -3,7 +3,7 @@
 use std::{
     cell::Cell,
     sync::{Arc, OnceLock},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use arc_swap::ArcSwapOption;
@@ -303,8 +303,7 @@ impl State {
 
 /// Seconds since 1970.
 pub(crate) fn now() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.map_or(0, |now| i64::try_from(now.as_secs()).unwrap_or(i64::MAX))
+    i64::try_from(catena_util::since_1970().as_secs()).unwrap_or(i64::MAX)
 }
 
 impl std::fmt::Debug for Authenticator {

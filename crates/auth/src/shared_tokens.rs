@@ -85,8 +85,6 @@ impl SharedTokens {
         // Tokens contain no spaces.
         hash.update(b" ");
         hash.update(remote_keys.source().url().to_string().as_bytes());
-        let hash = hash.finish();
-        let hash = hash.as_ref().iter().map(|byte| format!("{byte:02x}"));
-        self.prefix.clone() + &hash.collect::<String>()
+        self.prefix.clone() + &catena_util::hex(hash.finish().as_ref())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{fmt, iter, marker::PhantomData};
 
+use catena_util::de::value;
 use serde::{
     Deserialize, Deserializer,
     de::{
@@ -9,19 +10,6 @@ use serde::{
         value::{MapAccessDeserializer, MapDeserializer, SeqAccessDeserializer},
     },
 };
-
-/// An error that says what is expected, and never what was found, because that can be a secret.
-pub(crate) fn invalid<E: Error>(expected: &str) -> E {
-    E::invalid_value(Unexpected::Other("another value"), &expected)
-}
-
-/// Reads a single value or a list of strings. Each error says what is `expected`.
-pub(crate) fn value<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
-    from: D,
-    expected: &str,
-) -> Result<T, D::Error> {
-    T::deserialize(from).map_err(|_rust_type| invalid(expected))
-}
 
 /// Reads the setting `methods`.
 pub(crate) fn method_names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {

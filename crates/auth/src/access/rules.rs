@@ -4,12 +4,12 @@ use catena_middleware::{
     admit::target::normalize,
     path::{CheckedRules, Methods, PathPattern, PathRules, RuleCheck, Spelling},
 };
+use catena_util::de::{invalid, value};
 use http::Method;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 use super::Operation;
-use crate::settings::{invalid, value};
 
 /// Which token a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use catena_util::de::{invalid, value};
 use serde::{Deserialize, Deserializer};
 
-use super::{Key, invalid, value};
+use super::Key;
 use crate::remote_keys::KeySource;
 
 /// A party whose tokens are accepted.

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use catena_util::de::invalid;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, jwk::Jwk};
 use serde::{Deserialize, Deserializer};
 
-use super::invalid;
 use crate::signatures::{self, parse_algorithm};
 
 /// The shortest secret for HS256, in bytes: the length of the hash, as RFC 7518 requires.

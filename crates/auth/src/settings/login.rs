@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 
-use super::{invalid, value};
-
 /// The settings for clients that log in with a name and a password.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(
@@ -32,9 +30,5 @@ fn refresh_ttl() -> Duration {
 
 fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
     let expected = "a duration of at least 1s, such as 15m";
-    let text: String = value(from, expected)?;
-    let duration = catena_text::duration(&text).ok();
-    duration
-        .filter(|duration| duration.as_secs() > 0)
-        .ok_or_else(|| invalid(expected))
+    catena_util::de::duration(from, Duration::from_secs(1), expected)
 }

@@ -36,10 +36,11 @@ mod login;
 mod public;
 mod template;
 
+use catena_util::de::invalid;
 pub(crate) use issuer::{ClaimNames, Issuer};
 pub(crate) use key::Key;
 pub(crate) use login::LoginSettings;
-use serde::{Deserialize, Deserializer, de::Unexpected};
+use serde::{Deserialize, Deserializer};
 
 use crate::AccessRules;
 
@@ -109,17 +110,4 @@ impl AuthSettings {
             .iter()
             .find_map(|issuer| Some((issuer, issuer.signing_key()?)))
     }
-}
-
-/// An error that says what is expected, and never what was found, because that can be a secret.
-pub(crate) fn invalid<E: serde::de::Error>(expected: &str) -> E {
-    E::invalid_value(Unexpected::Other("another value"), &expected)
-}
-
-/// Reads a single value or a list of strings. Each error says what is `expected`.
-pub(crate) fn value<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
-    from: D,
-    expected: &str,
-) -> Result<T, D::Error> {
-    T::deserialize(from).map_err(|_rust_type| invalid(expected))
 }

@@ -68,12 +68,7 @@ pub(crate) fn decode(encoded: &Bytes) -> Option<DocumentVersion> {
 
 /// The SHA-256 digest in hexadecimal.
 pub(crate) fn sha256(content: &[u8]) -> String {
-    let digest = digest(&SHA256, content);
-    digest
-        .as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    catena_util::hex(digest(&SHA256, content).as_ref())
 }
 
 #[cfg(test)]

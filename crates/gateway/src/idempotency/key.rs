@@ -52,8 +52,7 @@ pub(super) fn fingerprint(head: &Parts, body: &[u8]) -> String {
 
 /// A hash in hexadecimal, so that the store does not contain names of users or bodies of requests.
 pub(crate) fn hash(parts: &[&[u8]]) -> String {
-    let bytes = digest(parts).into_iter();
-    bytes.map(|byte| format!("{byte:02x}")).collect()
+    catena_util::hex(&digest(parts))
 }
 
 #[cfg(test)]

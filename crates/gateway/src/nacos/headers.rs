@@ -11,8 +11,7 @@ use super::audience::{Audience, ClientVersion};
 /// The MD5 digest of a document in hexadecimal.
 pub(super) fn md5(content: &[u8]) -> String {
     use md5::{Digest, Md5};
-    let digest = Md5::digest(content);
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    catena_util::hex(&Md5::digest(content))
 }
 
 /// The headers that Nacos sends with a document.

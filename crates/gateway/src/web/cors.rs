@@ -6,10 +6,11 @@ use catena_middleware::{
     cors::{CorsRules, OriginPattern},
     path::Methods,
 };
+use catena_util::de::{duration, invalid, value};
 use http::{HeaderName, HeaderValue};
 use serde::{Deserialize, Deserializer};
 
-use crate::invalid::{invalid, method_names, table, value};
+use crate::invalid::{method_names, table};
 
 /// The methods that pages may use by default.
 const METHODS: [&str; 6] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"];
@@ -67,9 +68,7 @@ fn default_methods() -> Vec<String> {
 }
 
 fn max_age<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
-    let expected = "a duration such as 10m";
-    let text: String = value(from, expected)?;
-    catena_text::duration(&text).map_err(|_error| invalid(expected))
+    duration(from, Duration::ZERO, "a duration such as 10m")
 }
 
 fn default_max_age() -> Duration {

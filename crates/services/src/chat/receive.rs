@@ -5,11 +5,12 @@ use std::{
     future::poll_fn,
     pin::{Pin, pin},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use catena_api::example::{Ack, Join, Message, Pong, message::Frame};
 use catena_middleware::error::{Error, Result, reasons};
+use catena_util::now_ms;
 use futures_util::Stream;
 use tokio::{sync::oneshot, time::Instant};
 use tonic::{Code, Status};
@@ -217,9 +218,4 @@ impl MessageHandler<'_> {
         let message = Arc::new(frame(content));
         let _disconnected = self.session.outbox.send(Ok(message)).await;
     }
-}
-
-fn now_ms() -> i64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
-    i64::try_from(elapsed.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }

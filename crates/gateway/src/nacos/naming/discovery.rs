@@ -5,6 +5,7 @@ use std::{collections::HashMap, time::Duration};
 use axum::{Json, extract::State};
 use catena_middleware::error::{Error, reasons};
 use catena_registry::{Discovery, Instance, Scheme, ServiceName, Snapshot, Status};
+use catena_util::now_ms;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 use super::{
     names::{group_prefix, take_endpoint},
     properties::{cluster, host},
-    router::{Naming, now_ms},
+    router::Naming,
 };
 use crate::{
     config_api::error::Result,

@@ -3,12 +3,13 @@
 use axum::{Json, extract::State};
 use catena_middleware::error::Error;
 use catena_registry::{Instance, Status, Ulid};
+use catena_util::now_ms;
 use serde_json::{Value, json};
 
 use super::{
     names::{endpoint, take_endpoint},
     properties::{Heartbeat, Properties, scalar},
-    router::{Naming, now_ms},
+    router::Naming,
 };
 use crate::{
     config_api::error::Result,
@@ -108,7 +109,7 @@ fn described_instance(naming: &Naming, params: &mut Params, json: &str) -> Resul
 fn with_epoch(mut instance: Instance, stored: Option<Instance>) -> Instance {
     (instance.epoch, instance.registered_at_ms) = match stored {
         Some(stored) => (stored.epoch, stored.registered_at_ms),
-        None => (Ulid::generate(), now_ms()),
+        None => (Ulid::generate(), now_ms().unsigned_abs()),
     };
     instance
 }

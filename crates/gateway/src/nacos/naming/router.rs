@@ -1,9 +1,6 @@
 //! The routes.
 
-use std::{
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::sync::Arc;
 
 use axum::{Router, middleware::from_fn};
 use catena_app::App;
@@ -65,12 +62,6 @@ pub fn naming_router(app: &App) -> Router {
         )
         .route_layer(from_fn(with_timeout))
         .with_state(naming)
-}
-
-/// The time in milliseconds since 1970.
-pub(super) fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.map_or(0, |now| now.as_millis().try_into().unwrap_or(u64::MAX))
 }
 
 impl From<catena_client::Error> for ApiError {

@@ -2,13 +2,12 @@
 
 use std::{fmt, num::NonZeroU32, time::Duration};
 
+use catena_util::de::{invalid, value};
 use http::HeaderName;
 use serde::{
     Deserialize, Deserializer,
     de::{self, MapAccess, Visitor, value::MapAccessDeserializer},
 };
-
-use crate::invalid::{invalid, value};
 
 /// The shortest period of a rate.
 const PERIOD_MIN: Duration = Duration::from_millis(1);

@@ -9,7 +9,9 @@ use serde::{Deserialize, Deserializer};
 pub(crate) use limit::{LimitBy, LimitSettings};
 pub(crate) use path::{PathPolicy, PoolSettings};
 
-use crate::invalid::{invalid, table};
+use catena_util::de::invalid;
+
+use crate::invalid::table;
 
 /// The settings. They are validated when they are read. `docs/overload.md` describes them.
 ///

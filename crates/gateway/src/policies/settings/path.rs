@@ -6,12 +6,13 @@ use catena_middleware::{
     admit::target::normalize,
     path::{Methods, PathPattern, RuleCheck},
 };
+use catena_util::de::{invalid, value};
 use http::Method;
 use serde::{Deserialize, Deserializer};
 
 use super::LimitSettings;
 use crate::{
-    invalid::{invalid, method_names, table, value},
+    invalid::{method_names, table},
     routing::RESERVED_PATHS,
 };
 

@@ -3,13 +3,13 @@
 use std::{fmt, sync::Arc};
 
 use catena_middleware::path::CheckedRules;
+use catena_util::de::invalid;
 use serde::{
     Deserialize, Deserializer,
     de::{SeqAccess, Visitor, value::SeqAccessDeserializer},
 };
 
 use super::{Conditions, RouteSettings};
-use crate::invalid::invalid;
 
 /// The routes of the gateway.
 #[derive(Clone, Debug, Default)]

@@ -23,7 +23,7 @@ pub(super) struct Parsed<T>(pub(super) T);
 
 impl<'de, T: FromText> Deserialize<'de> for Parsed<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let text: String = crate::invalid::value(from, T::EXPECTED)?;
+        let text: String = catena_util::de::value(from, T::EXPECTED)?;
         let parsed = T::from_text(text.trim());
         let invalid = || D::Error::invalid_value(Unexpected::Str("…"), &T::EXPECTED);
         parsed.map(Self).ok_or_else(invalid)

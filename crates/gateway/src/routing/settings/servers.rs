@@ -6,6 +6,7 @@ use std::{
 };
 
 use catena_registry::channel::Roots;
+use catena_util::de::{invalid, value};
 use http::uri::PathAndQuery;
 use serde::{
     Deserialize, Deserializer,
@@ -19,7 +20,6 @@ use super::{
     BaseUrl,
     parsed::{FromText, Parsed},
 };
-use crate::invalid::{invalid, value};
 
 /// Servers outside the registry, which share the requests of a route.
 #[derive(Clone, Debug, PartialEq, Eq)]

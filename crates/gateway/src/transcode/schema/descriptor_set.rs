@@ -15,11 +15,11 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use catena_util::de::{invalid, value};
 use prost_reflect::{DescriptorPool, prost::Message, prost_types::FileDescriptorSet};
 use serde::{Deserialize, Deserializer};
 
 use super::{descriptor_pool::with_files, methods::Methods};
-use crate::invalid::{invalid, value};
 
 /// The largest descriptor set, in bytes. In base64, it still fits into a document in the store,
 /// which can have 700 KiB.
