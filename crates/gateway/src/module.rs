@@ -7,8 +7,8 @@ use catena_api::{example::user_service_server::UserService, user::users_server::
 use catena_app::{
     App, Discovery, Outbound, RunningService, ServiceName, StartError, balanced_transport,
     module::{
-        Context, DocumentResult, Examples, Key, Module, ModuleSettings, PortFlag, Reader,
-        global_store, parse,
+        Context, DocumentResult, Examples, Key, KeyPrefix, Module, ModuleSettings, PortFlag,
+        Reader, TypedKey, global_store, parse,
     },
 };
 use catena_middleware::{
@@ -30,8 +30,8 @@ const NAME: &str = "gateway";
 /// How often a gateway that is not ready asks the store for instances of built-in services.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The upper limit of `body-bytes-max`. Each request can use this much memory.
-const BODY_BYTES_MAX: u64 = 64 << 20;
+/// The range of `body-bytes-max`. Each request can use this much memory.
+const BODY_BYTES: RangeInclusive<u64> = 1..=64 << 20;
 
 /// The range of `url-bytes-max`. The crate `http` parses no URL of 64 KiB or more.
 const URL_BYTES: RangeInclusive<u64> = 256..=65_000;
@@ -49,26 +49,60 @@ const DISCOVERY_CHECK: &str = "discovery";
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
 
 #[rustfmt::skip]
+const TLS_CERT: TypedKey<String> = Key::new("tls-cert", "FILE", "Certificate, in PEM format; the gateway then serves only HTTPS. A renewed certificate needs no restart").typed();
+#[rustfmt::skip]
+const TLS_KEY: TypedKey<String> = Key::new("tls-key", "FILE", "Key of the certificate in --gateway-tls-cert, in PEM format").typed();
+#[rustfmt::skip]
+const TLS_CLIENT_CA: TypedKey<String> = Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the authority in this file, in PEM format").typed();
+#[rustfmt::skip]
+const BODY_BYTES_MAX: TypedKey<u64> = Key::new("body-bytes-max", "BYTES", "Maximum size of a request body")
+    .default("1048576").parse(|text| parse::number(text, "a number of bytes", BODY_BYTES)).live().typed();
+#[rustfmt::skip]
+const BODY_IDLE: TypedKey<Duration> = Key::duration("body-idle", "10s", "Time limit for the next bytes of a request body to arrive").live().typed();
+#[rustfmt::skip]
+const URL_BYTES_MAX: TypedKey<usize> = Key::new("url-bytes-max", "BYTES", "Maximum size of the path and query of a request")
+    .default("8192").parse(|text| parse::number(text, "a number of bytes", URL_BYTES)).typed();
+#[rustfmt::skip]
+const HEADER_BYTES_MAX: TypedKey<usize> = Key::new("header-bytes-max", "BYTES", "Maximum size of all header names and values of a request together")
+    .default("16384").parse(|text| parse::number(text, "a number of bytes", HEADER_BYTES)).typed();
+#[rustfmt::skip]
+const HEADERS_MAX: TypedKey<usize> = Key::new("headers-max", "NUMBER", "Maximum number of headers of a request")
+    .default("100").parse(|text| parse::number(text, "a number of headers", HEADERS)).typed();
+#[rustfmt::skip]
+const REQUEST_TIMEOUT: TypedKey<Duration> = Key::duration("request-timeout", "3s", "Time limit for a request, except long polling, streams and configured routes").live().typed();
+#[rustfmt::skip]
+const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "2s", "Time limit for each call to the user service").live().typed();
+#[rustfmt::skip]
+const NACOS: TypedKey<bool> = Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients, below /nacos").typed();
+#[rustfmt::skip]
+const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
+    .parse(redis_url).redact(catena_text::without_user).local().typed();
+#[rustfmt::skip]
+const REGION: TypedKey<Option<String>> = Key::new("region", "NAME", "Region in which this gateway runs; routes with single-writer need it").parse(global_store::region_name).typed();
+const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
+
 const SETTINGS: [Key; 14] = [
-    Key::new("tls-cert", "FILE", "Certificate, in PEM format; the gateway then serves only HTTPS. A renewed certificate needs no restart"),
-    Key::new("tls-key", "FILE", "Key of the certificate in --gateway-tls-cert, in PEM format"),
-    Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the authority in this file, in PEM format"),
-    Key::new("body-bytes-max", "BYTES", "Maximum size of a request body")
-        .default("1048576").parse(|text| parse::number(text, "a number of bytes", 1..=BODY_BYTES_MAX)).live(),
-    Key::duration("body-idle", "10s", "Time limit for the next bytes of a request body to arrive").live(),
-    Key::new("url-bytes-max", "BYTES", "Maximum size of the path and query of a request")
-        .default("8192").parse(|text| parse::number(text, "a number of bytes", URL_BYTES)),
-    Key::new("header-bytes-max", "BYTES", "Maximum size of all header names and values of a request together")
-        .default("16384").parse(|text| parse::number(text, "a number of bytes", HEADER_BYTES)),
-    Key::new("headers-max", "NUMBER", "Maximum number of headers of a request")
-        .default("100").parse(|text| parse::number(text, "a number of headers", HEADERS)),
-    Key::duration("request-timeout", "3s", "Time limit for a request, except long polling, streams and configured routes").live(),
-    Key::duration("call-timeout", "2s", "Time limit for each call to the user service").live(),
-    Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients, below /nacos"),
-    Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
-        .parse(redis_url).redact(catena_text::without_user).local(),
-    Key::new("region", "NAME", "Region in which this gateway runs; routes with single-writer need it").parse(global_store::region_name),
-    global_store::ENDPOINTS,
+    TLS_CERT.key,
+    TLS_KEY.key,
+    TLS_CLIENT_CA.key,
+    BODY_BYTES_MAX.key,
+    BODY_IDLE.key,
+    URL_BYTES_MAX.key,
+    HEADER_BYTES_MAX.key,
+    HEADERS_MAX.key,
+    REQUEST_TIMEOUT.key,
+    CALL_TIMEOUT.key,
+    NACOS.key,
+    REDIS.key,
+    REGION.key,
+    GLOBAL_ENDPOINTS.key,
+];
+
+const KEY_PREFIXES: [KeyPrefix; 4] = [
+    KeyPrefix::secret("auth"),
+    KeyPrefix::secret("idempotency"),
+    KeyPrefix::secret("jobs"),
+    KeyPrefix::visible("limits"),
 ];
 
 /// The gateway.
@@ -105,9 +139,7 @@ impl Module for GatewayModule {
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
         let opened = tls_files(settings)?.map(ServerTls::open).transpose();
         opened.map_err(|error| format!("the gateway cannot serve HTTPS: {error}"))?;
-        if settings.text("region").is_empty()
-            != settings.text(global_store::ENDPOINTS.name).is_empty()
-        {
+        if settings.get(&REGION).is_some() != settings.get(&GLOBAL_ENDPOINTS).is_some() {
             let problem = "--gateway-region and --gateway-global-endpoints belong together: set both, or neither";
             return Err(problem.to_owned());
         }
@@ -135,7 +167,7 @@ impl Module for GatewayModule {
             let served = features.serve_annotated(module.registered_name(), descriptors, services);
             served.map_err(StartError::Setting)?;
         }
-        if let Some(region) = settings.optional("region") {
+        if let Some(region) = settings.get(&REGION) {
             features.routing.single_writer.follow(context, region)?;
         }
         let routes = own_routes(context, &features)?;
@@ -151,7 +183,7 @@ impl Module for GatewayModule {
             Self::read_tables,
             move |running, documents| {
                 running.set_limits(limits(&documents.settings));
-                outbound.set_limit(documents.settings.duration("call-timeout"));
+                outbound.set_limit(documents.settings.get(&CALL_TIMEOUT));
                 features.apply(&documents.tables);
                 if !documents.tables.routes.rows().is_empty() {
                     has_routes.cancel();
@@ -159,6 +191,10 @@ impl Module for GatewayModule {
             },
         );
         served.await
+    }
+
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        &KEY_PREFIXES
     }
 
     fn port_flag(&self) -> Option<PortFlag> {
@@ -221,7 +257,7 @@ fn own_routes(context: &Context<'_>, features: &LiveFeatures) -> Result<Router, 
     let mut groups = vec![Group::Config, Group::Chat, Group::Jobs];
     let mut routes = config_api::router(center.clone(), app.closing())
         .merge(chat::router(chat_service, app.closing()));
-    if context.settings.boolean("nacos") {
+    if context.settings.get(&NACOS) {
         groups.push(Group::Nacos);
         routes = routes
             .merge(nacos::router(center, app.namespace(), app.closing()))
@@ -301,7 +337,7 @@ async fn pass_discovery_check(
 
 /// Connects to Redis, and shares verified tokens there if there are keys to sign the entries.
 fn connect_redis(context: &Context<'_>) -> Result<Option<Redis>, StartError> {
-    let Some(url) = context.settings.optional("redis") else {
+    let Some(url) = context.settings.get(&REDIS) else {
         return Ok(None);
     };
     let redis = Redis::connect(&RedisUrl::from(url));
@@ -328,24 +364,24 @@ fn redis_url(text: &str) -> Result<String, String> {
 
 fn tls_files(settings: &ModuleSettings) -> Result<Option<ServerTlsFiles>, String> {
     let [certificate, key, client_ca] =
-        ["tls-cert", "tls-key", "tls-client-ca"].map(|name| settings.text(name));
-    ServerTlsFiles::from_settings("--gateway-tls", certificate, key, client_ca)
+        [TLS_CERT, TLS_KEY, TLS_CLIENT_CA].map(|key| settings.get(&key));
+    ServerTlsFiles::from_settings("--gateway-tls", &certificate, &key, &client_ca)
 }
 
 fn head_limits(settings: &ModuleSettings) -> HeadLimits {
     HeadLimits {
-        target_bytes: settings.number("url-bytes-max"),
-        header_bytes: settings.number("header-bytes-max"),
-        headers: settings.number("headers-max"),
+        target_bytes: settings.get(&URL_BYTES_MAX),
+        header_bytes: settings.get(&HEADER_BYTES_MAX),
+        headers: settings.get(&HEADERS_MAX),
     }
 }
 
 fn limits(settings: &ModuleSettings) -> Limits {
     Limits {
         body: BodyLimits {
-            bytes_max: settings.number("body-bytes-max"),
-            idle: settings.duration("body-idle"),
+            bytes_max: settings.get(&BODY_BYTES_MAX),
+            idle: settings.get(&BODY_IDLE),
         },
-        route: Some(settings.duration("request-timeout")),
+        route: Some(settings.get(&REQUEST_TIMEOUT)),
     }
 }
