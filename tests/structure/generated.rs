@@ -136,7 +136,7 @@ fn generated_code_is_that_of_the_proto_files() {
 
 #[test]
 fn descriptors_keep_annotations() {
-    let shop = root().join("crates/gateway/src/transcode/tests");
+    let shop = root().join("crates/transcode/src/tests");
     let mut compiler = Compiler::new([shop, root().join("proto")]).unwrap();
     let descriptors = service_descriptors(compiler.open_file("shop.proto").unwrap());
     let routes = catena_gateway::annotated_routes(&descriptors, &["shop.Orders"]).unwrap();

@@ -37,7 +37,6 @@ mod module;
 pub mod nacos;
 mod page;
 pub mod policies;
-mod relay;
 pub mod routes;
 pub mod routing;
 pub mod transcode;
@@ -55,5 +54,5 @@ pub use live::{LiveFeatureSettings, LiveFeatures};
 pub use module::GatewayModule;
 #[doc(hidden)]
 pub use routes::access::annotated_operations;
-pub use transcode::annotated::annotated_routes;
+pub use transcode::annotated_routes;
 pub use user_client::UserClient;

@@ -8,6 +8,7 @@ use catena_middleware::{
     chain::RequestHandler, future::boxed, headers::contains, lifecycle::record_route,
 };
 use catena_redis::Redis;
+use catena_transcode::{AnnotatedRoutes, DescriptorSets, Transcoder};
 use futures_util::future::BoxFuture;
 use http::HeaderName;
 use serde::Deserialize;
@@ -18,7 +19,7 @@ use crate::{
     jobs::{self, Jobs},
     policies::{Policies, PolicySettings},
     routing::{self, Routing, RoutingSettings},
-    transcode::{AnnotatedRoutes, DescriptorSets, Transcoder},
+    transcode::own_paths,
     web::{Web, WebSettings},
 };
 
@@ -91,7 +92,7 @@ impl LiveFeatures {
         grpc_services: &[&str],
     ) -> Result<(), String> {
         let mut routes = AnnotatedRoutes::clone(&self.routing.annotated.load());
-        routes.add(service, descriptors, grpc_services)?;
+        routes.add(service, descriptors, grpc_services, &own_paths())?;
         self.routing.annotated.store(Arc::new(routes));
         Ok(())
     }

@@ -15,11 +15,13 @@ use catena_middleware::{
     Transport,
     error::{Error, reasons},
 };
+use catena_transcode::relay::{
+    Conversation, GrpcStream, MessageAction, close_frame, request_stream,
+};
 use futures_util::StreamExt;
 use tokio::time::timeout;
 
 use super::json::{self, JsonCache};
-use crate::relay::{Conversation, GrpcStream, MessageAction, close_frame, request_stream};
 
 /// Time limit for the chat service to accept a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -33,11 +33,12 @@ use axum::{Extension, Router, extract::State, response::Response};
 use catena_api::example::chat_service_client::ChatServiceClient;
 use catena_app::Identity;
 use catena_middleware::{Transport, error::Result, long_requests, websocket::Upgrade};
+use catena_transcode::relay;
 use tokio_util::sync::CancellationToken;
 
 use self::{conversation::Chat, json::JsonCache};
 use crate::{
-    page, relay,
+    page,
     routes::{CHAT, CHAT_SCRIPT},
 };
 

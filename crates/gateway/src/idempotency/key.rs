@@ -11,7 +11,7 @@ use http::{HeaderMap, request::Parts};
 use crate::digest::digest;
 
 /// The name of the header.
-pub(crate) const HEADER: &str = "idempotency-key";
+pub(crate) const HEADER: &str = catena_middleware::headers::IDEMPOTENCY_KEY;
 
 /// The rules for the value.
 pub(crate) static KEY: Field = Field::new(

@@ -18,6 +18,7 @@ use catena_middleware::{
     error::{Error, Reason, Result},
     protocol::Protocol,
 };
+use catena_transcode::accepts_events;
 use http::{HeaderValue, Method, Request, header};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
@@ -29,7 +30,7 @@ use super::{
     status::{JobStatus, read_job},
     store::{JobStore, job_name},
 };
-use crate::{policies::Policies, routes::READ_JOB, routing::Routing, transcode::accepts_events};
+use crate::{policies::Policies, routes::READ_JOB, routing::Routing};
 
 /// The largest request body. The store accepts requests of up to 1.5 MiB.
 const BODY_BYTES_MAX: usize = 1 << 20;

@@ -14,6 +14,7 @@ use catena_middleware::{
     future::boxed,
     protocol::Protocol,
 };
+use catena_transcode::{AnnotatedMatch, AnnotatedRoutes, Transcoder};
 use futures_util::{FutureExt, future::BoxFuture};
 use http::{Request, Response, Uri, uri::PathAndQuery};
 use tower::ServiceExt;
@@ -24,7 +25,6 @@ use super::{
     settings::Address,
     table::RouteTable,
 };
-use crate::transcode::{AnnotatedMatch, AnnotatedRoutes, Transcoder};
 
 /// Paths that always belong to the gateway. Configured routes do not apply to them.
 pub(crate) const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];

@@ -4,6 +4,9 @@ use std::net::IpAddr;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+/// The header with which a client can repeat a request without repeating its effect.
+pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
+
 /// Like [`HeaderMap::contains_key`], for a name that is not a constant of [`http::header`]. Comparing it
 /// with the names of a usual message is faster than hashing it.
 #[inline]

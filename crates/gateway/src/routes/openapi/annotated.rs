@@ -2,6 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use catena_transcode::{
+    AnnotatedRoute, AnnotatedRoutes,
+    fields::{find, is_well_known_type, resolve},
+};
 use prost_reflect::{FieldDescriptor, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
@@ -13,13 +17,7 @@ use super::{
     messages::{Schemas, comment, described},
     schema::{envelope, text},
 };
-use crate::{
-    idempotency::IDEMPOTENCY_KEY_REUSED,
-    transcode::{
-        AnnotatedRoute, AnnotatedRoutes,
-        fields::{find, is_well_known_type, resolve},
-    },
-};
+use crate::idempotency::IDEMPOTENCY_KEY_REUSED;
 
 /// The HTTP methods that OpenAPI 3.1 can describe.
 const METHODS: [&str; 8] = [

@@ -7,6 +7,7 @@ use catena_app::{
     auth::{AUTH_NOT_READY, SCOPE_MISSING, TOKEN_EXPIRED, TOKEN_INVALID, TOKEN_MISSING},
 };
 use catena_middleware::error::{Reason, reasons};
+use catena_transcode::AnnotatedRoutes;
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -22,7 +23,6 @@ use crate::{
         DOCUMENTED, DocumentedRoute, Group, access,
         route::{Content, DocumentedResponse, Parameter},
     },
-    transcode::AnnotatedRoutes,
 };
 
 /// The errors of the middleware, which every route can return.

@@ -5,13 +5,13 @@ use std::sync::{Arc, LazyLock};
 use arc_swap::ArcSwap;
 use axum::Router;
 use bytes::Bytes;
+use catena_transcode::AnnotatedRoutes;
 use http::header;
 
 use super::document::document;
 use crate::{
     LiveFeatures, page,
     routes::{DOCS, DOCS_SCRIPT, Group, OPENAPI},
-    transcode::AnnotatedRoutes,
 };
 
 /// The groups that every gateway serves.

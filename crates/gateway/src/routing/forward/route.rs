@@ -13,6 +13,7 @@ use catena_middleware::{
     observe::StreamedBody,
     protocol::Protocol,
 };
+use catena_transcode::{GrpcMethod, Transcoder};
 use http::{Request, Response, StatusCode, Version, header};
 use http_body::Body as _;
 use tokio::time::Instant;
@@ -26,10 +27,7 @@ use super::{
     path,
     websocket::{self, Handshake},
 };
-use crate::{
-    routing::settings::{Address, RouteSettings, Servers, Target},
-    transcode::{GrpcMethod, Transcoder},
-};
+use crate::routing::settings::{Address, RouteSettings, Servers, Target};
 
 /// A route, with the clients of its services.
 pub(in crate::routing) struct Route {

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
 use catena_middleware::path::{Methods, PathPattern, RuleCheck};
 use catena_registry::ServiceName;
+use catena_transcode::GrpcMethod;
 use catena_util::de::value;
 use http::HeaderName;
 use serde::{Deserialize, Deserializer, de::Error};
@@ -18,7 +19,6 @@ use super::{
 use crate::{
     invalid::{method_names, table},
     routing::{RESERVED_PATHS, single_writer},
-    transcode::GrpcMethod,
 };
 
 /// The settings of one route.

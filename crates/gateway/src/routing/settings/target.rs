@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use catena_registry::{Endpoint, Scheme, ServiceName, balance::Selector};
+use catena_transcode::GrpcMethod;
 use http::{Uri, uri::PathAndQuery};
 use serde::{
     Deserialize, Deserializer,
@@ -16,7 +17,6 @@ use super::{
     Servers,
     parsed::{FromText, Parsed},
 };
-use crate::transcode::GrpcMethod;
 
 /// Where the requests of a route go.
 #[derive(Clone, Debug)]
