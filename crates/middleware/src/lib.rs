@@ -36,6 +36,8 @@ pub mod envelope;
 pub mod error;
 pub mod extract;
 #[doc(hidden)]
+pub mod fixed_route;
+#[doc(hidden)]
 pub mod future;
 pub mod grpc_health;
 mod grpc_web;

@@ -16,9 +16,8 @@ use catena_middleware::{
     error::{Error, Result},
     validate::Violation,
 };
+use catena_nacos::error;
 use http::{HeaderMap, HeaderName, header};
-
-use super::error;
 
 /// The conditions of a request.
 #[derive(Debug, Default, PartialEq)]

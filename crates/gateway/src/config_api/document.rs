@@ -11,18 +11,19 @@ use catena_middleware::{
     Success,
     error::{Error, reasons},
     extract::Query,
+    fixed_route::REQUEST_TIMEOUT,
     long_requests,
     validate::Violation,
 };
+use catena_nacos::error::{Result, etag};
 use http::{HeaderMap, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{
     condition::{Conditions, conflict},
-    error::{Result, etag},
     extract::{AppPath, DocumentPath, JsonBody},
-    router::{Api, REQUEST_TIMEOUT},
+    router::Api,
 };
 
 /// The longest time that a request waits for a change.

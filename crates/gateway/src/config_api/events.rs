@@ -40,6 +40,7 @@ use catena_middleware::{
     validate::Violation,
     websocket::Upgrade,
 };
+use catena_nacos::error::Result;
 use futures_util::{Stream, StreamExt, stream};
 use http::HeaderMap;
 use serde::Serialize;
@@ -48,7 +49,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{error::Result, event_id::EventId, extract::AppPath, router::Api, websocket};
+use super::{event_id::EventId, extract::AppPath, router::Api, websocket};
 
 /// Pause before a request to the store is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

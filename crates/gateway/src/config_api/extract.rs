@@ -61,9 +61,9 @@ fn explain(error: &serde_json::Error) -> String {
 pub(super) struct AppPath(pub(super) AppName);
 
 impl<S: Send + Sync> FromRequestParts<S> for AppPath {
-    type Rejection = super::error::ApiError;
+    type Rejection = catena_nacos::error::ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> super::error::Result<Self> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> catena_nacos::error::Result<Self> {
         let [ns, app] = parameters(parts, state).await?;
         Ok(Self(AppName::new(&ns, &app)?))
     }
@@ -76,9 +76,9 @@ pub(super) struct DocumentPath {
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for DocumentPath {
-    type Rejection = super::error::ApiError;
+    type Rejection = catena_nacos::error::ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> super::error::Result<Self> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> catena_nacos::error::Result<Self> {
         let [ns, app, doc, segment] = parameters(parts, state).await?;
         Ok(Self {
             name: DocumentName::new(&ns, &app, &doc)?,

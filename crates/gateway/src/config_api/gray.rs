@@ -6,13 +6,13 @@ use axum::{
 };
 use catena_config::{Format, GrayMatch, GrayRule};
 use catena_middleware::Success;
+use catena_nacos::error::Result;
 use http::HeaderMap;
 use serde::Deserialize;
 
 use super::{
     condition::Conditions,
     document::published,
-    error::Result,
     extract::{DocumentPath, JsonBody},
     router::Api,
 };

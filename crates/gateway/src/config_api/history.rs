@@ -5,13 +5,13 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use catena_middleware::{Success, extract::Query};
+use catena_nacos::error::Result;
 use http::HeaderMap;
 use serde::Deserialize;
 
 use super::{
     condition::Conditions,
     document::{DocumentBody, parse_version, published},
-    error::Result,
     extract::{DocumentPath, JsonBody},
     router::Api,
 };

@@ -25,7 +25,6 @@
 
 mod condition;
 mod document;
-pub(crate) mod error;
 mod event_id;
 mod events;
 mod extract;
@@ -34,5 +33,4 @@ mod history;
 mod router;
 mod websocket;
 
-pub(crate) use router::with_timeout;
 pub use router::{PREFIX, router};

@@ -1,16 +1,8 @@
 //! The routes.
 
-use std::time::Duration;
-
-use axum::{
-    Router,
-    extract::Request,
-    middleware::{Next, from_fn},
-    response::{IntoResponse, Response},
-};
+use axum::{Router, middleware::from_fn};
 use catena_config::ConfigCenter;
-use catena_middleware::error::{Error, reasons};
-use tokio::time::timeout;
+use catena_middleware::fixed_route::with_timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{document, events, gray, history};
@@ -19,10 +11,6 @@ use crate::routes::{
     LIST_DOCUMENTS, LIST_GRAY_RULES, LIST_LISTENERS, LIST_VERSIONS, PROMOTE_GRAY_RULE,
     PUBLISH_DOCUMENT, READ_DOCUMENT, READ_VERSION, ROLL_BACK, SET_GRAY_RULE, SET_SCHEMA,
 };
-
-/// The time limit of requests that do not wait. A publication may need several attempts while
-/// others change the document.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The common prefix of the routes. The gateway's middleware must not apply a timeout to them,
 /// because some wait or stream. The other routes have a timeout of their own.
@@ -59,12 +47,4 @@ pub fn router(center: ConfigCenter, closing: CancellationToken) -> Router {
         .route(PROMOTE_GRAY_RULE.path, PROMOTE_GRAY_RULE.to(gray::promote))
         .route_layer(from_fn(with_timeout));
     waiting.merge(immediate).with_state(api)
-}
-
-/// Middleware that applies [`REQUEST_TIMEOUT`].
-pub(crate) async fn with_timeout(request: Request, next: Next) -> Response {
-    match timeout(REQUEST_TIMEOUT, next.run(request)).await {
-        Ok(response) => response,
-        Err(_late) => Error::of(&reasons::DEADLINE_EXCEEDED).into_response(),
-    }
 }

@@ -1,12 +1,7 @@
 //! [`DocumentedRoute`]: a route with its documentation.
 
-use axum::{
-    extract::Request,
-    handler::Handler,
-    routing::{MethodFilter, MethodRouter, on},
-};
-use catena_middleware::{RequestContext, error::Reason};
-use http::Method;
+use axum::{handler::Handler, routing::MethodRouter};
+use catena_middleware::{error::Reason, fixed_route::FixedRoute};
 use serde_json::Value;
 
 use super::Route;
@@ -137,32 +132,8 @@ impl DocumentedRoute {
             .iter()
             .any(|known| std::ptr::eq(*known, self));
         assert!(is_documented, "{self:?} is not in the table");
-        let method = Method::from_bytes(self.method.as_bytes()).ok();
-        let method = method.and_then(|method| MethodFilter::try_from(method).ok());
-        let handler = RouteRecorder {
-            path: self.path,
-            handler,
-        };
-        on(method.expect("the table has known methods"), handler)
-    }
-}
-
-/// A handler that first records its route in the context of the request. A layer of the router
-/// could do the same, but it is slower.
-#[derive(Clone)]
-struct RouteRecorder<H> {
-    path: &'static str,
-    handler: H,
-}
-
-impl<T, S, H: Handler<T, S>> Handler<T, S> for RouteRecorder<H> {
-    type Future = H::Future;
-
-    fn call(self, request: Request, state: S) -> Self::Future {
-        if let Some(context) = RequestContext::current() {
-            context.set_route(self.path);
-        }
-        self.handler.call(request, state)
+        let Self { method, path, .. } = *self;
+        FixedRoute { method, path }.to(handler)
     }
 }
 

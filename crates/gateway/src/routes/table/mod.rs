@@ -9,7 +9,7 @@ mod nacos;
 mod process;
 mod users;
 
-pub(crate) use {chat::*, config::*, documentation::*, jobs::*, login::*, nacos::*, users::*};
+pub(crate) use {chat::*, config::*, documentation::*, jobs::*, login::*, users::*};
 
 use super::DocumentedRoute;
 

@@ -1,6 +1,13 @@
 //! The API for Nacos clients. Nacos' own documentation describes it in detail.
 
-use catena_middleware::error::{Reason, reasons};
+use catena_middleware::{
+    error::{Reason, reasons},
+    fixed_route::FixedRoute,
+};
+use catena_nacos::{
+    error::{INSTANCE_NOT_FOUND, TOO_MANY_INSTANCES, TOO_MANY_SERVICES},
+    routes,
+};
 use serde_json::{Value, json};
 
 use crate::routes::{
@@ -19,21 +26,21 @@ pub(crate) static READ_CONFIG: DocumentedRoute = DocumentedRoute {
         ),
     ],
     errors: &[&BAD_NAME],
-    ..route("GET", V1, "read a document")
+    ..route(routes::READ_CONFIG, "read a document")
 };
 
 pub(crate) static PUBLISH_CONFIG: DocumentedRoute = DocumentedRoute {
     body: Some(Content::Form(|| publication("tenant"))),
     responses: DONE,
     errors: CHANGE_ERRORS,
-    ..route("POST", V1, "publish a document")
+    ..route(routes::PUBLISH_CONFIG, "publish a document")
 };
 
 pub(crate) static DELETE_CONFIG: DocumentedRoute = DocumentedRoute {
     parameters: &[DATA_ID, GROUP, TENANT, TAG],
     responses: DONE,
     errors: &[&BAD_NAME],
-    ..route("DELETE", V1, "delete a document")
+    ..route(routes::DELETE_CONFIG, "delete a document")
 };
 
 pub(crate) static LISTEN_TO_CONFIGS: DocumentedRoute = DocumentedRoute {
@@ -58,11 +65,7 @@ pub(crate) static LISTEN_TO_CONFIGS: DocumentedRoute = DocumentedRoute {
         Some(Content::Text("text/plain")),
     )],
     errors: &[&BAD_NAME],
-    ..route(
-        "POST",
-        "/nacos/v1/cs/configs/listener",
-        "wait until a document changes",
-    )
+    ..route(routes::LISTEN_TO_CONFIGS, "wait until a document changes")
 };
 
 pub(crate) static READ_CONFIG_V2: DocumentedRoute = DocumentedRoute {
@@ -76,42 +79,42 @@ pub(crate) static READ_CONFIG_V2: DocumentedRoute = DocumentedRoute {
         ),
     ],
     errors: &[&BAD_NAME],
-    ..route("GET", V2, "read a document, as JSON")
+    ..route(routes::READ_CONFIG_V2, "read a document, as JSON")
 };
 
 pub(crate) static PUBLISH_CONFIG_V2: DocumentedRoute = DocumentedRoute {
     body: Some(Content::Form(|| publication("namespaceId"))),
     responses: DONE_V2,
     errors: CHANGE_ERRORS,
-    ..route("POST", V2, "publish a document")
+    ..route(routes::PUBLISH_CONFIG_V2, "publish a document")
 };
 
 pub(crate) static DELETE_CONFIG_V2: DocumentedRoute = DocumentedRoute {
     parameters: &[DATA_ID, GROUP, NAMESPACE_ID, TAG],
     responses: DONE_V2,
     errors: &[&BAD_NAME],
-    ..route("DELETE", V2, "delete a document")
+    ..route(routes::DELETE_CONFIG_V2, "delete a document")
 };
 
 pub(crate) static REGISTER_INSTANCE: DocumentedRoute = DocumentedRoute {
     parameters: INSTANCE_PARAMETERS,
     responses: OK,
     errors: REGISTRATION_ERRORS,
-    ..route("POST", INSTANCE, "register an instance")
+    ..route(routes::REGISTER_INSTANCE, "register an instance")
 };
 
 pub(crate) static UPDATE_INSTANCE: DocumentedRoute = DocumentedRoute {
     parameters: INSTANCE_PARAMETERS,
     responses: OK,
     errors: &[&BAD_NAME, &BAD_INSTANCE, &INSTANCE_NOT_FOUND],
-    ..route("PUT", INSTANCE, "change an instance")
+    ..route(routes::UPDATE_INSTANCE, "change an instance")
 };
 
 pub(crate) static DEREGISTER_INSTANCE: DocumentedRoute = DocumentedRoute {
     parameters: ADDRESS_PARAMETERS,
     responses: OK,
     errors: &[&BAD_NAME],
-    ..route("DELETE", INSTANCE, "deregister an instance")
+    ..route(routes::DEREGISTER_INSTANCE, "deregister an instance")
 };
 
 pub(crate) static READ_INSTANCE: DocumentedRoute = DocumentedRoute {
@@ -122,7 +125,7 @@ pub(crate) static READ_INSTANCE: DocumentedRoute = DocumentedRoute {
         Some(Content::Json(host)),
     )],
     errors: &[&BAD_NAME, &INSTANCE_NOT_FOUND, &TOO_MANY_SERVICES],
-    ..route("GET", INSTANCE, "read an instance")
+    ..route(routes::READ_INSTANCE, "read an instance")
 };
 
 pub(crate) static RENEW_INSTANCE: DocumentedRoute = DocumentedRoute {
@@ -146,11 +149,7 @@ pub(crate) static RENEW_INSTANCE: DocumentedRoute = DocumentedRoute {
         })),
     )],
     errors: REGISTRATION_ERRORS,
-    ..route(
-        "PUT",
-        "/nacos/v1/ns/instance/beat",
-        "keep an instance registered",
-    )
+    ..route(routes::RENEW_INSTANCE, "keep an instance registered")
 };
 
 pub(crate) static LIST_INSTANCES: DocumentedRoute = DocumentedRoute {
@@ -169,11 +168,7 @@ pub(crate) static LIST_INSTANCES: DocumentedRoute = DocumentedRoute {
         })),
     )],
     errors: &[&BAD_NAME, &TOO_MANY_SERVICES],
-    ..route(
-        "GET",
-        "/nacos/v1/ns/instance/list",
-        "list the instances of a service",
-    )
+    ..route(routes::LIST_INSTANCES, "list the instances of a service")
 };
 
 pub(crate) static LIST_SERVICES: DocumentedRoute = DocumentedRoute {
@@ -190,7 +185,7 @@ pub(crate) static LIST_SERVICES: DocumentedRoute = DocumentedRoute {
             object(json!({"count": integer(), "doms": list_of(text())}))
         })),
     )],
-    ..route("GET", "/nacos/v1/ns/service/list", "list services")
+    ..route(routes::LIST_SERVICES, "list services")
 };
 
 pub(crate) static READ_NAMING_STATUS: DocumentedRoute = DocumentedRoute {
@@ -199,15 +194,11 @@ pub(crate) static READ_NAMING_STATUS: DocumentedRoute = DocumentedRoute {
         "`UP` if the store is reachable, otherwise `DOWN`",
         Some(Content::Json(|| object(json!({ "status": text() })))),
     )],
-    ..route("GET", "/nacos/v1/ns/operator/metrics", "check the registry")
+    ..route(routes::READ_NAMING_STATUS, "check the registry")
 };
 
-const INSTANCE: &str = "/nacos/v1/ns/instance";
-const V1: &str = "/nacos/v1/cs/configs";
-const V2: &str = "/nacos/v2/cs/config";
-
-const fn route(method: &'static str, path: &'static str, about: &'static str) -> DocumentedRoute {
-    DocumentedRoute::new(Group::Nacos, method, path, about)
+const fn route(route: FixedRoute, about: &'static str) -> DocumentedRoute {
+    DocumentedRoute::new(Group::Nacos, route.method, route.path, about)
 }
 
 const DATA_ID: Parameter = Parameter::query("dataId", "the document", text).required();
@@ -268,24 +259,6 @@ static BAD_INSTANCE: Reason = Reason::with_text(
     "the instance cannot be registered as it is",
 );
 
-pub(crate) static INSTANCE_NOT_FOUND: Reason = Reason::with_text(
-    404,
-    "INSTANCE_NOT_FOUND",
-    "the service has no such instance",
-);
-
-pub(crate) static TOO_MANY_INSTANCES: Reason = Reason::with_text(
-    429,
-    "TOO_MANY_INSTANCES",
-    "the registry has too many instances",
-);
-
-pub(crate) static TOO_MANY_SERVICES: Reason = Reason::with_text(
-    429,
-    "TOO_MANY_SERVICES",
-    "clients have asked this gateway for too many different services",
-);
-
 static REGISTRATION_ERRORS: &[&Reason] = &[&BAD_NAME, &BAD_INSTANCE, &TOO_MANY_INSTANCES];
 
 static CHANGE_ERRORS: &[&Reason] = &[
@@ -343,4 +316,20 @@ fn number() -> Value {
 
 fn boolean() -> Value {
     json!({"type": "boolean"})
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::routes::TABLE;
+
+    #[test]
+    fn every_route_is_documented() {
+        for route in catena_nacos::routes::ALL {
+            let mut documented = TABLE.iter().map(|known| (known.method, known.path));
+            assert!(
+                documented.any(|known| known == (route.method, route.path)),
+                "{route:?}"
+            );
+        }
+    }
 }

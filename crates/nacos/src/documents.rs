@@ -18,7 +18,7 @@ use super::{
     params::{Params, refused},
     router::Nacos,
 };
-use crate::config_api::error::Result;
+use crate::error::Result;
 
 pub(super) async fn get(
     State(nacos): State<Nacos>,

@@ -12,9 +12,8 @@ use super::{
     router::Naming,
 };
 use crate::{
-    config_api::error::Result,
-    nacos::params::{Params, refused},
-    routes::INSTANCE_NOT_FOUND,
+    error::{INSTANCE_NOT_FOUND, Result},
+    params::{Params, refused},
 };
 
 /// Nacos' response to a change.

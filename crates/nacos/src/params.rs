@@ -15,7 +15,7 @@ use catena_text::boolean;
 use http::HeaderMap;
 
 use super::router::Nacos;
-use crate::config_api::error::{ApiError, Result};
+use crate::error::{ApiError, Result};
 
 /// The group that clients use by default. Its documents belong to the application [`DEFAULT_APP`].
 /// So do those of the group `default_group`, because version 0.1.0 stored them there.

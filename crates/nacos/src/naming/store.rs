@@ -11,7 +11,7 @@ use catena_middleware::error::{Error, reasons};
 use catena_registry::{Instance, Layout, ServiceName};
 
 use super::properties::Heartbeat;
-use crate::{config_api::error::Result, routes::TOO_MANY_INSTANCES};
+use crate::error::{Result, TOO_MANY_INSTANCES};
 
 /// A service with this many instances accepts no more. Every caller keeps a copy of all of them.
 const SERVICE_INSTANCES_MAX: i64 = 1000;

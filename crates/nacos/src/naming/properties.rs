@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use super::names::Service;
 use crate::{
-    config_api::error::Result,
-    nacos::params::{Params, refused},
+    error::Result,
+    params::{Params, refused},
 };
 
 const CLUSTER_LABEL: &str = "nacos.cluster";

@@ -15,7 +15,7 @@ use super::{
     params::{Params, refused},
     router::Nacos,
 };
-use crate::config_api::error::{ApiError, Result};
+use crate::error::{ApiError, Result};
 
 /// The rule of beta publications.
 pub(super) const BETA_RULE: &str = "nacos:beta";

@@ -1,4 +1,4 @@
-//! The HTTP API of Nacos, versions 1 and 2, for clients that read and publish configuration.
+//! Internal: the HTTP API of Nacos, versions 1 and 2, for clients that read and publish configuration.
 //! [`naming_router`] adds the registration and discovery of services (`naming/`).
 //!
 //! | request | response |
@@ -29,11 +29,13 @@
 mod audience;
 mod client;
 mod documents;
+pub mod error;
 mod headers;
 mod listener;
 mod naming;
 mod params;
 mod router;
+pub mod routes;
 
 pub use naming::naming_router;
 pub use router::{PREFIX, router};

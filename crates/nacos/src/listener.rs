@@ -34,7 +34,7 @@ use super::{
     params::{Params, refused},
     router::Nacos,
 };
-use crate::config_api::error::Result;
+use crate::error::Result;
 
 const FIELD_END: char = '\u{2}';
 const ENTRY_END: char = '\u{1}';

@@ -15,8 +15,8 @@ use catena_registry::{Endpoint, Instance, Scheme, ServiceName};
 
 use super::router::Naming;
 use crate::{
-    config_api::error::Result,
-    nacos::params::{DEFAULT_GROUP, Params, refused},
+    error::Result,
+    params::{DEFAULT_GROUP, Params, refused},
 };
 
 /// Separates the group from the name of a service.

@@ -4,16 +4,14 @@ use std::sync::Arc;
 
 use axum::{Router, middleware::from_fn};
 use catena_config::ConfigCenter;
+use catena_middleware::fixed_route::with_timeout;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{documents, listener};
-use crate::{
-    config_api::with_timeout,
-    routes::{
-        DELETE_CONFIG, DELETE_CONFIG_V2, LISTEN_TO_CONFIGS, PUBLISH_CONFIG, PUBLISH_CONFIG_V2,
-        READ_CONFIG, READ_CONFIG_V2,
-    },
+use crate::routes::{
+    DELETE_CONFIG, DELETE_CONFIG_V2, LISTEN_TO_CONFIGS, PUBLISH_CONFIG, PUBLISH_CONFIG_V2,
+    READ_CONFIG, READ_CONFIG_V2,
 };
 
 /// The common prefix of the routes. The gateway's middleware must not apply a timeout to them,
@@ -34,7 +32,6 @@ pub(super) struct Nacos {
 }
 
 /// The routes. Long polls end when `closing` is cancelled.
-#[inline]
 pub fn router(center: ConfigCenter, namespace: &str, closing: CancellationToken) -> Router {
     let nacos = Nacos {
         center,

@@ -1,10 +1,11 @@
-//! Errors of the configuration centre as HTTP responses.
+//! Errors of the configuration centre as HTTP responses. The gateway's own API for documents uses
+//! them too, so that both APIs report an error in the same way.
 
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use catena_middleware::{
-    error::{Error, reasons},
+    error::{Error, Reason, reasons},
     validate::Violation,
 };
 use http::{HeaderValue, header};
@@ -12,13 +13,37 @@ use http::{HeaderValue, header};
 /// `Retry-After` if the store is unreachable.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// No instance has the address in the request.
+pub static INSTANCE_NOT_FOUND: Reason = Reason::with_text(
+    404,
+    "INSTANCE_NOT_FOUND",
+    "the service has no such instance",
+);
+
+/// The registry accepts no further instance.
+pub static TOO_MANY_INSTANCES: Reason = Reason::with_text(
+    429,
+    "TOO_MANY_INSTANCES",
+    "the registry has too many instances",
+);
+
+/// The gateway follows no further service.
+pub static TOO_MANY_SERVICES: Reason = Reason::with_text(
+    429,
+    "TOO_MANY_SERVICES",
+    "clients have asked this gateway for too many different services",
+);
+
 /// An error of the configuration centre, or of the request itself.
-pub(crate) enum ApiError {
+pub enum ApiError {
+    /// The configuration centre has failed, or has refused the request.
     Config(catena_config::Error),
+    /// Any other error.
     Request(Error),
 }
 
-pub(crate) type Result<T> = std::result::Result<T, ApiError>;
+/// The result of a handler.
+pub type Result<T> = std::result::Result<T, ApiError>;
 
 impl From<catena_config::Error> for ApiError {
     fn from(error: catena_config::Error) -> Self {
@@ -29,6 +54,26 @@ impl From<catena_config::Error> for ApiError {
 impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         Self::Request(error)
+    }
+}
+
+impl From<catena_client::Error> for ApiError {
+    fn from(error: catena_client::Error) -> Self {
+        Self::from(catena_config::Error::Store(error))
+    }
+}
+
+impl From<catena_registry::Error> for ApiError {
+    fn from(error: catena_registry::Error) -> Self {
+        use catena_registry::Error as Registry;
+        match error {
+            Registry::Store(error) => error.into(),
+            Registry::BadName { .. } | Registry::BadInstance { .. } => {
+                Error::new(400, error.reason(), error.to_string()).into()
+            }
+            Registry::TooMany { .. } => Error::of(&TOO_MANY_SERVICES).into(),
+            _ => Error::of(&reasons::UNAVAILABLE).with_source(error).into(),
+        }
     }
 }
 
@@ -52,7 +97,7 @@ impl IntoResponse for ApiError {
 }
 
 /// The entity tag of a version.
-pub(super) fn etag(version: u64) -> HeaderValue {
+pub fn etag(version: u64) -> HeaderValue {
     let text = format!("\"{version}\"");
     HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("\"0\""))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{Router, middleware::from_fn};
 use catena_app::App;
-use catena_middleware::error::{Error, reasons};
+use catena_middleware::fixed_route::with_timeout;
 use catena_registry::Registry;
 
 use super::{
@@ -12,12 +12,9 @@ use super::{
     registration,
     store::Store,
 };
-use crate::{
-    config_api::{error::ApiError, with_timeout},
-    routes::{
-        DEREGISTER_INSTANCE, LIST_INSTANCES, LIST_SERVICES, READ_INSTANCE, READ_NAMING_STATUS,
-        REGISTER_INSTANCE, RENEW_INSTANCE, TOO_MANY_SERVICES, UPDATE_INSTANCE,
-    },
+use crate::routes::{
+    DEREGISTER_INSTANCE, LIST_INSTANCES, LIST_SERVICES, READ_INSTANCE, READ_NAMING_STATUS,
+    REGISTER_INSTANCE, RENEW_INSTANCE, UPDATE_INSTANCE,
 };
 
 /// The state of the handlers.
@@ -30,7 +27,6 @@ pub(super) struct Naming {
 }
 
 /// The routes with which clients of Nacos register and find instances, in the namespace of `app`.
-#[inline]
 pub fn naming_router(app: &App) -> Router {
     let namespace: Arc<str> = app.namespace().into();
     let naming = Naming {
@@ -62,24 +58,4 @@ pub fn naming_router(app: &App) -> Router {
         )
         .route_layer(from_fn(with_timeout))
         .with_state(naming)
-}
-
-impl From<catena_client::Error> for ApiError {
-    fn from(error: catena_client::Error) -> Self {
-        Self::from(catena_config::Error::Store(error))
-    }
-}
-
-impl From<catena_registry::Error> for ApiError {
-    fn from(error: catena_registry::Error) -> Self {
-        use catena_registry::Error as Registry;
-        match error {
-            Registry::Store(error) => error.into(),
-            Registry::BadName { .. } | Registry::BadInstance { .. } => {
-                Error::new(400, error.reason(), error.to_string()).into()
-            }
-            Registry::TooMany { .. } => Error::of(&TOO_MANY_SERVICES).into(),
-            _ => Error::of(&reasons::UNAVAILABLE).with_source(error).into(),
-        }
-    }
 }

@@ -16,9 +16,8 @@ use super::{
     router::Naming,
 };
 use crate::{
-    config_api::error::Result,
-    nacos::params::{Params, refused},
-    routes::{INSTANCE_NOT_FOUND, TOO_MANY_SERVICES},
+    error::{INSTANCE_NOT_FOUND, Result, TOO_MANY_SERVICES},
+    params::{Params, refused},
 };
 
 /// How often clients poll, in milliseconds. They must notice a draining instance within the two
