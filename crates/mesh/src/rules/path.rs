@@ -8,6 +8,9 @@
 //! | `/a/1` | matches | matches |
 //! | `/A/1`, `/%61/1`, `//a/1/`, `/a;v=2/1`, `/a%2F1` | – | matches |
 //! | `/a/1%2Fb` | – | matches |
+//!
+//! These are deliberately not the patterns of `catena_middleware::path`. Those accept `*`, `:id` and
+//! percent encoding, which are errors here. They also refuse `/{id}/{id}`, which stored rules can contain.
 
 use std::sync::OnceLock;
 
