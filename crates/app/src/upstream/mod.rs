@@ -4,7 +4,20 @@
 //! This applies to all clients of an [`App`](crate::App), also without settings.
 //! `docs/upstreams.md` describes it for users, with the format of the settings.
 //!
-//! # The steps of a call
+//! # The path of a call
+//!
+//! | step | where |
+//! |---|---|
+//! | add the deadline, the trace and the language | [`ServiceClient`](crate::ServiceClient) for HTTP, [`balanced_transport`](crate::balanced_transport) for gRPC |
+//! | find the settings and the state of the method | `call/client.rs` |
+//! | replace a failure with a cached response | `call/fallback.rs` |
+//! | decide on retries and hedges | `call/retry.rs`, `call/hedge.rs` |
+//! | pass the circuit breaker and the concurrency limit | `call/attempt.rs` |
+//! | pick an instance | `client.rs` of [`catena_registry::channel`], with [`catena_registry::balance`] |
+//! | send the request on a pooled connection | `transport/` of the channel |
+//! | report the outcome when the response ends | `response_body.rs` of the channel, then `call/observed_body.rs` |
+//!
+//! # The order of the steps
 //!
 //! ```text
 //!   fallback ─ retries ─ hedge ─ circuit breaker ─ concurrency limit ─ channel
