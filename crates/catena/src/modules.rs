@@ -15,9 +15,9 @@ static MODULES: &[&dyn Module] = &[
     &catena_services::OrderModule,
     &catena_observe::CollectorModule,
     &catena_console::ConsoleModule,
-    &catena_control::mesh::MeshModule,
-    &catena_control::scaling::ScalerModule,
-    &catena_control::regions::RegionModule,
+    &catena_mesh_control::MeshModule,
+    &catena_scaler::ScalerModule,
+    &catena_regions::RegionModule,
 ];
 
 /// The list of this program. It is global, because clap builds the commands without arguments.

@@ -17,12 +17,14 @@
 //! `crates/catena/tests/module/notes` is a small service that uses all of these.
 
 mod documents;
+pub mod election;
 mod finding;
 pub mod global_store;
 mod host;
 mod log_levels;
 #[expect(clippy::module_inception, reason = "a file is named after its type")]
 mod module;
+pub mod program;
 mod settings;
 mod shared_key;
 mod table;

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use catena_api::errors;
 use catena_app::module::{config_center, parse};
 use catena_client::{Kv, Remote, request};
-use catena_control::regions::Status;
+use catena_regions::Status;
 use catena_registry::{Registry, RegistryOptions};
 use tokio::time::timeout;
 

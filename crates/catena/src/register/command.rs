@@ -3,11 +3,9 @@
 use std::{future::pending, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::Result;
-use catena_control::{
-    mesh::Sidecar,
-    program::{Program, exit_code, is_terminated},
-};
+use catena_app::module::program::{Program, exit_code, is_terminated};
 use catena_mesh::ControlPlane;
+use catena_mesh_control::Sidecar;
 use catena_registry::{Registration, RegistrationState, Registry, Status};
 use tokio::{
     process::Command,

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::default_route_address;
-use catena_control::mesh::EnvoyOptions;
+use catena_mesh_control::EnvoyOptions;
 use catena_registry::{Endpoint, ServiceName};
 
 use super::options::{given, parse};

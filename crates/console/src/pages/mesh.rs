@@ -1,6 +1,6 @@
 //! The mesh, as cards of the pages of services. Without a mesh, they are left out.
 
-use catena_control::mesh::{Overview, ProxyState, ServiceSummary};
+use catena_mesh_control::{Overview, ProxyState, ServiceSummary};
 use maud::{Markup, html};
 
 use crate::{

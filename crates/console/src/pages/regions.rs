@@ -1,7 +1,7 @@
 //! The regions, as a card of the overview. Without a region service, it is left out.
 
-use catena_control::regions::{Health, Row, Status};
 use catena_middleware::Error;
+use catena_regions::{Health, Row, Status};
 use maud::{Markup, html};
 
 use crate::{

@@ -1,6 +1,6 @@
 //! What the scaler has done, as cards of the pages of services. Without a scaler, they are left out.
 
-use catena_control::scaling::{Reason, Record};
+use catena_scaler::{Reason, Record};
 use maud::{Markup, html};
 
 use crate::{

@@ -1,6 +1,6 @@
 //! A HorizontalPodAutoscaler for each policy.
 
-use catena_control::scaling::{Metric, Policies, Policy};
+use catena_scaler::{Metric, Policies, Policy};
 
 pub(super) fn manifests(namespace: &str, policies: &Policies) -> String {
     let mut text = "# The autoscalers, from the policies of the scaler.\n".to_owned();

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::Module;
-use catena_control::scaling::{Policies, Policy};
+use catena_scaler::{Policies, Policy};
 use serde::Deserialize;
 
 use super::{autoscalers, secrets, workloads::Cluster};

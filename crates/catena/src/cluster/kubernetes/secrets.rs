@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use catena_app::auth::AuthSettings;
-use catena_control::scaling::SCALER;
+use catena_scaler::SCALER;
 use serde_json::json;
 
 use super::workloads::PORT;

@@ -1,7 +1,7 @@
 //! The store and the services: their pods, addresses, disruption budgets and network policies.
 
 use catena_app::module::Module;
-use catena_control::scaling::{Metric, Policies};
+use catena_scaler::{Metric, Policies};
 use serde_json::json;
 
 /// The port of every service in its pod.

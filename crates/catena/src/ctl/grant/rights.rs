@@ -7,12 +7,10 @@ use catena_api::etcd::authpb::permission::Type as Access;
 use catena_app::module::global_store::Writer;
 use catena_client::request::prefix_end;
 use catena_console::CONSOLE;
-use catena_control::{
-    regions::{self, REGION},
-    scaling::{self, SCALER},
-};
 use catena_mesh::CONTROL_PLANE;
+use catena_regions::REGION;
 use catena_registry::{Layout, ServiceName, config::SHARED};
+use catena_scaler::SCALER;
 use catena_services::chain;
 
 use crate::modules;
@@ -53,8 +51,8 @@ const DATA_ROOTS: [(&str, &str); 6] = [
     ("chat", "chat"),
     ("catena-collector", catena_observe::KEY_ROOT),
     (CONTROL_PLANE, catena_mesh::KEY_ROOT),
-    (REGION, regions::KEY_ROOT),
-    (SCALER, scaling::KEY_ROOT),
+    (REGION, catena_regions::KEY_ROOT),
+    (SCALER, catena_scaler::KEY_ROOT),
 ];
 
 /// The services that share the queue and the key of the order chain.

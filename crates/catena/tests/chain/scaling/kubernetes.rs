@@ -3,7 +3,7 @@
 use std::{cell::Cell, fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use catena_control::scaling::{Decider, Metric, Policies, Policy};
+use catena_scaler::{Decider, Metric, Policies, Policy};
 use framework::{RunningTool, Tool, free_port, programs};
 use serde::Deserialize;
 use serde_json::{Value, json};

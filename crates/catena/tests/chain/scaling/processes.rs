@@ -3,7 +3,7 @@
 use std::{cell::Cell, fs, time::Duration};
 
 use anyhow::{Result, ensure};
-use catena_control::scaling::Record;
+use catena_scaler::Record;
 use framework::http_get;
 use tokio::time::sleep;
 

@@ -1,0 +1,134 @@
+//! The control plane as a part of the `catena` program.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_app::{
+    Access, App, ConnectionLimits, RunningService, Service, StartError,
+    module::{Context, DocumentResult, Key, Module, Reader, clap, report_certificate},
+};
+use catena_mesh::{APPLICATION, CONTROL_PLANE, Credentials, Rules};
+use tokio::sync::OnceCell;
+
+use crate::{ads::Ads, api::Api, ctl, tokens::Tokens, xds};
+
+#[rustfmt::skip]
+const SETTINGS: [Key; 2] = [
+    Key::new("trust-domain", "NAME", "First part of all identities: spiffe://NAME/ns/NAMESPACE/svc/SERVICE. It cannot be changed later").default("catena.local").parse(trust_domain),
+    Key::duration("certificate-lifetime", "24h", "Time for which a certificate is valid. It is renewed after two thirds of this time").parse(lifetime),
+];
+
+const XDS_SERVICES: &str = "/envoy.service.discovery.";
+
+fn trust_domain(text: &str) -> Result<String, String> {
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+    match (1..=255).contains(&text.len()) && text.chars().all(is_valid) {
+        true => Ok(text.to_ascii_lowercase()),
+        false => Err("expected a domain name such as example.org".to_owned()),
+    }
+}
+
+fn lifetime(text: &str) -> Result<String, String> {
+    let time = catena_text::duration(text).map_err(|error| error.to_string())?;
+    match (Duration::from_secs(10)..=Duration::from_secs(90 * 24 * 3600)).contains(&time) {
+        true => Ok(text.to_owned()),
+        false => Err("expected 10s to 2160h".to_owned()),
+    }
+}
+
+/// The control plane of the mesh.
+pub struct MeshModule;
+
+#[tonic::async_trait]
+impl Module for MeshModule {
+    fn name(&self) -> &'static str {
+        APPLICATION
+    }
+
+    fn registered_name(&self) -> &'static str {
+        CONTROL_PLANE
+    }
+
+    fn title(&self) -> &'static str {
+        "Control plane of the mesh"
+    }
+
+    fn serves(&self) -> &'static str {
+        "certificates, xDS, /readyz, /metrics"
+    }
+
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        SETTINGS.to_vec()
+    }
+
+    fn tables(&self) -> &'static [&'static str] {
+        &["rules"]
+    }
+
+    fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
+        Rules::read(documents).map(drop)
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        if context.keyring().ids().next().is_none() {
+            return Err(StartError::Setting(
+                "the control plane needs --config-keys FILE, to seal the key of its authority: \
+                 create the file with `catena ctl config key FILE`"
+                    .to_owned(),
+            ));
+        }
+        let credentials = Credentials::new().map_err(|it| StartError::Setting(format!("{it:#}")));
+        let credentials = Arc::new(credentials?);
+        let api = Arc::new(Api {
+            app: context.app().clone(),
+            keyring: context.keyring().clone(),
+            trust_domain: context.settings.text("trust-domain").to_owned(),
+            lifetime: context.settings.duration("certificate-lifetime"),
+            authority: OnceCell::new(),
+            tokens: Tokens::new(context.app()),
+            xds: xds::Server::start(context),
+        });
+        // Callers prove themselves with a token of the mesh, a certificate or the query key.
+        let service = Service::new(CONTROL_PLANE)
+            .http(api.clone().routes())
+            .grpc(Ads(api.xds.clone()))
+            .access("/{*rest}", Access::Public)
+            .connection_limits(ConnectionLimits::GRPC)
+            .without_time_limit(XDS_SERVICES)
+            .without_traces()
+            .control_plane(&credentials);
+        let check = "mesh-authority";
+        context.app().assign_check(check, CONTROL_PLANE);
+        context.spawn(report_certificate(
+            context.app().health(),
+            check,
+            &credentials,
+        ));
+        let removed = credentials.clone();
+        context.after_shutdown(async move { removed.remove() });
+        context.spawn(async move {
+            let issue = |key| api.issue(CONTROL_PLANE, key);
+            tokio::join!(credentials.keep_renewed(issue), api.tokens.keep_copied());
+        });
+        // This reports to `catena ctl config` whether a document is accepted.
+        let served = context.serve_with_documents(service, Rules::read, |_, _| {});
+        served.await
+    }
+
+    fn commands(&self) -> Vec<clap::Command> {
+        vec![ctl::command()]
+    }
+
+    async fn run_command(
+        &self,
+        app: &App,
+        _command: &str,
+        flags: &clap::ArgMatches,
+    ) -> Result<String, StartError> {
+        let text = ctl::run(app, flags).await;
+        text.map_err(|error| StartError::Setting(format!("{error:#}")))
+    }
+}
