@@ -7,56 +7,44 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `server` | `catena server`: one store member |
 //! | `modules` | the list of built-in services |
 //! | `run` | `catena run`: the services; `catena config explain`; `catena routes` |
 //! | `up`, `dev`, `local` | a local cluster of several processes; everything in one process |
-//! | `cluster` | `catena cluster`: the files of a secure cluster on several machines |
 //! | `register` | `catena register`: keeps a program in another language registered |
 //! | `new` | `catena new`: creates the package of a service |
-//! | `ctl`, `demo`, `doctor`, `rebuild`, `snapshot`, `man` | tools |
-//! | `config` | the settings of a member: etcd's flags, variables and configuration file |
-//! | `shutdown`, `notify` | requests to stop; notifications to systemd |
+//! | `doctor` | `catena doctor`: checks what `catena run` would start |
+//! | `demo`, `man` | tools |
+//!
+//! The commands `server`, `restore` and `rebuild` are in [`catena_member_cli`]. The commands
+//! `cluster` and `ctl` are in [`catena_operations`].
 //!
 //! This crate is a library only so that the parsing of settings can be fuzzed (`tests/fuzz`), and
 //! so that a test can add a service.
 
-mod cluster;
-mod config;
-mod ctl;
 mod demo;
 mod dev;
 mod doctor;
-#[doc(hidden)]
-pub mod fuzzing;
 mod local;
 mod man;
 mod modules;
 mod new;
-mod notify;
-mod rebuild;
 mod register;
-mod remote_store;
 mod run;
-mod server;
-mod shutdown;
-mod snapshot;
 mod up;
 mod variables;
 mod version;
 
-use std::{
-    ffi::OsString,
-    io::{self, Write},
-    path::Path,
-    process::ExitCode,
-};
+use std::{ffi::OsString, path::Path, process::ExitCode};
 
 use catena_app::{
     Language,
     module::{Module, parse::exit_with_usage_error},
 };
-use catena_etcdctl::{self as etcdctl, hidden_input, print_to_stderr, table};
+use catena_etcdctl::{self as etcdctl, print, print_to_stderr};
+#[doc(hidden)]
+pub use catena_member_cli::fuzzing;
+use catena_member_cli::{config, notify, rebuild, remote_store, server, shutdown, snapshot};
+use catena_operations::{cluster, ctl};
 use clap::{CommandFactory, Parser, Subcommand};
 
 /// A replicated key-value store with etcd's API, a service registry, and services that use them
@@ -230,21 +218,6 @@ fn report_result(result: anyhow::Result<ExitCode>) -> ExitCode {
         print_to_stderr(format_args!("catena: {error:#}"));
         ExitCode::FAILURE
     })
-}
-
-/// Prints a line to stdout. Write errors are ignored: the process keeps running when the reader of
-/// its output exits.
-fn print(text: &str) {
-    let _reader_gone = writeln!(io::stdout(), "{text}");
-}
-
-/// Prints a line to stdout, for commands that end when nobody reads their output. Returns whether
-/// there is a reader.
-fn print_to_reader(text: &str) -> io::Result<bool> {
-    match writeln!(io::stdout(), "{text}") {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-        written => written.map(|()| true),
-    }
 }
 
 #[cfg(test)]

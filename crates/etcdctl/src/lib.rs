@@ -105,6 +105,12 @@ async fn run(mut etcdctl: Etcdctl, version: &str) -> Result<(), Failure> {
     }
 }
 
+/// Prints a line to stdout. Write errors are ignored: the process keeps running when the reader of
+/// its output exits.
+pub fn print(text: &str) {
+    let _reader_gone = writeln!(io::stdout(), "{text}");
+}
+
 /// Prints a line to stderr. Write errors are ignored: the process keeps running when the reader of
 /// its output exits.
 pub fn print_to_stderr(text: impl Display) {

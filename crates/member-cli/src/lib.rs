@@ -1,0 +1,17 @@
+//! Internal: the command line of a store member, and the tools for its data directory.
+//!
+//! [`config`] reads etcd's flags, and [`server`] runs a member with them. [`snapshot`] and
+//! [`rebuild`] create its data directory. The other commands of the `catena` program also use
+//! [`shutdown`], [`notify`] and [`remote_store`].
+
+pub mod config;
+pub mod fuzzing;
+pub mod notify;
+pub mod rebuild;
+pub mod remote_store;
+pub mod server;
+pub mod shutdown;
+pub mod snapshot;
+pub mod version;
+
+use catena_etcdctl::{print, print_to_stderr};

@@ -1,0 +1,234 @@
+//! `catena server`: runs one member, configured as etcd is.
+
+use std::{path::Path, process::ExitCode};
+
+use catena_raft::identity;
+use catena_runtime::Runtime;
+use catena_server::{Member, Remedy, ServerConfig, StopReason};
+use catena_telemetry::log::{self, LogConfig};
+use tracing::{error, info, warn};
+
+use super::{
+    advice_for, check_initial_cluster, discover_members, help_text, init_log,
+    initial_cluster::warn_about_unknown_files,
+};
+use crate::{
+    config::{self, Action, ServerSettings, TlsFlags},
+    notify,
+    shutdown::{StopRequest, StopRequests},
+    version,
+};
+
+/// Exit code for a command line that cannot be parsed.
+const EXIT_USAGE: u8 = 2;
+
+/// Runs a member as configured by `arguments`, the environment and the configuration file. Returns
+/// when the member has failed or was removed from its cluster; a signal ends the process.
+pub fn main(arguments: &[String]) -> ExitCode {
+    match config::read_settings(arguments) {
+        Ok(Action::Help) => {
+            crate::print(&help_text());
+            ExitCode::SUCCESS
+        }
+        Ok(Action::Version) => {
+            crate::print(&version::etcd_version());
+            ExitCode::SUCCESS
+        }
+        Ok(Action::Run(settings)) => run(*settings),
+        Err(config::Error::Usage(error)) => {
+            crate::print_to_stderr(format_args!(
+                "{error}\nSee `etcd --help` or `catena server --help` for all flags."
+            ));
+            ExitCode::from(EXIT_USAGE)
+        }
+        Err(config::Error::InvalidSettings(error)) => {
+            if let Err(error) = log::init(&LogConfig::default()) {
+                crate::print_to_stderr(error);
+            }
+            log_arguments();
+            error!(error, "failed to verify flags");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn log_arguments() {
+    let args: Vec<String> = std::env::args().collect();
+    info!(?args, "Running: ");
+}
+
+fn run(settings: ServerSettings) -> ExitCode {
+    if let Err(error) = init_log(&settings) {
+        crate::print_to_stderr(format_args!("{error:#}"));
+        return ExitCode::FAILURE;
+    }
+    log_arguments();
+    settings.notices.iter().for_each(config::Notice::log);
+    run_until_stopped(settings)
+}
+
+/// Why a member did not start, and what helps.
+#[derive(Debug)]
+pub struct StartFailure {
+    cause: String,
+    remedy: Remedy,
+}
+
+impl std::fmt::Display for StartFailure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.cause)
+    }
+}
+
+/// The message for a member that did not start: the cause, and what to do.
+pub async fn failure_message(
+    failure: StartFailure,
+    config: &ServerConfig,
+    tls: &TlsFlags,
+    wal_dir: Option<&Path>,
+) -> String {
+    let StartFailure { cause, remedy } = failure;
+    match advice_for(remedy, config, tls, wal_dir).await {
+        Some(next) => format!("{cause}: {next}"),
+        None => cause,
+    }
+}
+
+impl From<String> for StartFailure {
+    fn from(cause: String) -> Self {
+        let remedy = Remedy::SEE_MESSAGE;
+        Self { cause, remedy }
+    }
+}
+
+#[tokio::main]
+async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
+    if let Err(error) = discover_members(&mut settings).await {
+        error!(error, "failed to start");
+        return ExitCode::FAILURE;
+    }
+    let (config, tls) = (settings.server.clone(), settings.tls.clone());
+    let wal_dir = settings.options.recovery.wal_dir.clone();
+    match serve(settings).await {
+        Ok(reason) => report_stop(&reason, &config, &tls, wal_dir.as_deref()).await,
+        Err(StartFailure { cause, remedy }) => {
+            let next = advice_for(remedy, &config, &tls, wal_dir.as_deref()).await;
+            error!(error = cause, next, "failed to start");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// As in etcd, a member that was removed from its cluster exits with code 0.
+async fn report_stop(
+    reason: &StopReason,
+    config: &ServerConfig,
+    tls: &TlsFlags,
+    wal_dir: Option<&Path>,
+) -> ExitCode {
+    match reason {
+        StopReason::Asked => ExitCode::SUCCESS,
+        StopReason::Removed => {
+            warn!("{reason}");
+            warn!("the data-dir used by this member must be removed");
+            ExitCode::SUCCESS
+        }
+        StopReason::Failed { why, remedy } => {
+            let next = advice_for(*remedy, config, tls, wal_dir).await;
+            error!(error = why, next, "the member stopped after an error");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn serve(settings: ServerSettings) -> Result<StopReason, StartFailure> {
+    let mut requests =
+        StopRequests::listen().map_err(|error| format!("cannot listen for signals: {error}"))?;
+    let member = tokio::select! {
+        member = start(settings) => member?,
+        // It is safe to exit at once: nothing is acknowledged before the member serves, and files
+        // written during the start survive as they would survive a kill.
+        request = requests.next() => exit_during_start(request),
+    };
+    let request = tokio::select! {
+        () = member.ready() => {
+            notify::send_state(notify::READY);
+            None
+        }
+        request = requests.next() => Some(request),
+        reason = member.stopped() => return Ok(close_stopped(member, reason).await),
+    };
+    if let Some(request) = request {
+        stop(member, request, requests).await;
+    }
+    tokio::select! {
+        request = requests.next() => stop(member, request, requests).await,
+        reason = member.stopped() => Ok(close_stopped(member, reason).await),
+    }
+}
+
+/// Stops a member that ended by itself, so that its files are closed in order.
+async fn close_stopped(member: Member, reason: StopReason) -> StopReason {
+    member.stop().await;
+    reason
+}
+
+/// Starts the member. If its data directory is new, etcd's checks of the initial cluster come
+/// first.
+pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
+    let open_ports = super::open_ports::OpenPorts::of(&settings);
+    let config = settings.server;
+    let runtime = Runtime::system();
+    let data_dir = config.data_dir.display();
+    warn_about_unknown_files(&config.data_dir);
+    match identity::read(runtime.disk.as_ref(), &config.data_dir).map_err(start_failure)? {
+        Some(_) => info!(%data_dir, dir_type = "member", "server has already been initialized"),
+        None => {
+            if settings.discovery.is_none() {
+                check_initial_cluster(&config)?;
+            }
+            info!(%data_dir, dir_type = "empty", "Initialize and start etcd server");
+        }
+    }
+    let mut options = settings.options;
+    options.tls = settings.tls.open(&config.data_dir)?;
+    // Only now is it certain that the settings have paths, and not the text of a key.
+    settings.tls.log(&config);
+    let check_expiry = super::expiry::warn_periodically(options.tls.clone());
+    let started = Member::start_with(config, options, runtime).await;
+    let mut member = started.map_err(|error| StartFailure {
+        cause: error.to_string(),
+        remedy: error.remedy(),
+    })?;
+    open_ports.warn(&mut member);
+    if settings.tls.is_used() {
+        member.run_in_background("check-expiry", Box::pin(check_expiry));
+    }
+    if settings.defragment_above > 0 {
+        member.defragment_above(settings.defragment_above);
+    }
+    Ok(member)
+}
+
+fn start_failure(error: catena_raft::StartError) -> StartFailure {
+    StartFailure {
+        cause: error.to_string(),
+        remedy: error.remedy(),
+    }
+}
+
+fn exit_during_start(request: StopRequest) -> ! {
+    info!(signal = request.name(), "received signal; shutting down");
+    request.end_process()
+}
+
+/// Stops the member and ends the process. A second request ends it at once.
+async fn stop(member: Member, request: StopRequest, mut requests: StopRequests) -> ! {
+    info!(signal = request.name(), "received signal; shutting down");
+    notify::send_state(notify::STOPPING);
+    let last = tokio::select! {
+        () = member.stop() => request,
+        second = requests.next() => second,
+    };
+    last.end_process()
+}

@@ -1,0 +1,12 @@
+//! Snapshot files and data directories, offline: `catena restore`, and the commands of `etcdutl`
+//! when the program is started under that name.
+
+mod command;
+mod data_dir;
+mod hashkv;
+mod output;
+mod restore;
+mod status;
+
+pub use command::{etcdutl, main};
+pub use restore::RestoreOptions;

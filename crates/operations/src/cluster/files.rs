@@ -1,0 +1,85 @@
+//! Writes files and folders that appear complete or not at all.
+
+use std::{
+    fs::{self, File, Permissions},
+    io::Write,
+    os::unix::fs::PermissionsExt,
+    path::Path,
+};
+
+use anyhow::{Context, Result, ensure};
+use catena_member_cli::server::shell_quoted;
+use tempfile::{Builder, NamedTempFile};
+
+use super::authority::{CA, Holder, ROOT};
+
+/// The mode of files with secrets.
+pub(super) const PRIVATE: u32 = 0o600;
+
+/// The mode of all other files.
+const PUBLIC: u32 = 0o644;
+
+/// Fails if anything has this path, even a broken link.
+pub(super) fn ensure_is_new(path: &Path) -> Result<()> {
+    ensure!(
+        path.symlink_metadata().is_err(),
+        "{} exists already, and is not overwritten",
+        path.display()
+    );
+    Ok(())
+}
+
+/// Creates a folder that only its owner can open. `fill` gets a temporary folder, which is renamed
+/// at the end.
+pub fn create_folder(path: &Path, fill: &dyn Fn(&Path) -> Result<()>) -> Result<()> {
+    ensure_is_new(path)?;
+    let create = || -> Result<()> {
+        let path = std::path::absolute(path)?;
+        let parent = path.parent().context("it has no parent")?;
+        fs::create_dir_all(parent)?;
+        let private = Permissions::from_mode(0o700);
+        let mut folder = Builder::new().permissions(private).tempdir_in(parent)?;
+        fill(folder.path())?;
+        File::open(folder.path())?.sync_all()?;
+        fs::rename(folder.path(), &path)?;
+        folder.disable_cleanup(true);
+        Ok(File::open(parent)?.sync_all()?)
+    };
+    create().with_context(|| format!("cannot create {}", path.display()))
+}
+
+/// Creates or replaces a file without secrets.
+pub fn replace_file(folder: &Path, name: &str, text: &str) -> Result<()> {
+    write_file(folder, name, text, PUBLIC)
+}
+
+pub(super) fn write_file(folder: &Path, name: &str, text: &str, mode: u32) -> Result<()> {
+    let path = folder.join(name);
+    let write = || -> Result<()> {
+        // Temporary files are private from the start.
+        let mut file = NamedTempFile::new_in(folder)?;
+        file.write_all(text.as_bytes())?;
+        let permissions = Permissions::from_mode(mode);
+        file.as_file().set_permissions(permissions)?;
+        file.as_file().sync_all()?;
+        file.persist(&path)?;
+        Ok(())
+    };
+    write().with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Shell commands that make etcdctl and `catena ctl` use the certificate of `root` in `folder`.
+pub fn client_variables(folder: &Path) -> Result<String> {
+    let folder = std::path::absolute(folder)?;
+    let root = Holder::Client(ROOT.to_owned());
+    let files = [
+        ("CACERT", CA),
+        ("CERT", root.certificate_file()),
+        ("KEY", root.key_file()),
+    ];
+    let lines = files.map(|(name, file)| {
+        let path = shell_quoted(folder.join(file));
+        format!("export ETCDCTL_{name}={path} CATENA_{name}={path}\n")
+    });
+    Ok(lines.concat())
+}

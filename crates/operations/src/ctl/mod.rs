@@ -1,0 +1,16 @@
+//! `catena ctl`: manages the registry, the configuration centre, accounts and the rights of
+//! services from a terminal.
+//!
+//! There is one module per resource. For keys, leases and members, use etcdctl, which works
+//! unchanged.
+
+mod auth;
+mod command;
+mod config;
+mod grant;
+mod private_file;
+mod queue;
+mod service;
+mod svc;
+
+pub use command::{CtlOptions, run};
