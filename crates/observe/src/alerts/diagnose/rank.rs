@@ -45,7 +45,7 @@ pub struct Node {
     pub normal: Vec<Sample>,
     /// The periods of the fault.
     pub recent: Vec<Sample>,
-    /// Whether it has stopped. It then explains all harm of its callers.
+    /// Whether it has stopped. It then explains all harm of its callers, and keeps the blame.
     pub is_down: bool,
 }
 
@@ -78,6 +78,8 @@ pub fn rank(nodes: &[Node], target: usize, measure: Measure) -> Vec<(usize, f64)
         let at = *at;
         let share = |&callee: &usize| match nodes[callee].is_down {
             true => 1.0,
+            // The figures of these callees are from before the node stopped.
+            false if nodes[at].is_down => 0.0,
             // A slow callee also causes failures, by timeouts.
             false => (direct.explained(at, callee))
                 .max(latency.explained(at, callee) * latency.0[at].severity),
@@ -179,7 +181,10 @@ impl Harm {
             harm.total += above(usual);
             whole += above(0.0);
         }
-        harm.severity = harm.anomalous() / f64::max(whole, f64::MIN_POSITIVE);
+        // Without a usual value, every latency would look like the cause of timeouts.
+        if usual > 0.0 {
+            harm.severity = harm.anomalous() / f64::max(whole, f64::MIN_POSITIVE);
+        }
         harm
     }
 
@@ -278,6 +283,25 @@ mod tests {
         assert_eq!(ranked(&nodes, Measure::Errors), [1, 0]);
         (nodes[1], nodes[2].is_down) = (node(&[], 100.0, 10.0, 0.0), true);
         assert_eq!(ranked(&nodes, Measure::Errors), [2, 0]);
+    }
+
+    #[test]
+    fn dead_service_ranks_before_its_database() {
+        // A young collector has no normal periods, and notices a stop only after some time.
+        for (has_normal, is_down) in [(true, true), (false, true), (false, false)] {
+            let mut nodes = [
+                node(&[1], 100.0, 50.0, 0.5),
+                node(&[2], 50.0, 98.0, 0.0),
+                node(&[], 50.0, 95.0, 0.0),
+            ];
+            nodes
+                .iter_mut()
+                .for_each(|it| it.normal.retain(|_| has_normal));
+            // The first node is the call to the service, so both stand for the service.
+            (nodes[0].is_down, nodes[1].is_down) = (is_down, is_down);
+            let ranked = ranked(&nodes, Measure::Errors);
+            assert_eq!(ranked.last(), Some(&2), "{has_normal} {is_down}");
+        }
     }
 
     #[test]
