@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use catena_middleware::Result;
+use catena_middleware::web_client::PartialBody;
 use http::{HeaderName, HeaderValue, Request, Response, header, uri::PathAndQuery};
 use maud::{Markup, html};
 use serde_json::Value;
@@ -14,7 +15,6 @@ use crate::{
     params::{Params, link},
     secrets::{HIDDEN, hide, hide_value},
     session::User,
-    sources::gateway::Body,
     view::{Tone, badge, millis, notice, shorten, t},
 };
 
@@ -136,7 +136,7 @@ fn parse_header(line: &str) -> Result<(HeaderName, HeaderValue)> {
     }
 }
 
-fn show(response: &Response<Body>, took: Duration, trace: &str) -> Markup {
+fn show(response: &Response<PartialBody>, took: Duration, trace: &str) -> Markup {
     let (status, body) = (response.status(), response.body());
     let text = match serde_json::from_slice::<Value>(&body.bytes) {
         Ok(json) => format!("{json:#}"),

@@ -1,22 +1,16 @@
 //! [`Gateway`]: the only server that the API page sends to.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, time::Duration};
 
 use bytes::Bytes;
 use catena_app::module::ModuleSettings;
-use catena_middleware::Result;
-use catena_tls::Trust;
-use http::{HeaderValue, Request, Response, Uri, header};
-use http_body_util::{BodyExt, Full};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-    task::JoinSet,
-    time::timeout,
+use catena_middleware::{
+    Result,
+    web_client::{PartialBody, WebClient, WebOptions},
 };
-use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
+use catena_tls::Trust;
+use http::{Request, Response, Uri, header};
+use tokio::task::spawn_blocking;
 
 use crate::{
     console::unavailable,
@@ -28,19 +22,9 @@ use crate::{
 const BODY_BYTES_MAX: usize = 2 << 20;
 const BODY_TIME: Duration = Duration::from_secs(3);
 
-trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
-
 pub(crate) struct Gateway {
     url: Option<String>,
     authority: Option<Trust>,
-}
-
-/// The start of a response's body.
-#[derive(Default)]
-pub(crate) struct Body {
-    pub(crate) bytes: Vec<u8>,
-    pub(crate) is_complete: bool,
 }
 
 pub(crate) fn check_url(text: &str) -> Result<String, String> {
@@ -79,7 +63,7 @@ impl Gateway {
     }
 
     /// Sends a request whose URI is a path. It follows no redirects.
-    pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>> {
+    pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Response<PartialBody>> {
         let url = self.url()?;
         let failed = |cause| unavailable(format!("{url}: {cause}"));
         self.exchange(url, request).await.map_err(failed)
@@ -89,46 +73,19 @@ impl Gateway {
         &self,
         url: &str,
         mut request: Request<Bytes>,
-    ) -> Result<Response<Body>, Cause> {
-        let url: Uri = url.parse()?;
-        let host = HeaderValue::from_str(url.authority().map_or("", |it| it.as_str()))?;
-        request.headers_mut().insert(header::HOST, host);
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(self.connect(&url).await?)).await?;
-        let mut task = JoinSet::new();
-        task.spawn(connection);
-        let (head, mut stream) = sender
-            .send_request(request.map(Full::new))
-            .await?
-            .into_parts();
-        let mut body = Body::default();
-        let read = async {
-            while let Some(frame) = stream.frame().await {
-                body.bytes
-                    .extend(frame.ok()?.into_data().unwrap_or_default());
-                (body.bytes.len() <= BODY_BYTES_MAX).then_some(())?;
-            }
-            Some(())
+    ) -> Result<Response<PartialBody>, Cause> {
+        let mut parts = url.parse::<Uri>()?.into_parts();
+        parts.path_and_query = request.uri().path_and_query().cloned();
+        let url = Uri::from_parts(parts)?;
+        *request.uri_mut() = url.clone();
+        request.headers_mut().remove(header::HOST);
+        let options = WebOptions {
+            trust: self.authority.clone(),
+            body_bytes_max: BODY_BYTES_MAX,
+            ..WebOptions::default()
         };
-        body.is_complete = timeout(BODY_TIME, read).await == Ok(Some(()));
-        Ok(Response::from_parts(head, body))
-    }
-
-    async fn connect(&self, url: &Uri) -> Result<Box<dyn Connection>, Cause> {
-        let is_https = url.scheme_str() == Some("https");
-        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = url.port_u16().unwrap_or(if is_https { 443 } else { 80 });
-        let stream = TcpStream::connect((host, port)).await?;
-        let config = match &self.authority {
-            _ if !is_https => return Ok(Box::new(stream)),
-            Some(authority) => authority.client_config(),
-            None => tokio::task::spawn_blocking(Trust::system)
-                .await??
-                .client_config(),
-        };
-        let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
-        let name = ServerName::try_from(host.to_owned())?;
-        Ok(Box::new(connector.connect(name, stream).await?))
+        let client = spawn_blocking(move || WebClient::with_options(&url, options)).await??;
+        Ok(client.send_partial(request, BODY_TIME).await?)
     }
 }
 
