@@ -1,8 +1,6 @@
 //! Opening databases, and migrating their schema.
 
 use std::{
-    fs::OpenOptions,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     str::FromStr,
     sync::Arc,
@@ -210,11 +208,7 @@ pub(super) fn migrator(migrations: Migrations) -> Migrator {
 fn create_private_file(path: &Path) {
     // If this fails, the file exists, or SQLite reports the error. An existing file must not be
     // opened: closing it would release the locks of other connections of this process.
-    let _exists_or_reported = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path);
+    let _exists_or_reported = catena_util::private::create_file(path);
 }
 
 /// The file that an `sqlite:` URL names. `None` for other URLs, and for a database in memory.

@@ -1,9 +1,6 @@
 //! [`Exporter`]: the tasks that take spans and figures from the recorder.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{sync::Arc, time::Duration};
 
 use catena_client::Kv;
 use catena_registry::{Registry, channel::ChannelOptions};
@@ -196,9 +193,7 @@ impl Export {
 
     async fn run(mut self, stopping: CancellationToken) {
         let (collector, mut is_registered) = self.collector();
-        let started = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let started = catena_util::since_1970();
         let mut reports = None;
         while !stopping.is_cancelled() {
             tokio::select! {

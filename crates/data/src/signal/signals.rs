@@ -1,8 +1,7 @@
 //! [`Signals`] and [`Listener`].
 
 use std::{
-    fs::{DirBuilder, OpenOptions},
-    os::unix::fs::DirBuilderExt,
+    fs::OpenOptions,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -47,10 +46,7 @@ impl Signals {
         let directory = file.and_then(|file| {
             let mut directory = file.canonicalize().ok()?.into_os_string();
             directory.push("-signals");
-            let created = DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&directory);
+            let created = catena_util::private::create_dir_all(directory.as_ref());
             created.ok().map(|()| PathBuf::from(directory))
         });
         let watcher = directory

@@ -12,13 +12,16 @@
 use std::borrow::Cow;
 
 use catena_telemetry::trace::otlp::common::v1::{AnyValue, KeyValue, any_value::Value};
-use catena_util::secrets::{
-    attributes::{HIDDEN, Secrets},
-    mentions_secret,
+use catena_util::{
+    hex,
+    secrets::{
+        attributes::{HIDDEN, Secrets},
+        mentions_secret,
+    },
 };
 use serde_json::Value as Json;
 
-use super::{Attributes, ids};
+use super::Attributes;
 
 const NEXT: u8 = 0xff;
 const EQUALS: u8 = 0xfe;
@@ -153,9 +156,7 @@ fn json(value: Option<&AnyValue>) -> Json {
         Some(Value::IntValue(number)) => (*number).into(),
         Some(Value::DoubleValue(number)) if number.is_finite() => (*number).into(),
         Some(Value::DoubleValue(number)) => number.to_string().into(),
-        Some(Value::BytesValue(bytes)) => {
-            ids::hex(&bytes[..bytes.len().min(TEXT_BYTES_MAX)]).into()
-        }
+        Some(Value::BytesValue(bytes)) => hex(&bytes[..bytes.len().min(TEXT_BYTES_MAX)]).into(),
         Some(Value::ArrayValue(list)) => list.values.iter().map(Some).map(json).collect(),
         Some(Value::KvlistValue(map)) => Json::Object(map.values.iter().map(entry).collect()),
         Some(Value::StringValueStrindex(_)) | None => Json::Null,

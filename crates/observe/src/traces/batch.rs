@@ -12,12 +12,14 @@ use catena_telemetry::trace::otlp::{
     common::v1::KeyValue,
     trace::v1::{Span, status::StatusCode},
 };
-use catena_util::secrets::attributes::{Secrets, without_url_secrets};
+use catena_util::{
+    hex,
+    secrets::attributes::{Secrets, without_url_secrets},
+};
 
 use super::{
     attributes::{self, cut, find},
     figures::Observation,
-    ids,
 };
 
 /// Longer names of services and spans, and longer reasons of errors, are cut.
@@ -198,11 +200,7 @@ fn details(span: &Span, head: &Head, mut secrets: Option<&mut Secrets>) -> [Vec<
         }
     }
     for link in &span.links {
-        if attributes::write_item(
-            &mut links,
-            &ids::hex(&link.trace_id),
-            &ids::hex(&link.span_id),
-        ) {
+        if attributes::write_item(&mut links, &hex(&link.trace_id), &hex(&link.span_id)) {
             attributes::write(&mut links, &link.attributes, secrets.as_deref_mut());
         }
     }

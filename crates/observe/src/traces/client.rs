@@ -1,6 +1,7 @@
 //! The queries for traces.
 
 use catena_middleware::Result;
+use catena_util::hex;
 
 use super::{Search, SpanDetails, Trace, TraceSummary, ids};
 use crate::Client;
@@ -20,13 +21,13 @@ impl Client {
     /// A trace. `id` can also be a `traceparent` header. Fails with `BAD_REQUEST` if it is no id,
     /// and with `NOT_FOUND` if the collector does not have the trace.
     pub async fn trace(&self, id: &str) -> Result<Trace> {
-        let id = ids::hex(&ids::trace(id)?);
+        let id = hex(&ids::trace(id)?);
         self.get(&format!("/v1/traces/{id}")).await
     }
 
     /// The attributes, events and links of a span.
     pub async fn span(&self, trace: &str, span: &str) -> Result<SpanDetails> {
-        let (trace, span) = (ids::hex(&ids::trace(trace)?), ids::span(span)?);
+        let (trace, span) = (hex(&ids::trace(trace)?), ids::span(span)?);
         self.get(&format!("/v1/traces/{trace}/spans/{span:016x}"))
             .await
     }

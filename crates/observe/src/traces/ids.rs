@@ -19,10 +19,6 @@ pub(super) fn span(text: &str) -> Result<i64> {
     id.ok_or_else(|| invalid("the id of a span has 16 hexadecimal digits"))
 }
 
-pub(super) fn hex(id: &[u8]) -> String {
-    id.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn number(text: &str, lengths: RangeInclusive<usize>) -> Option<u128> {
     let is_valid = lengths.contains(&text.len()) && !text.starts_with('+');
     u128::from_str_radix(text, 16).ok().filter(|_| is_valid)

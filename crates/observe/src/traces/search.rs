@@ -5,11 +5,12 @@ use std::{collections::HashMap, time::Duration};
 use catena_app::module::nearest;
 use catena_data::{Row as SqlRow, Value, values};
 use catena_middleware::{Error, Result, reasons};
+use catena_util::hex;
 
 use super::{
     Event, Link, RESULTS_MAX, Row, Search, SpanDetails, SpanKind, Status, Trace, TraceSummary,
     attributes,
-    ids::{self, invalid},
+    ids::invalid,
     store::Store,
     waterfall::{self, Placed},
 };
@@ -73,7 +74,7 @@ impl Store {
             let services = services.collect::<Result<_>>()?;
             let spans = spans.iter().map(|row| placed(row, &services));
             Ok(Trace {
-                id: ids::hex(&id),
+                id: hex(&id),
                 dropped: dropped.cast_unsigned(),
                 ..waterfall::arrange(spans.collect::<Result<_>>()?)
             })
@@ -90,7 +91,7 @@ impl Store {
         let message = || {
             format!(
                 "the collector has no span {id:016x} in the trace {}",
-                ids::hex(&trace)
+                hex(&trace)
             )
         };
         details(
@@ -104,7 +105,7 @@ fn missing(id: [u8; 16]) -> Error {
     Error::of(&reasons::NOT_FOUND).with_message(format!(
             "the collector has no trace {}: it was not sampled (--trace-sampling, --trace-rate-max), has not arrived yet, \
              or was deleted (--collector-retention, --collector-size-mib)",
-            ids::hex(&id)
+            hex(&id)
         ))
 }
 
@@ -205,7 +206,7 @@ fn conditions(search: &Search, now_ms: i64) -> Conditions {
 
 fn summary(row: &SqlRow) -> Result<TraceSummary> {
     Ok(TraceSummary {
-        id: ids::hex(&row.bytes(0)?),
+        id: hex(&row.bytes(0)?),
         start_us: row.integer(1)?,
         duration_us: row.integer(2)? - row.integer(1)?,
         spans: row.integer(3)?.cast_unsigned(),

@@ -75,8 +75,8 @@ fn text_of_key(key: &[u8]) -> String {
     match str::from_utf8(key) {
         Ok(text) if is_valid(text) => text.to_owned(),
         _ => {
-            let start = key.iter().take(120).map(|byte| format!("{byte:02x}"));
-            format!("{}-{:08x}", start.collect::<String>(), murmur2(key))
+            let start = catena_util::hex(&key[..key.len().min(120)]);
+            format!("{start}-{:08x}", murmur2(key))
         }
     }
 }

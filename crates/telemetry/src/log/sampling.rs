@@ -5,7 +5,6 @@ use std::{
     fmt,
     hash::{DefaultHasher, Hasher},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 /// How many repetitions of a message are written in a time window.
@@ -117,10 +116,9 @@ impl Sampler {
 /// Whether the log would drop the next event with this message, because it was repeated too often. If
 /// so, the event is counted, and the caller need not create it.
 pub fn skips_repetition(message: &str) -> bool {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let mut hash = MessageHash::default();
     hash.add(message);
-    PROGRAM.skips(now.unwrap_or_default().as_secs(), &hash)
+    PROGRAM.skips(catena_util::since_1970().as_secs(), &hash)
 }
 
 #[cfg(test)]
