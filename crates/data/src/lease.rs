@@ -9,7 +9,7 @@ use catena_middleware::error::Result;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Database, millis, values};
+use crate::{Database, FromRow, millis, row, values};
 
 /// The longest lease that the settings allow.
 const DURATION_MAX: Duration = Duration::from_secs(300);
@@ -70,6 +70,8 @@ impl Lease {
     }
 }
 
+row! { struct LeaseRow { holder: i64, expires_ms: i64 } }
+
 /// Takes or renews a lease. Returns the time at which it begins, or `None` if it is not free.
 /// `is_free` gets the present holder, and the milliseconds until the end of its lease.
 pub(crate) async fn acquire(
@@ -81,16 +83,13 @@ pub(crate) async fn acquire(
 ) -> Result<Option<i64>> {
     let now = database.now().await?;
     let end = now + millis(duration);
-    let read = "SELECT holder, expires_ms FROM catena_leases WHERE name = ?";
-    let is_held = match database.query(read, values![name]).await?.first() {
-        Some(row) if !is_free(row.integer(0)?, row.integer(1)? - now) => false,
+    let read = &LeaseRow::select("FROM catena_leases WHERE name = ?");
+    let is_held = match LeaseRow::first(&database.query(read, values![name]).await?)? {
+        Some(row) if !is_free(row.holder, row.expires_ms - now) => false,
         Some(row) => {
             let take = "UPDATE catena_leases SET holder = ?, expires_ms = ? WHERE name = ? AND holder = ? AND expires_ms = ?";
             database
-                .execute(
-                    take,
-                    values![holder, end, name, row.integer(0)?, row.integer(1)?],
-                )
+                .execute(take, values![holder, end, name, row.holder, row.expires_ms])
                 .await?
                 > 0
         }

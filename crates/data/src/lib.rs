@@ -116,7 +116,7 @@ pub use pools::Database;
 pub use shards::{BUCKET_MOVING, Bucket, Shards};
 pub use signal::Listener;
 #[doc(hidden)]
-pub use sql::StatementTrace;
+pub use sql::{Column, FromRow, Json, StatementTrace};
 pub use sql::{ColumnType, Row, ShardedTable, Tables, Transaction, Value};
 #[doc(hidden)]
 pub use store::StoreDatabase;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use catena_middleware::error::Result;
 
-use crate::{Database, Message, Transaction, Value, now_ms, values};
+use crate::{Database, FromRow, Message, Transaction, Value, now_ms, row, values};
 
 /// The [signal](Database::signal) that follows a commit with messages.
 pub const SIGNAL: &str = "outbox";
@@ -41,6 +41,8 @@ pub(crate) async fn store(tx: &mut Transaction, messages: Vec<Message>) -> Resul
         .await
 }
 
+row! { struct Unsent { id: i64, message: Message } }
+
 /// The ids of the oldest rows, and their messages.
 pub async fn oldest(database: &Database) -> Result<(Vec<i64>, Vec<Message>)> {
     after(database, i64::MIN).await
@@ -48,14 +50,12 @@ pub async fn oldest(database: &Database) -> Result<(Vec<i64>, Vec<Message>)> {
 
 /// Like [`oldest`], for the rows after an id. Only SQLite commits rows in the order of their ids.
 pub async fn after(database: &Database, id: i64) -> Result<(Vec<i64>, Vec<Message>)> {
-    let sql = format!(
-        "SELECT id, message FROM catena_outbox WHERE owner = ? AND id > ? ORDER BY id LIMIT {BATCH_MAX}"
-    );
+    let sql = Unsent::select(&format!(
+        "FROM catena_outbox WHERE owner = ? AND id > ? ORDER BY id LIMIT {BATCH_MAX}"
+    ));
     let rows = database.query(&sql, values![database.owner(), id]).await?;
-    let read = rows
-        .iter()
-        .map(|row| Ok((row.integer(0)?, Message::decode(&row.bytes(1)?)?)));
-    read.collect()
+    let rows = Unsent::all(&rows)?.into_iter();
+    Ok(rows.map(|row| (row.id, row.message)).unzip())
 }
 
 /// Deletes rows whose messages the queue has.
@@ -71,17 +71,25 @@ pub async fn delete(database: &Database, ids: &[i64]) -> Result<()> {
     database.execute(&sql, values).await.map(drop)
 }
 
+row! {
+    struct Totals {
+        messages: i64 = "COUNT(*)",
+        oldest_ms: Option<i64> = "MIN(created_ms)",
+        first_id: Option<i64> = "MIN(id)",
+        last_id: Option<i64> = "MAX(id)",
+    }
+}
+
 /// Measures the outbox.
 pub async fn backlog(database: &Database) -> Result<Backlog> {
-    let sql =
-        "SELECT COUNT(*), MIN(created_ms), MIN(id), MAX(id) FROM catena_outbox WHERE owner = ?";
+    let sql = &Totals::select("FROM catena_outbox WHERE owner = ?");
     let rows = database.query(sql, values![database.owner()]).await?;
-    match rows.first() {
-        Some(row) if row.integer(0)? > 0 => Ok(Backlog {
-            messages: row.integer(0)?,
-            age: Duration::from_millis((now_ms() - row.integer(1)?).try_into().unwrap_or(0)),
-            first_id: row.integer(2)?,
-            last_id: row.integer(3)?,
+    match Totals::first(&rows)? {
+        Some(row) if let Some(oldest_ms) = row.oldest_ms => Ok(Backlog {
+            messages: row.messages,
+            age: Duration::from_millis((now_ms() - oldest_ms).try_into().unwrap_or(0)),
+            first_id: row.first_id.unwrap_or(0),
+            last_id: row.last_id.unwrap_or(0),
         }),
         Some(_) | None => Ok(Backlog::default()),
     }

@@ -12,7 +12,9 @@ use catena_middleware::error::{Error, Reason, Result};
 use tokio::time::{Instant, sleep};
 
 use super::Bucket;
-use crate::{Database, Ids, OpenError, Row, ShardedTable, Tables, Transaction, Value, values};
+use crate::{
+    Database, FromRow, Ids, OpenError, Row, ShardedTable, Tables, Transaction, Value, row, values,
+};
 
 /// The bucket of a user is moving to another shard, or this instance does not know its shard.
 pub static BUCKET_MOVING: Reason = Reason::new(
@@ -33,8 +35,11 @@ pub(super) const ABSENT: u8 = b'-';
 pub(super) const OWNED: u8 = b'o';
 pub(super) const LEAVING: u8 = b'>';
 
-pub(super) const READ_LIST: &str =
-    "SELECT buckets, moving_to, shard FROM catena_shard WHERE owner = ?";
+row! { pub(super) struct ShardRow { buckets: String, pub(super) moving_to: i64, shard: i64 } }
+
+pub(super) fn read_list() -> String {
+    ShardRow::select("FROM catena_shard WHERE owner = ?")
+}
 
 /// The databases of a service. Clones share them.
 #[derive(Clone, Debug)]
@@ -87,7 +92,7 @@ impl Shards {
         let mut new = Vec::new();
         for (number, database) in (1_i64..).zip(self.databases().iter().map(Database::patient)) {
             match database
-                .query(READ_LIST, values![database.owner()])
+                .query(&read_list(), values![database.owner()])
                 .await?
                 .first()
             {
@@ -103,7 +108,10 @@ impl Shards {
             database
                 .insert_new(insert, values![database.owner(), number, list])
                 .await?;
-            for row in database.query(READ_LIST, values![database.owner()]).await? {
+            for row in database
+                .query(&read_list(), values![database.owner()])
+                .await?
+            {
                 check_number(&row, number)?;
             }
         }
@@ -175,7 +183,7 @@ impl Shards {
             return Ok(());
         }
         if tx.buckets.is_none() {
-            let read = format!("{READ_LIST} {{for share}}");
+            let read = read_list() + " {for share}";
             let rows = tx.query(&read, values![tx.database.owner()]).await?;
             tx.buckets = Some(list_in(&rows)?);
         }
@@ -251,7 +259,7 @@ impl Shards {
 }
 
 fn check_number(row: &Row, expected: i64) -> Result<()> {
-    match row.integer(2)? {
+    match ShardRow::from_row(row)?.shard {
         found if found == expected => Ok(()),
         found => Err(Error::internal(format!(
             "database {expected} in the settings is shard {found}: list each shard once, in the original order"
@@ -260,14 +268,18 @@ fn check_number(row: &Row, expected: i64) -> Result<()> {
 }
 
 async fn list_of(database: &Database) -> Result<String> {
-    list_in(&database.query(READ_LIST, values![database.owner()]).await?)
+    list_in(
+        &database
+            .query(&read_list(), values![database.owner()])
+            .await?,
+    )
 }
 
 pub(super) fn list_in(rows: &[Row]) -> Result<String> {
     let row = rows
         .first()
         .ok_or_else(|| Error::internal("the service has no sharded tables"))?;
-    row.text(0)
+    Ok(ShardRow::from_row(row)?.buckets)
 }
 
 pub(super) fn state_of(list: &str, bucket: Bucket) -> u8 {

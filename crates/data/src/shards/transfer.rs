@@ -7,10 +7,11 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Bucket, Shards,
-    shards::{ABSENT, LEAVING, MOVE_POLL, OWNED, READ_LIST, list_in, moving, state_of},
+    shards::{ABSENT, LEAVING, MOVE_POLL, OWNED, ShardRow, list_in, moving, read_list, state_of},
 };
 use crate::{
-    ColumnType, Database, Row, ShardedTable, Transaction, Value, outbox, sql::Dialect, values,
+    ColumnType, Database, FromRow, Row, ShardedTable, Transaction, Value, outbox, sql::Dialect,
+    values,
 };
 
 /// The rows that are copied at a time.
@@ -110,7 +111,7 @@ impl LockedList {
             let lock = "LOCK TABLE catena_shard IN EXCLUSIVE MODE";
             tx.execute(lock, values![]).await?;
         }
-        let read = format!("{READ_LIST} {{for update}}");
+        let read = read_list() + " {for update}";
         let list = list_in(&tx.query(&read, values![database.owner()]).await?)?;
         Ok(Self { tx, list })
     }
@@ -134,10 +135,10 @@ impl LockedList {
 
 /// The bucket that is leaving a shard, and the number of its target.
 async fn current_move(source: &Database) -> Result<Option<(Bucket, usize)>> {
-    let rows = source.query(READ_LIST, values![source.owner()]).await?;
+    let rows = source.query(&read_list(), values![source.owner()]).await?;
     let list = list_in(&rows)?;
     let leaving = Bucket::all().find(|bucket| state_of(&list, *bucket) == LEAVING);
-    Ok(leaving.zip(usize::try_from(rows[0].integer(1)?).ok()))
+    Ok(leaving.zip(usize::try_from(ShardRow::from_row(&rows[0])?.moving_to).ok()))
 }
 
 /// Waits until the messages that are in the outbox now have been sent.

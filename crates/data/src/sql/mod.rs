@@ -1,6 +1,7 @@
 //! Statements and transactions that work on every kind of SQL database.
 
 mod dialect;
+mod from_row;
 mod row;
 mod statement;
 mod tables;
@@ -9,6 +10,7 @@ mod transaction;
 mod value;
 
 pub(crate) use dialect::{Dialect, bytes_as_hex, mysql_time_limit};
+pub use from_row::{Column, FromRow, Json};
 pub use row::Row;
 pub use tables::{ColumnType, ShardedTable, Tables};
 pub use trace::StatementTrace;

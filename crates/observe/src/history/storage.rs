@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use catena_data::{Database, Tables, now_ms, values};
+use catena_data::{Database, FromRow, Tables, now_ms, row, values};
 use catena_middleware::{Error, Result};
 use tokio::time::sleep;
 
@@ -43,6 +43,15 @@ pub(crate) async fn keep(history: History, database: Database) {
     }
 }
 
+row! {
+    struct StoredBucket {
+        id: i64,
+        start_ms: i64,
+        end_ms: i64 = "MIN(end_ms, written_ms)",
+        series: Vec<u8>,
+    }
+}
+
 struct Storage {
     history: History,
     database: Database,
@@ -69,21 +78,23 @@ impl Storage {
     }
 
     async fn read(&mut self, now: i64) -> Result<()> {
-        let select = "SELECT id, start_ms, MIN(end_ms, written_ms), series FROM history WHERE writer <> ? AND written_ms >= ? AND end_ms >= ?";
+        let select = &StoredBucket::select(
+            "FROM history WHERE writer <> ? AND written_ms >= ? AND end_ms >= ?",
+        );
         let values = values![
             self.writer,
             self.read_ms.unwrap_or(0),
             now - self.history.retention_ms()
         ];
         for row in self.database.query(select, values).await? {
-            let series: Vec<(Arc<_>, _)> =
-                serde_json::from_slice(&row.bytes(3)?).unwrap_or_default();
+            let row = StoredBucket::from_row(&row)?;
+            let series: Vec<(Arc<_>, _)> = serde_json::from_slice(&row.series).unwrap_or_default();
             let bucket = Bucket {
-                start_ms: row.integer(1)?,
-                end_ms: row.integer(2)?,
+                start_ms: row.start_ms,
+                end_ms: row.end_ms,
                 series: series.into_iter().collect(),
             };
-            self.history.restore(row.integer(0)?, bucket);
+            self.history.restore(row.id, bucket);
         }
         // A row can be committed some time after it got its time.
         self.read_ms = Some(now - 10_000);

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use catena_app::module::nearest;
-use catena_data::{Row as SqlRow, Value, values};
+use catena_data::{FromRow, Row as SqlRow, Value, row, values};
 use catena_middleware::{Error, Result, reasons};
 use catena_util::hex;
 
@@ -26,6 +26,8 @@ const SUGGESTIONS_MAX: usize = 20;
 
 const SPANS_OF_TRACE: &str = "SELECT 1 FROM spans s WHERE s.trace = t.number";
 
+row! { struct Resource { id: i64, service: String } }
+
 impl Store {
     pub(super) async fn services(&self) -> Result<Vec<String>> {
         let select = "SELECT DISTINCT service FROM resources ORDER BY service LIMIT ?";
@@ -40,13 +42,10 @@ impl Store {
         }
         let Conditions(conditions, mut values) = conditions(search, now_ms);
         values.push((limit as i64).into());
-        let select = format!(
-            "SELECT t.id, t.start_us, t.end_us, t.spans, t.errors, root.name, COALESCE(r.service, '')
-            FROM (SELECT * FROM traces t WHERE 1{conditions} ORDER BY t.start_us DESC LIMIT ?) t
+        let select = SummaryRow::select(&format!("FROM (SELECT * FROM traces t WHERE 1{conditions} ORDER BY t.start_us DESC LIMIT ?) t
             CROSS JOIN spans root ON root.trace = t.number AND (root.start_us, root.id) =
                 (SELECT start_us, id FROM spans WHERE trace = t.number ORDER BY parent IS NOT NULL, start_us LIMIT 1)
-            LEFT JOIN resources r ON r.id = root.resource ORDER BY t.start_us DESC"
-        );
+            LEFT JOIN resources r ON r.id = root.resource ORDER BY t.start_us DESC"));
         let rows = self.database.query(&select, values).await;
         let rows = rows.map_err(|error| match error.is(&reasons::DEADLINE_EXCEEDED) {
             true => error.with_message("the search takes too long; choose a shorter period"),
@@ -57,21 +56,18 @@ impl Store {
 
     pub(super) async fn trace(&self, id: [u8; 16]) -> Result<Trace> {
         let of_trace = "FROM spans WHERE trace = (SELECT number FROM traces WHERE id = ?)";
-        let spans = format!(
-            "SELECT id, parent, start_us, duration_us, resource, kind, name, error, event_names {of_trace}"
-        );
+        let spans = SpanRow::select(of_trace);
         let spans = self.database.query(&spans, values![&id[..]]).await?;
-        let services =
-            format!("SELECT id, service FROM resources WHERE id IN (SELECT resource {of_trace})");
+        let services = Resource::select(&format!(
+            "FROM resources WHERE id IN (SELECT resource {of_trace})"
+        ));
         let services = self.database.query(&services, values![&id[..]]).await?;
         let dropped = "SELECT dropped FROM traces WHERE id = ?";
         let dropped = self.database.query(dropped, values![&id[..]]).await?;
         let dropped = dropped.first().ok_or_else(|| missing(id))?.integer(0)?;
         let build = move || {
-            let services = services
-                .iter()
-                .map(|row| Ok((row.integer(0)?, row.text(1)?)));
-            let services = services.collect::<Result<_>>()?;
+            let services = Resource::all(&services)?.into_iter();
+            let services = services.map(|row| (row.id, row.service)).collect();
             let spans = spans.iter().map(|row| placed(row, &services));
             Ok(Trace {
                 id: hex(&id),
@@ -85,8 +81,9 @@ impl Store {
     }
 
     pub(super) async fn span(&self, trace: [u8; 16], id: i64) -> Result<SpanDetails> {
-        let select = "SELECT s.id, parent, start_us, duration_us, service, kind, name, error, s.attributes, events, links, r.attributes
-            FROM spans s JOIN resources r ON r.id = s.resource WHERE trace = (SELECT number FROM traces WHERE id = ?) AND s.id = ? LIMIT 1";
+        let select = &DetailsRow::select(
+            "FROM spans s JOIN resources r ON r.id = s.resource WHERE trace = (SELECT number FROM traces WHERE id = ?) AND s.id = ? LIMIT 1",
+        );
         let rows = self.database.query(select, values![&trace[..], id]).await?;
         let message = || {
             format!(
@@ -204,46 +201,84 @@ fn conditions(search: &Search, now_ms: i64) -> Conditions {
     trace
 }
 
+row! {
+    struct SummaryRow {
+        id: Vec<u8> = "t.id",
+        start_us: i64 = "t.start_us",
+        end_us: i64 = "t.end_us",
+        spans: i64 = "t.spans",
+        errors: i64 = "t.errors",
+        name: String = "root.name",
+        service: String = "COALESCE(r.service, '')",
+    }
+}
+
 fn summary(row: &SqlRow) -> Result<TraceSummary> {
+    let row = SummaryRow::from_row(row)?;
     Ok(TraceSummary {
-        id: hex(&row.bytes(0)?),
-        start_us: row.integer(1)?,
-        duration_us: row.integer(2)? - row.integer(1)?,
-        spans: row.integer(3)?.cast_unsigned(),
-        errors: row.integer(4)?.cast_unsigned(),
-        name: row.text(5)?,
-        service: row.text(6)?,
+        id: hex(&row.id),
+        start_us: row.start_us,
+        duration_us: row.end_us - row.start_us,
+        spans: row.spans.cast_unsigned(),
+        errors: row.errors.cast_unsigned(),
+        name: row.name,
+        service: row.service,
     })
 }
 
-fn parent(row: &SqlRow) -> Result<Option<i64>> {
-    (!row.is_null(1)?).then(|| row.integer(1)).transpose()
-}
-
-fn error(row: &SqlRow) -> Result<Option<String>> {
-    (!row.is_null(7)?).then(|| row.text(7)).transpose()
+row! {
+    struct SpanRow {
+        id: i64,
+        parent: Option<i64>,
+        start_us: i64,
+        duration_us: i64,
+        resource: i64,
+        kind: i64,
+        name: String,
+        error: Option<String>,
+        event_names: String,
+    }
 }
 
 fn placed(row: &SqlRow, services: &HashMap<i64, String>) -> Result<Placed> {
-    let id = row.integer(0)?;
+    let row = SpanRow::from_row(row)?;
+    let id = row.id;
     Ok(Placed {
         id,
-        parent: parent(row)?,
-        start_us: row.integer(2)?,
+        parent: row.parent,
+        start_us: row.start_us,
         row: Row {
             id: format!("{id:016x}"),
-            duration_us: row.integer(3)?,
-            service: services.get(&row.integer(4)?).cloned().unwrap_or_default(),
-            kind: SpanKind::of(row.integer(5)?),
-            name: row.text(6)?,
-            error: error(row)?,
-            events: row.text(8)?,
+            duration_us: row.duration_us,
+            service: services.get(&row.resource).cloned().unwrap_or_default(),
+            kind: SpanKind::of(row.kind),
+            name: row.name,
+            error: row.error,
+            events: row.event_names,
             ..Row::default()
         },
     })
 }
 
+row! {
+    struct DetailsRow {
+        id: i64 = "s.id",
+        parent: Option<i64>,
+        start_us: i64,
+        duration_us: i64,
+        service: String,
+        kind: i64,
+        name: String,
+        error: Option<String>,
+        attributes: Vec<u8> = "s.attributes",
+        events: Vec<u8>,
+        links: Vec<u8>,
+        resource: Vec<u8> = "r.attributes",
+    }
+}
+
 fn details(row: &SqlRow) -> Result<SpanDetails> {
+    let row = DetailsRow::from_row(row)?;
     let event = |(offset, name, attributes): (String, _, _)| Event {
         name,
         offset_us: offset.parse().unwrap_or_default(),
@@ -254,22 +289,19 @@ fn details(row: &SqlRow) -> Result<SpanDetails> {
         span,
         attributes,
     };
-    let items = |column| {
-        row.bytes(column)
-            .map(|it| attributes::read_items(&it).into_iter())
-    };
+    let items = |bytes: &[u8]| attributes::read_items(bytes).into_iter();
     Ok(SpanDetails {
-        id: format!("{:016x}", row.integer(0)?),
-        parent: parent(row)?.map(|id| format!("{id:016x}")),
-        start_us: row.integer(2)?,
-        duration_us: row.integer(3)?,
-        service: row.text(4)?,
-        kind: SpanKind::of(row.integer(5)?),
-        name: row.text(6)?,
-        error: error(row)?,
-        attributes: attributes::read(&row.bytes(8)?),
-        events: items(9)?.map(event).collect(),
-        links: items(10)?.map(link).collect(),
-        resource: attributes::read(&row.bytes(11)?),
+        id: format!("{:016x}", row.id),
+        parent: row.parent.map(|id| format!("{id:016x}")),
+        start_us: row.start_us,
+        duration_us: row.duration_us,
+        service: row.service,
+        kind: SpanKind::of(row.kind),
+        name: row.name,
+        error: row.error,
+        attributes: attributes::read(&row.attributes),
+        events: items(&row.events).map(event).collect(),
+        links: items(&row.links).map(link).collect(),
+        resource: attributes::read(&row.resource),
     })
 }

@@ -6,7 +6,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use catena_data::{Database, Tables, is_transient, millis, values};
+use catena_data::{Database, FromRow, Tables, is_transient, millis, row, values};
 use catena_middleware::{Error, Reason, Result};
 use tokio::{sync::Mutex, time::sleep};
 
@@ -57,9 +57,11 @@ pub(crate) const TABLES: Tables = Tables::new(
     ],
 );
 
+row! { struct SpanKey { trace: i64, start_us: i64, id: i64 } }
+
 /// The key of the last span that one transaction deletes: at most 512 spans or 512 KiB, of the traces
 /// before the first one that has arrived at the given time or later.
-const LAST_OF_OLDEST: &str = "SELECT trace, start_us, id FROM (
+const LAST_OF_OLDEST: &str = "FROM (
         SELECT trace, start_us, id, SUM(bytes) OVER (ORDER BY trace, start_us, id ROWS UNBOUNDED PRECEDING) AS total FROM (
             SELECT trace, start_us, id, length(attributes) + length(events) + length(links) AS bytes FROM spans
             WHERE trace < COALESCE((SELECT number FROM traces WHERE received_ms >= ? ORDER BY number LIMIT 1), 1 << 62)
@@ -156,12 +158,12 @@ impl Store {
     async fn delete_oldest(&self, before_ms: i64) -> Result<bool> {
         let rows = self
             .database
-            .query(LAST_OF_OLDEST, values![before_ms])
+            .query(&SpanKey::select(LAST_OF_OLDEST), values![before_ms])
             .await?;
-        let Some(last) = rows.first() else {
+        let Some(last) = SpanKey::first(&rows)? else {
             return Ok(false);
         };
-        let (trace, start_us, id) = (last.integer(0)?, last.integer(1)?, last.integer(2)?);
+        let (trace, start_us, id) = (last.trace, last.start_us, last.id);
         let spans = "DELETE FROM spans WHERE (trace, start_us, id) <= (?, ?, ?)";
         // A request can be committed some time after it got its time.
         let resources = "DELETE FROM resources

@@ -6,7 +6,9 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use catena_data::{Database, Message, Tables, Value, is_transient, millis, now_ms, values};
+use catena_data::{
+    Database, FromRow, Message, Tables, Value, is_transient, millis, now_ms, row, values,
+};
 use catena_middleware::{Error, Result};
 
 use super::{Job, Progress, consumer::Consumer};
@@ -42,6 +44,8 @@ pub(super) struct Parking {
     options: Options,
 }
 
+row! { struct Totals { count: i64 = "COUNT(*)", oldest_ms: Option<i64> = "MIN(created_ms)" } }
+
 impl Parking {
     pub(super) fn new(database: Database, topic: &str, options: Options) -> Self {
         let consumer = format!("{}/{topic}", database.owner());
@@ -54,16 +58,9 @@ impl Parking {
 
     /// The number of parked messages, and the time of the oldest one.
     pub(super) async fn measure(&self) -> Result<(i64, Option<i64>)> {
-        let read = "SELECT COUNT(*), MIN(created_ms) FROM catena_parked WHERE consumer = ?";
-        match self
-            .database
-            .query(read, values![&self.consumer])
-            .await?
-            .first()
-        {
-            Some(row) if !row.is_null(1)? => Ok((row.integer(0)?, Some(row.integer(1)?))),
-            Some(_) | None => Ok((0, None)),
-        }
+        let read = &Totals::select("FROM catena_parked WHERE consumer = ?");
+        let rows = self.database.query(read, values![&self.consumer]).await?;
+        Ok(Totals::first(&rows)?.map_or((0, None), |it| (it.count, it.oldest_ms)))
     }
 
     /// Fails if too many messages are parked. Returns whether there are any.
@@ -167,26 +164,22 @@ impl Parking {
 /// Tries the parked messages of a consumer again.
 pub(super) struct Retries(pub(super) Arc<Consumer>);
 
+row! { struct Parked { id: i64, attempts: i64, message: Message } }
+
 #[async_trait]
 impl Job for Retries {
     async fn run(&mut self) -> Result<Progress> {
         let parking = &self.0.parking;
-        let due = format!(
-            "SELECT id, attempts, message FROM catena_parked p WHERE consumer = ? AND due_ms <= ? AND NOT EXISTS (
+        let due = Parked::select(&format!("FROM catena_parked p WHERE consumer = ? AND due_ms <= ? AND NOT EXISTS (
                 SELECT 1 FROM catena_parked o WHERE o.consumer = p.consumer AND o.message_key = p.message_key AND o.id < p.id)
-            ORDER BY due_ms LIMIT {RETRIES_MAX}"
-        );
+            ORDER BY due_ms LIMIT {RETRIES_MAX}"));
         let rows = parking
             .database
             .query(&due, values![&parking.consumer, now_ms()])
             .await?;
         for row in &rows {
-            self.retry(
-                row.integer(0)?,
-                row.integer(1)?,
-                Message::decode(&row.bytes(2)?)?,
-            )
-            .await?;
+            let row = Parked::from_row(row)?;
+            self.retry(row.id, row.attempts, row.message).await?;
         }
         // The next messages of the same keys may be due now.
         Ok(Progress::of(rows.len(), 1))

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use catena_data::{Database, Transaction, is_lease_running, values};
+use catena_data::{Database, FromRow, Json, Transaction, is_lease_running, row, values};
 use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +21,8 @@ pub(super) struct Group {
     pub(super) committed: Vec<i64>,
 }
 
+row! { struct GroupRow { name: String, state: Json<Group> } }
+
 impl Group {
     pub(super) async fn read(database: &Database, topic: &str, name: &str) -> Result<Option<Self>> {
         let rows = database.query(READ, values![topic, name]).await?;
@@ -32,11 +34,10 @@ impl Group {
         database: &Database,
         topic: &str,
     ) -> Result<BTreeMap<String, Vec<i64>>> {
-        let read = "SELECT name, state FROM catena_queue_groups WHERE topic = ?";
+        let read = &GroupRow::select("FROM catena_queue_groups WHERE topic = ?");
         let rows = database.query(read, values![topic]).await?;
-        rows.iter()
-            .map(|row| Ok((row.text(0)?, row.json::<Self>(1)?.committed)))
-            .collect()
+        let rows = GroupRow::all(&rows)?.into_iter();
+        Ok(rows.map(|row| (row.name, row.state.0.committed)).collect())
     }
 
     /// Locks the row of a group, and creates it if it is missing.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catena_data::{Database, Lease, millis, now_ms, values};
+use catena_data::{Database, FromRow, Lease, millis, now_ms, row, values};
 use catena_middleware::Result;
 use tokio::time::sleep;
 
@@ -80,16 +80,19 @@ async fn delete(
     let mut tx = database.begin().await?;
     let mut topic = TopicRow::lock(&mut tx, name, 1).await?;
     let first = topic.position(partition, topic.partitions[partition].start);
-    let read = "SELECT created_ms, bytes FROM catena_queue_messages WHERE place >= ? AND place < ? ORDER BY place";
+    row! { struct Stored { created_ms: i64, bytes: i64 } }
+    let read =
+        &Stored::select("FROM catena_queue_messages WHERE place >= ? AND place < ? ORDER BY place");
     let mut count = 0;
     for row in tx
         .query(read, values![first, topic.position(partition, end)])
         .await?
     {
-        if row.integer(0)? >= before_ms {
+        let row = Stored::from_row(&row)?;
+        if row.created_ms >= before_ms {
             break;
         }
-        topic.bytes -= row.integer(1)?;
+        topic.bytes -= row.bytes;
         count += 1;
     }
     let delete = "DELETE FROM catena_queue_messages WHERE place >= ? AND place < ?";

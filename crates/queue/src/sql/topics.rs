@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use catena_data::{Database, Message, Row, Transaction, Value, values};
+use catena_data::{Database, FromRow, Json, Message, Row, Transaction, Value, row, values};
 use catena_middleware::{Error, Result};
 
 use crate::Delivery;
@@ -12,8 +12,18 @@ const OFFSET_BITS: u32 = 40;
 const PARTITION_BITS: u32 = 8;
 const TOPIC_ID_MAX: i64 = (1 << 15) - 1;
 
-const READ: &str =
-    "SELECT id, offsets, bytes, paused_until_ms FROM catena_queue_topics WHERE name = ?";
+const BY_NAME: &str = "FROM catena_queue_topics WHERE name = ?";
+
+row! {
+    struct StoredTopic {
+        id: i64,
+        offsets: Json<Vec<(i64, i64)>>,
+        bytes: i64,
+        paused_until_ms: i64,
+    }
+}
+
+row! { struct StoredMessage { place: i64, message: Message } }
 
 pub(super) struct TopicRow {
     id: i64,
@@ -26,23 +36,25 @@ pub(super) struct TopicRow {
 
 impl TopicRow {
     fn from_row(row: &Row) -> Result<Self> {
-        let offsets: Vec<(i64, i64)> = row.json(1)?;
+        let row = StoredTopic::from_row(row)?;
+        let Json(offsets) = row.offsets;
         Ok(Self {
-            id: row.integer(0)?,
+            id: row.id,
             partitions: offsets.into_iter().map(|(start, end)| start..end).collect(),
-            bytes: row.integer(2)?,
-            paused_until_ms: row.integer(3)?,
+            bytes: row.bytes,
+            paused_until_ms: row.paused_until_ms,
         })
     }
 
     pub(super) async fn read(database: &Database, name: &str) -> Result<Option<Self>> {
-        let rows = database.query(READ, values![name]).await?;
+        let read = StoredTopic::select(BY_NAME);
+        let rows = database.query(&read, values![name]).await?;
         rows.first().map(Self::from_row).transpose()
     }
 
     /// Locks the row of a topic. A missing topic is created with this number of partitions.
     pub(super) async fn lock(tx: &mut Transaction, name: &str, partitions: u32) -> Result<Self> {
-        let read = format!("{READ} {{for update}}");
+        let read = StoredTopic::select(BY_NAME) + " {for update}";
         let mut rows = tx.query(&read, values![name]).await?;
         if rows.is_empty() {
             let create = "INSERT INTO catena_queue_topics (name, offsets, bytes, paused_until_ms) VALUES (?, ?, 0, 0)";
@@ -86,14 +98,14 @@ impl TopicRow {
             [range.start, range.end].map(|offset| Value::from(self.position(*partition, offset)))
         });
         // With `ORDER BY`, SQLite would scan the whole table.
-        let read = format!("SELECT place, message FROM catena_queue_messages WHERE {condition}");
+        let read = StoredMessage::select(&format!("FROM catena_queue_messages WHERE {condition}"));
         let mut deliveries = Vec::new();
         for row in database.query(&read, bounds.collect()).await? {
-            let position = row.integer(0)?;
+            let StoredMessage { place, message } = StoredMessage::from_row(&row)?;
             deliveries.push(Delivery {
-                message: Message::decode(&row.bytes(1)?)?,
-                partition: (position >> OFFSET_BITS) as u32 % (1 << PARTITION_BITS),
-                offset: position % (1 << OFFSET_BITS),
+                message,
+                partition: (place >> OFFSET_BITS) as u32 % (1 << PARTITION_BITS),
+                offset: place % (1 << OFFSET_BITS),
             });
         }
         deliveries.sort_by_key(|delivery| (delivery.partition, delivery.offset));

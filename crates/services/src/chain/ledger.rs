@@ -1,17 +1,21 @@
 //! [`Ledger`]: the gRPC service through which the reconciliation reads reservations and charges.
 
 use catena_api::ledger::{
-    AuditRequest, AuditResponse, Entry, ListEntriesRequest, ListEntriesResponse, ledger_server,
+    AuditRequest, AuditResponse, Entry, ListEntriesRequest, ListEntriesResponse, State,
+    ledger_server,
 };
 use catena_app::module::SharedKey;
-use catena_data::{Database, Row, values};
-use catena_middleware::Result;
+use catena_data::{Column, Database, FromRow, Row, Value, row, values};
+use catena_middleware::{Error, Result};
 use tonic::{Request, Response};
 
 use super::{RpcResult, requests::split};
 
 /// The most entries in one response.
 const ENTRIES_MAX: i32 = 1000;
+
+row! { struct EntryRow { order_id: i64, state: i32, amount: i64 } }
+row! { struct Difference { name: String, expected: i64, found: i64 } }
 
 pub(crate) struct Ledger {
     pub(crate) database: Database,
@@ -21,7 +25,7 @@ pub(crate) struct Ledger {
     pub(crate) list: &'static str,
     /// A query for everything that does not add up: its name, the expected and the found amount. One
     /// statement sees one state of the database.
-    pub(crate) audit: &'static str,
+    pub(crate) audit: String,
 }
 
 #[tonic::async_trait]
@@ -43,33 +47,47 @@ impl ledger_server::Ledger for Ledger {
     async fn audit(&self, request: Request<AuditRequest>) -> RpcResult<AuditResponse> {
         self.key.check(&split(request).0).await?;
         let describe = |row: &Row| {
+            let row = Difference::from_row(row)?;
             Ok(format!(
                 "{}: {} received, but {} accounted for",
-                row.text(0)?,
-                row.integer(1)?,
-                row.integer(2)?
+                row.name, row.expected, row.found
             ))
         };
-        let rows = self.database.query(self.audit, values![]).await?;
+        let rows = self.database.query(&self.audit, values![]).await?;
         let differences = rows.iter().map(describe).collect::<Result<_>>()?;
         Ok(Response::new(AuditResponse { differences }))
     }
 }
 
 fn entry(row: &Row) -> Result<Entry> {
+    let row = EntryRow::from_row(row)?;
     Ok(Entry {
-        order_id: row.integer(0)?,
-        state: row.integer(1)? as i32,
-        amount: row.integer(2)?,
+        order_id: row.order_id,
+        state: row.state,
+        amount: row.amount,
     })
 }
 
-/// The states of reservations and charges in tables.
-pub(crate) mod entries {
-    use catena_api::ledger::State;
+/// The state of a reservation or a charge. Tables have the numbers of the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EntryState {
+    Held = State::Held as isize,
+    Taken = State::Taken as isize,
+    Refused = State::Refused as isize,
+    Returned = State::Returned as isize,
+}
 
-    pub(crate) const HELD: i64 = State::Held as i64;
-    pub(crate) const TAKEN: i64 = State::Taken as i64;
-    pub(crate) const REFUSED: i64 = State::Refused as i64;
-    pub(crate) const RETURNED: i64 = State::Returned as i64;
+impl Column for EntryState {
+    fn read(row: &Row, index: usize) -> Result<Self> {
+        let number = row.integer(index)?;
+        let mut states = [Self::Held, Self::Taken, Self::Refused, Self::Returned].into_iter();
+        let state = states.find(|state| *state as i64 == number);
+        state.ok_or_else(|| Error::internal(format!("unknown state {number}")))
+    }
+}
+
+impl From<EntryState> for Value {
+    fn from(state: EntryState) -> Self {
+        (state as i64).into()
+    }
 }

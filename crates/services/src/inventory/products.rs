@@ -4,7 +4,7 @@ use catena_api::inventory::{
     AddStockRequest, GetProductRequest, ListProductsRequest, ListProductsResponse, Product,
     PutProductRequest, inventory_server::Inventory,
 };
-use catena_data::{Database, Row, values};
+use catena_data::{Database, FromRow, Row, row, values};
 use catena_middleware::{
     Error, Reason, Result,
     validate::{Checker, Field, Rule},
@@ -52,7 +52,8 @@ const QUANTITY: Field = Field::new(
     ],
 );
 
-const READ: &str = "SELECT sku, name, price_cents, available FROM products";
+row! { struct ProductRow { sku: String, name: String, price_cents: i64, available: i64 } }
+
 const CREATE: &str =
     "INSERT INTO products (sku, name, price_cents, available, received) VALUES (?, ?, ?, ?, ?)";
 
@@ -80,7 +81,7 @@ impl Inventory for Products {
             check_sku(&mut checker, "cursor", &request.cursor);
         }
         checker.finish()?;
-        let page = format!("{READ} WHERE sku > ? ORDER BY sku LIMIT ?");
+        let page = ProductRow::select("FROM products WHERE sku > ? ORDER BY sku LIMIT ?");
         let rows = self
             .database
             .query(&page, values![request.cursor, size as i64 + 1])
@@ -154,18 +155,22 @@ impl Products {
     async fn read(&self, sku: &str) -> Result<Product> {
         let rows = self
             .database
-            .query(&format!("{READ} WHERE sku = ?"), values![sku])
+            .query(
+                &ProductRow::select("FROM products WHERE sku = ?"),
+                values![sku],
+            )
             .await?;
         product(rows.first().ok_or_else(|| Error::of(&PRODUCT_NOT_FOUND))?)
     }
 }
 
 fn product(row: &Row) -> Result<Product> {
+    let row = ProductRow::from_row(row)?;
     Ok(Product {
-        sku: row.text(0)?,
-        name: row.text(1)?,
-        price_cents: row.integer(2)?,
-        available: row.integer(3)?,
+        sku: row.sku,
+        name: row.name,
+        price_cents: row.price_cents,
+        available: row.available,
     })
 }
 

@@ -1,11 +1,11 @@
 //! [`Reservations`]: handles the commands of the order service.
 
-use catena_data::{Message, Transaction, values};
+use catena_data::{FromRow, Message, Transaction, row, values};
 use catena_middleware::Result;
 use catena_queue::Handler;
 
 use crate::chain::{
-    entries::{HELD, REFUSED, RETURNED, TAKEN},
+    EntryState::{self, Held, Refused, Returned, Taken},
     messages::{InventoryCommand, Reply, order_id},
 };
 
@@ -13,10 +13,14 @@ pub(super) const LIST: &str =
     "SELECT order_id, MIN(state), CAST(SUM(quantity) AS {integer}) FROM reservations
     WHERE order_id > ? GROUP BY order_id ORDER BY order_id LIMIT ?";
 
-/// The states 1 and 2 are `HELD` and `TAKEN`.
-pub(super) const AUDIT: &str = "SELECT p.sku, received, CAST(available + COALESCE(taken, 0) AS {integer}) FROM products p
-    LEFT JOIN (SELECT sku, SUM(quantity) AS taken FROM reservations WHERE state IN (1, 2) GROUP BY sku) r ON r.sku = p.sku
-    WHERE received <> available + COALESCE(taken, 0) LIMIT 100";
+pub(super) fn audit() -> String {
+    let (held, taken) = (Held as i64, Taken as i64);
+    format!("SELECT p.sku, received, CAST(available + COALESCE(taken, 0) AS {{integer}}) FROM products p
+        LEFT JOIN (SELECT sku, SUM(quantity) AS taken FROM reservations WHERE state IN ({held}, {taken}) GROUP BY sku) r ON r.sku = p.sku
+        WHERE received <> available + COALESCE(taken, 0) LIMIT 100")
+}
+
+row! { struct Reservation { sku: String, quantity: i64, state: EntryState } }
 
 pub(super) struct Reservations;
 
@@ -33,7 +37,7 @@ impl Handler for Reservations {
             InventoryCommand::Sell => {
                 let sell =
                     "UPDATE reservations SET state = ? WHERE order_id = ? AND state IN (?, ?)";
-                (tx.execute(sell, values![TAKEN, id, HELD, TAKEN]).await? > 0)
+                (tx.execute(sell, values![Taken, id, Held, Taken]).await? > 0)
                     .then_some(Reply::Sold)
             }
             InventoryCommand::Release => {
@@ -55,14 +59,14 @@ impl Handler for Reservations {
 async fn reserve(tx: &mut Transaction, id: i64, mut items: Vec<(String, u32)>) -> Result<Reply> {
     // Orders lock their products in the same order.
     items.sort();
-    let (mut state, mut reply) = (HELD, Reply::Reserved);
+    let (mut state, mut reply) = (Held, Reply::Reserved);
     for (index, (sku, quantity)) in items.iter().enumerate() {
         let take = "UPDATE products SET available = available - ? WHERE sku = ? AND available >= ?";
         if tx.execute(take, values![*quantity, sku, *quantity]).await? == 0 {
             for (sku, quantity) in &items[..index] {
                 put_back(tx, sku, (*quantity).into()).await?;
             }
-            (state, reply) = (REFUSED, Reply::OutOfStock);
+            (state, reply) = (Refused, Reply::OutOfStock);
             break;
         }
     }
@@ -81,25 +85,28 @@ async fn reserve(tx: &mut Transaction, id: i64, mut items: Vec<(String, u32)>) -
 async fn earlier_reply(tx: &mut Transaction, id: i64) -> Result<Option<Reply>> {
     let rows = tx
         .query(
-            "SELECT state FROM reservations WHERE order_id = ?",
+            &Reservation::select("FROM reservations WHERE order_id = ?"),
             values![id],
         )
         .await?;
-    Ok(match rows.first().map(|row| row.integer(0)).transpose()? {
-        Some(HELD | TAKEN) => Some(Reply::Reserved),
-        Some(REFUSED) => Some(Reply::OutOfStock),
-        Some(_) | None => None,
+    Ok(match Reservation::first(&rows)?.map(|row| row.state) {
+        Some(Held | Taken) => Some(Reply::Reserved),
+        Some(Refused) => Some(Reply::OutOfStock),
+        Some(Returned) | None => None,
     })
 }
 
 /// Also returns sold stock, because a cancellation can win against the confirmation.
 async fn release(tx: &mut Transaction, id: i64) -> Result<Reply> {
-    let held = "SELECT sku, quantity FROM reservations WHERE order_id = ? AND state IN (?, ?) ORDER BY sku {for update}";
-    for row in tx.query(held, values![id, HELD, TAKEN]).await? {
-        put_back(tx, &row.text(0)?, row.integer(1)?).await?;
+    let held = &Reservation::select(
+        "FROM reservations WHERE order_id = ? AND state IN (?, ?) ORDER BY sku {for update}",
+    );
+    for row in tx.query(held, values![id, Held, Taken]).await? {
+        let row = Reservation::from_row(&row)?;
+        put_back(tx, &row.sku, row.quantity).await?;
     }
     let end = "UPDATE reservations SET state = ? WHERE order_id = ? AND state IN (?, ?)";
-    tx.execute(end, values![RETURNED, id, HELD, TAKEN]).await?;
+    tx.execute(end, values![Returned, id, Held, Taken]).await?;
     Ok(Reply::Released)
 }
 

@@ -6,7 +6,7 @@ use catena_api::notification::{
     FollowNotificationsRequest, ListNotificationsRequest, ListNotificationsResponse, Notification,
     notifications_server::Notifications,
 };
-use catena_data::{Bucket, Database, Row, values};
+use catena_data::{Bucket, Database, FromRow, Row, row, values};
 use catena_middleware::{Error, Result, reasons, validate::Checker};
 use futures_util::{StreamExt, stream};
 use tokio::{sync::watch, time::timeout};
@@ -22,6 +22,9 @@ use crate::chain::{
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 const STREAM_PAGE: usize = 100;
+
+row! { struct Recipient { id: i64, user_name: String } }
+row! { struct Stored { id: i64, order_id: String, state: String, reason: String, created_ms: i64 } }
 
 #[derive(Clone)]
 pub(super) struct Streams {
@@ -75,24 +78,27 @@ impl Streams {
             return last.first().map_or(Ok(0), |row| row.integer(0));
         };
         let new =
-            "SELECT id, user_name FROM order_notifications WHERE id > ? ORDER BY id LIMIT 10000";
-        let rows = self.database.query(new, values![seen]).await?;
+            &Recipient::select("FROM order_notifications WHERE id > ? ORDER BY id LIMIT 10000");
+        let rows = Recipient::all(&self.database.query(new, values![seen]).await?)?;
         for row in &rows {
-            self.waker(&row.text(1)?).send_replace(());
+            self.waker(&row.user_name).send_replace(());
         }
-        rows.last().map_or(Ok(seen), |row| row.integer(0))
+        Ok(rows.last().map_or(seen, |row| row.id))
     }
 
     async fn read(&self, user: &str, after: i64, limit: usize) -> Result<Vec<Notification>> {
-        let read = "SELECT id, order_id, state, reason, created_ms FROM order_notifications WHERE user_name = ? AND id > ? ORDER BY id LIMIT ?";
+        let read = &Stored::select(
+            "FROM order_notifications WHERE user_name = ? AND id > ? ORDER BY id LIMIT ?",
+        );
         let notification = |row: &Row| {
+            let row = Stored::from_row(row)?;
             Ok(Notification {
-                id: row.integer(0)?,
+                id: row.id,
                 user: user.to_owned(),
-                order_id: row.text(1)?,
-                state: row.text(2)?,
-                reason: row.text(3)?,
-                time: timestamp(row.integer(4)?),
+                order_id: row.order_id,
+                state: row.state,
+                reason: row.reason,
+                time: timestamp(row.created_ms),
             })
         };
         self.database

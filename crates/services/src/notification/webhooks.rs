@@ -1,7 +1,7 @@
 //! [`Receiver`]: delivers webhooks to one URL, signed as the Standard Webhooks specification says.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use catena_data::{Database, Row, now_ms, values};
+use catena_data::{Database, FromRow, now_ms, row, values};
 use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
 use catena_telemetry::{metrics::prometheus::IntCounterVec, trace::Tracer};
@@ -32,6 +32,16 @@ pub(super) fn key(secret: &str) -> Result<hmac::Key, String> {
 fn signature(key: &hmac::Key, id: &str, seconds: i64, body: &[u8]) -> String {
     let signed = [format!("{id}.{seconds}.").as_bytes(), body].concat();
     format!("v1,{}", BASE64_STANDARD.encode(hmac::sign(key, &signed)))
+}
+
+row! {
+    struct Webhook {
+        id: i64,
+        failures: i64,
+        event_id: String,
+        body: Vec<u8>,
+        trace: String = "COALESCE(trace, '')",
+    }
 }
 
 pub(super) struct Receiver {
@@ -67,8 +77,8 @@ impl Receiver {
         })
     }
 
-    fn start_delivery(&mut self, webhook: &Row) -> Result<()> {
-        let (id, body, seconds) = (webhook.text(2)?, webhook.bytes(3)?, now_ms() / 1000);
+    fn start_delivery(&mut self, webhook: Webhook) -> Result<()> {
+        let (id, body, seconds) = (webhook.event_id, webhook.body, now_ms() / 1000);
         let request = Request::post(&self.url)
             .header(header::CONTENT_TYPE, "application/json")
             .header(
@@ -79,12 +89,8 @@ impl Receiver {
             .header("webhook-timestamp", seconds)
             .body(body.into());
         let call = send(self.client.clone(), request.map_err(Error::internal)?);
-        self.calls.start(
-            webhook.integer(0)?,
-            webhook.integer(1)?,
-            &webhook.text(4)?,
-            call,
-        );
+        self.calls
+            .start(webhook.id, webhook.failures, &webhook.trace, call);
         Ok(())
     }
 }
@@ -92,15 +98,15 @@ impl Receiver {
 #[tonic::async_trait]
 impl Job for Receiver {
     async fn run(&mut self) -> Result<Progress> {
-        let due = format!(
-            "SELECT id, failures, event_id, body, COALESCE(trace, '') FROM order_webhooks WHERE receiver = ? AND due_ms <= ? ORDER BY due_ms LIMIT {CALLS_MAX}"
-        );
+        let due = Webhook::select(&format!(
+            "FROM order_webhooks WHERE receiver = ? AND due_ms <= ? ORDER BY due_ms LIMIT {CALLS_MAX}"
+        ));
         let webhooks = self
             .database
             .query(&due, values![self.number, now_ms()])
             .await?;
-        for webhook in &webhooks {
-            if self.calls.admits(webhook.integer(0)?) {
+        for webhook in Webhook::all(&webhooks)? {
+            if self.calls.admits(webhook.id) {
                 self.start_delivery(webhook)?;
             }
         }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use catena_api::order::State;
 use catena_data::{
-    Bucket, ColumnType, Message, Row, ShardedTable, Shards, Tables, Transaction, Value, now_ms,
-    values,
+    Bucket, ColumnType, FromRow, Json, Message, Row, ShardedTable, Shards, Tables, Transaction,
+    Value, now_ms, row, values,
 };
 use catena_middleware::{Error, Reason, Result};
 use catena_queue::Handler;
 use catena_telemetry::metrics::prometheus::{IntCounterVec, IntGaugeVec};
 
-use super::saga::{Action, Order, Timeouts, is_final};
+use super::saga::{Action, Item, Order, Timeouts, is_final};
 use crate::chain::messages::order_id;
 
 static ORDER_NOT_FOUND: Reason = Reason::new(404, "ORDER_NOT_FOUND", "订单不存在", "no such order");
@@ -51,8 +51,20 @@ pub(super) const TABLES: Tables = Tables::new(
     ],
 }]);
 
-const READ: &str =
-    "SELECT id, user_name, items, history, reason, is_released, is_refunded, repeats FROM orders";
+row! {
+    struct OrderRow {
+        id: i64,
+        user_name: String,
+        items: Json<Vec<Item>>,
+        history: Json<Vec<(i32, i64)>>,
+        reason: String,
+        is_released: bool,
+        is_refunded: bool,
+        repeats: i64,
+    }
+}
+
+row! { struct StateCount { state: String, count: i64 = "COUNT(*)" } }
 
 /// Interval between counts of the open orders.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
@@ -94,7 +106,11 @@ impl OrderBook {
         values: Vec<Value>,
     ) -> Result<Vec<Order>> {
         self.shards
-            .query(bucket, &format!("{READ} WHERE {rest}"), values)
+            .query(
+                bucket,
+                &OrderRow::select(&format!("FROM orders WHERE {rest}")),
+                values,
+            )
             .await?
             .iter()
             .map(order)
@@ -113,7 +129,10 @@ impl OrderBook {
         let mut orders = Vec::new();
         for database in self.shards.databases() {
             for row in database
-                .query(&format!("{READ} WHERE {rest}"), values.clone())
+                .query(
+                    &OrderRow::select(&format!("FROM orders WHERE {rest}")),
+                    values.clone(),
+                )
                 .await?
             {
                 orders.push(order(&row)?);
@@ -144,7 +163,10 @@ impl OrderBook {
         change: &(dyn Fn(&mut Order) -> Result<Action> + Sync),
     ) -> Result<Order> {
         let rows = tx
-            .query(&format!("{READ} WHERE id = ? {{for update}}"), values![id])
+            .query(
+                &OrderRow::select("FROM orders WHERE id = ? {for update}"),
+                values![id],
+            )
             .await?;
         let before = order(rows.first().ok_or_else(not_found)?)?;
         let mut order = before.clone();
@@ -224,21 +246,17 @@ impl OrderBook {
             for database in self.shards.databases() {
                 let rows = database
                     .query(
-                        "SELECT state, COUNT(*) FROM orders WHERE due_ms > 0 GROUP BY state",
+                        &StateCount::select("FROM orders WHERE due_ms > 0 GROUP BY state"),
                         values![],
                     )
                     .await;
-                counts.extend(
-                    rows.iter()
-                        .flatten()
-                        .filter_map(|row| row.text(0).ok().zip(row.integer(1).ok())),
-                );
+                counts.extend(rows.iter().flatten().flat_map(StateCount::from_row));
             }
             for state in &open {
-                let counts = counts.iter().filter(|(name, _)| name == state);
+                let counts = counts.iter().filter(|row| row.state == *state);
                 gauge
                     .with_label_values(&[state])
-                    .set(counts.map(|(_, count)| count).sum());
+                    .set(counts.map(|row| row.count).sum());
             }
             tokio::time::sleep(COUNT_INTERVAL).await;
         }
@@ -272,16 +290,17 @@ pub(super) fn not_found() -> Error {
 }
 
 fn order(row: &Row) -> Result<Order> {
-    let history: Vec<(i32, i64)> = row.json(3)?;
+    let row = OrderRow::from_row(row)?;
+    let Json(history) = row.history;
     let change = |(state, ms)| Ok((State::try_from(state).map_err(Error::internal)?, ms));
     Ok(Order {
-        id: row.integer(0)?,
-        user: row.text(1)?,
-        items: row.json(2)?,
+        id: row.id,
+        user: row.user_name,
+        items: row.items.0,
         history: history.into_iter().map(change).collect::<Result<_>>()?,
-        reason: row.text(4)?,
-        is_released: row.integer(5)? != 0,
-        is_refunded: row.integer(6)? != 0,
-        repeats: row.integer(7)?,
+        reason: row.reason,
+        is_released: row.is_released,
+        is_refunded: row.is_refunded,
+        repeats: row.repeats,
     })
 }

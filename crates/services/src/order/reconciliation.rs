@@ -13,7 +13,7 @@ use catena_api::{
     order::{Reconciliation, State, reconciliations},
 };
 use catena_app::module::SharedKey;
-use catena_data::{Ids, millis, now_ms, values};
+use catena_data::{FromRow, Ids, millis, now_ms, row, values};
 use catena_middleware::{Result, Transport};
 use catena_queue::{Job, Progress};
 use catena_telemetry::metrics::prometheus::IntCounterVec;
@@ -101,6 +101,8 @@ struct Run<'a> {
     report: Reconciliation,
 }
 
+row! { struct RunRow { created_ms: i64, compared: i64, findings: String } }
+
 impl Reconciler {
     pub(super) async fn reconcile(&self, mode: Mode) -> Result<Reconciliation> {
         let database = &self.book.shards.databases()[0];
@@ -159,17 +161,18 @@ impl Reconciler {
 
     /// The last run, and the last ones before it that have findings.
     pub(super) async fn last_runs(&self) -> Result<Vec<reconciliations::Run>> {
-        let query = "SELECT created_ms, compared, findings FROM order_reconciliations
-            WHERE findings <> '' OR id = (SELECT MAX(id) FROM order_reconciliations) ORDER BY id DESC LIMIT 5";
+        let query = &RunRow::select("FROM order_reconciliations
+            WHERE findings <> '' OR id = (SELECT MAX(id) FROM order_reconciliations) ORDER BY id DESC LIMIT 5");
         let mut runs = Vec::new();
         for row in self.book.shards.databases()[0]
             .query(query, values![])
             .await?
         {
+            let row = RunRow::from_row(&row)?;
             runs.push(reconciliations::Run {
-                time_ms: row.integer(0)?,
-                compared_orders: row.integer(1)?,
-                findings: row.text(2)?.lines().map(str::to_owned).collect(),
+                time_ms: row.created_ms,
+                compared_orders: row.compared,
+                findings: row.findings.lines().map(str::to_owned).collect(),
             });
         }
         Ok(runs)

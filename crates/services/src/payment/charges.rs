@@ -2,14 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use catena_data::{Cache, Message, Row, Transaction, now_ms, values};
+use catena_data::{Cache, FromRow, Message, Transaction, now_ms, row, values};
 use catena_middleware::{Error, Result};
 use catena_queue::Handler;
 use catena_telemetry::trace::Span;
 
 use super::provider;
 use crate::chain::{
-    entries::{HELD, REFUSED, RETURNED, TAKEN},
+    EntryState::{self, Held, Refused, Returned, Taken},
     messages::{PaymentCommand, Reply, order_id},
     stored_trace,
 };
@@ -17,56 +17,45 @@ use crate::chain::{
 pub(super) const LIST: &str =
     "SELECT order_id, state, cents FROM charges WHERE order_id > ? ORDER BY order_id LIMIT ?";
 
-/// The state 2 is `TAKEN`.
-pub(super) const AUDIT: &str = "SELECT b.user_name, deposited, CAST(cents + COALESCE(spent, 0) AS {integer}) FROM balances b
-    LEFT JOIN (SELECT user_name, SUM(cents) AS spent FROM charges WHERE state = 2 AND is_external = 0 GROUP BY user_name) c
-    ON c.user_name = b.user_name WHERE deposited <> cents + COALESCE(spent, 0) LIMIT 100";
+pub(super) fn audit() -> String {
+    let taken = Taken as i64;
+    format!("SELECT b.user_name, deposited, CAST(cents + COALESCE(spent, 0) AS {{integer}}) FROM balances b
+        LEFT JOIN (SELECT user_name, SUM(cents) AS spent FROM charges WHERE state = {taken} AND is_external = 0 GROUP BY user_name) c
+        ON c.user_name = b.user_name WHERE deposited <> cents + COALESCE(spent, 0) LIMIT 100")
+}
 
-pub(super) const READ: &str = "SELECT order_id, user_name, cents, state, is_external, wants_refund, failures, COALESCE(trace, '') FROM charges";
-
-/// A row of `charges`. The state `HELD` is an intent: the provider may or may not have charged.
-pub(super) struct Charge {
-    pub(super) order_id: i64,
-    pub(super) user: String,
-    pub(super) cents: i64,
-    pub(super) state: i64,
-    is_external: bool,
-    pub(super) wants_refund: bool,
-    pub(super) failures: i64,
-    /// The trace that calls to the provider belong to.
-    pub(super) trace: String,
+row! {
+    /// A row of `charges`. The state `Held` is an intent: the provider may or may not have charged.
+    pub(super) struct Charge {
+        pub(super) order_id: i64,
+        pub(super) user: String = "user_name",
+        pub(super) cents: i64,
+        pub(super) state: EntryState,
+        is_external: bool,
+        pub(super) wants_refund: bool,
+        pub(super) failures: i64,
+        /// The trace that calls to the provider belong to.
+        pub(super) trace: String = "COALESCE(trace, '')",
+    }
 }
 
 impl Charge {
-    pub(super) fn from_row(row: &Row) -> Result<Self> {
-        Ok(Self {
-            order_id: row.integer(0)?,
-            user: row.text(1)?,
-            cents: row.integer(2)?,
-            state: row.integer(3)?,
-            is_external: row.integer(4)? != 0,
-            wants_refund: row.integer(5)? != 0,
-            failures: row.integer(6)?,
-            trace: row.text(7)?,
-        })
-    }
-
     pub(super) async fn lock(tx: &mut Transaction, id: i64) -> Result<Option<Self>> {
         let rows = tx
             .query(
-                &format!("{READ} WHERE order_id = ? {{for update}}"),
+                &Self::select("FROM charges WHERE order_id = ? {for update}"),
                 values![id],
             )
             .await?;
-        rows.first().map(Self::from_row).transpose()
+        Self::first(&rows)
     }
 
     /// The answer to the last command. `None` while the provider must still be called.
     pub(super) fn reply(&self) -> Option<Reply> {
         match (self.state, self.wants_refund) {
-            (TAKEN, false) => Some(Reply::Charged),
-            (REFUSED, false) => Some(Reply::Declined),
-            (REFUSED | RETURNED, _) => Some(Reply::Refunded),
+            (Taken, false) => Some(Reply::Charged),
+            (Refused, false) => Some(Reply::Declined),
+            (Refused | Returned, _) => Some(Reply::Refunded),
             _ => None,
         }
     }
@@ -178,11 +167,11 @@ impl Charges {
         let is_external = self.has_provider && cents > 0;
         let take = "UPDATE balances SET cents = cents - ? WHERE user_name = ? AND cents >= ?";
         let (state, due_ms) = if is_external {
-            (HELD, now_ms())
+            (Held, now_ms())
         } else if cents == 0 || tx.execute(take, values![cents, &user, cents]).await? > 0 {
-            (TAKEN, 0)
+            (Taken, 0)
         } else {
-            (REFUSED, 0)
+            (Refused, 0)
         };
         let insert = "INSERT INTO charges (order_id, user_name, cents, state, is_external, wants_refund, failures, due_ms, trace) VALUES (?, ?, ?, ?, ?, 0, 0, ?, ?)";
         let trace = if is_external {
@@ -217,11 +206,11 @@ async fn refund(tx: &mut Transaction, id: i64) -> Result<()> {
         return Reply::Refunded.publish(tx, id);
     };
     charge.wants_refund = true;
-    if charge.state == TAKEN && !charge.is_external {
+    if charge.state == Taken && !charge.is_external {
         let give_back = "UPDATE balances SET cents = cents + ? WHERE user_name = ?";
         tx.execute(give_back, values![charge.cents, &charge.user])
             .await?;
-        charge.state = RETURNED;
+        charge.state = Returned;
     }
     charge.save(tx, now_ms()).await
 }

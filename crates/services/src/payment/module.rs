@@ -110,7 +110,7 @@ impl Module for PaymentModule {
             database,
             key: chain_key(context.app()),
             list: charges::LIST,
-            audit: charges::AUDIT,
+            audit: charges::audit(),
         };
         let service = chain::service(TABLES.owner()).grpc(PaymentsServer::new(balances));
         context.serve(service.grpc(LedgerServer::new(ledger))).await

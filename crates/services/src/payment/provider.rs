@@ -4,18 +4,18 @@
 //! answers, even if its order was cancelled meanwhile. Only then is it refunded. Otherwise, a request
 //! that was still on its way could charge the user after the refund.
 
-use catena_data::{Database, now_ms, values};
+use catena_data::{Database, FromRow, now_ms, values};
 use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
 use catena_telemetry::trace::Tracer;
 use http::{Request, StatusCode, header};
 use serde_json::json;
 
-use super::charges::{Charge, READ};
+use super::charges::Charge;
 use crate::chain::{
-    CALLS_MAX, Calls, Finished, Outcome,
-    entries::{HELD, REFUSED, RETURNED, TAKEN},
-    retry_due, send, web_url,
+    CALLS_MAX, Calls,
+    EntryState::{self, Held, Refused, Returned, Taken},
+    Finished, Outcome, retry_due, send, web_url,
 };
 
 pub(super) const SIGNAL: &str = "charges";
@@ -40,7 +40,7 @@ pub(super) struct Provider {
     url: String,
     token: Option<String>,
     /// With the state of each charge at the start of its call.
-    calls: Calls<i64>,
+    calls: Calls<EntryState>,
 }
 
 impl Provider {
@@ -64,7 +64,7 @@ impl Provider {
     /// Starts the next call for a charge.
     fn call(&mut self, charge: &Charge) -> Result<()> {
         let (path, id) = (
-            if charge.state == HELD {
+            if charge.state == Held {
                 "charges"
             } else {
                 "refunds"
@@ -92,11 +92,11 @@ impl Provider {
 }
 
 /// The state of a charge after a call.
-fn next_state(state: i64, outcome: Outcome) -> Result<i64, String> {
+fn next_state(state: EntryState, outcome: Outcome) -> Result<EntryState, String> {
     match (outcome?, state) {
-        (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, HELD) => Ok(TAKEN),
-        (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, _) => Ok(RETURNED),
-        (StatusCode::PAYMENT_REQUIRED, HELD) => Ok(REFUSED),
+        (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, Held) => Ok(Taken),
+        (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, _) => Ok(Returned),
+        (StatusCode::PAYMENT_REQUIRED, Held) => Ok(Refused),
         (status, _) => Err(format!("the status is {status}")),
     }
 }
@@ -104,7 +104,9 @@ fn next_state(state: i64, outcome: Outcome) -> Result<i64, String> {
 #[tonic::async_trait]
 impl Job for Provider {
     async fn run(&mut self) -> Result<Progress> {
-        let due = format!("{READ} WHERE due_ms BETWEEN 1 AND ? ORDER BY due_ms LIMIT {CALLS_MAX}");
+        let due = Charge::select(&format!(
+            "FROM charges WHERE due_ms BETWEEN 1 AND ? ORDER BY due_ms LIMIT {CALLS_MAX}"
+        ));
         for row in self.database.query(&due, values![now_ms()]).await? {
             let charge = Charge::from_row(&row)?;
             if self.calls.admits(charge.order_id) {
