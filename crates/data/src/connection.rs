@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, MySql, Postgres, pool::PoolConnection};
 use super::{Access, sqlite_pool::PooledConnection};
 
 /// A connection that was acquired for one request.
-pub enum Connection {
+pub(crate) enum Connection {
     /// A connection to SQLite.
     Sqlite(PooledConnection),
     /// A connection to MySQL or MariaDB.
@@ -39,54 +39,6 @@ impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         if !self.is_reusable {
             self.connection.close_on_drop();
-        }
-    }
-}
-
-/// Runs an expression on a connection of any kind, with the statement in the database's syntax.
-/// The calling crate must have a feature `database-servers` that enables the one of this crate.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! run_statement {
-    ($connection:expr, $statement:expr, |$sql:ident, $executor:ident| $run:expr) => {
-        match $connection {
-            $crate::Connection::Sqlite(connection) => {
-                let ($sql, $executor) = ($statement.numbered, connection.start_statement());
-                let result = $run.await;
-                if result.is_ok() {
-                    connection.finish_statement();
-                }
-                result
-            }
-            #[cfg(feature = "database-servers")]
-            $crate::Connection::MySql(connection) => {
-                let ($sql, $executor) = ($statement.positional, &mut **connection);
-                $run.await
-            }
-            #[cfg(feature = "database-servers")]
-            $crate::Connection::Postgres(connection) => {
-                let ($sql, $executor) = ($statement.numbered, &mut **connection);
-                $run.await
-            }
-        }
-    };
-}
-
-/// A statement in both syntaxes for parameters. They are bound in the same order.
-#[derive(Clone, Copy, Debug)]
-pub struct Statement {
-    /// With `$1`, for SQLite and PostgreSQL.
-    pub numbered: &'static str,
-    /// With `?`, for MySQL and MariaDB.
-    pub positional: &'static str,
-}
-
-impl Statement {
-    /// A statement without parameters that all databases understand.
-    pub(crate) const fn portable(sql: &'static str) -> Self {
-        Self {
-            numbered: sql,
-            positional: sql,
         }
     }
 }

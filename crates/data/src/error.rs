@@ -46,7 +46,7 @@ const SHUTDOWN_CODES: [&str; 2] = ["57P", "08"];
 
 /// Converts an error of the database. The client does not get the database's own message, which is
 /// only logged.
-pub fn database_error(error: sqlx::Error) -> Error {
+pub(crate) fn database_error(error: sqlx::Error) -> Error {
     let reason = match &error {
         sqlx::Error::PoolTimedOut => &DB_POOL_EXHAUSTED,
         sqlx::Error::Io(_)
@@ -106,6 +106,12 @@ pub fn is_transient(error: &Error) -> bool {
         &crate::BUCKET_MOVING,
     ];
     reasons.iter().any(|reason| error.is(reason))
+}
+
+/// Whether a write has failed because another row has the same unique key.
+pub fn is_duplicate(error: &Error) -> bool {
+    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(sqlx::Error::Database(cause)) if cause.is_unique_violation())
 }
 
 /// Whether MySQL has refused a change of the schema because it has been made: a table, column or

@@ -51,10 +51,6 @@
 //! disk (`synchronous=FULL`). A write takes the file's lock at its start, and so does a
 //! transaction (`BEGIN IMMEDIATE`).
 //!
-//! **Commits.** A write that returns rows must be read to its end, with `fetch_all`. SQLite and
-//! MariaDB can return the rows before they commit. `fetch_one` and `fetch_optional` stop at the
-//! first row, so they would acknowledge a write whose commit then fails.
-//!
 //! Database servers need the feature `database-servers`, because they take a minute to
 //! compile.
 //!
@@ -90,10 +86,10 @@ mod store;
 pub use cache::{Cache, Cached};
 pub use catena_redis::{Redis, RedisUrl};
 pub use catena_util::{millis, now_ms};
+use connection::Connection;
+use error::database_error;
 #[doc(hidden)]
-pub use connection::{Connection, Statement};
-#[doc(hidden)]
-pub use error::database_error;
+pub use error::is_duplicate;
 pub use error::{DB_BUSY, DB_NOT_WRITABLE, DB_POOL_EXHAUSTED, DB_UNAVAILABLE, is_transient};
 #[doc(hidden)]
 pub use hash::murmur2;
@@ -109,14 +105,14 @@ pub use message::{INVALID_MESSAGE, Message};
 pub use message_trace::QUEUE;
 pub use open::OpenError;
 #[doc(hidden)]
-pub use open::{Schema, sqlite_file};
+pub use open::sqlite_file;
 #[doc(hidden)]
 pub use pools::Access;
 pub use pools::Database;
 pub use shards::{BUCKET_MOVING, Bucket, Shards};
 pub use signal::Listener;
 #[doc(hidden)]
-pub use sql::{Column, FromRow, Json, StatementTrace};
+pub use sql::{Column, FromRow, Json, Session, StatementTrace};
 pub use sql::{ColumnType, Row, ShardedTable, Tables, Transaction, Value};
 #[doc(hidden)]
 pub use store::StoreDatabase;

@@ -1,4 +1,4 @@
-//! Opening databases, and migrating their schema.
+//! Opening databases.
 
 use std::{
     path::{Path, PathBuf},
@@ -10,14 +10,13 @@ use std::{
 use catena_client::Kv;
 use catena_middleware::error::{Error, Result};
 use sqlx::{
-    ConnectOptions, SqlStr,
-    migrate::{Migration, MigrationType, Migrator},
+    ConnectOptions,
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous},
 };
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Database, StoreDatabase,
+    Database, StoreDatabase, Tables,
     error::is_locked,
     pools::{ACQUIRE_TIMEOUT, Pools, STATEMENT_LIMIT},
     servers,
@@ -26,10 +25,6 @@ use super::{
 
 /// The most connections of one process. With SQLite, the most connections that read.
 pub(super) const CONNECTIONS_MAX: u32 = 10;
-
-/// Attempts to migrate a database. With SQLite and MariaDB, sqlx does not prevent two processes from
-/// migrating at the same time.
-pub(super) const MIGRATION_ATTEMPTS: u32 = 5;
 
 /// A WAL file that has grown during a long read is cut back to this size.
 const WAL_BYTES_KEPT: u32 = 8 << 20;
@@ -74,20 +69,6 @@ impl OpenError {
     }
 }
 
-/// The migrations of a schema, in order: the name and the statements of each script. Released
-/// scripts never change.
-pub(crate) type Migrations = &'static [(&'static str, &'static str)];
-
-/// The schema of a service, for each kind of database.
-pub struct Schema {
-    /// For SQLite.
-    pub sqlite: Migrations,
-    /// For MySQL and MariaDB.
-    pub mysql: Migrations,
-    /// For PostgreSQL.
-    pub postgres: Migrations,
-}
-
 /// What happens if the URL of a server has a parameter without effect.
 #[derive(Clone, Copy)]
 pub(crate) enum UnusedParameters {
@@ -128,22 +109,19 @@ impl Database {
         Kind::of(url).map(drop)
     }
 
-    /// Opens an SQL database and migrates its schema.
+    /// Like [`connect`](Self::connect), without the tables for messages, leases and shards.
     #[doc(hidden)]
-    pub async fn open(url: &str, schema: &Schema) -> Result<Self, OpenError> {
-        let pools = Self::open_pools(url, schema, UnusedParameters::Warn).await?;
-        Ok(Self::new(pools, ""))
+    pub async fn open(url: &str, tables: &Tables) -> Result<Self, OpenError> {
+        let pools = Self::open_pools(url, UnusedParameters::Warn).await?;
+        let database = Self::new(pools, "");
+        Box::pin(database.migrate(tables)).await?;
+        Ok(database)
     }
 
     /// Opens an SQL database for [`connect`](Self::connect).
     pub(crate) async fn open_for(url: &str, owner: &'static str) -> Result<Self, OpenError> {
         Self::check_sql_url(url)?;
-        let schema = Schema {
-            sqlite: &[],
-            mysql: &[],
-            postgres: &[],
-        };
-        let pools = Self::open_pools(url, &schema, UnusedParameters::Refuse).await?;
+        let pools = Self::open_pools(url, UnusedParameters::Refuse).await?;
         Ok(Self::new(pools, owner))
     }
 
@@ -161,17 +139,11 @@ impl Database {
             .ok_or_else(|| OpenError::configuration(text))
     }
 
-    async fn open_pools(
-        url: &str,
-        schema: &Schema,
-        unused: UnusedParameters,
-    ) -> Result<Pools, OpenError> {
+    async fn open_pools(url: &str, unused: UnusedParameters) -> Result<Pools, OpenError> {
         Ok(match Kind::of(url)? {
-            Kind::Sqlite => open_sqlite(url, schema.sqlite).await?,
-            Kind::MySql(rest) => {
-                servers::open_mysql(&format!("mysql:{rest}"), schema.mysql, unused).await?
-            }
-            Kind::Postgres => servers::open_postgres(url, schema.postgres, unused).await?,
+            Kind::Sqlite => open_sqlite(url).await?,
+            Kind::MySql(rest) => servers::open_mysql(&format!("mysql:{rest}"), unused).await?,
+            Kind::Postgres => servers::open_postgres(url, unused).await?,
             Kind::Store => {
                 let text = "`store:` needs a store: open the service with `open_in`";
                 return Err(OpenError::configuration(text));
@@ -183,24 +155,16 @@ impl Database {
     #[doc(hidden)]
     pub async fn open_with_store(
         url: &str,
-        schema: &Schema,
+        tables: &Tables,
         kv: Arc<dyn Kv>,
         namespace: &str,
     ) -> Result<Self, OpenError> {
         let Kind::Store = Kind::of(url)? else {
-            return Self::open(url, schema).await;
+            return Self::open(url, tables).await;
         };
         let namespace = namespace.to_owned();
         Ok(Self::new(Pools::Store(StoreDatabase { kv, namespace }), ""))
     }
-}
-
-pub(super) fn migrator(migrations: Migrations) -> Migrator {
-    let numbered = (1..).zip(migrations).map(|(version, (name, script))| {
-        let sql = SqlStr::from_static(script);
-        Migration::new(version, (*name).into(), MigrationType::Simple, sql, false)
-    });
-    Migrator::with_migrations(numbered.collect())
 }
 
 /// Creates a database file that only its owner can read, if there is none. SQLite would let all
@@ -223,7 +187,7 @@ pub fn sqlite_file(url: &str) -> Option<PathBuf> {
     file.file_name().map(|_| file.to_owned())
 }
 
-async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenError> {
+async fn open_sqlite(url: &str) -> Result<Pools, OpenError> {
     let options = SqliteConnectOptions::from_str(url)?
         .create_if_missing(true)
         .journal_mode(SqliteJournalMode::Wal)
@@ -235,22 +199,7 @@ async fn open_sqlite(url: &str, migrations: Migrations) -> Result<Pools, OpenErr
         create_private_file(&file);
     }
     let writer = SqlitePool::new(options.clone(), 1);
-    let mut connection = first_connection(&writer).await?;
-    let migrator = migrator(migrations);
-    let mut attempt = 1;
-    // `Migrator::run` does not accept a borrowed connection.
-    while !migrations.is_empty()
-        && let Err(error) = migrator
-            .run_direct(None, connection.start_statement(), false)
-            .await
-    {
-        if attempt == MIGRATION_ATTEMPTS {
-            return Err(error.into());
-        }
-        attempt += 1;
-    }
-    connection.finish_statement();
-    drop(connection);
+    first_connection(&writer).await?;
     let readers = SqlitePool::new(options, CONNECTIONS_MAX);
     Ok(Pools::Sqlite { writer, readers })
 }
@@ -286,7 +235,7 @@ mod tests {
             sleep(10 * LOCKED_PAUSE).await;
             lock.rollback().await.unwrap();
         };
-        let (opened, ()) = tokio::join!(open_sqlite(&url, &[]), release);
+        let (opened, ()) = tokio::join!(open_sqlite(&url), release);
         assert_eq!(opened.err().map(|error| error.to_string()), None);
     }
 }

@@ -2,11 +2,11 @@
 
 use std::{
     sync::{Arc, OnceLock},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use catena_client::request;
-use catena_middleware::{deadline, error::Result};
+use catena_middleware::error::Result;
 #[cfg(feature = "database-servers")]
 use sqlx::{MySqlPool, PgPool, Pool, pool::PoolConnection};
 
@@ -205,7 +205,8 @@ impl Database {
             let read = store.range(request::get(PING_KEY));
             return store.limited(read).await.map(drop);
         }
-        let mut connection = self.acquire(Access::Read).await?;
+        let mut session = self.acquire(Access::Read).await?;
+        let connection = &mut session.guard.connection;
         connection.ping().await.map_err(database_error)
     }
 
@@ -224,21 +225,7 @@ impl Database {
         }
     }
 
-    /// Acquires a connection for one request. Its statements end at the request's deadline.
-    #[doc(hidden)]
-    pub async fn acquire(&self, access: Access) -> Result<Connection> {
-        let limit = deadline::outbound_timeout(STATEMENT_LIMIT)?;
-        let deadline = Instant::now() + limit;
-        let mut connection = self.take_connection(access).await.map_err(database_error)?;
-        let remaining = deadline.saturating_duration_since(Instant::now());
-        connection
-            .limit(access, deadline, remaining)
-            .await
-            .map_err(database_error)?;
-        Ok(connection)
-    }
-
-    async fn take_connection(&self, access: Access) -> sqlx::Result<Connection> {
+    pub(crate) async fn take_connection(&self, access: Access) -> sqlx::Result<Connection> {
         let AcquireTimeout(limit) = self.2;
         Ok(match &self.0 {
             Pools::Sqlite { writer, .. } if access == Access::Write => {

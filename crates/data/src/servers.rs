@@ -1,9 +1,6 @@
 //! Opens databases that run as servers: MySQL, MariaDB and PostgreSQL.
 //!
 //! The first connection is opened without the pool, which would report most failures as a timeout.
-//! It has no limit on the time of statements, so it also runs the migrations of a [`Schema`].
-//!
-//! [`Schema`]: crate::Schema
 
 use std::{io::ErrorKind, time::Duration};
 
@@ -17,13 +14,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     OpenError,
-    open::{CONNECTIONS_MAX, MIGRATION_ATTEMPTS, Migrations, UnusedParameters, migrator},
+    open::{CONNECTIONS_MAX, UnusedParameters},
     pools::{ACQUIRE_TIMEOUT, IDLE_LIMIT, LOCK_LIMIT, Pools, START_TIMEOUT, STATEMENT_LIMIT},
     server_url::{self, ServerUrl},
     sql::mysql_time_limit,
 };
 
-/// Pause before a connection or a migration is tried again.
+/// Pause before a connection is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The pool uses the long timeout for start-up. Requests apply their own, shorter `ACQUIRE_TIMEOUT`.
@@ -33,11 +30,7 @@ fn pool<DB: sqlx::Database>(options: PoolOptions<DB>) -> PoolOptions<DB> {
         .acquire_timeout(START_TIMEOUT)
 }
 
-pub(super) async fn open_mysql(
-    url: &str,
-    migrations: Migrations,
-    unused: UnusedParameters,
-) -> Result<Pools, OpenError> {
+pub(super) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Pools, OpenError> {
     let url = ServerUrl::parse(url, server_url::MYSQL, unused)?;
     let options = MySqlConnectOptions::from_url(&url.url)?.disable_statement_logging();
     url.check_certificates(matches!(
@@ -49,17 +42,6 @@ pub(super) async fn open_mysql(
         .fetch_one(&mut first)
         .await?;
     let is_sharding_proxy = version.try_get::<&str, _>(0)?.contains("ShardingSphere");
-    let migrator = migrator(migrations);
-    let mut attempt = 1;
-    while !migrations.is_empty()
-        && let Err(error) = migrator.run_direct(None, &mut first, false).await
-    {
-        if attempt == MIGRATION_ATTEMPTS {
-            return Err(error.into());
-        }
-        attempt += 1;
-        sleep(RETRY_PAUSE).await;
-    }
     first.close().await?;
     let prepared = MySqlPoolOptions::new().after_connect(|connection, _| {
         Box::pin(async {
@@ -79,23 +61,14 @@ pub(super) async fn open_mysql(
     })
 }
 
-pub(super) async fn open_postgres(
-    url: &str,
-    migrations: Migrations,
-    unused: UnusedParameters,
-) -> Result<Pools, OpenError> {
+pub(super) async fn open_postgres(url: &str, unused: UnusedParameters) -> Result<Pools, OpenError> {
     let url = ServerUrl::parse(url, server_url::POSTGRES, unused)?;
     let options = PgConnectOptions::from_url(&url.url)?.disable_statement_logging();
     url.check_certificates(matches!(
         options.get_ssl_mode(),
         PgSslMode::VerifyCa | PgSslMode::VerifyFull
     ))?;
-    let mut first = connect(&options, &url).await?;
-    if !migrations.is_empty() {
-        let migrator = migrator(migrations);
-        migrator.run_direct(None, &mut first, false).await?;
-    }
-    first.close().await?;
+    connect(&options, &url).await?.close().await?;
     let prepared = PgPoolOptions::new().after_connect(|connection, _| {
         let limit = format!(
             "SET statement_timeout = {}; SET lock_timeout = {}; SET idle_in_transaction_session_timeout = {}",

@@ -50,7 +50,7 @@ struct OpenConnection {
 }
 
 /// A connection in use. Dropping it returns it to the pool.
-pub struct PooledConnection {
+pub(crate) struct PooledConnection {
     /// `None` only if connecting failed, or if the connection was discarded.
     open: Option<OpenConnection>,
     pool: Arc<PoolInner>,
@@ -170,7 +170,7 @@ impl PooledConnection {
 
     /// The connection, for one statement. The connection counts as busy until
     /// [`finish_statement`](Self::finish_statement) is called.
-    pub fn start_statement(&mut self) -> &mut SqliteConnection {
+    pub(crate) fn start_statement(&mut self) -> &mut SqliteConnection {
         let open = self.open();
         open.is_idle = false;
         &mut open.connection
@@ -182,7 +182,7 @@ impl PooledConnection {
     }
 
     /// Marks the connection as idle.
-    pub fn finish_statement(&mut self) {
+    pub(crate) fn finish_statement(&mut self) {
         self.open().is_idle = true;
     }
 }

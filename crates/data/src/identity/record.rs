@@ -1,13 +1,10 @@
 //! The identity of a database, in its table `catena_identity`.
-//!
-//! The table is not created by a migration: sqlx refuses a database with a migration that it does
-//! not know, so earlier releases could not start on the database any more.
 
 use std::{fs, os::unix::fs::MetadataExt};
 
-use catena_middleware::error::Result;
+use catena_middleware::error::{Error, Result};
 
-use crate::{Access, Database, Statement, database_error, pools::Pools, run_statement};
+use crate::{Access, Database, FromRow, pools::Pools, row, values};
 
 /// Attempts to create the table. In PostgreSQL, all but one of several concurrent attempts fail.
 const ATTEMPTS_MAX: u32 = 3;
@@ -15,25 +12,15 @@ const ATTEMPTS_MAX: u32 = 3;
 /// Linux's random id of the running kernel. Containers on one machine have the same.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-const CREATE: Statement = Statement::portable(
-    "CREATE TABLE IF NOT EXISTS catena_identity (
+const CREATE: &str = "CREATE TABLE IF NOT EXISTS catena_identity (
         id INTEGER PRIMARY KEY,
         token VARCHAR(32) NOT NULL,
         verdict VARCHAR(16) NOT NULL
-    )",
-);
+    )";
 
-const INSERT: Statement = Statement {
-    numbered: "INSERT INTO catena_identity VALUES (1, $1, '') ON CONFLICT DO NOTHING",
-    positional: "INSERT IGNORE INTO catena_identity VALUES (1, ?, '')",
-};
+const INSERT: &str = "INSERT INTO catena_identity VALUES (1, ?, '')";
 
-const SELECT: Statement = Statement::portable("SELECT token, verdict FROM catena_identity");
-
-const UPDATE: Statement = Statement {
-    numbered: "UPDATE catena_identity SET verdict = $1",
-    positional: "UPDATE catena_identity SET verdict = ?",
-};
+row! { struct Stored { token: String, verdict: String } }
 
 /// The store's answer to a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +68,7 @@ impl Record {
                 Err(error) => Err(error),
             };
         }
-        let (token, verdict) = row?;
+        let Stored { token, verdict } = row?;
         let mut verdicts = [Verdict::Confirmed, Verdict::Refused].into_iter();
         Ok(Self {
             identity: token + &file_location(database).unwrap_or_default(),
@@ -92,39 +79,29 @@ impl Record {
     /// Keeps a verdict for the next start, at which the store may be down.
     pub(super) async fn save(&mut self, database: &Database, verdict: Verdict) -> Result<()> {
         if self.verdict != Some(verdict) && database.store().is_none() {
-            let mut connection = database.acquire(Access::Write).await?;
-            let updated = run_statement!(&mut connection, UPDATE, |sql, executor| async {
-                let query = sqlx::query(sql).bind(verdict.name());
-                query.execute(executor).await.map(drop)
-            });
-            updated.map_err(database_error)?;
+            let mut session = database.acquire(Access::Write).await?;
+            let update = "UPDATE catena_identity SET verdict = ?";
+            session.execute(update, values![verdict.name()]).await?;
         }
         self.verdict = Some(verdict);
         Ok(())
     }
 }
 
-async fn read(database: &Database) -> Result<(String, String)> {
-    let mut connection = database.acquire(Access::Read).await?;
-    let row = run_statement!(&mut connection, SELECT, |sql, executor| {
-        sqlx::query_as(sql).fetch_one(executor)
-    });
-    row.map_err(database_error)
+async fn read(database: &Database) -> Result<Stored> {
+    let mut session = database.acquire(Access::Read).await?;
+    let select = Stored::select("FROM catena_identity");
+    let row = Stored::first(&session.query(&select, values![]).await?)?;
+    row.ok_or_else(|| Error::internal("the database has no identity"))
 }
 
 /// Creates the table and its row, unless they exist.
 async fn create(database: &Database) -> Result<()> {
     let token = format!("{:032x}", rand::random::<u128>());
-    let mut connection = database.acquire(Access::Write).await?;
-    let created = run_statement!(&mut connection, CREATE, |sql, executor| async {
-        sqlx::query(sql).execute(executor).await.map(drop)
-    });
-    created.map_err(database_error)?;
-    let inserted = run_statement!(&mut connection, INSERT, |sql, executor| async {
-        let query = sqlx::query(sql).bind(&token);
-        query.execute(executor).await.map(drop)
-    });
-    inserted.map_err(database_error)
+    let mut session = database.acquire(Access::Write).await?;
+    session.execute(CREATE, values![]).await?;
+    let insert = database.dialect().unless_present(INSERT);
+    session.execute(&insert, values![token]).await.map(drop)
 }
 
 /// The machine and the inode of an SQLite file. A copy of the file has the same token, but is

@@ -3,6 +3,7 @@
 mod dialect;
 mod from_row;
 mod row;
+mod session;
 mod statement;
 mod tables;
 mod trace;
@@ -12,6 +13,7 @@ mod value;
 pub(crate) use dialect::{Dialect, bytes_as_hex, mysql_time_limit};
 pub use from_row::{Column, FromRow, Json};
 pub use row::Row;
+pub use session::Session;
 pub use tables::{ColumnType, ShardedTable, Tables};
 pub use trace::StatementTrace;
 pub use transaction::Transaction;

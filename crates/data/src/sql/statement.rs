@@ -39,10 +39,12 @@ pub(super) enum Mode {
 pub(super) struct Outcome {
     pub(super) rows: Vec<Row>,
     pub(super) changed: u64,
+    /// The id that MySQL has assigned to a new row.
+    pub(super) mysql_id: u64,
 }
 
 macro_rules! run_prepared {
-    ($executor:expr, $native:path, $mode:expr, $sql:expr, $values:expr) => {{
+    ($executor:expr, $native:path, $mode:expr, $sql:expr, $values:expr $(, $id:ident)?) => {{
         let mut query = sqlx::query(AssertSqlSafe($sql));
         for value in $values {
             query = match value {
@@ -54,10 +56,13 @@ macro_rules! run_prepared {
         }
         let mut outcome = Outcome::default();
         if $mode == Mode::Query {
+            // SQLite and MariaDB can return the rows of a write before its commit, which may fail.
             let rows = query.fetch_all($executor).await?;
             outcome.rows = rows.into_iter().map(|row| Row($native(row))).collect();
         } else {
-            outcome.changed = query.execute($executor).await?.rows_affected();
+            let done = query.execute($executor).await?;
+            outcome.changed = done.rows_affected();
+            $(outcome.mysql_id = done.$id();)?
         }
         outcome
     }};
@@ -83,7 +88,7 @@ impl Connection {
         .boxed()
     }
 
-    async fn run_until(
+    pub(super) async fn run_until(
         &mut self,
         mode: Mode,
         sql: String,
@@ -103,7 +108,14 @@ impl Connection {
             }
             #[cfg(feature = "database-servers")]
             Self::MySql(connection) => {
-                run_prepared!(&mut **connection, Native::MySql, mode, sql, values)
+                run_prepared!(
+                    &mut **connection,
+                    Native::MySql,
+                    mode,
+                    sql,
+                    values,
+                    last_insert_id
+                )
             }
             #[cfg(feature = "database-servers")]
             Self::Postgres(connection) => {

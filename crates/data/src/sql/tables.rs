@@ -36,7 +36,8 @@ const OWN: Tables = Tables::new(
 #[derive(Clone, Copy, Debug)]
 pub struct Tables {
     pub(crate) owner: &'static str,
-    migrations: &'static [&'static str],
+    /// For each [`Dialect`].
+    migrations: [&'static [&'static str]; 3],
     pub(crate) sharded: &'static [ShardedTable],
 }
 
@@ -69,6 +70,15 @@ impl Tables {
     /// them once, in order, so a new version of the service only adds migrations at the end. An
     /// older version accepts a database with migrations that it does not know.
     pub const fn new(owner: &'static str, migrations: &'static [&'static str]) -> Self {
+        Self::per_dialect(owner, [migrations; 3])
+    }
+
+    /// Like [`new`](Self::new), with separate migrations for SQLite, MySQL and PostgreSQL.
+    #[doc(hidden)]
+    pub const fn per_dialect(
+        owner: &'static str,
+        migrations: [&'static [&'static str]; 3],
+    ) -> Self {
         Self {
             owner,
             migrations,
@@ -125,7 +135,7 @@ impl Database {
                 self.query(history, values![owner]).await?
             }
         };
-        let migrations = (1..).zip(tables.migrations.iter().copied());
+        let migrations = (1..).zip(tables.migrations[self.dialect() as usize].iter().copied());
         for ((version, sql), row) in migrations.clone().zip(&applied) {
             if row.integer(0)? != checksum(sql) {
                 return Err(Error::internal(format!(

@@ -3,7 +3,7 @@
 use std::{net::Ipv4Addr, time::Duration};
 
 use anyhow::Result;
-use catena_data::{DB_BUSY, DB_NOT_WRITABLE, Database, Schema, Tables, values};
+use catena_data::{DB_BUSY, DB_NOT_WRITABLE, Database, Tables, values};
 use catena_middleware::{Error, reasons};
 use framework::{
     Authority, case, free_port,
@@ -144,11 +144,6 @@ async fn parameters_without_effect_are_refused_except_in_the_user_service(
     backend: &Backend,
 ) -> Result<()> {
     let url = backend.url().await?;
-    let schema = Schema {
-        sqlite: &[],
-        mysql: &[],
-        postgres: &[],
-    };
     for (parameter, expected) in [
         (
             format!("pass={}", DatabaseServer::PASSWORD),
@@ -158,7 +153,7 @@ async fn parameters_without_effect_are_refused_except_in_the_user_service(
     ] {
         let url = format!("{url}?{parameter}");
         check_refused(Database::connect(&url, &NO_TABLES).await, expected)?;
-        Database::open(&url, &schema)
+        Database::open(&url, &NO_TABLES)
             .await?
             .patient()
             .ping()

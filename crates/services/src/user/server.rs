@@ -14,7 +14,7 @@ use catena_middleware::{
 use catena_telemetry::{metrics::Registry, trace::Tracer};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{LocalUsers, UserStore, sql_table::SCHEMA};
+use super::{LocalUsers, UserStore, sql_table::TABLES};
 
 /// The name under which the service is registered.
 pub const NAME: &str = "user";
@@ -81,7 +81,7 @@ impl UserService {
             metrics: app.request_metrics(),
         };
         let namespace = app.namespace();
-        let database = Database::open_with_store(database, &SCHEMA, app.kv(), namespace).await?;
+        let database = Database::open_with_store(database, &TABLES, app.kv(), namespace).await?;
         let identity =
             IdentityGuard::start(&database, app.kv(), namespace, NAME, DATABASE_FLAG).await?;
         let store = UserStore::new(database, identity.admission(), age_min);

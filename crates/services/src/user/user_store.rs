@@ -1,7 +1,7 @@
 //! [`UserStore`]: users in a database, and the rules for them. All interfaces of the service use
 //! it.
 
-use catena_data::{Admission, Database, OpenError};
+use catena_data::{Admission, Database, OpenError, row};
 use catena_middleware::{
     error::{Error, Result},
     validate::{Checker, fields},
@@ -11,24 +11,26 @@ use super::{
     USER_NOT_FOUND, cursor,
     kv_table::KvTable,
     queries,
-    sql_table::{SCHEMA, SqlTable},
+    sql_table::{SqlTable, TABLES},
     table::{Changes, ValidatedUser},
 };
 
 /// The default number of users on a page.
 const LIST_DEFAULT: i64 = 20;
 
-/// A user.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct User {
-    /// The id: positive, and never reused.
-    pub id: i64,
-    /// The name.
-    pub name: String,
-    /// The email address, in its original case.
-    pub email: String,
-    /// The age, if known. 0 is a valid age.
-    pub age: Option<i32>,
+row! {
+    /// A user.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct User {
+        /// The id: positive, and never reused.
+        pub id: i64,
+        /// The name.
+        pub name: String,
+        /// The email address, in its original case.
+        pub email: String,
+        /// The age, if known. 0 is a valid age.
+        pub age: Option<i32>,
+    }
 }
 
 /// The fields of a new or replaced user, before validation. `None` is a missing field.
@@ -65,7 +67,7 @@ pub struct UserStore {
 macro_rules! call_table {
     ($users:ident.$method:ident($($argument:expr),*), $statement:ident) => {{
         $users.admission.admit().await?;
-        let trace = $users.database.trace(queries::$statement.positional);
+        let trace = $users.database.trace(queries::$statement);
         let result = match $users.database.store() {
             Some(store) => store.limited(KvTable(store).$method($($argument),*)).await,
             None => SqlTable(&$users.database).$method($($argument),*).await,
@@ -79,7 +81,7 @@ impl UserStore {
     /// Opens the database and migrates its schema. `age_min` is the lowest age that is accepted, if
     /// a user has an age.
     pub async fn open(url: &str, age_min: u8) -> Result<Self, OpenError> {
-        let database = Database::open(url, &SCHEMA).await?;
+        let database = Database::open(url, &TABLES).await?;
         Ok(Self::new(database, Admission::always(), age_min))
     }
 

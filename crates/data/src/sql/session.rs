@@ -1,0 +1,102 @@
+//! [`Session`]: a connection whose statements the database itself ends at the request's deadline.
+
+use std::time::Instant;
+
+use catena_middleware::{
+    deadline,
+    error::{Error, Result},
+};
+use futures_util::{FutureExt, future::BoxFuture};
+
+use super::{
+    Dialect, Row, Value,
+    statement::{Mode, Outcome},
+};
+use crate::{
+    Access, Database, connection::ConnectionGuard, database_error, pools::STATEMENT_LIMIT,
+};
+
+/// A connection for one request. Unlike [`Database::query`], it records no spans and does not check
+/// the database's identity.
+pub struct Session<'a> {
+    database: &'a Database,
+    pub(crate) guard: ConnectionGuard,
+    deadline: Instant,
+}
+
+impl Database {
+    /// Acquires a connection for one request. Its statements end at the request's deadline.
+    #[doc(hidden)]
+    pub async fn acquire(&self, access: Access) -> Result<Session<'_>> {
+        let deadline = Instant::now() + deadline::outbound_timeout(STATEMENT_LIMIT)?;
+        let mut connection = self.take_connection(access).await.map_err(database_error)?;
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let limited = connection.limit(access, deadline, remaining).await;
+        limited.map_err(database_error)?;
+        let mut guard = ConnectionGuard::new(connection);
+        guard.is_reusable = true;
+        Ok(Session {
+            database: self,
+            guard,
+            deadline,
+        })
+    }
+}
+
+impl Session<'_> {
+    /// Runs a query.
+    pub async fn query(&mut self, sql: &str, values: Vec<Value>) -> Result<Vec<Row>> {
+        Ok(self.run(Mode::Query, sql, values).await?.rows)
+    }
+
+    /// Runs and commits a statement. Returns the number of rows that it has matched.
+    pub async fn execute(&mut self, sql: &str, values: Vec<Value>) -> Result<u64> {
+        Ok(self.run(Mode::Execute, sql, values).await?.changed)
+    }
+
+    /// Runs an `INSERT` for one row, and returns the `id` that the database has assigned.
+    pub async fn insert(&mut self, sql: &str, values: Vec<Value>) -> Result<i64> {
+        if self.database.dialect() == Dialect::MySql {
+            let id = self.run(Mode::Execute, sql, values).await?.mysql_id;
+            return id.try_into().map_err(Error::internal);
+        }
+        let rows = self.query(&format!("{sql} RETURNING id"), values).await?;
+        rows.first()
+            .ok_or_else(|| Error::internal("no id"))?
+            .integer(0)
+    }
+
+    /// Runs an `UPDATE`, and returns these columns of its rows. MySQL has no `RETURNING`, so it runs
+    /// the query `read` in the same transaction.
+    pub async fn update(
+        mut self,
+        (sql, values): (&str, Vec<Value>),
+        columns: &str,
+        (read, key): (&str, Vec<Value>),
+    ) -> Result<Vec<Row>> {
+        if self.database.dialect() != Dialect::MySql {
+            let sql = format!("{sql} RETURNING {columns}");
+            return self.query(&sql, values).await;
+        }
+        // After a failure, closing the connection rolls back.
+        self.guard.is_reusable = false;
+        self.run(Mode::Direct, "BEGIN", Vec::new()).await?;
+        self.execute(sql, values).await?;
+        let rows = self.query(read, key).await?;
+        self.run(Mode::Direct, "COMMIT", Vec::new()).await?;
+        self.guard.is_reusable = true;
+        Ok(rows)
+    }
+
+    fn run(
+        &mut self,
+        mode: Mode,
+        sql: &str,
+        mut values: Vec<Value>,
+    ) -> BoxFuture<'_, Result<Outcome>> {
+        let sql = self.database.translate(sql, &mut values);
+        let connection = &mut self.guard.connection;
+        let outcome = connection.run_until(mode, sql, values, self.deadline);
+        outcome.map(|it| it.map_err(database_error)).boxed()
+    }
+}
