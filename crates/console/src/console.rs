@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 
 use crate::{
+    secrets::close_prefixes,
     session::Renewals,
     sources::{chain::Chain, gateway::Gateway, store::Store},
     view::t,
@@ -31,6 +32,7 @@ pub(crate) struct Console {
 impl Console {
     pub(crate) fn new(context: &Context<'_>) -> Result<Arc<Self>, StartError> {
         let app = context.app();
+        close_prefixes(context.modules());
         Ok(Arc::new(Self {
             app: app.clone(),
             store: Store::new(app, context.modules()),

@@ -1,8 +1,9 @@
 //! Keeps secrets off all pages. The editor shows numbered placeholders instead, and [`restore`] puts
 //! the secrets back before a publication.
 
-use std::ops::Range;
+use std::{ops::Range, sync::OnceLock};
 
+use catena_app::module::Module;
 use catena_middleware::Result;
 use catena_util::secrets::{
     document::{MARK, find},
@@ -13,22 +14,22 @@ use crate::{console::invalid, view::t};
 
 pub(crate) const HIDDEN: &str = "‹hidden›";
 
-/// Prefixes below which neither keys nor values are shown. The names of sessions and jobs are
-/// secrets too. Gray rules have escaped documents; the page of their document shows them.
-/// The global store of regions has copies of accounts.
-pub(crate) const CLOSED_PREFIXES: [&str; 8] = [
-    "/auth/v1/",
-    "/config-gray/v1/",
-    "/idempotency/v1/",
-    "/jobs/v1/",
-    "/mesh/v1/",
-    "/observe/v1/",
-    "/order-chain/v1/",
-    "/regions/v1/",
-];
+/// Secret keys, apart from those that modules declare. Gray rules have escaped documents; the page of
+/// their document shows them.
+const CLOSED_ROOTS: [&str; 3] = ["config-gray", "mesh", "regions"];
+
+static CLOSED_PREFIXES: OnceLock<Vec<String>> = OnceLock::new();
+
+/// Collects the prefixes below which neither keys nor values are shown, before any page is served.
+pub(crate) fn close_prefixes(modules: &[&dyn Module]) {
+    let declared = modules.iter().flat_map(|module| module.key_prefixes());
+    let roots = declared.filter(|it| it.is_secret).map(|it| it.root);
+    let prefixes = roots.chain(CLOSED_ROOTS).map(|it| format!("/{it}/v1/"));
+    CLOSED_PREFIXES.get_or_init(|| prefixes.collect());
+}
 
 pub(crate) fn closed_prefix(key: &[u8]) -> Option<&'static str> {
-    let mut prefixes = CLOSED_PREFIXES.into_iter();
+    let mut prefixes = CLOSED_PREFIXES.get()?.iter().map(String::as_str);
     prefixes.find(|prefix| key.starts_with(prefix.as_bytes()))
 }
 
@@ -140,6 +141,13 @@ mod tests {
                 text.replace("keep", "other")
             );
         }
+    }
+
+    #[test]
+    fn secret_prefixes_of_modules_are_closed() {
+        close_prefixes(&[&catena_observe::CollectorModule, &crate::ConsoleModule]);
+        assert_eq!(closed_prefix(b"/observe/v1/a/key"), Some("/observe/v1/"));
+        assert_eq!(closed_prefix(b"/console/v1/a/log"), None);
     }
 
     #[test]
