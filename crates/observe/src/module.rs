@@ -22,14 +22,14 @@ use crate::{
 };
 
 #[rustfmt::skip]
-pub(crate) const DATABASE: TypedKey<String> = Key::new("database", "URL", "SQLite file for spans, figures and alerts").default("sqlite:traces.db").parse(sqlite_url).local().typed();
+pub(crate) const DATABASE: TypedKey<String> = Key::new("database", "URL", "SQLite file for spans, figures and alerts").default("sqlite:traces.db").parse(sqlite_url).typed();
 #[rustfmt::skip]
 const RESOLUTION: TypedKey<Duration> = Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. The windows of alerts are multiples of it, so only tests should change it")
-    .parse(|text| parse::duration_between(text, "100ms", "1m")).local().typed();
+    .parse(|text| parse::duration_between(text, "100ms", "1m")).typed();
 #[rustfmt::skip]
-const WEBHOOK: TypedKey<Option<String>> = Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(without_path).local().typed();
+const WEBHOOK: TypedKey<Option<String>> = Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(without_path).typed();
 #[rustfmt::skip]
-const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URL", "Alertmanager that gets alerts and silences, such as http://127.0.0.1:9093").parse(check_url).local().typed();
+const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URL", "Alertmanager that gets alerts and silences, such as http://127.0.0.1:9093").parse(check_url).typed();
 
 fn sqlite_url(url: &str) -> Result<String, String> {
     let is_file = url.starts_with("sqlite:") && sqlite_file(url).is_some();

@@ -147,7 +147,7 @@ impl MessagingSettings {
             values.set_default("database", url);
         }
         for key in QUEUE {
-            values.declare("queue", TOPIC, key.local());
+            values.declare("queue", TOPIC, key);
         }
         values.set_default(QUEUE_URL, &self.queue_url);
     }

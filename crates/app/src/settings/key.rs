@@ -13,7 +13,7 @@ pub struct Key {
     pub help: &'static str,
     /// Whether configuration documents can change the setting.
     pub is_live: bool,
-    /// Whether `catena up` and `catena dev` have the flag too.
+    /// Whether [`local`](Self::local) was called.
     pub is_local: bool,
     pub(crate) default: &'static str,
     pub(crate) parse: fn(&str) -> Result<String, String>,
@@ -80,7 +80,7 @@ impl Key {
         self
     }
 
-    /// Gives `catena up` and `catena dev` the flag of this setting.
+    /// Has no effect: `catena up` and `catena dev` take every setting.
     #[must_use]
     pub const fn local(mut self) -> Self {
         self.is_local = true;

@@ -87,7 +87,7 @@ static PROCESS: [Field; 28] = [
     Field { topic: "Access", key: Key::new("auth", "FILE", "Require a token for requests, with the settings in the table [auth] of this file; with `store` instead of a file, the settings are in the configuration documents of the application named `auth`"),
         get: |_| String::new(), set: |s, text| s.auth = AuthSource::parse(text) },
     Field { topic: "Access", key: Key::new("trusted-proxies", "NETWORKS", "Addresses and networks of the proxies whose X-Forwarded-For has the client's address, separated by commas, such as 127.0.0.1,10.0.0.0/8; none trusts no proxy")
-            .parse(|text| text.parse::<TrustedProxies>().map(|_| text.to_owned())).local(),
+            .parse(|text| text.parse::<TrustedProxies>().map(|_| text.to_owned())),
         get: |_| String::new(), set: |s, text| s.trusted_proxies = optional(text).and_then(|text| text.parse().ok()) },
     Field { topic: "Access", key: file("tls-cert", "Certificate with which the services of this process serve HTTPS and gRPC over TLS, in PEM format. A renewed certificate needs no restart"),
         get: |s| s.tls.certificate.clone(), set: |s, text| s.tls.certificate = text.to_owned() },
@@ -121,7 +121,7 @@ static PROCESS: [Field; 28] = [
     Field { topic: "Store", key: Key::new("cache-file", "FILE", "File that caches the known instances, so that this process can start without the store; the last configuration documents are cached in files beside it. Each process needs its own file"),
         get: |s| s.cache_file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(), set: |s, text| s.cache_file = optional(text).map(Into::into) },
     // `with_values` reads the file, because that can fail.
-    Field { topic: "Store", key: Key::new("config-keys", "FILE", "File with the keys that decrypt sealed values in configuration documents (`catena ctl config key` creates one); CATENA_CONFIG_KEY can hold a key itself").local(),
+    Field { topic: "Store", key: Key::new("config-keys", "FILE", "File with the keys that decrypt sealed values in configuration documents (`catena ctl config key` creates one); CATENA_CONFIG_KEY can hold a key itself"),
         get: |_| String::new(), set: |_, _| {} },
     Field { topic: "Logging", key: LOG_LEVEL,
         get: |s| s.log.level.as_str().to_ascii_lowercase(), set: |s, text| s.log.level = text.parse().unwrap_or(s.log.level) },
@@ -130,15 +130,15 @@ static PROCESS: [Field; 28] = [
         get: |s| match s.log.format { Format::Json => "json", Format::Console => "console" }.to_owned(),
         set: |s, text| s.log.format = if text == "console" { Format::Console } else { Format::Json } },
     Field { topic: "Traces", key: Key::new("trace-sampling", "RATIO", "Share of new traces that is recorded, from 0 to 1")
-            .parse(ratio).local(),
+            .parse(ratio),
         get: |s| s.traces.sampling.ratio.to_string(), set: |s, text| s.traces.sampling.ratio = text.parse().unwrap_or_default() },
     Field { topic: "Traces", key: Key::new("trace-rate-max", "NUMBER", "Most new traces that this process records in a second; 0 records no spans")
-            .parse(|text| parse::number(text, "a whole number", 0..=100_000)).local(),
+            .parse(|text| parse::number(text, "a whole number", 0..=100_000)),
         get: |s| s.traces.sampling.rate_max.to_string(), set: |s, text| s.traces.sampling.rate_max = text.parse().unwrap_or_default() },
-    Field { topic: "Traces", key: Key::duration("trace-slow", "", "A request that takes this long keeps its own span, even if its trace is not recorded").local(),
+    Field { topic: "Traces", key: Key::duration("trace-slow", "", "A request that takes this long keeps its own span, even if its trace is not recorded"),
         get: |s| format!("{:?}", s.traces.sampling.slow), set: |s, text| s.traces.sampling.slow = catena_text::duration(text).unwrap_or_default() },
     Field { topic: "Traces", key: Key::new("skywalking", "URL", "HTTP address of a SkyWalking server that gets the spans too, such as http://127.0.0.1:12800")
-            .parse(catena_exporter::check_url).redact(parse::without_password).local(),
+            .parse(catena_exporter::check_url).redact(parse::without_password),
         get: |s| s.traces.skywalking.clone(), set: |s, text| s.traces.skywalking = text.to_owned() },
 ];
 

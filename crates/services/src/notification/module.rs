@@ -36,15 +36,15 @@ const TABLES: Tables = Tables::new(
     ],
 );
 
-const DATABASE: TypedKey<String> = database_key("sqlite:notifications.db").local().typed();
+const DATABASE: TypedKey<String> = database_key("sqlite:notifications.db").typed();
 #[rustfmt::skip]
 const WEBHOOKS: TypedKey<String> = Key::new("webhooks", "URLS", "URLs that get the result of every order, separated by commas")
-    .parse(webhooks::check_urls).redact(without_paths).local().typed();
+    .parse(webhooks::check_urls).redact(without_paths).typed();
 #[rustfmt::skip]
 const WEBHOOK_SECRET: TypedKey<String> = Key::new("webhook-secret", "SECRET", "Key that signs webhooks: whsec_ and at least 24 bytes in base64")
-    .parse(|text| webhooks::key(text).map(|_| text.to_owned())).redact(parse::hidden).local().typed();
+    .parse(|text| webhooks::key(text).map(|_| text.to_owned())).redact(parse::hidden).typed();
 #[rustfmt::skip]
-const RETENTION: TypedKey<Duration> = Key::duration("retention", "720h", "How long notifications are kept, and webhooks are repeated").local().typed();
+const RETENTION: TypedKey<Duration> = Key::duration("retention", "720h", "How long notifications are kept, and webhooks are repeated").typed();
 
 /// The notification service.
 pub struct NotificationModule;

@@ -36,17 +36,17 @@ const PAYMENT: &str = "catena-payment";
 /// The time limit of the reconciliation's calls.
 const LEDGER_LIMIT: Duration = Duration::from_secs(10);
 
-const DATABASE: TypedKey<String> = database_key("sqlite:orders.db").local().typed();
-const SHARDS: TypedKey<String> = shards_key().local().typed();
+const DATABASE: TypedKey<String> = database_key("sqlite:orders.db").typed();
+const SHARDS: TypedKey<String> = shards_key().typed();
 #[rustfmt::skip]
 const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis through which the instances share prices and stock")
-    .parse(redis_url).redact(parse::without_password).local().typed();
+    .parse(redis_url).redact(parse::without_password).typed();
 #[rustfmt::skip]
-const STEP_TIMEOUT: TypedKey<Duration> = Key::duration("step-timeout", "30s", "Time after which a step without a reply is repeated; also the interval of the reconciliation").local().typed();
+const STEP_TIMEOUT: TypedKey<Duration> = Key::duration("step-timeout", "30s", "Time after which a step without a reply is repeated; also the interval of the reconciliation").typed();
 #[rustfmt::skip]
-const PAYMENT_TIMEOUT: TypedKey<Duration> = Key::duration("payment-timeout", "15m", "Time after which an order that is not paid is cancelled").local().typed();
+const PAYMENT_TIMEOUT: TypedKey<Duration> = Key::duration("payment-timeout", "15m", "Time after which an order that is not paid is cancelled").typed();
 #[rustfmt::skip]
-const MANUAL_AFTER: TypedKey<Duration> = Key::duration("manual-after", "24h", "Time in one state after which an order needs a person").local().typed();
+const MANUAL_AFTER: TypedKey<Duration> = Key::duration("manual-after", "24h", "Time in one state after which an order needs a person").typed();
 
 fn redis_url(url: &str) -> Result<String, String> {
     if !url.is_empty() {

@@ -33,15 +33,15 @@ const TABLES: Tables = Tables::new(
     ],
 );
 
-const DATABASE: TypedKey<String> = database_key("sqlite:payments.db").local().typed();
+const DATABASE: TypedKey<String> = database_key("sqlite:payments.db").typed();
 #[rustfmt::skip]
 const PROVIDER: TypedKey<Option<String>> = Key::new("provider", "URL", "HTTP payment provider; without one, orders are paid from balances in the database")
-    .parse(provider::check_url).local().typed();
+    .parse(provider::check_url).typed();
 #[rustfmt::skip]
 const PROVIDER_TOKEN: TypedKey<Option<String>> = Key::new("provider-token", "TOKEN", "Bearer token for the payment provider")
-    .parse(provider::check_token).redact(parse::hidden).local().typed();
+    .parse(provider::check_token).redact(parse::hidden).typed();
 #[rustfmt::skip]
-const EXAMPLES: TypedKey<bool> = Key::boolean("examples", "Give the user guest a balance of 100,000 cents, if it has none").local().typed();
+const EXAMPLES: TypedKey<bool> = Key::boolean("examples", "Give the user guest a balance of 100,000 cents, if it has none").typed();
 
 /// The payment service.
 pub struct PaymentModule;
