@@ -2,9 +2,10 @@
 //!
 //! [`config`] reads etcd's flags, and [`server`] runs a member with them. [`snapshot`] and
 //! [`rebuild`] create its data directory. The other commands of the `catena` program also use
-//! [`shutdown`], [`notify`] and [`remote_store`].
+//! [`files`], [`shutdown`], [`notify`] and [`remote_store`].
 
 pub mod config;
+pub mod files;
 pub mod fuzzing;
 pub mod notify;
 pub mod rebuild;

@@ -10,10 +10,7 @@ use catena_client::{
 };
 use catena_config::DocumentName;
 use catena_mesh::{APPLICATION, Issued, Keys, host_name, identity};
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SignatureAlgorithm,
-};
+use catena_tls::issue::{self, KeyPair, P256Key, Subject, Usage, Validity};
 use serde::{Deserialize, Serialize};
 
 /// The authority outlasts the mesh, because replacing it needs a restart of all members.
@@ -33,7 +30,7 @@ struct Stored {
 }
 
 pub(crate) struct Authority {
-    issuer: Issuer<'static, KeyPair>,
+    issuer: issue::Authority,
     certificate: String,
     trust_domain: String,
     namespace: String,
@@ -49,12 +46,12 @@ impl Authority {
             trust_domain: trust_domain.to_owned(),
             sealed_key: keyring.seal(&place, "key", &key.serialize_pem())?,
         };
-        let certificate = authority_params()?.self_signed(&key)?.pem();
+        let certificate = issuer(key).certificate(&validity(AUTHORITY_LIFETIME))?;
         let create = TxnRequest {
             compare: vec![request::absent(keys.authority())],
             success: vec![
                 request::put(keys.authority(), serde_json::to_vec(&stored)?).op(),
-                request::put(keys.certificate(), certificate).op(),
+                request::put(keys.certificate(), certificate.pem()).op(),
             ],
             failure: Vec::new(),
         };
@@ -77,7 +74,7 @@ impl Authority {
         let key =
             key.context("--config-keys must have the key that the first control plane had")?;
         Ok(Self {
-            issuer: Issuer::new(authority_params()?, KeyPair::from_pem(&key)?),
+            issuer: issuer(KeyPair::from_pem(&key)?),
             certificate: read(keys.certificate()).await?,
             trust_domain: stored.trust_domain,
             namespace: app.namespace().to_owned(),
@@ -90,55 +87,28 @@ impl Authority {
             key.len() == POINT.0 && key[0] == POINT.1,
             "the public key is not an uncompressed point of P-256"
         );
-        // Certificates have whole seconds.
-        let mut params = params("Catena service", lifetime + Duration::from_secs(1))?;
-        let identity = identity(&self.trust_domain, &self.namespace, service);
-        params.subject_alt_names = vec![
-            SanType::URI(identity.try_into()?),
-            SanType::DnsName(host_name(service).try_into()?),
-        ];
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        let subject = Subject {
+            common_name: "Catena service",
+            hosts: vec![host_name(service)],
+            spiffe_id: Some(identity(&self.trust_domain, &self.namespace, service)),
+            usages: &[Usage::ServerAuth, Usage::ClientAuth],
+            // Certificates have whole seconds.
+            validity: validity(lifetime + Duration::from_secs(1)),
+        };
         Ok(Issued {
-            certificate: params.signed_by(&PublicKey(key), &self.issuer)?.pem(),
+            certificate: self.issuer.sign(subject, &P256Key(key))?.pem(),
             authority: self.certificate.clone(),
             lifetime_secs: lifetime.as_secs().try_into()?,
         })
     }
 }
 
-struct PublicKey<'a>(&'a [u8]);
-
-impl PublicKeyData for PublicKey<'_> {
-    fn der_bytes(&self) -> &[u8] {
-        self.0
-    }
-
-    fn algorithm(&self) -> &'static SignatureAlgorithm {
-        &PKCS_ECDSA_P256_SHA256
-    }
+fn issuer(key: KeyPair) -> issue::Authority {
+    let name = "Catena mesh authority";
+    issue::Authority { name, key }
 }
 
-/// The name must never change: new certificates must name the issuer as the stored one does.
-fn authority_params() -> Result<CertificateParams> {
-    let mut params = params("Catena mesh authority", AUTHORITY_LIFETIME)?;
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    Ok(params)
-}
-
-fn params(common_name: &str, lifetime: Duration) -> Result<CertificateParams> {
-    let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
-    let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
-    let mut params = CertificateParams::default();
-    let name = &mut params.distinguished_name;
-    name.push(DnType::CommonName, common_name);
-    params.serial_number = Some(rand::random::<u64>().into());
-    (params.not_before, params.not_after) = (now - CLOCK_SKEW, now + lifetime);
-    Ok(params)
+fn validity(lifetime: Duration) -> Validity {
+    let now = SystemTime::now();
+    now - CLOCK_SKEW..now + lifetime
 }

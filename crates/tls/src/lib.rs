@@ -17,6 +17,9 @@ mod end_entity;
 mod error;
 mod handshake;
 mod identity;
+#[cfg(feature = "issue")]
+#[doc(hidden)]
+pub mod issue;
 mod pem;
 mod reloader;
 #[cfg(test)]

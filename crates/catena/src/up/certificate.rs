@@ -2,18 +2,17 @@
 
 use std::{
     fs,
-    io::Write,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use anyhow::{Context, Result};
+use catena_member_cli::files::{PRIVATE, write_file};
 use catena_middleware::serve::{ServerTls, ServerTlsFiles};
-use catena_tls::{read_certificates, read_roots};
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+use catena_tls::{
+    issue::{Authority, KeyPair, Subject, Usage},
+    read_certificates, read_roots,
 };
 use tokio_rustls::rustls::{
     client::{WebPkiServerVerifier, danger::ServerCertVerifier},
@@ -23,6 +22,8 @@ use tokio_rustls::rustls::{
 
 /// The names with which programs on this machine can reach the gateways.
 const NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+const KEY_FILE: &str = "localhost.key";
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -54,7 +55,7 @@ impl DevelopmentCertificate {
     }
 
     pub(super) fn key(&self) -> PathBuf {
-        self.dir.join("localhost.key")
+        self.dir.join(KEY_FILE)
     }
 
     /// Creates the files, unless they exist and are valid for at least another day.
@@ -91,45 +92,26 @@ impl DevelopmentCertificate {
 
     /// Creates the authority and the certificate.
     fn create(&self, now: SystemTime) -> Result<()> {
-        let since_1970 = now.duration_since(SystemTime::UNIX_EPOCH)?;
-        let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
-        let valid = |mut params: CertificateParams, name: &str| {
-            params.distinguished_name.push(DnType::CommonName, name);
-            // The clock may be set back a little.
-            params.not_before = now - DAY;
-            params.not_after = now + VALIDITY;
-            params
+        let validity = now - DAY..now + VALIDITY;
+        let authority = Authority {
+            name: "Catena development authority",
+            key: KeyPair::generate()?,
         };
-
+        let ca_certificate = authority.certificate(&validity)?;
+        let subject = Subject {
+            common_name: NAMES[0],
+            hosts: NAMES.map(str::to_owned).into(),
+            spiffe_id: None,
+            usages: &[Usage::ServerAuth],
+            validity,
+        };
         let key = KeyPair::generate()?;
-        let mut ca = valid(CertificateParams::default(), "Catena development authority");
-        // It must not sign other authorities.
-        ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        ca.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let ca_certificate = ca.self_signed(&key)?;
-        let issuer = Issuer::new(ca, key);
-
-        let key = KeyPair::generate()?;
-        let names = NAMES.map(str::to_owned);
-        let mut params = valid(CertificateParams::new(names)?, NAMES[0]);
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        params.use_authority_key_identifier_extension = true;
-        let certificate = params.signed_by(&key, &issuer)?;
+        let certificate = authority.sign(subject, &key)?;
 
         fs::create_dir_all(&self.dir)?;
-        self.write_private(&self.key(), &key.serialize_pem())?;
+        write_file(&self.dir, KEY_FILE, &key.serialize_pem(), PRIVATE)?;
         fs::write(self.certificate(), certificate.pem())?;
         fs::write(self.ca(), ca_certificate.pem())?;
-        Ok(())
-    }
-
-    /// Writes a file that only its owner can read, even if there was another file before.
-    fn write_private(&self, path: &Path, text: &str) -> Result<()> {
-        // Temporary files have these permissions from the start.
-        let mut file = tempfile::NamedTempFile::new_in(&self.dir)?;
-        file.write_all(text.as_bytes())?;
-        file.persist(path)?;
         Ok(())
     }
 }

@@ -295,7 +295,10 @@ impl Side {
         if self.generates_certificate() {
             let dir = data_dir.join(auto_tls::DIRECTORY).join(side);
             let identity = auto_tls::identity(&dir, urls, years).map_err(|error| {
-                format!("cannot create a certificate in {}: {error}", dir.display())
+                format!(
+                    "cannot create a certificate in {}: {error:#}",
+                    dir.display()
+                )
             })?;
             settings.identity = Some(identity);
         }

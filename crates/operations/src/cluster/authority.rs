@@ -6,11 +6,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use anyhow::{Context, Result, anyhow};
-use catena_tls::{read_key, read_roots};
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+use anyhow::{Context, Result};
+use catena_member_cli::files::{PRIVATE, write_file};
+use catena_tls::{
+    issue::{self, KeyPair, Subject, Usage, Validity},
+    read_key, read_roots,
 };
 use tokio_rustls::rustls::{
     crypto::ring,
@@ -18,7 +18,7 @@ use tokio_rustls::rustls::{
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use super::files::{PRIVATE, replace_file, write_file};
+use super::files::replace_file;
 
 /// The file with the certificate of the authority.
 pub const CA: &str = "ca.pem";
@@ -68,7 +68,7 @@ impl Holder {
 
 /// The certificate authority of a cluster.
 pub struct Authority {
-    issuer: Issuer<'static, KeyPair>,
+    issuer: issue::Authority,
     /// Accepts the certificates that the stored certificate of the authority makes valid.
     verifier: Arc<dyn ClientCertVerifier>,
 }
@@ -77,8 +77,8 @@ impl Authority {
     /// Creates an authority, and stores it in a new folder.
     pub fn create(folder: &Path) -> Result<Self> {
         let key = KeyPair::generate()?;
-        let certificate = authority_params()?.self_signed(&key)?;
         write_file(folder, CA_KEY, &key.serialize_pem(), PRIVATE)?;
+        let certificate = issuer(key).certificate(&validity(AUTHORITY_DAYS))?;
         replace_file(folder, CA, &certificate.pem())?;
         Self::open(folder)
     }
@@ -89,7 +89,7 @@ impl Authority {
         let roots = Arc::new(read_roots(&folder.join(CA))?);
         let provider = Arc::new(ring::default_provider());
         Ok(Self {
-            issuer: Issuer::new(authority_params()?, key),
+            issuer: issuer(key),
             verifier: WebPkiClientVerifier::builder_with_provider(roots, provider).build()?,
         })
     }
@@ -105,18 +105,22 @@ impl Authority {
     /// Returns a new certificate for the key in `folder`, in PEM format.
     pub fn certify(&self, holder: &Holder, folder: &Path, days: u32) -> Result<String> {
         let key = read_key_pair(&folder.join(holder.key_file()))?;
-        let mut usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        let mut params = match holder {
-            Holder::Member(host) => {
-                usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-                params(MEMBER_NAME, vec![host.clone()], days)?
-            }
-            Holder::Client(name) => params(name, Vec::new(), days)?,
+        let (common_name, hosts, usages): (&str, _, &[_]) = match holder {
+            Holder::Member(host) => (
+                MEMBER_NAME,
+                vec![host.clone()],
+                &[Usage::ClientAuth, Usage::ServerAuth],
+            ),
+            Holder::Client(name) => (name, Vec::new(), &[Usage::ClientAuth]),
         };
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = usages;
-        params.use_authority_key_identifier_extension = true;
-        let certificate = params.signed_by(&key, &self.issuer)?;
+        let subject = Subject {
+            common_name,
+            hosts,
+            spiffe_id: None,
+            usages,
+            validity: validity(days),
+        };
+        let certificate = self.issuer.sign(subject, &key)?;
         self.verifier
             .verify_client_cert(certificate.der(), &[], UnixTime::now())
             .with_context(|| format!("{CA_KEY} and {CA} are not the authority of one cluster"))?;
@@ -124,37 +128,18 @@ impl Authority {
     }
 }
 
-/// A random number, for serial numbers and the token of a cluster.
-pub(super) fn random() -> Result<u64> {
-    let mut bytes = [0; 8];
-    let filled = ring::default_provider().secure_random.fill(&mut bytes);
-    filled.map_err(|_| anyhow!("the system provides no random numbers"))?;
-    Ok(u64::from_be_bytes(bytes))
-}
-
 fn read_key_pair(path: &Path) -> Result<KeyPair> {
     KeyPair::try_from(&read_key(path)?)
         .with_context(|| format!("cannot use the key in {}", path.display()))
 }
 
-fn authority_params() -> Result<CertificateParams> {
-    let mut params = params("Catena cluster authority", Vec::new(), AUTHORITY_DAYS)?;
-    // It must not sign other authorities.
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    Ok(params)
+fn issuer(key: KeyPair) -> issue::Authority {
+    let name = "Catena cluster authority";
+    issue::Authority { name, key }
 }
 
-fn params(common_name: &str, hosts: Vec<String>, days: u32) -> Result<CertificateParams> {
-    let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
-    let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
-    let mut params = CertificateParams::new(hosts)?;
-    let name = &mut params.distinguished_name;
-    name.push(DnType::CommonName, common_name);
-    // The default is derived from the key, which a renewal keeps.
-    params.serial_number = Some(random()?.into());
-    // The clocks of other machines may be behind.
-    params.not_before = now - DAY;
-    params.not_after = now + DAY * days;
-    Ok(params)
+/// From yesterday until this number of days from now.
+pub(super) fn validity(days: u32) -> Validity {
+    let now = SystemTime::now();
+    now - DAY..now + DAY * days
 }

@@ -9,13 +9,14 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use catena_app::auth::AuthSettings;
 use catena_member_cli::{
+    files::{PRIVATE, write_file},
     remote_store::{RemoteStore, TlsFiles},
     server::shell_quoted,
 };
 
 use super::{
-    authority::{Authority, CA, Holder, ROOT, random},
-    files::{PRIVATE, client_variables, create_folder, replace_file, write_file},
+    authority::{Authority, CA, Holder, ROOT},
+    files::{client_variables, create_folder, replace_file},
     host::{self, Host},
     machine::{self, AUTH_FILE, CLIENT_PORT, InitialCluster, SETTINGS_FILE, UNIT, UNIT_FILE},
 };
@@ -42,7 +43,7 @@ impl Directory {
         host::check_cluster(hosts)?;
         let cluster = InitialCluster {
             members: hosts.iter().map(machine::entry).collect(),
-            token: Some(format!("catena-{:016x}", random()?)),
+            token: Some(format!("catena-{:016x}", rand::random::<u64>())),
         };
         let endpoints = shell_quoted(endpoints(hosts));
         let variables = format!(

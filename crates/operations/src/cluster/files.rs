@@ -2,21 +2,17 @@
 
 use std::{
     fs::{self, File, Permissions},
-    io::Write,
     os::unix::fs::PermissionsExt,
     path::Path,
 };
 
 use anyhow::{Context, Result, ensure};
-use catena_member_cli::server::shell_quoted;
-use tempfile::{Builder, NamedTempFile};
+use catena_member_cli::{files::write_file, server::shell_quoted};
+use tempfile::Builder;
 
 use super::authority::{CA, Holder, ROOT};
 
-/// The mode of files with secrets.
-pub(super) const PRIVATE: u32 = 0o600;
-
-/// The mode of all other files.
+/// The mode of files without secrets.
 const PUBLIC: u32 = 0o644;
 
 /// Fails if anything has this path, even a broken link.
@@ -51,21 +47,6 @@ pub fn create_folder(path: &Path, fill: &dyn Fn(&Path) -> Result<()>) -> Result<
 /// Creates or replaces a file without secrets.
 pub fn replace_file(folder: &Path, name: &str, text: &str) -> Result<()> {
     write_file(folder, name, text, PUBLIC)
-}
-
-pub(super) fn write_file(folder: &Path, name: &str, text: &str, mode: u32) -> Result<()> {
-    let path = folder.join(name);
-    let write = || -> Result<()> {
-        // Temporary files are private from the start.
-        let mut file = NamedTempFile::new_in(folder)?;
-        file.write_all(text.as_bytes())?;
-        let permissions = Permissions::from_mode(mode);
-        file.as_file().set_permissions(permissions)?;
-        file.as_file().sync_all()?;
-        file.persist(&path)?;
-        Ok(())
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Shell commands that make etcdctl and `catena ctl` use the certificate of `root` in `folder`.

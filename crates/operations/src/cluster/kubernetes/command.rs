@@ -8,15 +8,15 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::Module;
-use catena_member_cli::server::shell_quoted;
+use catena_member_cli::{
+    files::{PRIVATE, write_file},
+    server::shell_quoted,
+};
 use catena_scaler::{Policies, Policy};
 use serde::Deserialize;
 
 use super::{autoscalers, secrets, workloads::Cluster};
-use crate::{
-    cluster::files::{PRIVATE, replace_file, write_file},
-    modules,
-};
+use crate::{cluster::files::replace_file, modules};
 
 const SECRETS_FILE: &str = "1-secrets.yaml";
 const STORE_FILE: &str = "2-store.yaml";

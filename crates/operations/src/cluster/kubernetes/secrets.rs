@@ -3,9 +3,11 @@
 use anyhow::Result;
 use catena_app::auth::AuthSettings;
 use catena_scaler::SCALER;
+use catena_tls::issue::self_signed;
 use serde_json::json;
 
 use super::workloads::PORT;
+use crate::cluster::authority::validity;
 
 /// The line by which the file's namespace is recognised.
 pub(super) fn title(namespace: &str) -> String {
@@ -15,12 +17,10 @@ pub(super) fn title(namespace: &str) -> String {
 pub(super) fn manifests(namespace: &str) -> Result<String> {
     let auth = json!(AuthSettings::template("catena").map_err(anyhow::Error::msg)?);
     // The API server trusts exactly this certificate, so there is no authority and no expiry to manage.
-    let scaler = rcgen::generate_simple_self_signed([format!("{SCALER}.{namespace}.svc")])?;
-    let (certificate, key) = (
-        json!(scaler.cert.pem()),
-        json!(scaler.signing_key.serialize_pem()),
-    );
-    let bundle = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, scaler.cert.pem());
+    let hosts = vec![format!("{SCALER}.{namespace}.svc")];
+    let (certificate, key) = self_signed("Catena", hosts, &validity(1000 * 365))?;
+    let bundle = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, &certificate);
+    let (certificate, key) = (json!(certificate), json!(key));
     let title = title(namespace);
     Ok(format!(
         "{title}
