@@ -38,6 +38,14 @@ impl RemoteStore {
         endpoints.any(|endpoint| endpoint.starts_with("https://"))
     }
 
+    /// The store at only one of its endpoints.
+    pub fn member(&self, endpoint: &str) -> Self {
+        Self {
+            endpoints: vec![endpoint.to_owned()],
+            tls: self.tls.clone(),
+        }
+    }
+
     /// Creates the client. The store need not answer yet.
     pub fn connect(&self) -> Result<Remote> {
         let builder = self.tls.apply(Remote::builder(&self.endpoints))?;

@@ -7,7 +7,7 @@ use catena_client::{Kv, request};
 use catena_text::{MemberUrl, Url, without_user};
 use tokio::time::timeout;
 
-use super::http::get;
+use super::http::{get, member_url};
 use crate::{
     config::ServerSettings,
     remote_store::{RemoteStore, TlsFiles},
@@ -58,11 +58,9 @@ pub(super) async fn of_remote(store: &RemoteStore) -> Vec<Finding> {
 
 /// The `http` URL for the port of an `https` endpoint, if a member answers there.
 async fn plain_url(endpoint: &str) -> Option<Url> {
-    let url: MemberUrl = without_user(endpoint).parse().ok()?;
-    let (Url::Http { host, port }, true) = (&url.socket, url.is_tls) else {
-        return None;
-    };
-    let response = timeout(READ_TIMEOUT, get(host, *port, "/version")).await;
+    let url = member_url(endpoint).filter(|url| url.is_tls)?;
+    let version = format!("{}/version", url.socket);
+    let response = timeout(READ_TIMEOUT, get(version, &TlsFiles::default())).await;
     (response.ok()?.ok()?.status == 200).then_some(url.socket)
 }
 

@@ -1,13 +1,14 @@
-//! The request for a member's health check.
+//! Requests for the health and the metrics of a member or a service.
 
-use std::{io, time::UNIX_EPOCH};
+use std::{path::Path, sync::LazyLock, time::UNIX_EPOCH};
 
-use axum::body::{Body, to_bytes};
-use catena_server::Url;
-use hyper::{Request, client::conn::http1, header};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
-use tokio_util::task::AbortOnDropHandle;
+use anyhow::{Error, Result};
+use axum::http::{Uri, header};
+use catena_middleware::web_client::{WebClient, WebOptions};
+use catena_text::{MemberUrl, Url, without_user};
+use catena_tls::{Trust, read_identity};
+
+use crate::remote_store::TlsFiles;
 
 /// The most bytes of a response. It leaves room for all metrics of a member.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -34,20 +35,37 @@ impl HealthResponse {
     }
 }
 
-/// Sends a GET request on a connection of its own.
-pub(super) async fn get(host: &str, port: u16, path: &str) -> io::Result<HealthResponse> {
-    let stream = TokioIo::new(TcpStream::connect((host, port)).await?);
-    let (mut sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
-    let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-    let request = Request::get(path).header(header::HOST, Url::http(host, port).address());
-    let request = request.body(Body::empty()).map_err(io::Error::other)?;
-    let not_http = |error| io::Error::other(format!("the response is not HTTP: {error}"));
-    let (head, body) = sender
-        .send_request(request)
-        .await
-        .map_err(not_http)?
-        .into_parts();
-    let body = to_bytes(Body::new(body), RESPONSE_BYTES_MAX).await;
+/// The URL of an endpoint without its user. `None` for a Unix socket.
+pub(super) fn member_url(endpoint: &str) -> Option<MemberUrl> {
+    let url: MemberUrl = without_user(endpoint).parse().ok()?;
+    matches!(url.socket, Url::Http { .. }).then_some(url)
+}
+
+/// Reads the files for requests with TLS.
+pub(super) fn tls_options(files: &TlsFiles) -> Result<WebOptions> {
+    // Metrics are requested every second, and the system has many certificates.
+    static SYSTEM: LazyLock<Option<Trust>> = LazyLock::new(|| Trust::system().ok());
+    let identity = || read_identity(Path::new(&files.cert), Path::new(&files.key));
+    Ok(WebOptions {
+        trust: match files.cacert.as_str() {
+            "" => SYSTEM.clone(),
+            path => Some(Trust::read(Path::new(path))?),
+        },
+        identity: (!files.cert.is_empty()).then(identity).transpose()?,
+        ..WebOptions::default()
+    })
+}
+
+/// Sends a GET request on a connection of its own. The files are used only for `https`.
+pub(super) async fn get(url: String, files: &TlsFiles) -> Result<HealthResponse> {
+    let url = Uri::try_from(url)?;
+    let mut options = match url.scheme_str() {
+        Some("https") => tls_options(files)?,
+        _ => WebOptions::default(),
+    };
+    options.body_bytes_max = RESPONSE_BYTES_MAX;
+    let client = WebClient::with_options(&url, options).map_err(Error::msg)?;
+    let (head, body) = client.get(url).await.map_err(Error::msg)?.into_parts();
     let date = head.headers.get(header::DATE).and_then(|date| {
         let date = httpdate::parse_http_date(date.to_str().ok()?).ok()?;
         Some(date.duration_since(UNIX_EPOCH).ok()?.as_secs())
@@ -55,7 +73,7 @@ pub(super) async fn get(host: &str, port: u16, path: &str) -> io::Result<HealthR
     Ok(HealthResponse {
         status: head.status.as_u16(),
         date,
-        body: String::from_utf8_lossy(&body.map_err(io::Error::other)?).into_owned(),
+        body: String::from_utf8_lossy(&body).into_owned(),
     })
 }
 
@@ -73,7 +91,8 @@ mod tests {
         let date = [(header::DATE, "Thu, 01 Jan 1970 00:00:07 GMT")];
         let health = routing::get(async move || (date, r#"{"health":"true"}"#));
         tokio::spawn(async { axum::serve(listener, Router::new().route("/health", health)).await });
-        let response = get("127.0.0.1", port, "/health").await.unwrap();
+        let url = format!("http://127.0.0.1:{port}/health");
+        let response = get(url, &TlsFiles::default()).await.unwrap();
         assert_eq!((response.status, response.date), (200, Some(7)));
         assert!(response.is_healthy());
     }

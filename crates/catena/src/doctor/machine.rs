@@ -13,8 +13,11 @@ use catena_app::module::{Finding, ModuleSettings};
 use catena_server::Url;
 use rustix::process::{Resource, getrlimit};
 
-use super::http::get;
-use crate::run::settings::{RunSettings, StoreSettings};
+use super::http::{get, member_url};
+use crate::{
+    remote_store::TlsFiles,
+    run::settings::{RunSettings, StoreSettings},
+};
 
 /// Open files that a process should be allowed: one for each client connection, and some for
 /// itself.
@@ -113,10 +116,8 @@ pub(super) async fn ports(settings: &RunSettings, may_run: bool) -> Vec<Finding>
 
 /// The state of the service that listens on an address; `None` if another program listens there.
 async fn running_service(address: &str) -> Option<Finding> {
-    let Ok(Url::Http { host, port }) = address.parse() else {
-        return None;
-    };
-    let response = tokio::time::timeout(PROBE_TIMEOUT, get(&host, port, "/readyz"));
+    let (url, files) = (member_url(address)?, TlsFiles::default());
+    let response = tokio::time::timeout(PROBE_TIMEOUT, get(format!("{url}/readyz"), &files));
     let Ok(response) = response.await.ok()? else {
         return speaks_tls(address).then(|| {
             let detail = format!("{address} is in use by a server with TLS");

@@ -5,10 +5,9 @@ use std::time::Duration;
 use catena_api::etcd::etcdserverpb::{StatusRequest, maintenance_client::MaintenanceClient};
 use catena_app::module::Finding;
 use catena_client::{Remote, Retry};
-use catena_server::Url;
 use tokio::time::timeout;
 
-use super::http::get;
+use super::http::{get, member_url};
 use crate::remote_store::RemoteStore;
 
 /// The share of the quota above which a store gets a warning, in percent. Members that compact by
@@ -26,10 +25,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn check(store: &RemoteStore) -> Option<Finding> {
     let mut sizes = Vec::new();
     for endpoint in &store.endpoints {
-        let member = RemoteStore {
-            endpoints: vec![endpoint.clone()],
-            ..store.clone()
-        };
+        let member = store.member(endpoint);
         let Ok(client) = member.connect() else {
             continue;
         };
@@ -87,10 +83,8 @@ async fn metric(member: &RemoteStore, prefix: &str) -> Option<i64> {
 }
 
 async fn metrics(member: &RemoteStore) -> Option<String> {
-    let Ok(Url::Http { host, port }) = member.to_string().parse() else {
-        return None;
-    };
-    Some(get(&host, port, "/metrics").await.ok()?.body)
+    let url = member_url(member.endpoints.first()?)?;
+    Some(get(format!("{url}/metrics"), &member.tls).await.ok()?.body)
 }
 
 /// The value in the line that begins with `prefix`.

@@ -5,12 +5,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use catena_api::errors;
 use catena_app::module::{Finding, Severity};
-use catena_client::{Kv, request};
-use catena_server::Url;
-use catena_text::without_user;
+use catena_client::{Kv, Remote, request};
+use catena_text::MemberUrl;
 use tokio::time::timeout;
 
-use super::http::{HealthResponse, get};
+use super::http::{HealthResponse, get, member_url, tls_options};
 use crate::remote_store::{PERMISSION_DENIED, RemoteStore};
 
 /// Timeout of a health check. A member that has lost its leader needs some seconds to report that.
@@ -20,34 +19,31 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// `Date` header counts whole seconds, so a difference below two seconds is not visible.
 const SKEW_MAX_SECS: u64 = 2;
 
-/// Checks the store with a read through the client. Without TLS, it checks each member first.
+/// Checks each member, and then the store with a read through the client.
 pub(super) async fn check(store: &RemoteStore) -> Vec<Finding> {
-    if store.uses_tls() {
-        let detail = format!("{store} answers, and serves linearizable reads");
-        let failure = read_failure(store).await;
-        return vec![failure.unwrap_or_else(|| Finding::ok("store", detail))];
-    }
-    let urls = store.endpoints.iter();
-    // The URLs were checked when the settings were read.
-    let urls: Vec<Url> = urls
-        .filter_map(|url| without_user(url).parse().ok())
-        .collect();
-    let mut findings = check_endpoints(&urls).await;
+    let client = store.connect();
+    // The read reports an invalid file. A pipe, as in `--cert <(…)`, is empty by now.
+    let mut findings =
+        match store.uses_tls() && (client.is_err() || tls_options(&store.tls).is_err()) {
+            true => Vec::new(),
+            false => check_endpoints(store).await,
+        };
     let is_lost =
         |finding: &Finding| finding.check == "quorum" && finding.severity == Severity::Failure;
     // Health checks need no password, but reads do. Without a quorum, a read fails in any case.
     if !findings.iter().any(is_lost) {
-        findings.extend(read_failure(store).await);
+        let detail = format!("{store} answers, and serves linearizable reads");
+        let success = store.uses_tls().then(|| Finding::ok("store", detail));
+        findings.extend(read_failure(store, client).await.or(success));
     }
     findings
 }
 
 /// Makes a read through the client, with the user and the password of the endpoints. Returns a
 /// finding if the read fails.
-async fn read_failure(store: &RemoteStore) -> Option<Finding> {
+async fn read_failure(store: &RemoteStore, client: anyhow::Result<Remote>) -> Option<Finding> {
     let read = async {
-        let kv = store.connect()?;
-        match kv.range(request::get("\0")).await {
+        match client?.range(request::get("\0")).await {
             Err(error) if error.to_string() != PERMISSION_DENIED => Err(anyhow::Error::from(error)),
             Ok(_) | Err(_) => Ok(()),
         }
@@ -72,25 +68,28 @@ async fn read_failure(store: &RemoteStore) -> Option<Finding> {
 }
 
 /// Checks every endpoint.
-async fn check_endpoints(urls: &[Url]) -> Vec<Finding> {
+async fn check_endpoints(store: &RemoteStore) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut healthy = 0;
     let mut answered = 0;
     let mut is_full = false;
-    for url in urls {
-        let result = match url {
-            Url::Http { host, port } => {
-                timeout(RESPONSE_TIMEOUT, get(host, *port, "/health")).await
-            }
-            _ => continue,
+    for endpoint in &store.endpoints {
+        let Some(url) = &member_url(endpoint) else {
+            continue;
         };
-        match result {
+        let member = store.member(endpoint);
+        match timeout(RESPONSE_TIMEOUT, get(format!("{url}/health"), &store.tls)).await {
             Ok(Ok(response)) => {
                 answered += 1;
                 healthy += usize::from(response.is_healthy());
                 is_full |= response.is_full();
                 findings.push(Finding::ok("store", format!("{url} answers")));
                 findings.extend(clock(url, &response, SystemTime::now()));
+            }
+            // A port or a proxy with TLS may serve only gRPC.
+            Ok(Err(_)) if url.is_tls && read_failure(&member, member.connect()).await.is_none() => {
+                answered += 1;
+                healthy += 1;
             }
             Ok(Err(error)) => findings.push(unreachable(url, &error.to_string())),
             Err(_) => findings.push(unreachable(url, "no answer")),
@@ -103,11 +102,17 @@ async fn check_endpoints(urls: &[Url]) -> Vec<Finding> {
     findings
 }
 
-fn unreachable(url: &Url, error: &str) -> Finding {
+fn unreachable(url: &MemberUrl, error: &str) -> Finding {
+    let flags = match url.is_tls {
+        true => "--endpoints, --cacert, --cert and --key",
+        false => "--endpoints",
+    };
     Finding::failure(
         "store",
         format!("{url}: {error}"),
-        "start the member there, open its port in the firewall, or correct --endpoints; `catena up` and `catena dev` start a store on this machine",
+        format!(
+            "start the member there, open its port in the firewall, or correct {flags}; `catena up` and `catena dev` start a store on this machine"
+        ),
     )
 }
 
@@ -149,7 +154,7 @@ _ => format!("all {answered} members that answer serve linearizable reads"),
     }
 }
 
-fn clock(url: &Url, response: &HealthResponse, now: SystemTime) -> Option<Finding> {
+fn clock(url: &MemberUrl, response: &HealthResponse, now: SystemTime) -> Option<Finding> {
     let theirs = response.date?;
     let ours = now
         .duration_since(UNIX_EPOCH)
@@ -168,15 +173,20 @@ fn clock(url: &Url, response: &HealthResponse, now: SystemTime) -> Option<Findin
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use catena_operations::cluster::{Authority, CA, Holder};
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::TcpListener,
     };
+    use tokio_rustls::TlsAcceptor;
 
     use super::*;
+    use crate::remote_store::TlsFiles;
 
     /// Starts a server that gives this answer to every request.
-    async fn member(response: &'static str) -> Url {
+    async fn member(response: &'static str) -> RemoteStore {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         tokio::spawn(async move {
@@ -186,7 +196,7 @@ mod tests {
                 let _written = stream.write_all(response.as_bytes()).await;
             }
         });
-        Url::http("127.0.0.1", port)
+        RemoteStore::new(&format!("127.0.0.1:{port}"), TlsFiles::default()).unwrap()
     }
 
     const UNHEALTHY: &str = "HTTP/1.1 503 Service Unavailable\r\nDate: Tue, 24 Nov 2026 20:00:00 GMT\r\n\r\n{\"health\":\"false\"}";
@@ -199,26 +209,60 @@ mod tests {
     #[tokio::test]
     async fn lost_quorum_differs_from_unreachable_member() {
         // Only root can listen on this port.
-        let unreachable = Url::http("127.0.0.1", 1);
-        let found = check_endpoints(&[member(UNHEALTHY).await]).await;
+        let unreachable = RemoteStore::new("127.0.0.1:1", TlsFiles::default()).unwrap();
+        let found = check_endpoints(&member(UNHEALTHY).await).await;
         assert_eq!(worst(&found, "store"), Some(Severity::Ok), "{found:?}");
         assert_eq!(
             worst(&found, "quorum"),
             Some(Severity::Failure),
             "{found:?}"
         );
-        let found = check_endpoints(&[unreachable]).await;
+        let found = check_endpoints(&unreachable).await;
         assert_eq!(worst(&found, "store"), Some(Severity::Failure), "{found:?}");
     }
 
     #[tokio::test]
     async fn full_store_is_not_a_lost_quorum() {
         let full = "HTTP/1.1 503 Service Unavailable\r\n\r\n{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}";
-        let found = check_endpoints(&[member(full).await]).await;
+        let found = check_endpoints(&member(full).await).await;
         assert_eq!(worst(&found, "quorum"), None, "{found:?}");
         let mut remedies = found.iter().filter_map(|finding| finding.remedy.as_ref());
         let is_explained = remedies.any(|text| text.contains("alarm disarm"));
         assert!(is_explained, "{found:?}");
+    }
+
+    #[tokio::test]
+    async fn member_that_requires_a_certificate_is_checked() {
+        let dir = tempfile::tempdir().unwrap();
+        let holder = Holder::Member("127.0.0.1".to_owned());
+        let authority = Authority::create(dir.path()).unwrap();
+        authority.issue(&holder, dir.path(), 1).unwrap();
+        let path = |name| dir.path().join(name).display().to_string();
+        let files = TlsFiles {
+            cacert: path(CA),
+            cert: path(holder.certificate_file()),
+            key: path(holder.key_file()),
+            skips_verification: false,
+        };
+        let options = tls_options(&files).unwrap();
+        let server = options.trust.unwrap().server_config();
+        let server = server.with_cert_resolver(options.identity.unwrap());
+        let acceptor = TlsAcceptor::from(Arc::new(server));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let Ok(mut stream) = acceptor.accept(stream).await else {
+                    continue;
+                };
+                let _request = stream.read(&mut [0; 1024]).await;
+                let _written = stream.write_all(UNHEALTHY.as_bytes()).await;
+                let _closed = stream.shutdown().await;
+            }
+        });
+        let found = check(&RemoteStore::new(&address, files).unwrap()).await;
+        assert_eq!(worst(&found, "store"), Some(Severity::Ok), "{found:?}");
+        assert_eq!(worst(&found, "quorum"), Some(Severity::Failure));
     }
 
     #[test]
@@ -230,7 +274,7 @@ mod tests {
 
     #[tokio::test]
     async fn clock_skew_of_an_hour_is_a_warning() {
-        let url = Url::http("a", 1);
+        let url = member_url("a:1").unwrap();
         let response = HealthResponse {
             status: 200,
             date: Some(1_000_000),
