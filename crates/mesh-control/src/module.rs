@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use catena_app::{
     Access, App, ConnectionLimits, RunningService, Service, StartError,
-    module::{Context, DocumentResult, Key, Module, Reader, clap, report_certificate},
+    module::{
+        Context, DocumentResult, Key, Module, Reader, TypedKey, clap, parse, report_certificate,
+    },
 };
 use catena_mesh::{APPLICATION, CONTROL_PLANE, Credentials, Rules};
 use tokio::sync::OnceCell;
@@ -12,10 +14,10 @@ use tokio::sync::OnceCell;
 use crate::{ads::Ads, api::Api, ctl, tokens::Tokens, xds};
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 2] = [
-    Key::new("trust-domain", "NAME", "First part of all identities: spiffe://NAME/ns/NAMESPACE/svc/SERVICE. It cannot be changed later").default("catena.local").parse(trust_domain),
-    Key::duration("certificate-lifetime", "24h", "Time for which a certificate is valid. It is renewed after two thirds of this time").parse(lifetime),
-];
+const TRUST_DOMAIN: TypedKey<String> = Key::new("trust-domain", "NAME", "First part of all identities: spiffe://NAME/ns/NAMESPACE/svc/SERVICE. It cannot be changed later").default("catena.local").parse(trust_domain).typed();
+#[rustfmt::skip]
+const CERTIFICATE_LIFETIME: TypedKey<Duration> = Key::duration("certificate-lifetime", "24h", "Time for which a certificate is valid. It is renewed after two thirds of this time")
+    .parse(|text| parse::duration_between(text, "10s", "2160h")).typed();
 
 const XDS_SERVICES: &str = "/envoy.service.discovery.";
 
@@ -24,14 +26,6 @@ fn trust_domain(text: &str) -> Result<String, String> {
     match (1..=255).contains(&text.len()) && text.chars().all(is_valid) {
         true => Ok(text.to_ascii_lowercase()),
         false => Err("expected a domain name such as example.org".to_owned()),
-    }
-}
-
-fn lifetime(text: &str) -> Result<String, String> {
-    let time = catena_text::duration(text).map_err(|error| error.to_string())?;
-    match (Duration::from_secs(10)..=Duration::from_secs(90 * 24 * 3600)).contains(&time) {
-        true => Ok(text.to_owned()),
-        false => Err("expected 10s to 2160h".to_owned()),
     }
 }
 
@@ -61,7 +55,7 @@ impl Module for MeshModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        SETTINGS.to_vec()
+        vec![TRUST_DOMAIN.key, CERTIFICATE_LIFETIME.key]
     }
 
     fn tables(&self) -> &'static [&'static str] {
@@ -85,8 +79,8 @@ impl Module for MeshModule {
         let api = Arc::new(Api {
             app: context.app().clone(),
             keyring: context.keyring().clone(),
-            trust_domain: context.settings.text("trust-domain").to_owned(),
-            lifetime: context.settings.duration("certificate-lifetime"),
+            trust_domain: context.settings.get(&TRUST_DOMAIN),
+            lifetime: context.settings.get(&CERTIFICATE_LIFETIME),
             authority: OnceCell::new(),
             tokens: Tokens::new(context.app()),
             xds: xds::Server::start(context),

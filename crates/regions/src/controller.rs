@@ -20,6 +20,7 @@ use catena_client::{
 };
 use catena_registry::channel::Roots;
 use catena_telemetry::metrics::prometheus::IntGaugeVec;
+use catena_util::now_ms;
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
@@ -33,7 +34,6 @@ use crate::{
     observer::{Observer, PROBE_INTERVAL},
     plan::Plan,
     snapshot::{Report, Snapshot, encode, key},
-    status::now_ms,
     view::View,
 };
 

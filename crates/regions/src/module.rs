@@ -6,8 +6,8 @@ use axum::{Json, Router, routing::get};
 use catena_app::{
     App, RunningService, Service, StartError,
     module::{
-        Context, DocumentResult, Key, Module, ModuleSettings, Reader, clap, election::Candidate,
-        global_store,
+        Context, DocumentResult, Key, Module, ModuleSettings, Reader, TypedKey, clap,
+        election::Candidate, global_store,
     },
 };
 use tokio::sync::watch;
@@ -21,11 +21,10 @@ pub const REGION: &str = "catena-region";
 const MIRROR_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 3] = [
-    Key::new("name", "NAME", "Region in which this process runs, as in the document of the regions").parse(global_store::region_name),
-    global_store::ENDPOINTS,
-    Key::new("dns-listen", "IP:PORT", "Address on which to answer DNS queries, over UDP and TCP, such as 192.0.2.1:53").parse(dns_listen),
-];
+const NAME: TypedKey<String> = Key::new("name", "NAME", "Region in which this process runs, as in the document of the regions").parse(global_store::region_name).typed();
+const ENDPOINTS: TypedKey<String> = global_store::ENDPOINTS.typed();
+#[rustfmt::skip]
+const DNS_LISTEN: TypedKey<Option<String>> = Key::new("dns-listen", "IP:PORT", "Address on which to answer DNS queries, over UDP and TCP, such as 192.0.2.1:53").parse(dns_listen).typed();
 
 fn dns_listen(text: &str) -> Result<String, String> {
     let problem = match text.parse::<SocketAddr>() {
@@ -68,15 +67,15 @@ impl Module for RegionModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        SETTINGS.to_vec()
+        vec![NAME.key, ENDPOINTS.key, DNS_LISTEN.key]
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
-        match ["name", global_store::ENDPOINTS.name]
+        match [NAME, ENDPOINTS]
             .into_iter()
-            .find(|it| settings.text(it).is_empty())
+            .find(|it| settings.get(it).is_empty())
         {
-            Some(name) => Err(format!("the region service needs --region-{name}")),
+            Some(it) => Err(format!("the region service needs --region-{}", it.key.name)),
             None => Ok(()),
         }
     }
@@ -100,7 +99,7 @@ impl Module for RegionModule {
         let global = Arc::new(global_store::connect(context, MIRROR_TIMEOUT)?);
         let mirror = Mirror::new(region, app.namespace(), app.kv(), global);
         #[cfg(feature = "dns")]
-        if let Some(address) = context.settings.optional("dns-listen") {
+        if let Some(address) = context.settings.get(&DNS_LISTEN) {
             let server = super::dns::Server::bind(app, &address, region, view.clone()).await?;
             context.spawn(server.run());
         }
@@ -144,10 +143,11 @@ fn new_controller(
     document: watch::Receiver<Option<Plan>>,
 ) -> Result<Controller, StartError> {
     let (app, settings, metrics) = (context.app(), &context.settings, context.app().metrics());
-    let endpoints = catena_text::list(settings.text(global_store::ENDPOINTS.name));
+    let endpoints = settings.get(&ENDPOINTS);
+    let endpoints = catena_text::list(&endpoints);
     Ok(Controller {
         app: app.clone(),
-        region: settings.text("name").to_owned(),
+        region: settings.get(&NAME),
         global: Arc::new(global_store::connect(
             context,
             global_store::REQUEST_TIMEOUT,

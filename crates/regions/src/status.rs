@@ -3,6 +3,7 @@
 use anyhow::Result;
 use catena_app::App;
 use catena_client::{Kv, pb::RangeRequest, request};
+use catena_util::now_ms;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -161,8 +162,4 @@ fn serializable(range: RangeRequest) -> RangeRequest {
         serializable: true,
         ..range
     }
-}
-
-pub(crate) fn now_ms() -> i64 {
-    chrono::Utc::now().timestamp_millis()
 }

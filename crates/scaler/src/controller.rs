@@ -193,12 +193,7 @@ impl Controller {
                 Some((Metric::QueueLag, target)) => pool.shares(load.lag(service, target)),
                 _ => pool.shares(load.rate(service)),
             };
-            let decision = decider.decide(
-                policy,
-                chrono::Utc::now().timestamp_millis(),
-                record.desired,
-                &samples,
-            );
+            let decision = decider.decide(policy, catena_util::now_ms(), record.desired, &samples);
             for (input, average) in decision
                 .inputs
                 .iter()

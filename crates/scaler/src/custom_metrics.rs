@@ -57,7 +57,7 @@ impl CustomMetrics {
         let unknown = format!("the scaler's documents have no policy for {service} with {name}");
         let ((metric, target), policy) = found.ok_or((StatusCode::NOT_FOUND, unknown))?;
         if metric == Metric::Schedule {
-            return Ok(policy.scheduled(Utc::now().timestamp_millis()).into());
+            return Ok(policy.scheduled(catena_util::now_ms()).into());
         }
         let missing = |text| (StatusCode::SERVICE_UNAVAILABLE, text);
         let load = Load::read(&self.collector, self.period).await;

@@ -4,7 +4,7 @@ use std::{net::IpAddr, time::Duration};
 
 use catena_app::{
     Access, App, Registry, RunningService, Service, StartError,
-    module::{Context, DocumentResult, Key, Module, ModuleSettings, Reader, clap},
+    module::{Context, DocumentResult, Key, Module, ModuleSettings, Reader, TypedKey, clap, parse},
 };
 use catena_observe::Client;
 use catena_registry::RegistryOptions;
@@ -23,17 +23,21 @@ use crate::{
 pub const SCALER: &str = "catena-scaler";
 
 #[rustfmt::skip]
-const SETTINGS: [Key; 6] = [
-    Key::new("commands", "FILE", "YAML file with the commands that start services other than the built-in ones"),
-    Key::new("host", "IP", "Address of this machine on which the instances listen, each on a free port").default("127.0.0.1").parse(host),
-    Key::duration("interval", "15s", "Time between two decisions. Rates are averages over twice this time").parse(interval),
-    Key::duration("start-timeout", "2m", "Time after which an instance that is not up is replaced"),
-    Key::duration("stop-timeout", "30s", "Time for an instance to finish its work after it is drained"),
-    Key::boolean("kubernetes", "Start no processes, and serve the metrics for Kubernetes' autoscaler instead"),
-];
+const COMMANDS: TypedKey<Option<String>> = Key::new("commands", "FILE", "YAML file with the commands that start services other than the built-in ones").typed();
+#[rustfmt::skip]
+const HOST: TypedKey<String> = Key::new("host", "IP", "Address of this machine on which the instances listen, each on a free port").default("127.0.0.1").parse(host).typed();
+#[rustfmt::skip]
+const INTERVAL: TypedKey<Duration> = Key::duration("interval", "15s", "Time between two decisions. Rates are averages over twice this time")
+    .parse(|text| parse::duration_between(text, "1s", "10m")).typed();
+#[rustfmt::skip]
+const START_TIMEOUT: TypedKey<Duration> = Key::duration("start-timeout", "2m", "Time after which an instance that is not up is replaced").typed();
+#[rustfmt::skip]
+const STOP_TIMEOUT: TypedKey<Duration> = Key::duration("stop-timeout", "30s", "Time for an instance to finish its work after it is drained").typed();
+#[rustfmt::skip]
+const KUBERNETES: TypedKey<bool> = Key::boolean("kubernetes", "Start no processes, and serve the metrics for Kubernetes' autoscaler instead").typed();
 
 /// The settings that concern only local processes.
-const PROCESS_SETTINGS: [&str; 4] = ["commands", "host", "start-timeout", "stop-timeout"];
+const PROCESS_SETTINGS: [Key; 4] = [COMMANDS.key, HOST.key, START_TIMEOUT.key, STOP_TIMEOUT.key];
 
 fn host(text: &str) -> Result<String, String> {
     let address = text
@@ -44,14 +48,6 @@ fn host(text: &str) -> Result<String, String> {
     address
         .map(|it| it.to_string())
         .ok_or_else(|| expected.to_owned())
-}
-
-fn interval(text: &str) -> Result<String, String> {
-    let time = catena_text::duration(text).map_err(|error| error.to_string())?;
-    match (Duration::from_secs(1)..=Duration::from_secs(600)).contains(&time) {
-        true => Ok(text.to_owned()),
-        false => Err("expected 1s to 10m".to_owned()),
-    }
 }
 
 /// The scaler.
@@ -80,11 +76,18 @@ impl Module for ScalerModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        SETTINGS.to_vec()
+        vec![
+            COMMANDS.key,
+            HOST.key,
+            INTERVAL.key,
+            START_TIMEOUT.key,
+            STOP_TIMEOUT.key,
+            KUBERNETES.key,
+        ]
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
-        read_commands(settings.optional("commands")).map(drop)
+        read_commands(settings.get(&COMMANDS)).map(drop)
     }
 
     fn tables(&self) -> &'static [&'static str] {
@@ -98,8 +101,8 @@ impl Module for ScalerModule {
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
         let is_given = |name: &&str| context.values().given(&format!("scaler.{name}")).is_some();
-        if let Some(name) = PROCESS_SETTINGS.into_iter().find(is_given)
-            && settings.boolean("kubernetes")
+        if let Some(name) = PROCESS_SETTINGS.iter().map(|key| key.name).find(is_given)
+            && settings.get(&KUBERNETES)
         {
             return Err(StartError::Setting(format!(
                 "--scaler-{name} has no use with --scaler-kubernetes, which starts no processes"
@@ -109,10 +112,10 @@ impl Module for ScalerModule {
         let metrics = CustomMetrics {
             collector: Client::new(app),
             policies: policies.clone(),
-            period: 2 * settings.duration("interval"),
+            period: 2 * settings.get(&INTERVAL),
         };
         let service = Service::new(SCALER).http(metrics.routes());
-        let (service, controller) = match settings.boolean("kubernetes") {
+        let (service, controller) = match settings.get(&KUBERNETES) {
             // The API server has no token. It checks the rights of its own clients.
             true => (
                 service
@@ -160,12 +163,12 @@ fn new_controller(
     let unknown = |error| StartError::Setting(format!("cannot find this program's file: {error}"));
     let launcher = Launcher {
         program: std::env::current_exe().map_err(unknown)?,
-        commands: read_commands(settings.optional("commands")).map_err(StartError::Setting)?,
+        commands: read_commands(settings.get(&COMMANDS)).map_err(StartError::Setting)?,
         modules: context.modules(),
         values: values.clone(),
-        host: settings.text("host").to_owned(),
-        start_timeout: settings.duration("start-timeout"),
-        stop_timeout: settings.duration("stop-timeout"),
+        host: settings.get(&HOST),
+        start_timeout: settings.get(&START_TIMEOUT),
+        stop_timeout: settings.get(&STOP_TIMEOUT),
     };
     let (metrics, mut options) = (app.metrics(), RegistryOptions::default());
     app.namespace().clone_into(&mut options.namespace);
@@ -175,7 +178,7 @@ fn new_controller(
         collector: Client::new(app),
         id: String::new(),
         launcher,
-        interval: settings.duration("interval"),
+        interval: settings.get(&INTERVAL),
         policies,
         instances: metrics.gauges(
             "catena_scaling_instances",

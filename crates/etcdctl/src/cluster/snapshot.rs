@@ -1,14 +1,14 @@
 //! `etcdctl snapshot`.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io::Write,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
 use catena_api::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use catena_client::{Error, Retry, pb::SnapshotRequest};
+use catena_util::private;
 use clap::Subcommand;
 use tokio::time::timeout;
 
@@ -73,12 +73,7 @@ async fn save(session: &Session, file: &Path) -> Result<String, Failure> {
     let mut name = file.as_os_str().to_owned();
     name.push(".part");
     let part = PathBuf::from(name);
-    let created = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&part);
+    let created = private::options().create(true).truncate(true).open(&part);
     let created = created.map_err(|error| io_failure("could not open", &part, &error))?;
     let saved = match receive(session, created, &part).await {
         Ok(version) => fs::rename(&part, file)

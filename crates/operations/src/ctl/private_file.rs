@@ -1,9 +1,7 @@
 //! Creates files with keys.
 
 use std::{
-    fs::OpenOptions,
     io::{ErrorKind, Write},
-    os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
@@ -12,11 +10,7 @@ use anyhow::{Context, Result};
 /// Creates a file that only its owner can read. An existing file is left alone.
 pub(super) fn create_private_file(path: &Path, text: &str) -> Result<()> {
     let shown = path.display();
-    let opened = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path);
+    let opened = catena_util::private::create_file(path);
     let mut file = opened.map_err(|error| {
         let message = match error.kind() {
             ErrorKind::AlreadyExists => format!("cannot create {shown}, which must not exist yet"),

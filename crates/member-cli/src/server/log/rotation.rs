@@ -1,9 +1,8 @@
 //! `--enable-log-rotation`: a log file that is renamed when it reaches its size limit.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::mpsc::{SyncSender, sync_channel},
     thread,
@@ -96,8 +95,8 @@ impl LineWriter for RotatedFile {
 
 fn open_for_appending(path: &Path) -> io::Result<File> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let mut options = OpenOptions::new();
-    let file = options.create(true).append(true).mode(0o600).open(path)?;
+    let mut options = catena_util::private::options();
+    let file = options.create(true).append(true).open(path)?;
     match fs::symlink_metadata(path)?.is_file() {
         true => Ok(file),
         // A rotation would rename a device or a link, such as /dev/stdout.
