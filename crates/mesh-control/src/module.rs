@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use catena_app::{
     Access, App, ConnectionLimits, RunningService, Service, StartError,
     module::{
-        Context, DocumentResult, Key, Module, Reader, TypedKey, clap, parse, report_certificate,
+        Context, DocumentResult, Key, KeyPrefix, Module, Reader, TypedKey, clap, parse,
+        report_certificate,
     },
 };
 use catena_mesh::{APPLICATION, CONTROL_PLANE, Credentials, Rules};
@@ -110,6 +111,10 @@ impl Module for MeshModule {
         // This reports to `catena ctl config` whether a document is accepted.
         let served = context.serve_with_documents(service, Rules::read, |_, _| {});
         served.await
+    }
+
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        const { &[KeyPrefix::secret(catena_mesh::KEY_ROOT)] }
     }
 
     fn commands(&self) -> Vec<clap::Command> {

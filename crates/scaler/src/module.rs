@@ -4,7 +4,10 @@ use std::{net::IpAddr, time::Duration};
 
 use catena_app::{
     Access, App, Registry, RunningService, Service, StartError,
-    module::{Context, DocumentResult, Key, Module, ModuleSettings, Reader, TypedKey, clap, parse},
+    module::{
+        Context, DocumentResult, Key, KeyPrefix, Module, ModuleSettings, Reader, TypedKey, clap,
+        parse,
+    },
 };
 use catena_observe::Client;
 use catena_registry::RegistryOptions;
@@ -135,6 +138,10 @@ impl Module for ScalerModule {
             context.after_shutdown(async { drop(task.await) });
         }
         Ok(running)
+    }
+
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        const { &[KeyPrefix::visible(crate::KEY_ROOT)] }
     }
 
     fn commands(&self) -> Vec<clap::Command> {

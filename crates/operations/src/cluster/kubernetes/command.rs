@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use catena_app::module::Module;
+use catena_app::module::{Module, Placement};
 use catena_member_cli::{
     files::{PRIVATE, write_file},
     server::shell_quoted,
@@ -196,7 +196,7 @@ fn read_policies(path: &Path, services: &[&dyn Module]) -> Result<(String, Polic
             "{service} is registered as {registered}: use that name"
         );
         ensure!(
-            name != "collector",
+            module.database().map(|it| it.in_cluster) != Some(Placement::Volume),
             "{service} cannot be scaled: all processes use one instance"
         );
         ensure!(

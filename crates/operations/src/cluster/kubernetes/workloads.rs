@@ -1,6 +1,6 @@
 //! The store and the services: their pods, addresses, disruption budgets and network policies.
 
-use catena_app::module::Module;
+use catena_app::module::{Module, Placement};
 use catena_scaler::{Metric, Policies};
 use serde_json::json;
 
@@ -44,12 +44,12 @@ struct Workload<'a> {
 /// The settings of a service that come from the Secret `catena-databases`. An SQLite file would
 /// belong to one pod.
 pub(super) fn secret_settings(module: &dyn Module) -> Vec<String> {
-    match module.name() {
-        name @ ("order" | "inventory" | "payment" | "notification") => {
-            vec![format!("{name}-database"), "queue-url".to_owned()]
-        }
-        _ => Vec::new(),
-    }
+    let on_server = module
+        .database()
+        .filter(|it| it.in_cluster == Placement::Server);
+    let database = on_server.map(|_| format!("{}-database", module.name()));
+    let queue = module.queue().map(|_| "queue-url".to_owned());
+    database.into_iter().chain(queue).collect()
 }
 
 impl Cluster<'_> {
@@ -164,13 +164,16 @@ data:
             workload.args.push(format!("--{flag}-id=$(POD)"));
         }
         let mut add = |args: &[&str]| workload.args.extend(args.iter().map(|it| (*it).to_owned()));
-        match flag {
-            "user" => add(&["--user-database=store:"]),
-            "console" => add(&[&format!("--console-gateway=http://gateway:{PORT}")]),
-            "collector" => {
-                add(&["--collector-database=sqlite:/data/traces.db"]);
+        match module.database().map(|it| (it.in_cluster, it.name)) {
+            Some((Placement::Store, _)) => add(&[&format!("--{flag}-database=store:")]),
+            Some((Placement::Volume, file)) => {
+                add(&[&format!("--{flag}-database=sqlite:/data/{file}")]);
                 (workload.replicas, workload.storage) = (Some(1), Some("1Gi"));
             }
+            Some((Placement::Server, _)) | None => {}
+        }
+        match flag {
+            "console" => add(&[&format!("--console-gateway=http://gateway:{PORT}")]),
             "scaler" => {
                 add(&[
                     "--scaler-kubernetes=true",

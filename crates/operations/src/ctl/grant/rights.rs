@@ -4,10 +4,9 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use catena_api::etcd::authpb::permission::Type as Access;
-use catena_app::module::global_store::Writer;
+use catena_app::module::{Module, global_store::Writer};
 use catena_client::request::prefix_end;
 use catena_console::CONSOLE;
-use catena_mesh::CONTROL_PLANE;
 use catena_regions::REGION;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_scaler::SCALER;
@@ -27,41 +26,11 @@ const PROGRAM_APPLICATION: &str = "catena";
 /// The first part of the keys that an instance reads to follow its documents.
 const DOCUMENT_ROOTS: [&str; 4] = ["config", "config-meta", "config-history", "config-gray"];
 
-/// The first part of the other keys that gateways write.
-const GATEWAY_ROOTS: [&str; 6] = [
-    "auth",
-    "config-listener",
-    "config-schema",
-    "idempotency",
-    "jobs",
-    "limits",
-];
+/// The first part of the other keys of the configuration centre that gateways write.
+const GATEWAY_ROOTS: [&str; 2] = ["config-listener", "config-schema"];
 
 /// The first part of the other keys that the console writes. Signing in creates a session.
-const CONSOLE_ROOTS: [&str; 4] = [
-    "auth",
-    catena_console::KEY_ROOT,
-    chain::KEY_ROOT,
-    "registry-override",
-];
-
-/// Built-in services with data in the store, and the first part of their keys.
-const DATA_ROOTS: [(&str, &str); 6] = [
-    ("user", "users"),
-    ("chat", "chat"),
-    ("catena-collector", catena_observe::KEY_ROOT),
-    (CONTROL_PLANE, catena_mesh::KEY_ROOT),
-    (REGION, catena_regions::KEY_ROOT),
-    (SCALER, catena_scaler::KEY_ROOT),
-];
-
-/// The services that share the queue and the key of the order chain.
-const ORDER_CHAIN: [&str; 4] = [
-    "catena-order",
-    "catena-inventory",
-    "catena-payment",
-    "catena-notification",
-];
+const CONSOLE_ROOTS: [&str; 3] = ["auth", chain::KEY_ROOT, "registry-override"];
 
 /// The permissions of a role.
 pub(super) type Rights = BTreeMap<KeyRange, Access>;
@@ -176,12 +145,14 @@ impl Service {
         prefixes.push(self.key("registry-client", ""));
         prefixes.push(self.key("databases", &format!("{name}/")));
         prefixes.push(self.key("databases", &format!("{name}.queue/")));
-        if ORDER_CHAIN.contains(&name.as_str()) {
-            prefixes.push(self.key("databases", &format!("{}.queue/", chain::SYSTEM)));
-            prefixes.push(self.key(chain::KEY_ROOT, ""));
+        if let Some(queue) = built_in(name.as_str()).and_then(Module::queue) {
+            prefixes.push(self.key("databases", &format!("{queue}.queue/")));
         }
-        let data = DATA_ROOTS.iter().filter(|(of, _)| *of == name.as_str());
-        prefixes.extend(data.map(|(_, root)| self.key(root, "")));
+        let owners = [name.as_str()]
+            .into_iter()
+            .chain(self.is_gateway.then_some(GATEWAY));
+        let owned = owners.filter_map(built_in).flat_map(Module::key_prefixes);
+        prefixes.extend(owned.map(|prefix| self.key(prefix.root, "")));
         if self.is_gateway {
             let roots = DOCUMENT_ROOTS.iter().chain(&GATEWAY_ROOTS);
             prefixes.extend(roots.map(|root| self.key(root, "")));
@@ -208,9 +179,7 @@ impl Service {
     /// The applications whose documents the service follows, apart from the shared ones.
     fn applications(&self) -> impl Iterator<Item = &str> {
         let name = self.name.as_str();
-        let built_in = modules::all()
-            .iter()
-            .find(|it| it.registered_name() == name);
+        let built_in = built_in(name);
         let applications = [
             Some(name),
             // The collector follows the documents of `collector`, and registers as `catena-collector`.
@@ -227,4 +196,10 @@ impl Service {
     fn key(&self, root: &str, rest: &str) -> String {
         format!("/{root}/v1/{}/{rest}", self.namespace)
     }
+}
+
+/// The built-in service with this name in the registry.
+fn built_in(name: &str) -> Option<&'static dyn Module> {
+    let mut modules = modules::all().iter().copied();
+    modules.find(|it| it.registered_name() == name)
 }
