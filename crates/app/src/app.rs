@@ -21,6 +21,7 @@ use catena_telemetry::{
     metrics::Registry as MetricsRegistry,
     trace::{Recorder, Tracer},
 };
+use catena_upstream::Upstreams;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -39,7 +40,6 @@ use crate::{
     registration::{Registrant, RegistrationCheck, RegistrationHandle},
     resource_gauges::ResourceGauges,
     service::RegistrationSettings,
-    upstream::Upstreams,
 };
 
 /// Time for the store to answer when configuration is first read. After that, the program starts

@@ -6,13 +6,12 @@ use catena_registry::{
     Discovery, ServiceName, Watcher,
     channel::{Channel, ChannelOptions, HttpClient},
 };
+use catena_upstream::{Caller, Documents, TABLE, Upstreams};
 use futures_util::{Stream, StreamExt, future::ready, stream};
 
 use crate::{
-    App, ServiceClient, StartError, UpstreamSettings,
-    address::registered_address_and_id,
+    App, ServiceClient, StartError, UpstreamSettings, address::registered_address_and_id,
     balanced_transport,
-    upstream::{Caller, Documents, TABLE, Upstreams},
 };
 
 impl App {
@@ -30,7 +29,7 @@ impl App {
         let options = self.options_for(&service);
         let client =
             HttpClient::new(service, instances, None, options).with_preferences(preferences);
-        Ok(ServiceClient::protected(upstream.protect(client)))
+        Ok(ServiceClient::protected(&upstream, client))
     }
 
     /// Like [`ServiceClient::new`], but calls follow the settings of `service` in `upstreams`. Each

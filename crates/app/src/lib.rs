@@ -57,12 +57,10 @@ mod address;
 mod app;
 mod attributes;
 mod authentication;
-mod client;
 mod clients;
 mod dispatcher;
 mod error;
 mod gate;
-mod grpc_client;
 mod mesh;
 #[cfg(feature = "queue")]
 mod messaging;
@@ -78,7 +76,6 @@ mod service;
 mod settings;
 mod tls;
 mod traces;
-mod upstream;
 
 pub use address::{default_route_address, instance_id};
 pub use app::{App, listen_remedy};
@@ -99,15 +96,16 @@ pub use catena_middleware::{
 pub use catena_registry::{Discovery, ServiceName};
 pub use catena_registry::{Layout, Registry, Scheme};
 pub use catena_telemetry::log::LogConfig;
-pub use client::{ServiceClient, url_encode};
+pub use catena_upstream::{
+    BREAKER_OPEN, NO_INSTANCE, ResponseDeadline, ServiceClient, UpstreamSettings,
+    balanced_transport, url_encode,
+};
 pub use error::StartError;
-pub use grpc_client::{NO_INSTANCE, balanced_transport};
 pub use mesh::Caller;
 pub use plain_errors::ForwardedResponse;
 pub use process_state::ProcessState;
 pub use service::{RunningService, Service};
 pub use settings::Settings;
-pub use upstream::{BREAKER_OPEN, ResponseDeadline, UpstreamSettings};
 pub use {axum, tonic};
 #[cfg(feature = "queue")]
 pub use {catena_data as data, catena_queue as queue};

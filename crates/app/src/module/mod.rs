@@ -39,13 +39,11 @@ pub use settings::{ModuleSettings, check, declare};
 pub use shared_key::SharedKey;
 pub use table::table;
 
+pub use crate::mesh::report_certificate;
 #[cfg(feature = "queue")]
 pub use crate::messaging::{QUEUE_URL, database_key, shards_key, sqlite_directory};
 pub use crate::settings::{
     Key, Setting, SettingValue, Source, TypedKey, Values, keys::CONFIG_KEY_VARIABLE, nearest,
     parse, toml_text, variables,
 };
-pub use crate::{
-    mesh::report_certificate,
-    upstream::{BreakerPlan, CallPlan, HashKey, MethodPlan},
-};
+pub use catena_upstream::{BreakerPlan, CallPlan, HashKey, MethodPlan};

@@ -11,7 +11,7 @@ use super::{
     Outcome, ProtectedCall, RequestSender, ResponseDeadline, observed_body::ObservedBody,
     outcome::channel_error,
 };
-use crate::upstream::{method::MethodState, metrics::Refusal, state::BreakerPermit};
+use crate::{method::MethodState, metrics::Refusal, state::BreakerPermit};
 
 /// The circuit breaker refuses calls, because too many have failed.
 pub static BREAKER_OPEN: Reason = Reason::new(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::fake_service::upstream;
-use crate::upstream::{Upstreams, method::MethodState, settings::IdempotencyLevel};
+use crate::{Upstreams, method::MethodState, settings::IdempotencyLevel};
 
 #[test]
 fn change_keeps_the_state_that_it_does_not_concern() {

@@ -1,7 +1,7 @@
 //! Follows the table `upstreams` in the configuration documents of a program.
 //!
 //! The table is read by a [`Config`] of its own. So an invalid table does not keep the program's
-//! other settings from changing, and a program need not call [`App::config`](crate::App::config).
+//! other settings from changing, and a program need not call `App::config`.
 
 use std::time::Duration;
 
@@ -12,19 +12,20 @@ use tokio_util::sync::CancellationToken;
 use super::UpstreamSettings;
 
 /// The table with the settings.
-pub(crate) const TABLE: &str = "upstreams";
+pub const TABLE: &str = "upstreams";
 
 /// How long the first calls wait for the documents. It is half of the default time limit of a call,
 /// so that calls to cached instances succeed while the store is unreachable.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The documents with the table `upstreams`.
-pub(crate) struct Documents {
+pub struct Documents {
     /// The layers that need no store.
-    pub(crate) local: ConfigOptions,
-    pub(crate) store: StoreOptions,
+    pub local: ConfigOptions,
+    /// The layers in the store.
+    pub store: StoreOptions,
     /// Cancelled when the program stops following the documents.
-    pub(crate) closing: CancellationToken,
+    pub closing: CancellationToken,
 }
 
 impl Documents {

@@ -22,9 +22,8 @@ use serde_json::Value;
 use tonic::{Code, Status, body::Body};
 
 use crate::{
-    ResponseDeadline,
+    IDEMPOTENCY_KEY, ProtectedClient, RequestSender, ResponseDeadline, Upstream,
     grpc_client::send_once,
-    upstream::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender, Upstream},
 };
 
 /// The longest response that is read.
@@ -58,7 +57,7 @@ pub struct ServiceClient {
 
 impl ServiceClient {
     /// A client for a service outside the registry, which uses the connections of `http`. For a
-    /// service in the registry, use [`App::http_client`](crate::App::http_client).
+    /// service in the registry, use `App::http_client`.
     ///
     /// Calls do not carry the `Authorization` header of the request that is being handled, because
     /// its token would let the service act as the user. [`forward`](Self::forward) sends the
@@ -67,16 +66,18 @@ impl ServiceClient {
         Self::external(&Upstream::with_defaults(service), http)
     }
 
-    pub(crate) fn external(upstream: &Upstream, http: HttpClient) -> Self {
+    #[doc(hidden)]
+    pub fn external(upstream: &Upstream, http: HttpClient) -> Self {
         Self {
             sends_authorization: false,
-            ..Self::protected(upstream.protect(http))
+            ..Self::protected(upstream, http)
         }
     }
 
-    pub(crate) fn protected(http: ProtectedClient<HttpClient>) -> Self {
+    #[doc(hidden)]
+    pub fn protected(upstream: &Upstream, http: HttpClient) -> Self {
         Self {
-            http,
+            http: upstream.protect(http),
             timeout: UNARY_LIMIT,
             idempotency_key: None,
             sends_authorization: true,

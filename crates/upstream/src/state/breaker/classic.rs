@@ -11,7 +11,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{BreakerPermit, BreakerState, Counts, RollingCounts};
-use crate::upstream::settings::BreakerSettings;
+use crate::settings::BreakerSettings;
 
 /// The breaker opens after this many failures in a row, even if there were few calls.
 const FAILURES_IN_A_ROW_MAX: u32 = 5;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use catena_registry::channel::Call;
 
 use super::ResponseDeadline;
-use crate::upstream::{method::MethodState, settings::IdempotencyLevel};
+use crate::{method::MethodState, settings::IdempotencyLevel};
 
 /// A call to a method. Each step is in a file of its own.
 pub(super) struct ProtectedCall<'a, S> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use self::{classic::ClassicBreaker, sre::SreBreaker};
 use super::{Counts, RollingCounts};
-use crate::upstream::settings::{BreakerKind, BreakerSettings};
+use crate::settings::{BreakerKind, BreakerSettings};
 
 /// A circuit breaker.
 #[derive(Debug)]

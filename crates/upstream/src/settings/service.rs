@@ -16,7 +16,7 @@ use super::{
     method_name::{self, is_exactly, is_http_method, short_name},
     word_or_table::word_or_table,
 };
-use crate::upstream::hash_key::HashKey;
+use crate::hash_key::HashKey;
 
 /// The default number of concurrent calls.
 const CONCURRENCY: u32 = 256;
@@ -113,7 +113,7 @@ impl ServiceSettings {
             .or(self.hash_key.as_ref().map(|_| Algorithm::Maglev))
     }
 
-    pub(in crate::upstream) fn hash_key(&self) -> Option<&HashKey> {
+    pub(crate) fn hash_key(&self) -> Option<&HashKey> {
         self.hash_key.as_ref()
     }
 

@@ -8,7 +8,7 @@ use super::{
     latencies::{SAMPLES, UPDATE_INTERVAL},
     *,
 };
-use crate::upstream::settings::{BreakerKind, BreakerSettings};
+use crate::settings::{BreakerKind, BreakerSettings};
 
 const HISTORIES: u64 = 100;
 const STEPS: usize = 1000;

@@ -22,7 +22,7 @@ use http_body_util::{BodyExt, StreamBody};
 use serde_json::{Value, json};
 use tonic::{Code, Status, body::Body};
 
-use crate::upstream::{ProtectedClient, RequestSender, Upstream, UpstreamSettings, Upstreams};
+use crate::{ProtectedClient, RequestSender, Upstream, UpstreamSettings, Upstreams};
 
 /// The answer to a request.
 pub(super) enum Answer {

@@ -3,13 +3,13 @@
 use catena_middleware::{headers::contains, protocol::Protocol};
 use http::{HeaderName, Method, Request};
 
-use crate::upstream::settings::IdempotencyLevel;
+use crate::settings::IdempotencyLevel;
 
 /// With this header, a caller promises that the service recognises a repeated request.
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The HTTP methods that may be repeated.
-pub(in crate::upstream) const IDEMPOTENT_METHODS: [Method; 5] = [
+pub(crate) const IDEMPOTENT_METHODS: [Method; 5] = [
     Method::GET,
     Method::HEAD,
     Method::OPTIONS,

@@ -15,7 +15,7 @@ use super::{
     ProtectedCall, RequestSender,
     outcome::{grpc_code, is_not_failure},
 };
-use crate::upstream::{metrics::Refusal, settings::IdempotencyLevel};
+use crate::{metrics::Refusal, settings::IdempotencyLevel};
 
 impl<S: RequestSender> ProtectedCall<'_, S> {
     /// Sends the request, and hedges it if it takes longer than 95 % of the calls.

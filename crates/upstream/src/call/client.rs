@@ -18,7 +18,7 @@ use tonic::body::Body;
 use tower::Service;
 
 use super::{ProtectedCall, ResponseDeadline, idempotency::idempotency_level};
-use crate::upstream::{Upstream, settings::IdempotencyLevel};
+use crate::{Upstream, settings::IdempotencyLevel};
 
 /// Sends requests to the instances of a service.
 pub(crate) trait RequestSender: Clone + Send + Sync + 'static {
@@ -40,7 +40,7 @@ pub(crate) struct ProtectedClient<S> {
 }
 
 impl<S: RequestSender> ProtectedClient<S> {
-    pub(in crate::upstream) fn new(upstream: Upstream, sender: S) -> Self {
+    pub(crate) fn new(upstream: Upstream, sender: S) -> Self {
         Self { upstream, sender }
     }
 

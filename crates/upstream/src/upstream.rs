@@ -23,7 +23,7 @@ const OTHER: &str = "other";
 
 /// The protection of calls to one service. Clones share its state.
 #[derive(Clone)]
-pub(crate) struct Upstream(Arc<ArcSwap<Methods>>);
+pub struct Upstream(Arc<ArcSwap<Methods>>);
 
 /// The called methods, and the settings for new methods. Each change replaces the whole value, so
 /// that calls can read it without a lock.

@@ -1,4 +1,4 @@
-//! The steps of a call. [`upstream`](super) explains their order.
+//! The steps of a call. The [crate] explains their order.
 
 mod attempt;
 mod client;

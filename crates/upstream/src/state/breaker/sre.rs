@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Counts, RollingCounts};
-use crate::upstream::settings::BreakerSettings;
+use crate::settings::BreakerSettings;
 
 /// `Retry-After` for a refused call: the shortest time that the header can express. A longer time
 /// would not help, because each call is refused at random.

@@ -14,14 +14,16 @@ use super::{
 
 /// The services that a process calls, and the settings for all services. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Upstreams(Arc<Mutex<State>>);
+pub struct Upstreams(Arc<Mutex<State>>);
 
 /// The process that makes the calls.
-pub(crate) struct Caller {
-    pub(crate) registry: Registry,
+pub struct Caller {
+    /// The registry in which the process claims client slots.
+    pub registry: Registry,
     /// Identifies the process among the callers of a service.
-    pub(crate) id: String,
-    pub(crate) zone: Option<String>,
+    pub id: String,
+    /// The zone in which the process runs.
+    pub zone: Option<String>,
 }
 
 #[derive(Default)]
@@ -59,7 +61,7 @@ struct Started {
 impl Upstreams {
     /// Starts following the documents. Further calls change nothing. Must be called within a tokio
     /// runtime.
-    pub(crate) fn start(&self, sources: impl FnOnce() -> (Caller, Documents)) {
+    pub fn start(&self, sources: impl FnOnce() -> (Caller, Documents)) {
         self.0.lock().started.get_or_insert_with(|| {
             let (caller, documents) = sources();
             let (sender, loading) = watch::channel(());
@@ -81,12 +83,12 @@ impl Upstreams {
     }
 
     /// The protection of calls to a service. All clients of the service share it.
-    pub(crate) fn of(&self, service: &ServiceName) -> Upstream {
+    pub fn of(&self, service: &ServiceName) -> Upstream {
         self.0.lock().service(service).upstream.clone()
     }
 
     /// A protection with the settings of a service, and a state of its own. It has no metrics.
-    pub(crate) fn separate(&self, service: &ServiceName) -> Upstream {
+    pub fn separate(&self, service: &ServiceName) -> Upstream {
         let state = &mut *self.0.lock();
         let loading = state.started.as_ref().map(|it| it.loading.clone());
         let upstream = Upstream::new(service, loading);
@@ -97,19 +99,19 @@ impl Upstreams {
     }
 
     /// How the channels to a service balance calls.
-    pub(crate) fn preferences(&self, service: &ServiceName) -> watch::Receiver<Preferences> {
+    pub fn preferences(&self, service: &ServiceName) -> watch::Receiver<Preferences> {
         self.0.lock().service(service).preferences.subscribe()
     }
 
     /// Uses these settings for the next calls, in preference to those in the documents.
-    pub(crate) fn apply(&self, settings: &UpstreamSettings) {
+    pub fn apply(&self, settings: &UpstreamSettings) {
         self.0
             .lock()
             .change(|layers| layers.program = settings.clone());
     }
 
     /// Appends the metrics of all calls in Prometheus's text format.
-    pub(crate) fn write_metrics(&self, text: &mut String) {
+    pub fn write_metrics(&self, text: &mut String) {
         let upstream = |called: &CalledService| called.upstream.clone();
         let upstreams: Vec<Upstream> = self.0.lock().by_service.values().map(upstream).collect();
         metrics::write(&upstreams, text);

@@ -8,7 +8,7 @@ use super::{
     BreakerKind, IdempotencyLevel, ServiceSettings, Zones,
     method_name::{self, HTTP_METHODS},
 };
-use crate::upstream::{call::IDEMPOTENT_METHODS, hash_key::HashKey};
+use crate::{call::IDEMPOTENT_METHODS, hash_key::HashKey};
 
 /// The settings of calls to a service, with all defaults applied.
 #[derive(Clone, Debug, PartialEq)]

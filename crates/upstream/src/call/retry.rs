@@ -14,7 +14,7 @@ use super::{
     ProtectedCall, RequestSender, ResponseDeadline,
     outcome::{channel_error, grpc_code},
 };
-use crate::upstream::metrics::Refusal;
+use crate::metrics::Refusal;
 
 /// The longest wait before a retry of a call without a deadline.
 const WAIT_MAX: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use super::{
     outcome::{grpc_code, is_not_failure},
     recorded_body::{RecordedBody, Recording},
 };
-use crate::upstream::response_cache::{RequestKey, ResponseCache};
+use crate::response_cache::{RequestKey, ResponseCache};
 
 impl<S: RequestSender> ProtectedCall<'_, S> {
     pub(super) async fn with_fallback(

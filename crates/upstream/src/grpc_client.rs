@@ -12,7 +12,7 @@ use http_body_util::BodyExt;
 use tonic::{Status, body::Body};
 use tower::ServiceExt;
 
-use crate::upstream::{RequestSender, Upstream};
+use crate::{RequestSender, Upstream};
 
 /// No instance can take the call: there is none, or all are draining, unhealthy or ejected. The
 /// message of the error also names the service.
@@ -27,7 +27,7 @@ pub static NO_INSTANCE: Reason = Reason::new(
 /// language of the current request.
 ///
 /// Calls are protected by retries, a circuit breaker and a concurrency limit. Channels of an
-/// [`App`](crate::App) use its settings; other channels use the defaults.
+/// `App` use its settings; other channels use the defaults.
 ///
 /// Over a channel of an `App`, calls also carry the verified `Authorization` header of the current
 /// request. Other channels can lead to services outside the registry, which could act as the user

@@ -1,14 +1,14 @@
-//! Protects calls to other services with fallbacks, retries, hedging, circuit breakers and a
-//! concurrency limit, and tells the channels how to balance them.
+//! Internal: the clients of other services. It protects their calls with fallbacks, retries, hedging,
+//! circuit breakers and a concurrency limit, and tells the channels how to balance them.
 //!
-//! This applies to all clients of an [`App`](crate::App), also without settings.
+//! This applies to all clients of an `App`, also without settings.
 //! `docs/upstreams.md` describes it for users, with the format of the settings.
 //!
 //! # The path of a call
 //!
 //! | step | where |
 //! |---|---|
-//! | add the deadline, the trace and the language | [`ServiceClient`](crate::ServiceClient) for HTTP, [`balanced_transport`](crate::balanced_transport) for gRPC |
+//! | add the deadline, the trace and the language | [`ServiceClient`] for HTTP, [`balanced_transport`] for gRPC |
 //! | find the settings and the state of the method | `call/client.rs` |
 //! | replace a failure with a cached response | `call/fallback.rs` |
 //! | decide on retries and hedges | `call/retry.rs`, `call/hedge.rs` |
@@ -51,28 +51,31 @@
 //!   of an App     a service      └────────► ServiceState: concurrency limit, budgets for retries and hedges
 //! ```
 //!
-//! A call finds its [`MethodState`](method::MethodState) without a lock, and uses it until it ends.
+//! A call finds its `MethodState` without a lock, and uses it until it ends.
 //! So a change of the settings affects later calls only.
 
 mod call;
 mod concurrency_limit;
 mod documents;
+mod grpc_client;
 mod hash_key;
 mod method;
 mod metrics;
 mod response_cache;
+mod service_client;
 mod settings;
 mod state;
 #[cfg(test)]
 mod tests;
-#[allow(clippy::module_inception, reason = "named after the type in it")]
 mod upstream;
 mod upstreams;
 
 pub use call::{BREAKER_OPEN, ResponseDeadline};
 pub(crate) use call::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender};
-pub(crate) use documents::{Documents, TABLE};
+pub use documents::{Documents, TABLE};
+pub use grpc_client::{NO_INSTANCE, balanced_transport};
 pub use hash_key::HashKey;
+pub use service_client::{ServiceClient, url_encode};
 pub use settings::{BreakerPlan, CallPlan, MethodPlan, UpstreamSettings};
-pub(crate) use upstream::Upstream;
-pub(crate) use upstreams::{Caller, Upstreams};
+pub use upstream::Upstream;
+pub use upstreams::{Caller, Upstreams};

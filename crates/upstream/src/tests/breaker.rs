@@ -17,7 +17,7 @@ use super::{
     fake_service::{Answer, GrpcService, HttpService, request, upstream},
     wait_until,
 };
-use crate::upstream::{BREAKER_OPEN, Upstreams, state::BreakerState};
+use crate::{BREAKER_OPEN, Upstreams, state::BreakerState};
 
 #[tokio::test]
 async fn failing_method_is_refused_until_it_recovers() {

@@ -13,7 +13,7 @@ use http_body::{Body as _, Frame, SizeHint};
 use tonic::{Code, Status, body::Body};
 
 use super::outcome::grpc_code;
-use crate::upstream::{
+use crate::{
     response_cache::{CONTENT_BYTES_MAX, CachedResponse, RequestKey, ResponseCache},
     state::Clock,
 };
