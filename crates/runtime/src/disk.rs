@@ -116,7 +116,7 @@ impl Disk for SystemDisk {
                 options.write(true).create(true).truncate(false);
             }
         }
-        Ok(Arc::new(options.open(path)?))
+        Ok(Arc::new(SystemFile(options.open(path)?)))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -158,6 +158,48 @@ impl Disk for SystemDisk {
 
     fn real_path(&self, path: &Path) -> Option<PathBuf> {
         Some(path.to_owned())
+    }
+}
+
+/// A file that releases its lock when it is dropped. Closing it is not enough: a child process that
+/// another thread is starting has a copy of the descriptor until it executes its program.
+#[derive(Debug)]
+struct SystemFile(fs::File);
+
+impl Drop for SystemFile {
+    fn drop(&mut self) {
+        // After a failure, the lock ends with the last descriptor.
+        let _unlocked = self.0.unlock();
+    }
+}
+
+impl File for SystemFile {
+    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        File::read_exact_at(&self.0, buf, offset)
+    }
+
+    fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        File::write_all_at(&self.0, data, offset)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        File::len(&self.0)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        File::set_len(&self.0, len)
+    }
+
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        File::allocate(&self.0, len)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        File::sync(&self.0)
+    }
+
+    fn try_lock(&self) -> io::Result<bool> {
+        File::try_lock(&self.0)
     }
 }
 
@@ -205,6 +247,16 @@ impl File for fs::File {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lock_ends_although_a_copy_of_the_descriptor_is_open() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let first = SystemFile(file.as_file().try_clone().unwrap());
+        let second = SystemDisk.open(file.path(), OpenMode::Write).unwrap();
+        assert!(first.try_lock().unwrap() && !second.try_lock().unwrap());
+        drop(first);
+        assert!(second.try_lock().unwrap());
+    }
 
     #[test]
     fn path_that_cannot_be_examined_counts_as_existing() {
