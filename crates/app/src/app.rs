@@ -22,6 +22,7 @@ use catena_telemetry::{
     trace::{Recorder, Tracer},
 };
 use catena_upstream::Upstreams;
+use catena_util::Opaque;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -50,7 +51,7 @@ pub(crate) const CONFIG_TIMEOUT: Duration = Duration::from_secs(5);
 /// Clones share it.
 #[derive(Clone)]
 pub struct App {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) inner: Arc<Opaque<Inner>>,
 }
 
 pub(crate) struct Inner {
@@ -148,7 +149,7 @@ impl App {
             Authentication::new(source, authenticator)
         });
         Ok(Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(Opaque::new(Inner {
                 recorder: Recorder::new(settings.traces.sampling),
                 settings,
                 kv,
@@ -170,7 +171,7 @@ impl App {
                 running: Mutex::default(),
                 #[cfg(feature = "queue")]
                 queue: OnceCell::new(),
-            }),
+            })),
         })
     }
 

@@ -9,6 +9,7 @@ use std::{
 
 use catena_client::Kv;
 use catena_middleware::error::{Error, Result};
+use futures_util::future::BoxFuture;
 use sqlx::{
     ConnectOptions,
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous},
@@ -139,15 +140,17 @@ impl Database {
             .ok_or_else(|| OpenError::configuration(text))
     }
 
-    async fn open_pools(url: &str, unused: UnusedParameters) -> Result<Pools, OpenError> {
-        Ok(match Kind::of(url)? {
-            Kind::Sqlite => open_sqlite(url).await?,
-            Kind::MySql(rest) => servers::open_mysql(&format!("mysql:{rest}"), unused).await?,
-            Kind::Postgres => servers::open_postgres(url, unused).await?,
-            Kind::Store => {
-                let text = "`store:` needs a store: open the service with `open_in`";
-                return Err(OpenError::configuration(text));
-            }
+    fn open_pools(url: &str, unused: UnusedParameters) -> BoxFuture<'_, Result<Pools, OpenError>> {
+        Box::pin(async move {
+            Ok(match Kind::of(url)? {
+                Kind::Sqlite => open_sqlite(url).await?,
+                Kind::MySql(rest) => servers::open_mysql(&format!("mysql:{rest}"), unused).await?,
+                Kind::Postgres => servers::open_postgres(url, unused).await?,
+                Kind::Store => {
+                    let text = "`store:` needs a store: open the service with `open_in`";
+                    return Err(OpenError::configuration(text));
+                }
+            })
         })
     }
 

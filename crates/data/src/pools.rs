@@ -7,6 +7,8 @@ use std::{
 
 use catena_client::request;
 use catena_middleware::error::Result;
+use catena_util::Opaque;
+use futures_util::future::BoxFuture;
 #[cfg(feature = "database-servers")]
 use sqlx::{MySqlPool, PgPool, Pool, pool::PoolConnection};
 
@@ -39,13 +41,14 @@ const PING_KEY: &str = "/databases/v1/";
 
 /// An open database. Clones share its connections.
 #[derive(Clone, Debug)]
-pub struct Database(pub(super) Pools, Arc<Shared>, AcquireTimeout);
+pub struct Database(Arc<Opaque<Shared>>, AcquireTimeout);
 
 #[derive(Clone, Copy, Debug)]
 struct AcquireTimeout(Duration);
 
 #[derive(Debug)]
 struct Shared {
+    pools: Pools,
     owner: &'static str,
     name: String,
     signals: Signals,
@@ -114,42 +117,46 @@ impl Database {
             name: pools.name(),
             signals: Signals::new(file),
             admission: OnceLock::new(),
+            pools,
         };
-        Self(pools, Arc::new(shared), AcquireTimeout(ACQUIRE_TIMEOUT))
+        Self(
+            Arc::new(Opaque::new(shared)),
+            AcquireTimeout(ACQUIRE_TIMEOUT),
+        )
     }
 
     /// A clone that waits 30 s for a connection instead of 1 s, for work at the start of a service.
     #[doc(hidden)]
     #[must_use]
     pub fn patient(&self) -> Self {
-        Self(
-            self.0.clone(),
-            self.1.clone(),
-            AcquireTimeout(START_TIMEOUT),
-        )
+        Self(self.0.clone(), AcquireTimeout(START_TIMEOUT))
+    }
+
+    pub(super) fn pools(&self) -> &Pools {
+        &self.0.pools
     }
 
     /// The service that has opened the database, as in its [`Tables`](crate::Tables).
     pub fn owner(&self) -> &'static str {
-        self.1.owner
+        self.0.owner
     }
 
     /// Whether only one transaction can run at a time, in all processes together.
     #[doc(hidden)]
     pub fn has_single_writer(&self) -> bool {
-        matches!(self.0, Pools::Sqlite { .. })
+        matches!(self.0.pools, Pools::Sqlite { .. })
     }
 
     pub(crate) fn name(&self) -> &str {
-        &self.1.name
+        &self.0.name
     }
 
     pub(crate) fn signals(&self) -> &Signals {
-        &self.1.signals
+        &self.0.signals
     }
 
     pub(crate) fn dialect(&self) -> Dialect {
-        match self.0 {
+        match self.0.pools {
             #[cfg(feature = "database-servers")]
             Pools::MySql { .. } => Dialect::MySql,
             #[cfg(feature = "database-servers")]
@@ -161,7 +168,7 @@ impl Database {
     /// Translates a portable statement, and its parameters if they need it.
     pub(crate) fn translate(&self, sql: &str, values: &mut [Value]) -> String {
         let sql = self.dialect().translate(sql);
-        let encodes_bytes = match self.0 {
+        let encodes_bytes = match self.0.pools {
             #[cfg(feature = "database-servers")]
             Pools::MySql {
                 is_sharding_proxy, ..
@@ -177,22 +184,24 @@ impl Database {
     /// From now on, statements and transactions fail while other instances use another database.
     #[doc(hidden)]
     pub fn require(&self, admission: Admission) {
-        self.1.admission.get_or_init(|| admission);
+        self.0.admission.get_or_init(|| admission);
     }
 
-    pub(crate) async fn admitted_connection(&self, access: Access) -> Result<Connection> {
-        if let Some(admission) = self.1.admission.get() {
-            admission.admit().await?;
-        }
-        Box::pin(self.take_connection(access))
-            .await
-            .map_err(database_error)
+    pub(crate) fn admitted_connection(&self, access: Access) -> BoxFuture<'_, Result<Connection>> {
+        Box::pin(async move {
+            if let Some(admission) = self.0.admission.get() {
+                admission.admit().await?;
+            }
+            Box::pin(self.take_connection(access))
+                .await
+                .map_err(database_error)
+        })
     }
 
     /// The store, if it is the database. It has no connections for SQL statements.
     #[doc(hidden)]
     pub fn store(&self) -> Option<&StoreDatabase> {
-        match &self.0 {
+        match &self.0.pools {
             Pools::Store(store) => Some(store),
             _ => None,
         }
@@ -212,7 +221,7 @@ impl Database {
 
     /// Closes all connections. With SQLite, the writer is closed last, after all queued writes.
     pub async fn close(&self) {
-        match &self.0 {
+        match &self.0.pools {
             Pools::Sqlite { writer, readers } => {
                 readers.close().await;
                 writer.close().await;
@@ -226,8 +235,8 @@ impl Database {
     }
 
     pub(crate) async fn take_connection(&self, access: Access) -> sqlx::Result<Connection> {
-        let AcquireTimeout(limit) = self.2;
-        Ok(match &self.0 {
+        let AcquireTimeout(limit) = self.1;
+        Ok(match &self.0.pools {
             Pools::Sqlite { writer, .. } if access == Access::Write => {
                 Connection::Sqlite(writer.acquire(limit).await?)
             }

@@ -3,8 +3,10 @@
 mod clock;
 pub mod de;
 mod hex;
+mod opaque;
 pub mod private;
 pub mod secrets;
 
 pub use clock::{millis, now_ms, since_1970};
 pub use hex::hex;
+pub use opaque::Opaque;

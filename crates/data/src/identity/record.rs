@@ -107,7 +107,7 @@ async fn create(database: &Database) -> Result<()> {
 /// The machine and the inode of an SQLite file. A copy of the file has the same token, but is
 /// another database.
 fn file_location(database: &Database) -> Option<String> {
-    let Pools::Sqlite { writer, .. } = &database.0 else {
+    let Pools::Sqlite { writer, .. } = database.pools() else {
         return None;
     };
     let inode = fs::metadata(writer.path()).ok()?.ino();

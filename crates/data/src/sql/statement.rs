@@ -201,11 +201,18 @@ impl Database {
         Ok(oldest.len() == ROWS_MAX)
     }
 
-    async fn run(&self, mode: Mode, sql: &str, values: Vec<Value>) -> Result<Outcome> {
-        let trace = self.trace(sql);
-        let outcome = self.run_untraced(mode, sql, values).await;
-        trace.finish(&outcome);
-        outcome
+    fn run<'a>(
+        &'a self,
+        mode: Mode,
+        sql: &'a str,
+        values: Vec<Value>,
+    ) -> BoxFuture<'a, Result<Outcome>> {
+        Box::pin(async move {
+            let trace = self.trace(sql);
+            let outcome = self.run_untraced(mode, sql, values).await;
+            trace.finish(&outcome);
+            outcome
+        })
     }
 
     async fn run_untraced(&self, mode: Mode, sql: &str, mut values: Vec<Value>) -> Result<Outcome> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use catena_middleware::error::{Error, Result};
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::{Dialect, Transaction, mysql_time_limit, statement::Mode};
@@ -125,34 +126,36 @@ impl Database {
         }
     }
 
-    async fn try_to_migrate(&self, tables: &Tables) -> Result<()> {
-        let owner = tables.owner;
-        let history = "SELECT checksum FROM catena_migrations WHERE owner = ? ORDER BY version";
-        let applied = match self.query(history, values![owner]).await {
-            Ok(applied) => applied,
-            Err(_no_table) => {
-                self.execute(CREATE_HISTORY, values![]).await?;
-                self.query(history, values![owner]).await?
+    fn try_to_migrate<'a>(&'a self, tables: &'a Tables) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let owner = tables.owner;
+            let history = "SELECT checksum FROM catena_migrations WHERE owner = ? ORDER BY version";
+            let applied = match self.query(history, values![owner]).await {
+                Ok(applied) => applied,
+                Err(_no_table) => {
+                    self.execute(CREATE_HISTORY, values![]).await?;
+                    self.query(history, values![owner]).await?
+                }
+            };
+            let migrations = (1..).zip(tables.migrations[self.dialect() as usize].iter().copied());
+            for ((version, sql), row) in migrations.clone().zip(&applied) {
+                if row.integer(0)? != checksum(sql) {
+                    return Err(Error::internal(format!(
+                        "migration {version} of {owner} has changed since it was run: restore it, and add a new migration"
+                    )));
+                }
             }
-        };
-        let migrations = (1..).zip(tables.migrations[self.dialect() as usize].iter().copied());
-        for ((version, sql), row) in migrations.clone().zip(&applied) {
-            if row.integer(0)? != checksum(sql) {
-                return Err(Error::internal(format!(
-                    "migration {version} of {owner} has changed since it was run: restore it, and add a new migration"
-                )));
+            let pending: Vec<_> = migrations.skip(applied.len()).collect();
+            // Other databases commit all migrations together, which saves syncs.
+            let per_commit = match self.dialect() {
+                Dialect::MySql => 1,
+                Dialect::Sqlite | Dialect::Postgres => usize::MAX,
+            };
+            for migrations in pending.chunks(per_commit) {
+                self.apply(owner, migrations).await?;
             }
-        }
-        let pending: Vec<_> = migrations.skip(applied.len()).collect();
-        // Other databases commit all migrations together, which saves syncs.
-        let per_commit = match self.dialect() {
-            Dialect::MySql => 1,
-            Dialect::Sqlite | Dialect::Postgres => usize::MAX,
-        };
-        for migrations in pending.chunks(per_commit) {
-            self.apply(owner, migrations).await?;
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// The uncommitted record of a migration makes other processes wait for it.

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use catena_middleware::error::{Error, Result};
 use catena_telemetry::trace::{Span, SpanKind};
+use catena_util::Opaque;
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
 use super::{
@@ -31,7 +33,7 @@ const INSERT_BYTES_MAX: usize = 4 << 20;
 pub struct Transaction {
     pub(crate) database: Database,
     /// `None` after the commit.
-    open: Option<ConnectionGuard>,
+    open: Option<Opaque<ConnectionGuard>>,
     is_usable: bool,
     pub(super) statement_limit: Duration,
     /// Whether the connection may return to its pool after a rollback.
@@ -55,9 +57,9 @@ impl Database {
     async fn begin_untraced(&self) -> Result<Transaction> {
         let mut transaction = Transaction {
             database: self.clone(),
-            open: Some(ConnectionGuard::new(
+            open: Some(Opaque::new(ConnectionGuard::new(
                 self.admitted_connection(Access::Write).await?,
-            )),
+            ))),
             is_usable: true,
             statement_limit: STATEMENT_LIMIT,
             is_reusable: true,
@@ -157,17 +159,19 @@ impl Transaction {
         Ok(())
     }
 
-    pub(super) async fn run(
-        &mut self,
+    pub(super) fn run<'a>(
+        &'a mut self,
         mode: Mode,
-        sql: &str,
+        sql: &'a str,
         values: Vec<Value>,
-    ) -> Result<Outcome> {
-        let database = self.database.clone();
-        let trace = database.trace(sql);
-        let outcome = self.run_untraced(mode, sql, values).await;
-        trace.finish(&outcome);
-        outcome
+    ) -> BoxFuture<'a, Result<Outcome>> {
+        Box::pin(async move {
+            let database = self.database.clone();
+            let trace = database.trace(sql);
+            let outcome = self.run_untraced(mode, sql, values).await;
+            trace.finish(&outcome);
+            outcome
+        })
     }
 
     async fn run_untraced(
@@ -205,7 +209,7 @@ impl Drop for Transaction {
     }
 }
 
-async fn roll_back(mut open: ConnectionGuard) {
+async fn roll_back(mut open: Opaque<ConnectionGuard>) {
     let sql = "ROLLBACK".to_owned();
     let rollback = open
         .connection
