@@ -16,7 +16,7 @@ pub(crate) const HIDDEN: &str = "‹hidden›";
 
 /// Secret keys, apart from those that modules declare. Gray rules have escaped documents; the page of
 /// their document shows them.
-const CLOSED_ROOTS: [&str; 3] = ["config-gray", "mesh", "regions"];
+const CLOSED_ROOTS: [&str; 1] = ["config-gray"];
 
 static CLOSED_PREFIXES: OnceLock<Vec<String>> = OnceLock::new();
 
