@@ -2,10 +2,11 @@
 
 pub(crate) use catena_member_cli::version::{catena_version, etcdctl_version};
 
-/// [`catena_version`], and lines with the profile and the features of this build.
+/// [`catena_version`], and the profile and the features of this build. It is one line, because
+/// scripts cut the number out of it.
 pub(crate) fn with_build() -> String {
     let build = describe_build(env!("BUILD_PROFILE"), env!("BUILD_FEATURES"));
-    format!("{}\n{build}", catena_version())
+    format!("{}; {build}", catena_version())
 }
 
 /// `features` are separated by commas.
@@ -16,15 +17,15 @@ fn describe_build(profile: &str, features: &str) -> String {
         "release" | "dist" => " (fully optimised)",
         _ => "",
     };
-    // These two only select other features.
-    let features = catena_text::list(features).filter(|name| !["default", "full"].contains(name));
+    // `full` and `full-without-kafka` only select other features.
+    let features = catena_text::list(features).filter(|name| !name.starts_with("full"));
     let features = Vec::from_iter(features).join(", ");
     let features = if features.is_empty() {
         "none"
     } else {
         &features
     };
-    format!("profile: {profile}{remark}\nfeatures: {features}")
+    format!("profile: {profile}{remark}; features: {features}")
 }
 
 #[cfg(test)]
@@ -35,11 +36,11 @@ mod tests {
     fn build_is_described_by_its_profile_and_features() {
         assert_eq!(
             describe_build("quick", ""),
-            "profile: quick (partly optimised)\nfeatures: none"
+            "profile: quick (partly optimised); features: none"
         );
         assert_eq!(
             describe_build("own", "dns,full,redis"),
-            "profile: own\nfeatures: dns, redis"
+            "profile: own; features: dns, redis"
         );
     }
 
