@@ -196,9 +196,7 @@ fn program(path: impl Into<PathBuf>, args: &[PathBuf]) -> Program {
 }
 
 pub(crate) fn source(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("clients")
-        .join(path)
+    framework::root().join("tests/clients").join(path)
 }
 
 pub(crate) fn read(paths: &[PathBuf]) -> io::Result<Vec<u8>> {

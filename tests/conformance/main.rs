@@ -20,17 +20,26 @@ mod watch;
 
 use std::{process::ExitCode, sync::Arc};
 
-use framework::{Pool, Suite, Target, programs::Release};
+use framework::{Pool, Suite, Target, is_extended, programs::Release};
+
+/// The clusters of `cargo test`, with their numbers of members.
+const DEFAULT: &[(Target, usize)] = &[(Target::Catena, 1)];
+
+/// The clusters of `tests/run`.
+const EXTENDED: &[(Target, usize)] = &[
+    (Target::Etcd(Release::V37), 1),
+    (Target::Etcd(Release::V37), 3),
+    (Target::InProcess, 1),
+    (Target::Catena, 3),
+];
+
+/// Cases at a time. They mostly wait for disks and timers.
+const THREADS: usize = 6;
 
 fn main() -> ExitCode {
-    let pools = [
-        (Target::Etcd(Release::V37), 1),
-        (Target::Etcd(Release::V37), 3),
-        (Target::InProcess, 1),
-        (Target::Catena, 1),
-        (Target::Catena, 3),
-    ]
-    .map(|(target, members)| Arc::new(Pool::new(target, members)));
+    let targets = if is_extended() { EXTENDED } else { DEFAULT };
+    let pool = |&(target, members)| Arc::new(Pool::new(target, members));
+    let pools: Vec<_> = targets.iter().map(pool).collect();
     let chapters = [
         kv::range::CASES,
         kv::put::CASES,
@@ -46,16 +55,20 @@ fn main() -> ExitCode {
         auth::management::CASES,
         auth::permissions::CASES,
         auth::tokens::CASES,
-        auth::snapshot::CASES,
         http::CASES,
         json_gateway::unary::CASES,
         json_gateway::streams::CASES,
         json_gateway::access::CASES,
         metrics::CASES,
     ];
-    let mut suite = Suite::from_args();
+    let mut suite = Suite::with_threads(THREADS);
     for cases in chapters {
         suite.add_cases(&pools, cases, session::run);
+    }
+    if is_extended() {
+        // These cases need etcd, whichever store they start from.
+        let pools: Vec<_> = DEFAULT.iter().chain(EXTENDED).map(pool).collect();
+        suite.add_cases(&pools, auth::snapshot::CASES, session::run);
     }
     suite.run()
 }

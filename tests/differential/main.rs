@@ -1,13 +1,13 @@
 //! Executes the same random operations on Catena and on etcd 3.7.1, and compares the responses.
 //!
 //! ```text
-//! cargo test -p catena-tests --test differential    8,000 operations with a random seed
-//! … -- --ops 200000 --seed 7                        more operations, with a given seed
-//! … -- --ops 900 --seed 7 --only 3,17               only these operations
-//! … -- --auth --ops 50000 --seed 7                  users, roles and permissions instead of keys
-//! … -- --certificates --ops 50000                   the same over TLS, with certificates as users
-//! … -- --subject etcd                               compares etcd with itself, to validate the comparison
-//! … -- --subject etcd-3.5                           must find differences
+//! tests/run differential    8,000 operations with a random seed
+//! … --ops 200000 --seed 7                        more operations, with a given seed
+//! … --ops 900 --seed 7 --only 3,17               only these operations
+//! … --auth --ops 50000 --seed 7                  users, roles and permissions instead of keys
+//! … --certificates --ops 50000                   the same over TLS, with certificates as users
+//! … --subject etcd                               compares etcd with itself, to validate the comparison
+//! … --subject etcd-3.5                           must find differences
 //! ```
 //!
 //! After a difference, the operations are reduced to the necessary ones and printed, with the
@@ -115,9 +115,7 @@ fn print(settings: &Settings, kept: &[usize], difference: &Difference) {
         .collect::<Vec<_>>()
         .join(",");
     let (ops, seed) = (settings.ops, settings.seed);
-    println!(
-        "repeat with: cargo test -p catena-tests --test differential -- --ops {ops} --seed {seed} --only {only}"
-    );
+    println!("repeat with: tests/run differential --ops {ops} --seed {seed} --only {only}");
 }
 
 /// Removes fields with default values, to keep the output readable.

@@ -21,13 +21,13 @@ pub mod suite;
 mod wait;
 
 pub use client::{
-    Client, HttpResponse, Load, WatchStream, format_events, http_get, http_request, message,
-    prefix_end, verify_acknowledged,
+    Client, HttpResponse, Load, WatchStream, format_events, http_get, http_request,
+    http_request_with, message, prefix_end, verify_acknowledged,
 };
 pub use members::{
-    Authority, Cluster, CpuQuota, Member, Pair, Placement, Security, Setup, Target, free_port,
-    free_port_range,
+    Authority, Cluster, CpuQuota, Member, Pair, Placement, Security, Setup, Target, catena_binary,
+    free_port, free_port_range,
 };
-pub use programs::{RunningTool, Tool, ToolOutput, cargo};
-pub use suite::{Case, Pool, Suite, skip, with_time_limit};
-pub use wait::wait_until;
+pub use programs::{RunningTool, Tool, ToolOutput, cargo, root};
+pub use suite::{Case, Pool, Suite, is_extended, skip, with_time_limit};
+pub use wait::{eventually, until, wait_until};

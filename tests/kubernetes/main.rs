@@ -4,7 +4,7 @@
 //! named:
 //!
 //! ```text
-//! cargo test -p catena-tests --test kubernetes
+//! tests/run kubernetes
 //! ```
 
 use std::{fs, process::ExitCode, time::Duration};

@@ -61,7 +61,7 @@ fn run(
     let file = File::create(&log)?;
     let mut cargo = framework::cargo();
     cargo
-        .args(["test", "--workspace", "--offline"])
+        .args(["test", "--offline"])
         .args(command.binary.split(' '))
         .args(last)
         .current_dir(&tree.root)

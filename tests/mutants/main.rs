@@ -5,9 +5,9 @@
 //! output. Mutants are applied one at a time to a copy of the source tree in `target/mutants`.
 //!
 //! ```text
-//! cargo test -p catena-tests --test mutants               all patches apply; four are tested
-//! cargo test -p catena-tests --test mutants -- --all      tests all mutants and writes results.md
-//! cargo test -p catena-tests --test mutants -- --try 07   tests some mutants
+//! tests/run mutants               all patches apply; four are tested
+//! tests/run mutants --all      tests all mutants and writes results.md
+//! tests/run mutants --try 07   tests some mutants
 //! ```
 //!
 //! A mutant is killed if its test fails within the time limit with the expected output. The same
@@ -30,6 +30,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use framework::root;
 use libtest_mimic::{Arguments, Trial};
 
 use crate::{mutant::Mutant, report::Report, session::Session};
@@ -104,18 +105,12 @@ fn test_selected(wanted: impl Fn(&Mutant) -> bool) -> Result<Report> {
 fn write_results(report: Report) -> Result<Report> {
     let text = format!(
         "# Mutants\n\n\
-         Written by `cargo test -p catena-tests --test mutants -- --all`. A mutant is killed by unit tests or by a test target: `log` is in the crate\n\
+         Written by `tests/run mutants --all`. A mutant is killed by unit tests or by a test target: `log` is in the crate\n\
          `wal`, `suite` in `store`, `client` in `client`, `cluster` and `transport` in `raft`, and `simulation` in `tests`.\n\n\
          {report}"
     );
     fs::write(root().join("tests/mutants/results.md"), text)?;
     Ok(report)
-}
-
-/// The root of the workspace.
-fn root() -> PathBuf {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    root.canonicalize().unwrap()
 }
 
 /// The target directory of the workspace.

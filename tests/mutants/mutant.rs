@@ -3,9 +3,9 @@
 //! ```text
 //! Breaks: the response is sent before the sync that must cover it
 //! Guarantee: K1
-//! Test: cargo test --workspace --test simulation -- durable_records_survive_crashes
+//! Test: cargo test --profile extended --test simulation -- durable_records_survive_crashes
 //! Output: no prefix from
-//! Test: cargo test --workspace --test robustness -- catena_x1::powercut-slow-fsync
+//! Test: cargo test --test robustness -- catena_x1::powercut-slow-fsync
 //! Output: K1
 //! ```
 //!
@@ -23,7 +23,7 @@ use anyhow::{Context, Result, bail, ensure};
 /// The start of every command. It selects all crates, so that libraries are compiled with the same
 /// features as for all other tests. Commands for unit tests exclude the checker, whose tests take
 /// long to compile.
-const COMMAND: &str = "cargo test --workspace ";
+const COMMAND: &str = "cargo test ";
 
 /// A defect and one test that must detect it.
 #[derive(Clone, Debug)]
@@ -102,7 +102,7 @@ impl Command {
 impl Mutant {
     /// Returns all mutants, ordered by number. Those of one patch are adjacent.
     pub(crate) fn all() -> Result<Vec<Self>> {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("mutants");
+        let folder = framework::root().join("tests/mutants");
         let mut mutants = Vec::new();
         for entry in fs::read_dir(&folder)? {
             let path = entry?.path();

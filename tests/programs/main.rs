@@ -3,7 +3,7 @@
 //! The suite takes minutes, so it runs only when it is named:
 //!
 //! ```text
-//! cargo test -p catena-tests --test programs
+//! tests/run programs
 //! ```
 //!
 //! Each case runs without security, and with TLS, client certificates and a password. It also runs

@@ -6,12 +6,12 @@
 //! must still have it after a restart.
 //!
 //! ```text
-//! cargo test -p catena-tests --test robustness                     the 25 runs of CI
-//! cargo test -p catena-tests --test robustness -- --runs 300       random runs
-//! … -- --runs 300 --secure                                     with TLS on all ports, and passwords
-//! … -- --runs 10 --target etcd-3.5.1 --fault powercut-slow-fsync --members 1
-//! … -- --runs 1 --fault kill-leader --seed 7 --keep DIR       stores the logs of failed runs
-//! … -- --fault upgrade                                         builds the previous release first
+//! tests/run robustness                     the 25 runs of CI
+//! tests/run robustness --runs 300       random runs
+//! … --runs 300 --secure                                     with TLS on all ports, and passwords
+//! … --runs 10 --target etcd-3.5.1 --fault powercut-slow-fsync --members 1
+//! … --runs 1 --fault kill-leader --seed 7 --keep DIR       stores the logs of failed runs
+//! … --fault upgrade                                         builds the previous release first
 //! ```
 //!
 //! - [`plan`]: which faults each run injects; [`run`]: executes a run; [`summary`]: the table of

@@ -4,7 +4,7 @@
 //! that replace one. After a change in `proto/`, this command writes it again:
 //!
 //! ```text
-//! UPDATE=1 cargo test -p catena-tests --test structure generated
+//! UPDATE=1 cargo test --test structure generated
 //! ```
 //!
 //! A new file needs no other change: the package `catena.order.v1` in `proto/catena/` becomes the
@@ -129,7 +129,7 @@ fn generated_code_is_that_of_the_proto_files() {
         }
         assert!(
             fs::read(&path).is_ok_and(|committed| committed == content),
-            "{name} is out of date: run UPDATE=1 cargo test -p catena-tests --test structure generated"
+            "{name} is out of date: run UPDATE=1 cargo test --test structure generated"
         );
     }
 }

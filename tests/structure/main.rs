@@ -5,14 +5,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod commands;
 mod generated;
 mod manifests;
 mod reliability;
 mod sources;
 
-use std::path::PathBuf;
-
-/// The root of the workspace.
-fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
-}
+use framework::root;

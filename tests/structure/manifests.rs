@@ -8,177 +8,13 @@ use std::{
 
 use crate::root;
 
-/// The crates of the workspace that each crate may depend on.
-const ALLOWED: &[(&str, &[&str])] = &[
-    ("allocator", &[]),
-    ("batched-io", &[]),
-    ("api", &[]),
-    ("runtime", &[]),
-    ("wal", &["runtime"]),
-    ("telemetry", &[]),
-    ("redis", &[]),
-    ("text", &[]),
-    ("tls", &[]),
-    ("json-gateway", &["api"]),
-    ("store", &["api", "runtime"]),
-    ("client", &["api", "tls"]),
-    ("etcdctl", &["client", "api", "text"]),
-    ("config", &["client", "runtime", "telemetry", "text"]),
-    (
-        "registry",
-        &[
-            "batched-io",
-            "client",
-            "config",
-            "runtime",
-            "api",
-            "telemetry",
-            "tls",
-        ],
-    ),
-    ("middleware", &["batched-io", "telemetry", "api", "tls"]),
-    ("auth", &["client", "config", "middleware", "redis", "text"]),
-    (
-        "data",
-        &["client", "middleware", "redis", "telemetry", "framework"],
-    ),
-    ("exporter", &["client", "registry", "telemetry", "text"]),
-    ("mesh", &["client", "config", "registry", "text", "tls"]),
-    (
-        "observe",
-        &[
-            "app",
-            "api",
-            "client",
-            "config",
-            "data",
-            "exporter",
-            "middleware",
-            "registry",
-            "telemetry",
-            "text",
-        ],
-    ),
-    (
-        "control",
-        &[
-            "app",
-            "api",
-            "client",
-            "config",
-            "exporter",
-            "mesh",
-            "middleware",
-            "observe",
-            "registry",
-            "telemetry",
-            "text",
-            "tls",
-        ],
-    ),
-    (
-        "console",
-        &[
-            "app",
-            "control",
-            "api",
-            "auth",
-            "client",
-            "config",
-            "data",
-            "exporter",
-            "middleware",
-            "observe",
-            "queue",
-            "registry",
-            "services",
-            "telemetry",
-            "text",
-            "tls",
-        ],
-    ),
-    (
-        "queue",
-        &["data", "client", "middleware", "telemetry", "framework"],
-    ),
-    ("raft", &["wal", "store", "api", "runtime", "tls"]),
-    (
-        "server",
-        &[
-            "raft",
-            "json-gateway",
-            "client",
-            "store",
-            "api",
-            "telemetry",
-            "runtime",
-            "text",
-            "tls",
-        ],
-    ),
-    (
-        "app",
-        &[
-            "auth",
-            "data",
-            "exporter",
-            "mesh",
-            "queue",
-            "registry",
-            "config",
-            "middleware",
-            "client",
-            "api",
-            "telemetry",
-            "text",
-            "server",
-        ],
-    ),
-    (
-        "services",
-        &[
-            "app",
-            "client",
-            "data",
-            "queue",
-            "middleware",
-            "api",
-            "telemetry",
-            "text",
-            "framework",
-            "server",
-        ],
-    ),
-    (
-        "gateway",
-        &[
-            "app",
-            "client",
-            "redis",
-            "registry",
-            "config",
-            "middleware",
-            "api",
-            "telemetry",
-            "text",
-        ],
-    ),
-];
-
-/// Crate and dependency that only examples and tests of the crate may use. One example has a store
-/// in the same process.
-const ONLY_IN_EXAMPLES: [(&str, &str); 5] = [
-    ("app", "server"),
-    ("data", "framework"),
-    ("queue", "framework"),
-    ("services", "framework"),
-    ("services", "server"),
-];
+/// Crates that the tests and examples of every crate may use. One example has a store in the same
+/// process.
+const FOR_TESTS: [&str; 2] = ["framework", "server"];
 
 /// Crates that may depend on every other crate.
-const UNRESTRICTED: [&str; 7] = [
+const UNRESTRICTED: [&str; 6] = [
     "catena",
-    "tests",
     "checker",
     "framework",
     "fuzz",
@@ -196,23 +32,36 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     ("redb", &["store"]),
     ("redis", &["redis"]),
     ("sled", &["store"]),
-    ("sqlx", &["data", "services", "tests", "benches"]),
+    ("sqlx", &["data", "services", "catena", "benches"]),
     (
         "anyhow",
         &[
-            "control",
+            "member-cli",
+            "mesh-control",
+            "operations",
+            "regions",
+            "scaler",
             "mesh",
             "catena",
             "data",
             "queue",
             "etcdctl",
-            "tests",
             "checker",
             "framework",
             "benches",
         ],
     ),
-    ("clap", &["catena", "etcdctl", "app", "benches"]),
+    (
+        "clap",
+        &[
+            "catena",
+            "etcdctl",
+            "member-cli",
+            "operations",
+            "app",
+            "benches",
+        ],
+    ),
 ];
 
 /// A dependency in a manifest.
@@ -247,13 +96,12 @@ fn dependencies(manifest: &str) -> Vec<Dependency> {
 }
 
 /// Returns the manifests by folder name.
-fn manifests() -> BTreeMap<String, String> {
+pub(crate) fn manifests() -> BTreeMap<String, String> {
     let mut folders: Vec<_> = fs::read_dir(root().join("crates"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .collect();
     let others = [
-        "tests",
         "tests/checker",
         "tests/framework",
         "tests/fuzz",
@@ -268,28 +116,35 @@ fn manifests() -> BTreeMap<String, String> {
     folders.iter().map(|folder| read(folder)).collect()
 }
 
+/// Reads a crate and its allowed dependencies from a row of the map in ARCHITECTURE.md.
+fn allowed_dependencies(row: &str) -> Option<(&str, BTreeSet<&str>)> {
+    let ["", _product, name, _content, allowed, ""] = Vec::from_iter(row.split('|'))[..] else {
+        return None;
+    };
+    Some((
+        name.trim().trim_matches('`'),
+        allowed.split_whitespace().collect(),
+    ))
+}
+
 #[test]
 fn crates_have_only_the_allowed_dependencies() {
-    let allowed: BTreeMap<&str, BTreeSet<&str>> = ALLOWED
-        .iter()
-        .map(|(name, to)| (*name, to.iter().copied().collect()))
-        .collect();
+    let page = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    let allowed: BTreeMap<_, _> = page.lines().filter_map(allowed_dependencies).collect();
     for (name, manifest) in manifests() {
         if UNRESTRICTED.contains(&name.as_str()) {
             continue;
         }
         let Some(allowed) = allowed.get(name.as_str()) else {
-            panic!(
-                "crates/{name} is not in the table of allowed dependencies: add it there and to ARCHITECTURE.md"
-            );
+            panic!("crates/{name} is not in the map of ARCHITECTURE.md");
         };
         for dependency in dependencies(&manifest) {
             if let Some(to) = dependency.name.strip_prefix("catena-") {
-                assert!(allowed.contains(to), "{name} may not depend on {to}");
-                let is_example = dependency.section == "dev-dependencies";
+                let is_for_tests =
+                    dependency.section == "dev-dependencies" && FOR_TESTS.contains(&to);
                 assert!(
-                    is_example || !ONLY_IN_EXAMPLES.contains(&(&name, to)),
-                    "only examples and tests of {name} may use {to}"
+                    is_for_tests || allowed.contains(to),
+                    "{name} may not depend on {to}"
                 );
             }
         }
@@ -322,16 +177,26 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("queue", "percent-encoding"),
     ("queue", "rdkafka"),
     ("services", "catena-app"),
-    ("tests", "catena-queue"),
     ("app", "tokio"),
     ("batched-io", "tokio"),
     ("benches", "catena"),
     ("catena", "[features]"),
     ("catena", "tracing"),
     ("console", "catena-app"),
-    ("control", "[features]"),
-    ("control", "envoy-types"),
-    ("control", "hickory-proto"),
+    ("mesh-control", "[features]"),
+    ("mesh-control", "envoy-types"),
+    ("regions", "[features]"),
+    ("regions", "hickory-proto"),
+    ("tls", "[features]"),
+    ("tls", "rcgen"),
+    ("catena", "catena-tls"),
+    ("member-cli", "catena-tls"),
+    ("mesh-control", "catena-tls"),
+    ("operations", "catena-tls"),
+    ("catena", "tokio"),
+    ("nacos", "tokio"),
+    ("transcode", "tokio"),
+    ("upstream", "tokio"),
     ("data", "[features]"),
     ("gateway", "tokio"),
     ("json-gateway", "tokio"),
@@ -343,9 +208,6 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("registry", "tokio"),
     ("server", "tokio"),
     ("services", "[features]"),
-    ("tests", "catena-control"),
-    ("tests", "catena-redis"),
-    ("tests", "catena-services"),
     ("fuzz", "[features]"),
     ("fuzz", "libfuzzer-sys"),
 ];

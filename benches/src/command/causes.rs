@@ -38,6 +38,7 @@ impl Causes {
              [PetShop data set](https://github.com/amazon-science/petshop-root-cause-analysis), copyright Amazon.com, Inc. or its\n\
              affiliates, licensed under CC-BY-4.0.\n\n\
              The true cause is among the first three in **{}**, and first in {}.\n\n\
+             The ranking was developed on the faults in the folders `train`, so its results on them do not predict those on other faults.\n\n\
              | fault | violated objective | place of the true cause |\n|---|---|--:|\n",
             within(3),
             within(1)

@@ -1,7 +1,7 @@
 //! The gateway and the user service compared with minimal servers.
 //!
 //! ```text
-//! cargo run --profile dist -p catena-benches -- services
+//! cargo run --release -p catena-benches -- services
 //! ```
 //!
 //! The profile `dist` is that of published binaries. Its link-time optimisation matters here, since a

@@ -2,7 +2,7 @@
 //! commands. After a change, this command writes them again:
 //!
 //! ```text
-//! UPDATE=1 cargo test -p catena --lib reference
+//! UPDATE=1 cargo test --lib reference
 //! ```
 
 use std::{fmt::Write, fs, path::Path};
@@ -28,7 +28,7 @@ fn assert_is_current(page: &str, text: &str) {
     }
     assert!(
         fs::read_to_string(&path).is_ok_and(|committed| committed == text),
-        "{page} is out of date: run UPDATE=1 cargo test -p catena --lib reference"
+        "{page} is out of date: run UPDATE=1 cargo test --lib reference"
     );
 }
 
@@ -41,7 +41,7 @@ fn cell(text: &str) -> String {
 const SETTINGS_INTRODUCTION: &str = "\
 # Settings
 
-<!-- Generated from the code: UPDATE=1 cargo test -p catena --lib reference -->
+<!-- Generated from the code: UPDATE=1 cargo test --lib reference -->
 
 These are the settings of `catena run`, and of every program that is [written with `catena-app`](../service.md). A setting can be given in
 several ways, strongest first:
@@ -159,7 +159,7 @@ fn describe(command: &Command, path: &str, text: &mut String) {
 #[test]
 fn reference_of_commands_is_current() {
     let mut text = format!(
-        "# Commands\n\n<!-- Generated from the code: UPDATE=1 cargo test -p catena --lib reference -->\n\n\
+        "# Commands\n\n<!-- Generated from the code: UPDATE=1 cargo test --lib reference -->\n\n\
          `catena COMMAND --help` says more about each command. The built-in services are: {}.\n",
         modules::names(modules::all())
     );

@@ -18,7 +18,7 @@ pub(super) const JWT: &[&str] = &[
     concat!(
         "--auth-token=jwt,sign-method=RS256,priv-key=",
         env!("CARGO_MANIFEST_DIR"),
-        "/../crates/server/tests/keys/rsa.key"
+        "/../server/tests/keys/rsa.key"
     ),
 ];
 

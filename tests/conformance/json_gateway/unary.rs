@@ -1,6 +1,6 @@
 //! Calls with one request and one response.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use hyper::Request;
@@ -22,7 +22,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 async fn responses_have_the_recorded_bytes(s: &Session<'_>) -> Result<()> {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("conformance/json_gateway/exchanges.txt");
+    let file = framework::root().join("tests/conformance/json_gateway/exchanges.txt");
     let script = fs::read_to_string(file)?;
     let requests = script.lines().filter_map(|line| line.strip_prefix("> "));
     let responses = script.lines().filter_map(|line| line.strip_prefix("< "));

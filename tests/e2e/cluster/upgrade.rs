@@ -13,9 +13,9 @@ pub(crate) const CASES: &[Case] = &[case!(data_of_earlier_releases_opens_whole)
     .catena_only()];
 
 async fn data_of_earlier_releases_opens_whole(f: &mut Fixture<'_>) -> Result<()> {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/fixtures");
+    let fixtures = framework::root().join("tests/upgrade/fixtures");
     let archives: Vec<_> = fs::read_dir(fixtures)?.collect::<Result<_, _>>()?;
-    for release in ["a333e81", "e09f6dc"] {
+    for release in ["a333e81", "e09f6dc", "eafa137"] {
         let name = format!("{release}.tar.gz");
         let exists = archives.iter().any(|archive| archive.file_name() == *name);
         ensure!(exists, "{name} is missing");

@@ -10,7 +10,7 @@ use crate::fixture::{Case, Fixture, case};
 const JWT: &[&str] = &[concat!(
     "--auth-token=jwt,sign-method=ES256,priv-key=",
     env!("CARGO_MANIFEST_DIR"),
-    "/../crates/server/tests/keys/p256.key"
+    "/../server/tests/keys/p256.key"
 )];
 
 pub(crate) const CASES: &[Case] = &[

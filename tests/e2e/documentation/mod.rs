@@ -40,7 +40,7 @@ const PAGES: [&str; 1] = ["README.md"];
 
 /// Adds a test for each page with commands.
 pub(crate) fn add_pages(suite: &mut Suite) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = framework::root();
     let mut pages = PAGES.map(PathBuf::from).to_vec();
     // The directory may be missing.
     let docs = fs::read_dir(root.join("docs")).into_iter().flatten();

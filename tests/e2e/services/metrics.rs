@@ -2,13 +2,12 @@
 //! this command writes it again:
 //!
 //! ```text
-//! UPDATE=1 cargo test --workspace --test e2e reference_of_metrics
+//! UPDATE=1 tests/run e2e reference_of_metrics
 //! ```
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::Path,
 };
 
 use anyhow::{Result, ensure};
@@ -25,7 +24,7 @@ pub(crate) const CASES: &[Case] = &[case!(reference_of_metrics_is_current).caten
 const INTRODUCTION: &str = "\
 # Metrics
 
-<!-- Generated from running services: UPDATE=1 cargo test --workspace --test e2e reference_of_metrics -->
+<!-- Generated from running services: UPDATE=1 tests/run e2e reference_of_metrics -->
 
 Every service serves these metrics at `/metrics`, in Prometheus's text format. With `--auth`, the request needs the scope `metrics`. A
 metric appears when its feature is in use. The members of the store have [etcd's metrics](../etcd.md) on their client ports. The pages
@@ -129,7 +128,7 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
     )
     .await?;
     let page = format!("{INTRODUCTION}{}", rows(&text));
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
+    let path = framework::root().join("docs/reference/metrics.md");
     if std::env::var_os("UPDATE").is_some() {
         fs::write(&path, &page)?;
     }

@@ -1,6 +1,6 @@
 //! The cluster example of `catena run --help`, on three network namespaces.
 
-use std::{collections::BTreeSet, path::Path, process};
+use std::{collections::BTreeSet, process};
 
 use anyhow::{Context, Result, ensure};
 use framework::{RunningTool, Target, Tool, programs::MissingProgram, skip, wait_until};
@@ -18,7 +18,7 @@ pub(super) struct Network(pub(super) Tool);
 impl Network {
     /// `prefix` is a letter that no other case uses.
     pub(super) fn create(prefix: char) -> Result<Self> {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("robustness/tools/netns3.sh");
+        let script = framework::root().join("tests/robustness/tools/netns3.sh");
         let name = format!("{prefix}{}", process::id());
         let network = Self(Tool::new(script).env("NS", &name).env("NET", "10.0.0"));
         network.0.run(&["up"])?.ok()?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use framework::{
     Authority, Cluster, Member, Pair, Setup, Target, Tool, programs::Release, wait_until,
 };
@@ -151,11 +151,5 @@ pub(super) fn presenting(tool: Tool, pair: &Pair) -> Tool {
 /// Repeats a command until it succeeds, since a member may be starting or electing a leader. Returns
 /// the output.
 pub(super) async fn eventually(tool: &Tool, args: &[&str]) -> Result<String> {
-    let mut failure = String::new();
-    let output = wait_until(&args.join(" "), STEP_TIMEOUT, async || {
-        let output = tool.run(args).and_then(framework::ToolOutput::ok);
-        output.map_err(|error| failure = format!("{error:#}")).ok()
-    })
-    .await;
-    output.context(failure)
+    framework::eventually(&args.join(" "), STEP_TIMEOUT, async || tool.run(args)?.ok()).await
 }

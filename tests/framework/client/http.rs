@@ -30,10 +30,25 @@ pub async fn http_request(
     path: &str,
     body: &str,
 ) -> Result<HttpResponse> {
+    http_request_with(address, method, path, &[], body).await
+}
+
+/// Like [`http_request`], with further headers.
+pub async fn http_request_with(
+    address: &str,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Result<HttpResponse> {
     let stream = TcpStream::connect(address).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let connection = tokio::spawn(connection);
-    let request = Request::builder()
+    let request = headers
+        .iter()
+        .fold(Request::builder(), |request, (name, value)| {
+            request.header(*name, *value)
+        })
         .method(method)
         .uri(path)
         .header("host", address)

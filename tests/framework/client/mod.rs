@@ -10,6 +10,6 @@ mod watch_stream;
 
 pub use connection::{Connection, Token};
 pub use grpc::{Client, prefix_end};
-pub use http::{HttpResponse, http_get, http_request};
+pub use http::{HttpResponse, http_get, http_request, http_request_with};
 pub use load::{Load, verify_acknowledged};
 pub use watch_stream::{WatchStream, format_events};

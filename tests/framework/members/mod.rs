@@ -15,4 +15,4 @@ pub use cpu_quota::CpuQuota;
 pub use member::{Member, Placement};
 pub use ports::{free_port, free_port_range};
 pub use security::Security;
-pub use target::Target;
+pub use target::{Target, catena_binary};

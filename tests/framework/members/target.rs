@@ -3,16 +3,12 @@
 use std::{
     env, fmt,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
-    sync::OnceLock,
+    process::Command,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail};
 
-use crate::{
-    cargo,
-    programs::{Release, installing, target_dir},
-};
+use crate::programs::Release;
 
 /// An implementation of etcd's API. All take etcd's flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +41,7 @@ impl Target {
     pub fn program(self) -> Result<PathBuf> {
         match self {
             Target::Etcd(release) => Ok(release.programs()?.etcd),
-            Target::Catena => installing(catena),
+            Target::Catena => Ok(catena_binary()),
             Target::InProcess => bail!("an in-process member has no program"),
         }
     }
@@ -62,52 +58,10 @@ impl Target {
     }
 }
 
-/// Returns Catena's binary: that of `CATENA_BINARY` if set, else the one of the profile of this
-/// test, which cargo builds once for each test process.
-fn catena() -> Result<PathBuf> {
-    static BINARY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let found = BINARY.get_or_init(|| {
-        if let Some(path) = env::var_os("CATENA_BINARY") {
-            return Ok(PathBuf::from(path));
-        }
-        build().map_err(|error| format!("{error:#}"))
-    });
-    found.clone().map_err(anyhow::Error::msg)
-}
-
-fn build() -> Result<PathBuf> {
-    let profile = if cfg!(debug_assertions) {
-        "dev"
-    } else {
-        "release"
-    };
-    let folder = if cfg!(debug_assertions) {
-        "debug"
-    } else {
-        "release"
-    };
-    let output = cargo()
-        .args([
-            "build",
-            "--quiet",
-            // The same selection as in the build of the tests. Another one would change features of
-            // dependencies and recompile them.
-            "--workspace",
-            "--test",
-            "cli",
-            "--bin",
-            "catena",
-            "--profile",
-            profile,
-        ])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .stdin(Stdio::null())
-        .output()
-        .context("cannot run cargo")?;
-    ensure!(
-        output.status.success(),
-        "cargo build --bin catena failed:\n{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(target_dir().join(folder).join("catena").canonicalize()?)
+/// Catena's binary: the one that `CATENA_BINARY` names, or else the one that cargo has built for
+/// this suite. Panics in a program that has neither.
+pub fn catena_binary() -> PathBuf {
+    let path = env::var_os("CATENA_BINARY").or_else(|| env::var_os("CARGO_BIN_EXE_catena"));
+    path.expect("run a suite of the package catena with cargo, or set CATENA_BINARY")
+        .into()
 }

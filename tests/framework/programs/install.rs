@@ -32,21 +32,24 @@ impl fmt::Display for MissingProgram {
 
 impl std::error::Error for MissingProgram {}
 
+/// The root of the repository.
+pub fn root() -> PathBuf {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
+    root.expect("this package is tests/framework").to_owned()
+}
+
 /// The folder `tests/peers`, which has the sources of the programs in Go and Python.
 pub fn peers_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../peers")
+    root().join("tests/peers")
 }
 
 /// Cargo's target directory.
 pub fn target_dir() -> PathBuf {
-    env::var_os("CARGO_TARGET_DIR").map_or_else(
-        || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target"),
-        PathBuf::from,
-    )
+    env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
 /// Runs `install`, and adds its duration to [`install_time`].
-pub(crate) fn installing<T>(install: impl FnOnce() -> T) -> T {
+fn installing<T>(install: impl FnOnce() -> T) -> T {
     let start = Instant::now();
     let installed = install();
     INSTALL_NANOS.fetch_add(start.elapsed().as_nanos() as u64, Relaxed);

@@ -30,4 +30,4 @@ mod skip;
 pub use case::Case;
 pub use pool::Pool;
 pub use runner::{Suite, with_time_limit};
-pub use skip::skip;
+pub use skip::{is_extended, skip};

@@ -16,12 +16,6 @@ const JUMPS_SECONDS: [i64; 4] = [3600, -3600, 20, 0];
 /// Duration of each offset.
 const OFFSET_MS: u64 = 1_000;
 
-/// The library of Debian's package `faketime`, which is preloaded.
-fn library() -> String {
-    let architecture = std::env::consts::ARCH;
-    format!("/usr/lib/{architecture}-linux-gnu/faketime/libfaketime.so.1")
-}
-
 async fn jump(testbed: &mut Testbed) -> Result<()> {
     let index = testbed.leader().await?;
     let file = testbed.work.path().join("clock");
@@ -31,7 +25,7 @@ async fn jump(testbed: &mut Testbed) -> Result<()> {
     let mut launcher = testbed.cluster.members[index].launcher().to_vec();
     launcher.extend([
         "env".to_owned(),
-        format!("LD_PRELOAD={}", library()),
+        format!("LD_PRELOAD={}", framework::programs::faketime_library()?),
         format!("FAKETIME_TIMESTAMP_FILE={}", file.display()),
         "FAKETIME_NO_CACHE=1".to_owned(),
         "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),

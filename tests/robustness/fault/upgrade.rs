@@ -1,7 +1,7 @@
 //! A cluster of the previous release that is upgraded member by member.
 
 use std::{
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Command, Stdio},
     time::Duration,
 };
@@ -13,13 +13,16 @@ use framework::{Member, wait_until};
 use super::{Fault, fault};
 use crate::testbed::Testbed;
 
-pub(super) const FAULTS: &[Fault] = &[fault!("upgrade", None, upgrade)
-    .needs_majority()
-    .catena_only()
-    .starts_from(previous_release)];
-
-/// The commit of the previous release.
-const PREVIOUS_RELEASE: &str = "e09f6dc";
+pub(super) const FAULTS: &[Fault] = &[
+    fault!("upgrade", None, upgrade)
+        .needs_majority()
+        .catena_only()
+        .starts_from(previous_release),
+    fault!("upgrade-level", None, upgrade_level)
+        .needs_majority()
+        .catena_only()
+        .starts_from(release_of_level_0),
+];
 
 /// Flags of upgraded members. The checks must skip the older members.
 const CHECKS: [&str; 3] = [
@@ -31,18 +34,34 @@ const CHECKS: [&str; 3] = [
 /// Time limit for a line in a log, and for a change of the leader.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Builds the previous release, and returns its program.
 fn previous_release() -> Result<PathBuf> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/build-release");
+    build("eafa137")
+}
+
+fn release_of_level_0() -> Result<PathBuf> {
+    build("e09f6dc")
+}
+
+/// Builds a release, and returns its program.
+fn build(commit: &str) -> Result<PathBuf> {
+    let script = framework::root().join("tests/upgrade/build-release");
     let built = Command::new(script)
-        .arg(PREVIOUS_RELEASE)
+        .arg(commit)
         .stderr(Stdio::inherit())
         .output()?;
-    ensure!(built.status.success(), "cannot build {PREVIOUS_RELEASE}");
+    ensure!(built.status.success(), "cannot build {commit}");
     Ok(String::from_utf8(built.stdout)?.trim_end().into())
 }
 
 async fn upgrade(testbed: &mut Testbed) -> Result<()> {
+    upgrade_members(testbed, false).await
+}
+
+async fn upgrade_level(testbed: &mut Testbed) -> Result<()> {
+    upgrade_members(testbed, true).await
+}
+
+async fn upgrade_members(testbed: &mut Testbed, raises_level: bool) -> Result<()> {
     let last = testbed.size() - 1;
     for index in 0..=last {
         let fault = testbed.begin_fault("upgrade", &[index], &[]);
@@ -54,6 +73,7 @@ async fn upgrade(testbed: &mut Testbed) -> Result<()> {
         CHECKS.iter().for_each(|flag| member.add_flag(flag));
         testbed.restart(index).await?;
         let line = match index == last {
+            _ if !raises_level => "ready to serve client requests".to_owned(),
             true => "all members are upgraded".to_owned(),
             false => format!("upgrade {}", testbed.name(last)),
         };
@@ -65,20 +85,22 @@ async fn upgrade(testbed: &mut Testbed) -> Result<()> {
             testbed.wait_for_operations(300).await?;
         }
     }
-    older_release_is_refused(testbed).await?;
+    if raises_level {
+        older_release_is_refused(testbed).await?;
+    }
     for member in &testbed.cluster.members {
         ensure!(!member.log().contains("found different hash values"));
     }
     Ok(())
 }
 
-/// The previous release neither opens the data of an upgraded cluster, nor joins it.
+/// A release of level 0 neither opens the data of an upgraded cluster, nor joins it.
 async fn older_release_is_refused(testbed: &mut Testbed) -> Result<()> {
     wait_for_log(&testbed.cluster.members[0], "all members are upgraded").await?;
     let fault = testbed.begin_fault("downgrade", &[0], &[]);
     stop(testbed, 0).await?;
     let member = &mut testbed.cluster.members[0];
-    member.set_program(Some(previous_release()?));
+    member.set_program(Some(release_of_level_0()?));
     member.add_flag("--feature-gates=InitialCorruptCheck=false,CompactHashCheck=false");
     member.add_flag("--corrupt-check-time=0");
     member.add_flag("--initial-cluster-state=existing");

@@ -1,7 +1,7 @@
 //! Names and directories of the resources that test processes create.
 
 use std::{
-    path::{Path, PathBuf},
+    path::PathBuf,
     process,
     sync::atomic::{AtomicU32, Ordering},
 };
@@ -27,7 +27,5 @@ pub(super) fn next_number() -> u32 {
 
 /// The path of a script.
 pub(super) fn tool(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("robustness/tools")
-        .join(name)
+    framework::root().join("tests/robustness/tools").join(name)
 }

@@ -22,7 +22,7 @@ pub(crate) use {
     coverage::{ACCESS_EVENTS, Event, FAULT_EVENTS, count_event},
     rng::SimRng,
     runtime::{Machine, now, sleep, spawn},
-    seeds::{count_step, set_test_name, with_seeds, with_seeds_and_coverage},
+    seeds::{cluster_seeds, count_step, set_test_name, with_seeds, with_seeds_and_coverage},
     task_group::TaskGroup,
     trace::{digest, trace},
 };

@@ -62,6 +62,16 @@ pub(crate) fn set_test_name(name: &'static str) {
     TEST.set(name);
 }
 
+/// The number of seeds for a simulation of whole clusters: `all` under `tests/run`, and a few in the
+/// unoptimised build of `cargo test`.
+pub(crate) fn cluster_seeds(all: u64) -> u64 {
+    if framework::is_extended() {
+        all
+    } else {
+        all.div_ceil(25)
+    }
+}
+
 /// Runs `scenario` with `count` seeds.
 pub(crate) fn with_seeds<F: Future<Output = ()>>(
     count: u64,
@@ -71,13 +81,13 @@ pub(crate) fn with_seeds<F: Future<Output = ()>>(
 }
 
 /// Like [`with_seeds`], but runs every tenth seed twice, and fails if one of the `expected` events
-/// never happened. Events are not checked if fewer seeds were requested.
+/// never happened. Events are not checked if fewer than `count` seeds run.
 pub(crate) fn with_seeds_and_coverage<F: Future<Output = ()>>(
     count: u64,
     expected: &[coverage::Event],
     scenario: impl Fn(SimRng) -> F + Sync,
 ) {
-    let mut seed_run = SeedRun::new(count);
+    let mut seed_run = SeedRun::new(cluster_seeds(count));
     seed_run.repeated_once_in = Some(REPEATED_ONCE_IN);
     let complete = seed_run.end - seed_run.next.load(Ordering::Relaxed) >= count;
     seed_run.run(&scenario);
@@ -184,7 +194,7 @@ impl SeedRun {
     fn report(&self, seed: u64, failure: &str) {
         self.failed.lock().push(seed);
         eprintln!(
-            "{failure}seed {seed} failed at commit {commit}; again:\n  cargo test --workspace --test simulation -- {test} --seed {seed} --trace",
+            "{failure}seed {seed} failed at commit {commit}; again:\n  cargo test --test simulation -- {test} --seed {seed} --trace",
             commit = commit(),
             test = self.test
         );

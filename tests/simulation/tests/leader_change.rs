@@ -183,5 +183,5 @@ async fn run(rng: SimRng) {
 }
 
 pub(super) fn a_new_leader_serves_no_stale_read() {
-    with_seeds(SEEDS, run);
+    with_seeds(sim::cluster_seeds(SEEDS), run);
 }

@@ -319,5 +319,5 @@ async fn run(rng: SimRng) {
 }
 
 pub(super) fn no_read_is_stale_during_leader_faults() {
-    with_seeds(SEEDS, run);
+    with_seeds(sim::cluster_seeds(SEEDS), run);
 }

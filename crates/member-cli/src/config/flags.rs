@@ -1,6 +1,6 @@
 //! The table of etcd's flags: every flag of etcd 3.7, and every flag name of earlier versions.
 //!
-//! Each flag has a [`Support`]: it works as in etcd, it is accepted without effect, or it is
+//! Each flag has a `Support`: it works as in etcd, it is accepted without effect, or it is
 //! rejected. A flag is rejected if ignoring it would make the member less safe or unreachable, lose
 //! data, or start something other than what the user requested. Old names still work, with a
 //! warning, so that existing start scripts run unchanged. A test compares the table with a list of

@@ -15,6 +15,7 @@ use catena_raft::{
 };
 use catena_runtime::{Network, OpenMode, Runtime};
 use catena_store::{Command, Member, MemberChange, Outcome, Request, backend::Engine, bbolt};
+use framework::until;
 use tempfile::TempDir;
 
 use crate::network::TestNetwork;
@@ -135,7 +136,7 @@ impl Cluster {
     /// The member that leads according to itself and a majority.
     pub(crate) async fn leader(&self) -> u64 {
         let mut leader = None;
-        wait_until("a leader", || {
+        until("a leader", || {
             let mut votes: BTreeMap<u64, usize> = BTreeMap::new();
             for node in self.nodes.values() {
                 if let Some(leader) = node.status().leader {
@@ -162,7 +163,7 @@ impl Cluster {
 
     /// Waits until all members have applied the same entries and have the same state.
     pub(crate) async fn wait_equal(&self) {
-        wait_until("equal members", || {
+        until("equal members", || {
             let mut seen = Vec::new();
             for node in self.nodes.values() {
                 let reader = node.reader();
@@ -242,15 +243,6 @@ pub(crate) fn get(node: &Node, key: &str) -> Option<String> {
     let (answer, _) = node.reader().range(&request).unwrap();
     let kv = answer.kvs.first()?.view();
     Some(String::from_utf8(kv.value.to_vec()).unwrap())
-}
-
-/// Waits until `condition` holds.
-pub(crate) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let begin = Instant::now();
-    while !condition() {
-        assert!(begin.elapsed() < WAIT_MAX, "timed out waiting for {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
 }
 
 pub(crate) fn is_unknown(error: &ProposeError) -> bool {

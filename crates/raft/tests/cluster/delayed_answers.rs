@@ -5,9 +5,10 @@ use std::{pin::pin, time::Duration};
 use bytes::Bytes;
 use catena_api::etcd::etcdserverpb as pb;
 use catena_raft::{Node, PeerStatus, ProposeError};
+use framework::until;
 use futures_util::poll;
 
-use crate::cluster::{Cluster, put, put_with_retry, wait_until};
+use crate::cluster::{Cluster, put, put_with_retry};
 
 /// Method number of a forwarded batch.
 const PROPOSE: u32 = 7;
@@ -81,10 +82,10 @@ async fn write_that_a_former_leader_refuses_late_goes_to_the_new_leader() {
     let node = cluster.node(follower).clone();
     let write = tokio::spawn(async move { node.propose(put("a", "1")).await });
     let is_forwarded = || cluster.network.last_request(follower, PROPOSE).is_some();
-    wait_until("the write is forwarded", is_forwarded).await;
+    until("the write is forwarded", is_forwarded).await;
     cluster.network.isolate(follower, false);
     let leadership = cluster.node(follower).leadership();
-    wait_until("the new leader", || leadership.borrow().leader == Some(new)).await;
+    until("the new leader", || leadership.borrow().leader == Some(new)).await;
     cluster.network.release_answers(follower, former);
 
     write.await.unwrap().unwrap();
@@ -103,7 +104,7 @@ async fn read_that_comes_during_a_round_gets_its_own() {
     cluster.network.delay_answers(follower, leader);
     let node = cluster.node(follower).clone();
     let first = tokio::spawn(async move { node.ensure_linearizable().await });
-    wait_until("a round", || calls() > 0).await;
+    until("a round", || calls() > 0).await;
 
     let rounds;
     // This read must see what was committed between the beginning of the first round and now.
@@ -135,7 +136,7 @@ async fn late_answers_do_not_confirm_a_former_leader() {
     // Until a follower has confirmed the leader's last entry, the leader sends one request at a time.
     // A delayed answer would then keep it from sending the next entry.
     put_with_retry(&node, "a", "0").await;
-    wait_until("both followers to confirm all entries", || {
+    until("both followers to confirm all entries", || {
         let status = node.status();
         let has_all = |peer: &&PeerStatus| peer.matched == Some(status.last_index);
         status.peers.iter().filter(has_all).count() == others.len()
@@ -150,7 +151,7 @@ async fn late_answers_do_not_confirm_a_former_leader() {
         let node = node.clone();
         async move { node.propose(put("a", "1")).await }
     });
-    wait_until("the entry on all members", || {
+    until("the entry on all members", || {
         cluster.ids.iter().all(|id| index(*id) > before)
     })
     .await;
@@ -159,7 +160,7 @@ async fn late_answers_do_not_confirm_a_former_leader() {
         cluster.network.lose_requests(*other, former);
     }
     let mut leader = None;
-    wait_until("another leader", || {
+    until("another leader", || {
         let leads = |id: &&u64| {
             cluster
                 .node(**id)

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use catena_raft::{LinearizableReadError, MemberError, MoveError, Node, Role, StopCause};
 use catena_store::backend::Engine;
+use framework::until;
 
-use crate::cluster::{Cluster, WAIT_MAX, get, publish, put_with_retry, url, wait_until};
+use crate::cluster::{Cluster, WAIT_MAX, get, publish, put_with_retry, url};
 
 /// Waits until the leader has made a new member a voter, and transfers leadership to that member.
 ///
@@ -34,13 +35,13 @@ async fn added_member_votes_when_it_has_caught_up() {
     put_with_retry(cluster.node(first), "alone", "1").await;
 
     cluster.start(member.id).await;
-    wait_until("the new member to have all keys", || {
+    until("the new member to have all keys", || {
         get(cluster.node(member.id), "alone").is_some()
     })
     .await;
     put_with_retry(cluster.node(member.id), "together", "1").await;
     cluster.wait_equal().await;
-    wait_until("the new member to report the role of a follower", || {
+    until("the new member to report the role of a follower", || {
         cluster.node(member.id).status().role == Role::Follower
     })
     .await;
@@ -84,7 +85,7 @@ async fn learner_is_promoted_and_removed_member_stops() {
     let early = cluster.node(follower).promote_member(learner.id).await;
     assert_eq!(early.unwrap_err(), MemberError::LearnerNotReady);
     cluster.start(learner.id).await;
-    wait_until("a learner", || {
+    until("a learner", || {
         cluster.node(learner.id).status().role == Role::Learner
     })
     .await;

@@ -5,9 +5,10 @@ use std::time::Duration;
 use catena_api::etcd::etcdserverpb as pb;
 use catena_raft::Role;
 use catena_store::{Command, Request, backend::Engine};
+use framework::until;
 use futures_util::FutureExt;
 
-use crate::cluster::{Cluster, get, put, put_many, wait_until};
+use crate::cluster::{Cluster, get, put, put_many};
 
 #[tokio::test]
 async fn write_is_read_back_and_survives_a_restart() {
@@ -125,7 +126,7 @@ async fn log_is_purged_after_a_snapshot() {
     let id = cluster.ids[0];
     put_many(cluster.node(id), 1500, "v").await;
     cluster.node(id).propose(put("last", "v")).await.unwrap();
-    wait_until("a purged log", || cluster.node(id).status().purged > 0).await;
+    until("a purged log", || cluster.node(id).status().purged > 0).await;
     let status = cluster.node(id).status();
     assert!(status.purged < status.last_index, "{status:?}");
 
@@ -163,7 +164,7 @@ async fn pause_of_a_compaction_delays_neither_flushes_nor_the_shutdown() {
     // The compaction starts after the first of these flushes.
     for _ in 0..3 {
         node.propose(put("k", "v")).await.unwrap();
-        wait_until("a flush", || node.reader().unflushed_bytes() == 0).await;
+        until("a flush", || node.reader().unflushed_bytes() == 0).await;
     }
     assert!(node.reader().compaction_done(10).now_or_never().is_none());
     cluster.shutdown().await;

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use catena_raft::Config;
 use catena_store::backend::Engine;
+use framework::until;
 
-use crate::cluster::{Cluster, Tune, get, put_many, put_with_retry, wait_until};
+use crate::cluster::{Cluster, Tune, get, put_many, put_with_retry};
 
 const SHORT_LOG: Tune = |config| {
     config.log_proposals_max = 400;
@@ -22,7 +23,7 @@ async fn fall_behind(cluster: &mut Cluster, away: u64) {
     for _ in 0..2 {
         put_many(cluster.node(leader), 1000, &value).await;
     }
-    wait_until("a purged log", || {
+    until("a purged log", || {
         cluster.node(leader).status().purged > behind
     })
     .await;
@@ -34,7 +35,7 @@ async fn follower_far_behind(tune: Tune) {
     put_with_retry(cluster.node(away), "before", "1").await;
     fall_behind(&mut cluster, away).await;
     cluster.start(away).await;
-    wait_until("the snapshot to be installed", || {
+    until("the snapshot to be installed", || {
         get(cluster.node(away), "k999").is_some()
     })
     .await;
@@ -71,7 +72,7 @@ async fn snapshot_that_is_damaged_on_its_way_is_not_installed() {
     fall_behind(&mut cluster, away).await;
     cluster.network.damage_snapshots(away, &[0, 1, 2]);
     cluster.start(away).await;
-    wait_until("a whole snapshot to be installed", || {
+    until("a whole snapshot to be installed", || {
         get(cluster.node(away), "k999").is_some()
     })
     .await;
@@ -95,7 +96,7 @@ async fn one_snapshot_is_enough_however_much_is_written_meanwhile() {
     let leader = cluster.leader().await;
     cluster.network.delay_snapshots(away);
     cluster.start(away).await;
-    wait_until("a snapshot in flight", || {
+    until("a snapshot in flight", || {
         cluster.network.snapshots(away) > 0
     })
     .await;
@@ -113,11 +114,11 @@ async fn new_member_receives_purged_entries_in_a_snapshot() {
     let mut cluster = Cluster::new(1, SHORT_LOG).await;
     let first = cluster.ids[0];
     put_many(cluster.node(first), 1000, "v").await;
-    wait_until("a purged log", || cluster.node(first).status().purged > 0).await;
+    until("a purged log", || cluster.node(first).status().purged > 0).await;
     let urls = vec![crate::cluster::url(1)];
     let (member, _) = cluster.node(first).add_member(urls).await.unwrap();
     cluster.start(member.id).await;
-    wait_until("the new member to have all keys", || {
+    until("the new member to have all keys", || {
         get(cluster.node(member.id), "k999").is_some()
     })
     .await;

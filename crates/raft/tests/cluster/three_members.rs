@@ -6,6 +6,7 @@ use bytes::Bytes;
 use catena_raft::{CUSTOM_METHOD_MIN, Handler, Node};
 use catena_runtime::{BoxFuture, NetError};
 use catena_store::codec;
+use framework::until;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Cluster, get, put, put_with_retry};
@@ -195,7 +196,7 @@ async fn leader_answers_custom_methods() {
         node.register_handler(CUSTOM_METHOD_MIN, Arc::new(Echo));
     }
     for (id, node) in &cluster.nodes {
-        crate::cluster::wait_until("a leader", || node.status().leader.is_some()).await;
+        until("a leader", || node.status().leader.is_some()).await;
         let answer = node
             .call_leader(
                 CUSTOM_METHOD_MIN,

@@ -5,7 +5,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use catena_raft::{MoveError, Node};
@@ -62,11 +62,11 @@ async fn leader_hands_over_before_it_stops() {
     let mut cluster = Cluster::new(3, |config| config.election = Duration::from_secs(5)).await;
     let leader = cluster.leader().await;
     let watcher = cluster.follower().await;
+    let stopped = cluster.node(leader).leadership();
     cluster.stop(leader).await;
-    // No election can end so soon.
-    let begin = Instant::now();
+    // An election would begin only after the stop, so the member would not know the winner.
+    assert!(stopped.borrow().leader.is_some_and(|next| next != leader));
     put_with_retry(cluster.node(watcher), "a", "1").await;
-    assert!(begin.elapsed() < Duration::from_secs(4));
     cluster.shutdown().await;
 }
 

@@ -147,11 +147,3 @@ pub(crate) async fn put_with_retry(node: &Node, key: &str) {
         assert!(begin.elapsed() < WAIT_MAX, "{key}: {error}");
     }
 }
-
-pub(crate) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let begin = Instant::now();
-    while !condition() {
-        assert!(begin.elapsed() < WAIT_MAX, "timed out waiting for {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}

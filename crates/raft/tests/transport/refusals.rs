@@ -14,13 +14,14 @@ use catena_api::peer::{
 };
 use catena_raft::{Config, LEVEL, StopCause, identity, transport::Transport};
 use catena_runtime::{BoxFuture, NetError, Network, Runtime, SystemTasks, Task, Tasks};
+use framework::until;
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},
 };
 use tonic::{Code, Request, Status, transport::Channel};
 
-use crate::cluster::{TestCluster, TestMember, listen, put_with_retry, wait_until};
+use crate::cluster::{TestCluster, TestMember, listen, put_with_retry};
 
 /// Longest wait for a member to stop by itself. On an idle machine it takes a second.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -224,7 +225,7 @@ async fn vote_in_the_last_term_is_refused() {
 async fn wiped_member_is_told_to_be_removed_and_stops() {
     let mut cluster = TestCluster::new(3).await;
     let wiped = cluster.running.remove(2);
-    wait_until("the member to know the cluster", || {
+    until("the member to know the cluster", || {
         wiped.node.reader().members().present.len() == 3 && wiped.node.status().leader.is_some()
     })
     .await;

@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use catena_raft::transport::{ClusterInfo, discover};
 use catena_tls::TlsContext;
+use framework::until;
 
-use crate::cluster::{TestCluster, TestMember, listen, put, put_with_retry, wait_until};
+use crate::cluster::{TestCluster, TestMember, listen, put, put_with_retry};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_write_read_and_agree() {
@@ -23,7 +24,7 @@ async fn three_members_write_read_and_agree() {
     for writer in writers.collect::<Vec<_>>() {
         writer.await.unwrap();
     }
-    wait_until("equal members", || {
+    until("equal members", || {
         let hash = |running: &TestMember| running.node.reader().hash_kv(0).unwrap().hash;
         let hashes: Vec<u32> = cluster.running.iter().map(hash).collect();
         hashes.windows(2).all(|pair| pair[0] == pair[1])

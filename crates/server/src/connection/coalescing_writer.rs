@@ -154,9 +154,9 @@ mod tests {
             _: &mut Context<'_>,
             slices: &[io::IoSlice<'_>],
         ) -> Poll<io::Result<usize>> {
-            let bytes: Vec<u8> = slices.iter().flat_map(|slice| slice.to_vec()).collect();
-            let bytes = &bytes[..bytes.len().min(self.write_limit)];
-            self.received.extend(bytes);
+            let bytes = slices.iter().flat_map(|slice| slice.iter());
+            let bytes: Vec<u8> = bytes.take(self.write_limit).copied().collect();
+            self.received.extend(&bytes);
             self.writes += 1;
             Poll::Ready(Ok(bytes.len()))
         }

@@ -1,15 +1,12 @@
 //! Clusters of three members: forwarding between members, and changes of leader.
 
-use std::{
-    net::{Ipv4Addr, TcpListener},
-    sync::atomic::{AtomicU16, Ordering},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use catena_api::etcd::etcdserverpb as pb;
 use catena_runtime::Runtime;
 use catena_server::{InitialState, Member, ServerConfig, Url};
 use catena_store::backend::Engine;
+use framework::free_port;
 use tempfile::TempDir;
 use tokio_stream::{StreamExt, iter, wrappers::ReceiverStream};
 use tonic::{Code, Request};
@@ -24,19 +21,6 @@ struct Cluster {
     members: Vec<MemberFixture>,
     /// Names and peer URLs, as in `--initial-cluster`.
     initial: Vec<(String, String)>,
-}
-
-/// A free port below the range of outgoing connections, one of which could take it before the member
-/// does, and above the ports of `tests/framework`. Each caller gets a different one.
-fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = 27_000 + (std::process::id() % 100) as u16 * 40;
-    loop {
-        let port = first + NEXT.fetch_add(1, Ordering::Relaxed) % 1000;
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            return port;
-        }
-    }
 }
 
 fn config(dir: &TempDir, name: &str, port: u16, initial: &[(String, String)]) -> ServerConfig {

@@ -2,8 +2,8 @@
 //! twice, no charge lacks an order, every order reaches a final state, and every user is notified.
 //!
 //! ```text
-//! cargo test -p catena-services --test crash_points                          seed 1
-//! CATENA_CRASH_SEEDS=50 cargo test -p catena-services --test crash_points    seeds 1 to 50
+//! cargo test --test crash_points                          seed 1
+//! CATENA_CRASH_SEEDS=50 cargo test --test crash_points    seeds 1 to 50
 //! ```
 //!
 //! The seed is the end of a test's name. It selects the orders, the message at which the fault
@@ -31,12 +31,11 @@ use std::{env, process::ExitCode, time::Duration};
 
 use framework::Suite;
 use futures_util::future::LocalBoxFuture;
-use tokio::time::{Instant, sleep};
 
 use crate::chain::Chain;
 
 /// Tests at a time. They mostly wait for timers.
-const THREADS: usize = 4;
+const THREADS: usize = 6;
 
 /// The time limit of each wait.
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
@@ -74,16 +73,11 @@ fn run(case: &Case, seed: u64) {
 /// Repeats an attempt until it succeeds. Panics with its last error at the time limit.
 async fn eventually<T, E: std::fmt::Debug>(
     what: &str,
-    mut attempt: impl AsyncFnMut() -> Result<T, E>,
+    attempt: impl AsyncFnMut() -> Result<T, E>,
 ) -> T {
-    let end = Instant::now() + WAIT_LIMIT;
-    loop {
-        match attempt().await {
-            Ok(value) => return value,
-            Err(error) => assert!(Instant::now() < end, "timed out until {what}: {error:?}"),
-        }
-        sleep(Duration::from_millis(50)).await;
-    }
+    framework::eventually(what, WAIT_LIMIT, attempt)
+        .await
+        .unwrap()
 }
 
 /// Waits for a condition.

@@ -98,6 +98,8 @@ async fn revoke_deletes_the_keys_of_the_lease() {
 #[tokio::test]
 async fn time_to_live_returns_remaining_ttl_and_keys() {
     let fixture = MemberFixture::start().await;
+    // This waits until the member manages leases. It extends those that were granted earlier.
+    renew(&fixture, &[5]).await;
     fixture.lease().lease_grant(grant(5, 100)).await.unwrap();
     attach(&fixture, "b", 5).await;
     attach(&fixture, "a", 5).await;

@@ -1,0 +1,7 @@
+//! The user API behind the gateway: on SQLite ([`api`]), on database servers ([`databases`]), in the
+//! store ([`in_store`]), and with instances whose databases differ ([`database_identity`]).
+
+mod api;
+mod database_identity;
+mod databases;
+mod in_store;

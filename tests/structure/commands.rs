@@ -1,0 +1,74 @@
+//! The two test commands together leave out no test, and installations are fully optimised.
+
+use std::fs;
+
+use toml::Table;
+
+use crate::{manifests::manifests, root, sources::files};
+
+#[test]
+fn suites_that_cargo_test_leaves_out_are_in_the_script() {
+    let script = fs::read_to_string(root().join("tests/run")).unwrap();
+    let list = script
+        .lines()
+        .find_map(|line| line.strip_prefix("suites=("))
+        .unwrap();
+    let listed: Vec<_> = list
+        .split([' ', ')'])
+        .chain(["kubernetes", "programs"])
+        .collect();
+    for manifest in manifests().values() {
+        let manifest: Table = manifest.parse().unwrap();
+        let suites = manifest.get("test").and_then(|suites| suites.as_array());
+        for suite in suites.into_iter().flatten() {
+            let name = suite["name"].as_str().unwrap();
+            let is_left_out = suite
+                .get("test")
+                .or(suite.get("required-features"))
+                .is_some();
+            assert!(
+                !is_left_out || listed.contains(&name),
+                "tests/run lacks {name}"
+            );
+        }
+    }
+}
+
+/// Crates without examples turn off the tests of their documentation, which saves a run of rustdoc.
+#[test]
+fn examples_in_the_documentation_are_tested() {
+    for (name, manifest) in manifests() {
+        let folder = format!("crates/{name}/src");
+        if !manifest.contains("doctest = false") || !root().join(&folder).exists() {
+            continue;
+        }
+        for path in files(&folder) {
+            let text = fs::read_to_string(&path).unwrap();
+            let comments = text.lines().filter(|line| line.trim().starts_with("//"));
+            let fences = comments.filter_map(|line| line.split_once("```"));
+            for (_, language) in fences.step_by(2) {
+                let is_rust = ["", "rust", "no_run", "compile_fail"].contains(&language);
+                assert!(
+                    !is_rust,
+                    "{path:?} has an example: remove `doctest = false`"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn profiles_of_installations_have_no_exceptions() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let manifest: Table = manifest.parse().unwrap();
+    for name in ["release", "dist"] {
+        let profile = &manifest["profile"][name];
+        assert!(
+            profile
+                .get("package")
+                .or(profile.get("opt-level"))
+                .is_none(),
+            "{name}"
+        );
+    }
+}
