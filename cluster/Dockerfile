@@ -1,12 +1,14 @@
 # Build it from the root of the repository: docker build -f cluster/Dockerfile -t catena .
-# Both images must be of the same Debian release, so that the binary finds its C library.
+# Both images must be of the same Debian release, so that the binary finds its C library and OpenSSL.
 FROM rust:1.95-slim-trixie AS build
+RUN apt-get update && apt-get install -y --no-install-recommends g++ make pkg-config libssl-dev zlib1g-dev
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --locked -p catena --features database-servers,dns,redis,xds
+RUN cargo build --release --locked --package catena --features full
 
 FROM debian:trixie-slim
-COPY --from=build /src/target/dist/catena /usr/local/bin/catena
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libssl3t64 zlib1g && rm -rf /var/lib/apt/lists/*
+COPY --from=build /src/target/release/catena /usr/local/bin/catena
 VOLUME /data
 # The default data directory is relative. So it is in the volume, and outlives the container.
 WORKDIR /data
