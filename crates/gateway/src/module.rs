@@ -76,7 +76,7 @@ const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "2s", "Ti
 const NACOS: TypedKey<bool> = Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients, below /nacos").typed();
 #[rustfmt::skip]
 const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
-    .parse(redis_url).redact(catena_text::without_user).local().typed();
+    .parse(redis_url).redact(catena_text::without_user).typed();
 #[rustfmt::skip]
 const REGION: TypedKey<Option<String>> = Key::new("region", "NAME", "Region in which this gateway runs; routes with single-writer need it").parse(global_store::region_name).typed();
 const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();

@@ -170,7 +170,7 @@ impl MessagingSettings {
         if let Some(first) = values.get("database") {
             let urls = [first.text.as_str()]
                 .into_iter()
-                .chain(catena_text::list(values.text("shards")));
+                .chain(catena_text::list(values.text(shards_key().name)));
             self.databases = urls.map(str::to_owned).collect();
         }
         let only_for_sql = values

@@ -93,7 +93,7 @@ fn layers(module: &dyn Module, values: &Values) -> ConfigOptions {
     let mut options = ConfigOptions {
         defaults: json!({ table: {} }),
         // The TTL is read when the instance registers.
-        restart: vec![format!("{table}.{}", TTL.name)],
+        restart: vec![format!("{table}.{}", TTL.key.name)],
         ..ConfigOptions::default()
     };
     for setting in values.iter().filter(|setting| setting.key.is_live) {

@@ -190,7 +190,7 @@ impl Context<'_> {
             let mut applied = applied.clone();
             service = service.ttl_later(async move {
                 let settings = applied.wait_for(Option::is_some).await.ok()?;
-                Some(settings.as_ref()?.duration(TTL.name))
+                Some(settings.as_ref()?.get(&TTL))
             });
         }
         let log_levels = self.host.log_levels.clone();
@@ -232,10 +232,10 @@ impl Context<'_> {
         }
         let layouts = parse::layouts(settings.text(LAYOUTS.name));
         Ok(service
-            .advertise(settings.optional(ADVERTISE.name))
-            .id(settings.optional(ID.name))
+            .advertise(settings.get(&ADVERTISE))
+            .id(settings.get(&ID))
             .layouts(layouts.map_err(StartError::Setting)?)
-            .ttl(settings.duration(TTL.name)))
+            .ttl(settings.get(&TTL)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The settings of a built-in service.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use catena_registry::ServiceName;
 
@@ -35,26 +35,6 @@ impl ModuleSettings {
         debug_assert!(self.0.contains_key(name), "{name} is not declared");
         self.0.get(name).map_or("", String::as_str)
     }
-
-    /// A value, unless it is empty.
-    pub fn optional(&self, name: &str) -> Option<String> {
-        Some(self.text(name).to_owned()).filter(|text| !text.is_empty())
-    }
-
-    /// The value of a [`Key::boolean`].
-    pub fn boolean(&self, name: &str) -> bool {
-        self.text(name) == "true"
-    }
-
-    /// The value of a [`Key::duration`].
-    pub fn duration(&self, name: &str) -> Duration {
-        catena_text::duration(self.text(name)).unwrap_or_default()
-    }
-
-    /// The value of a key that is parsed with [`number`](super::parse::number).
-    pub fn number<T: std::str::FromStr + Default>(&self, name: &str) -> T {
-        self.text(name).parse().unwrap_or_default()
-    }
 }
 
 /// Whether a service follows configuration documents.
@@ -67,10 +47,10 @@ pub(super) fn keys(module: &dyn Module) -> Vec<Key> {
     let mut keys = vec![LISTEN.default("127.0.0.1:0")];
     if !module.is_entry_point() {
         let ttl = match has_documents(module) {
-            true => TTL.live(),
-            false => TTL,
+            true => TTL.key.live(),
+            false => TTL.key,
         };
-        keys.extend([ADVERTISE, ID.parse(instance_id), LAYOUTS, ttl]);
+        keys.extend([ADVERTISE.key, ID.key.parse(instance_id), LAYOUTS, ttl]);
     }
     for key in &mut keys {
         let mut defaults = module.defaults().iter();

@@ -13,8 +13,6 @@ pub struct Key {
     pub help: &'static str,
     /// Whether configuration documents can change the setting.
     pub is_live: bool,
-    /// Whether [`local`](Self::local) was called.
-    pub is_local: bool,
     pub(crate) default: &'static str,
     pub(crate) parse: fn(&str) -> Result<String, String>,
     pub(crate) redact: fn(&str) -> String,
@@ -31,7 +29,6 @@ impl Key {
             value,
             help,
             is_live: false,
-            is_local: false,
             default: "",
             parse: |text| Ok(text.to_owned()),
             redact: str::to_owned,
@@ -77,13 +74,6 @@ impl Key {
     #[must_use]
     pub const fn live(mut self) -> Self {
         self.is_live = true;
-        self
-    }
-
-    /// Has no effect: `catena up` and `catena dev` take every setting.
-    #[must_use]
-    pub const fn local(mut self) -> Self {
-        self.is_local = true;
         self
     }
 }

@@ -6,7 +6,7 @@ use catena_middleware::{Language, client_address::TrustedProxies};
 use catena_registry::WEIGHT_MAX;
 use catena_telemetry::log::Format;
 
-use super::{Key, Settings, Values, parse};
+use super::{Key, Settings, TypedKey, Values, parse};
 use crate::{AuthSource, StartError};
 
 /// The environment variable that can hold a key for sealed values itself, where a file is
@@ -25,13 +25,13 @@ const TTL_MIN: Duration = Duration::from_secs(1);
 pub(crate) const LISTEN: Key = Key::new("listen", "HOST:PORT", "Address to listen on; port 0 selects a free port")
     .parse(parse::listen_address);
 #[rustfmt::skip]
-pub(crate) const ADVERTISE: Key = Key::new("advertise", "HOST:PORT", "Address that callers use, if it differs from the address to listen on")
-    .parse(parse::advertised_address);
+pub(crate) const ADVERTISE: TypedKey<Option<String>> = Key::new("advertise", "HOST:PORT", "Address that callers use, if it differs from the address to listen on")
+    .parse(parse::advertised_address).typed();
 #[rustfmt::skip]
-pub(crate) const ID: Key = Key::new("id", "NAME", "Id of this instance in the registry; without it, the id is made from the address");
+pub(crate) const ID: TypedKey<Option<String>> = Key::new("id", "NAME", "Id of this instance in the registry; without it, the id is made from the address").typed();
 #[rustfmt::skip]
-pub(crate) const TTL: Key = Key::duration("ttl", "10s", "Time after which an instance that was killed disappears from the registry")
-    .parse(ttl);
+pub(crate) const TTL: TypedKey<Duration> = Key::duration("ttl", "10s", "Time after which an instance that was killed disappears from the registry")
+    .parse(ttl).typed();
 #[rustfmt::skip]
 pub(crate) const LAYOUTS: Key = Key::new("layouts", "LAYOUTS", "Key layouts of other frameworks, separated by commas. The service is registered in each of them too, so that their programs find it: kratos, grpc-naming, go-zero (as NAME.rpc), plain (host:port under /services/NAME/). native registers it only in the layout of Catena. These layouts have no namespaces, so the default is native unless --namespace is default")
     .default("native").parse(|text| parse::layouts(text).map(|_| text.to_owned()));
@@ -58,11 +58,11 @@ const fn file(name: &'static str, help: &'static str) -> Key {
 static SERVICE: [Field; 5] = [
     Field { topic: "Service", key: LISTEN,
         get: |s| s.listen.clone(), set: |s, text| s.listen = text.to_owned() },
-    Field { topic: "Service", key: ADVERTISE,
+    Field { topic: "Service", key: ADVERTISE.key,
         get: |s| s.advertise.clone().unwrap_or_default(), set: |s, text| s.advertise = optional(text) },
-    Field { topic: "Service", key: ID,
+    Field { topic: "Service", key: ID.key,
         get: |s| s.id.clone().unwrap_or_default(), set: |s, text| s.id = optional(text) },
-    Field { topic: "Service", key: TTL,
+    Field { topic: "Service", key: TTL.key,
         get: |s| format!("{:?}", s.ttl), set: |s, text| s.ttl = catena_text::duration(text).unwrap_or(s.ttl) },
     Field { topic: "Service", key: LAYOUTS.default(""),
         get: |_| String::new(), set: |s, text| s.layouts = parse::layouts(text).ok() },

@@ -18,10 +18,10 @@ pub(super) const CONFIG_FILE: &str = "config-file";
 const SERVER_ONLY: [&str; 2] = [CONFIG_FILE, "version"];
 
 #[rustfmt::skip]
-const SERVICES: Key = Key::new("services", "NAMES", "Services to run, separated by commas; the same as naming them as arguments");
+pub(super) const SERVICES: Key = Key::new("services", "NAMES", "Services to run, separated by commas; the same as naming them as arguments");
 
 #[rustfmt::skip]
-const REGISTRY: Key = Key::new("registry", "STORE", "Store to register in; etcd: the cluster at --endpoints, which can be Catena or etcd; embedded: a store member in this process, configured by the flags of `catena server`")
+pub(super) const REGISTRY: Key = Key::new("registry", "STORE", "Store to register in; etcd: the cluster at --endpoints, which can be Catena or etcd; embedded: a store member in this process, configured by the flags of `catena server`")
     .default("etcd").parse(|text| parse::one_of(text, &["embedded", "etcd"]));
 
 #[rustfmt::skip]

@@ -9,7 +9,7 @@ use catena_telemetry::log::LogConfig;
 
 use super::{
     addresses,
-    flags::{self, CONFIG_FILE, ENABLE_STORE_AUTH, RunOptions, all_settings},
+    flags::{self, CONFIG_FILE, ENABLE_STORE_AUTH, REGISTRY, RunOptions, SERVICES, all_settings},
 };
 use crate::{
     config::{self, FlagAssignment, syntax},
@@ -93,7 +93,7 @@ impl SettingValues {
         }
         if !names.is_empty() {
             this.values
-                .set("services", &names.join(","), Source::Flag, "arguments");
+                .set(SERVICES.name, &names.join(","), Source::Flag, "arguments");
         }
         this.derive_layouts();
         if this.is_embedded() {
@@ -141,13 +141,13 @@ impl SettingValues {
     }
 
     fn is_embedded(&self) -> bool {
-        self.values.text("registry") == "embedded"
+        self.values.text(REGISTRY.name) == "embedded"
     }
 
     /// If no service is named, selects those of `catena up`.
     pub(crate) fn default_to_local_services(&mut self) {
         self.values
-            .set_default("services", &modules::names(modules::local()));
+            .set_default(SERVICES.name, &modules::names(modules::local()));
     }
 
     /// Checks the values.
@@ -208,7 +208,7 @@ impl SettingValues {
     }
 
     fn services(&self) -> Result<Vec<&'static dyn Module>> {
-        let names = || catena_text::list(self.values.text("services"));
+        let names = || catena_text::list(self.values.text(SERVICES.name));
         let mut services = modules::all().to_vec();
         if let Some(name) = names().find(|name| services.iter().all(|known| known.name() != *name))
         {
