@@ -1,12 +1,12 @@
 //! The collector as a part of the `catena` program.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use catena_app::{
     Access, App, RunningService, Service, StartError,
     module::{
         Context, DatabaseFile, DocumentResult, Examples, Key, KeyPrefix, Module, ModuleSettings,
-        Placement, PortFlag, Reader, TypedKey, clap, parse, sqlite_directory,
+        Placement, PortFlag, Reader, TypedKey, clap, parse,
     },
 };
 use catena_data::{Database, Tables, sqlite_file};
@@ -98,10 +98,6 @@ impl Module for CollectorModule {
             alerts.set_objectives(it.tables.clone());
         });
         served.await
-    }
-
-    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(&settings.get(&DATABASE))
     }
 
     fn port_flag(&self) -> Option<PortFlag> {

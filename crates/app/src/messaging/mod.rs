@@ -5,4 +5,4 @@ mod settings;
 
 pub(crate) use open::OpenQueue;
 pub(crate) use settings::MessagingSettings;
-pub use settings::{QUEUE_URL, database_key, shards_key, sqlite_directory};
+pub use settings::{QUEUE_URL, database_key, shards_key};

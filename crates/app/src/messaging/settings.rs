@@ -1,11 +1,8 @@
 //! The settings of a program's database and queue.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::time::Duration;
 
-use catena_data::{Database, sqlite_file};
+use catena_data::Database;
 use catena_queue::{Options, PARTITIONS_MAX};
 
 use crate::{
@@ -88,11 +85,6 @@ pub const fn shards_key() -> Key {
 fn database_url(url: &str) -> Result<String, String> {
     Database::check_sql_url(url).map_err(|error| error.cause())?;
     Ok(url.to_owned())
-}
-
-/// The directory of an SQLite file.
-pub fn sqlite_directory(url: &str) -> Option<PathBuf> {
-    sqlite_file(url)?.parent().map(Path::to_owned)
 }
 
 #[derive(Clone)]

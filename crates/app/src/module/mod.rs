@@ -41,7 +41,7 @@ pub use table::table;
 
 pub use crate::mesh::report_certificate;
 #[cfg(feature = "queue")]
-pub use crate::messaging::{QUEUE_URL, database_key, shards_key, sqlite_directory};
+pub use crate::messaging::{QUEUE_URL, database_key, shards_key};
 pub use crate::settings::{
     Key, Setting, SettingValue, Source, TypedKey, Values, keys::CONFIG_KEY_VARIABLE, nearest,
     parse, toml_text, variables,

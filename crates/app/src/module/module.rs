@@ -90,7 +90,17 @@ pub trait Module: Sync {
     }
 
     /// The directory that the service writes to, so that `catena doctor` can measure its disk.
-    fn data_directory(&self, _settings: &ModuleSettings) -> Option<PathBuf> {
+    /// By default, it is the directory of its [`database`](Self::database), if that is a file.
+    #[cfg_attr(
+        not(feature = "queue"),
+        allow(unused_variables, reason = "no database")
+    )]
+    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
+        #[cfg(feature = "queue")]
+        if self.database().is_some() {
+            let file = catena_data::sqlite_file(settings.text("database"))?;
+            return file.parent().map(Path::to_owned);
+        }
         None
     }
 

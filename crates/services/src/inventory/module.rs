@@ -1,16 +1,13 @@
 //! The inventory service as a part of the `catena` program.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use catena_api::{
     inventory::inventory_server::InventoryServer, ledger::ledger_server::LedgerServer,
 };
 use catena_app::{
     RunningService, StartError,
-    module::{
-        Context, DatabaseFile, Key, KeyPrefix, Module, ModuleSettings, TypedKey, database_key,
-        sqlite_directory,
-    },
+    module::{Context, DatabaseFile, Key, KeyPrefix, Module, TypedKey, database_key},
 };
 use catena_data::Tables;
 
@@ -84,10 +81,6 @@ impl Module for InventoryModule {
         };
         let service = chain::service(TABLES.owner()).grpc(InventoryServer::new(products));
         context.serve(service.grpc(LedgerServer::new(ledger))).await
-    }
-
-    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(&settings.get(&DATABASE))
     }
 
     fn key_prefixes(&self) -> &'static [KeyPrefix] {

@@ -1,13 +1,13 @@
 //! The notification service as a part of the `catena` program.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use catena_api::notification::notifications_server::NotificationsServer;
 use catena_app::{
     RunningService, StartError,
     module::{
         Context, DatabaseFile, Key, KeyPrefix, Module, ModuleSettings, TypedKey, database_key,
-        parse, sqlite_directory,
+        parse,
     },
 };
 use catena_data::Tables;
@@ -138,10 +138,6 @@ impl Module for NotificationModule {
         context
             .serve(service.without_time_limit("/catena.notification.v1.Notifications/Follow"))
             .await
-    }
-
-    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(&settings.get(&DATABASE))
     }
 
     fn key_prefixes(&self) -> &'static [KeyPrefix] {

@@ -1,6 +1,6 @@
 //! The order service as a part of the `catena` program.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use catena_api::{
     inventory::inventory_client::InventoryClient,
@@ -10,8 +10,8 @@ use catena_api::{
 use catena_app::{
     App, Outbound, RunningService, StartError, balanced_transport,
     module::{
-        Context, DatabaseFile, Examples, Key, KeyPrefix, Module, ModuleSettings, TypedKey, clap,
-        database_key, parse, shards_key, sqlite_directory,
+        Context, DatabaseFile, Examples, Key, KeyPrefix, Module, TypedKey, clap, database_key,
+        parse, shards_key,
     },
 };
 use catena_client::request;
@@ -178,10 +178,6 @@ impl Module for OrderModule {
             .without_time_limit("/catena.order.v1.Orders/Follow")
             .without_time_limit("/catena.order.v1.OrderOperations/");
         context.serve(service).await
-    }
-
-    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(&settings.get(&DATABASE))
     }
 
     fn key_prefixes(&self) -> &'static [KeyPrefix] {

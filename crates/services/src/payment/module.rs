@@ -1,13 +1,13 @@
 //! The payment service as a part of the `catena` program.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use catena_api::{ledger::ledger_server::LedgerServer, payment::payments_server::PaymentsServer};
 use catena_app::{
     RunningService, StartError,
     module::{
         Context, DatabaseFile, Key, KeyPrefix, Module, ModuleSettings, TypedKey, database_key,
-        parse, sqlite_directory,
+        parse,
     },
 };
 use catena_data::Tables;
@@ -114,10 +114,6 @@ impl Module for PaymentModule {
         };
         let service = chain::service(TABLES.owner()).grpc(PaymentsServer::new(balances));
         context.serve(service.grpc(LedgerServer::new(ledger))).await
-    }
-
-    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(&settings.get(&DATABASE))
     }
 
     fn key_prefixes(&self) -> &'static [KeyPrefix] {

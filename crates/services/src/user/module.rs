@@ -1,13 +1,13 @@
 //! The user service as a part of the `catena` program.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use catena_api::{example::user_service_server, user::users_server::Users};
 use catena_app::{
     ConnectionLimits, Outbound, RunningService, StartError,
     module::{
         Context, DatabaseFile, Examples, Key, KeyPrefix, Local, Module, ModuleSettings, Placement,
-        PortFlag, TypedKey, parse, sqlite_directory,
+        PortFlag, TypedKey, parse,
     },
 };
 use catena_middleware::{Limits, admit::body::BodyLimits};
@@ -86,10 +86,6 @@ impl Module for UserModule {
             |running, documents| running.set_limits(limits(&documents.settings)),
         );
         served.await
-    }
-
-    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
-        sqlite_directory(&settings.get(&DATABASE))
     }
 
     fn port_flag(&self) -> Option<PortFlag> {
