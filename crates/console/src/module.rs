@@ -92,7 +92,8 @@ impl Module for ConsoleModule {
     fn port_flag(&self) -> Option<PortFlag> {
         Some(PortFlag {
             name: "console-port",
-            default: 0,
+            default: 9000,
+            has_fallback: true,
         })
     }
 

@@ -201,6 +201,7 @@ impl Module for GatewayModule {
         Some(PortFlag {
             name: "http-port",
             default: 8080,
+            has_fallback: false,
         })
     }
 

@@ -103,7 +103,9 @@ impl Module for CollectorModule {
     fn port_flag(&self) -> Option<PortFlag> {
         Some(PortFlag {
             name: "collector-port",
-            default: 0,
+            // The standard port of OTLP over HTTP.
+            default: 4318,
+            has_fallback: true,
         })
     }
 

@@ -203,6 +203,8 @@ pub struct PortFlag {
     pub name: &'static str,
     /// The default; 0 for any free port.
     pub default: u16,
+    /// Whether the service takes a free port if the default is in use.
+    pub has_fallback: bool,
 }
 
 /// What a user of `catena up` or `catena dev` can try.

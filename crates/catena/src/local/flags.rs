@@ -157,9 +157,9 @@ fn argument(setting: &Setting, mode: Mode) -> Arg {
 fn port_argument(module: &dyn Module, mode: Mode) -> Option<Arg> {
     let (flag, title) = (module.port_flag()?, module.title().to_lowercase());
     let port = ports::default_port(module);
-    let default = match ports::preferred_port(module) {
-        Some(_) => format!("[default: {port} if free]"),
-        None => format!("[default: {port}]"),
+    let default = match flag.has_fallback {
+        true => format!("[default: {port} if free]"),
+        false => format!("[default: {port}]"),
     };
     let details = match mode == Mode::Dev {
         true => "0 selects a free port",

@@ -12,22 +12,13 @@ use catena_app::module::{Module, Source, Values};
 
 use crate::modules;
 
-/// Ports that services get if they are free, so that exporters and bookmarks keep working after a
-/// restart. 4318 is the standard port of OTLP over HTTP.
-const PREFERRED: [(&str, u16); 2] = [("collector", 4318), ("console", 9000)];
-
 /// The first port above the range from which Linux assigns port 0, and how many are used.
 const UNASSIGNED_MIN: u16 = 61_000;
 const UNASSIGNED_COUNT: u16 = 2000;
 
-pub(super) fn preferred_port(module: &dyn Module) -> Option<u16> {
-    let found = PREFERRED.iter().find(|(name, _)| *name == module.name());
-    found.map(|(_, port)| *port)
-}
-
 /// The port of a service's first instance; 0 for a free port.
 pub(super) fn default_port(module: &dyn Module) -> u16 {
-    preferred_port(module).unwrap_or_else(|| module.port_flag().map_or(0, |flag| flag.default))
+    module.port_flag().map_or(0, |flag| flag.default)
 }
 
 /// The name of the setting with the address on which a service listens.
@@ -145,7 +136,8 @@ impl ServicePorts {
 
 /// Whether a service may get another port than that in its settings.
 fn is_preference(module: &dyn Module, values: &Values) -> bool {
-    preferred_port(module).is_some() && values.given(&listen_setting(module)).is_none()
+    module.port_flag().is_some_and(|flag| flag.has_fallback)
+        && values.given(&listen_setting(module)).is_none()
 }
 
 /// A free TCP port that no other `catena up` or `catena dev` selects while this value exists.

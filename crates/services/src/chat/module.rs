@@ -57,6 +57,7 @@ impl Module for ChatModule {
         Some(PortFlag {
             name: "chat-port",
             default: 0,
+            has_fallback: false,
         })
     }
 

@@ -92,6 +92,7 @@ impl Module for UserModule {
         Some(PortFlag {
             name: "grpc-port",
             default: 50051,
+            has_fallback: false,
         })
     }
 
