@@ -84,7 +84,8 @@ pub fn is_websocket(headers: &HeaderMap) -> bool {
 
 /// The gRPC code in a response's headers or trailers. If the headers have no code, it follows in
 /// the trailers.
-pub(crate) fn grpc_code(headers: &HeaderMap) -> Option<Code> {
+#[doc(hidden)]
+pub fn grpc_code(headers: &HeaderMap) -> Option<Code> {
     let status = contains(headers, &GRPC_STATUS).then(|| &headers[GRPC_STATUS])?;
     Some(Code::from_bytes(status.as_bytes()))
 }

@@ -6,14 +6,17 @@ use std::{
 };
 
 use catena_middleware::{
-    Deadline, Result, context::STALE, deadline::outbound_timeout, protocol::Protocol,
+    Deadline, Result,
+    context::STALE,
+    deadline::outbound_timeout,
+    protocol::{Protocol, grpc_code},
 };
 use http::{HeaderValue, Response, StatusCode, header::CACHE_CONTROL};
 use tonic::body::Body;
 
 use super::{
     ProtectedCall, RequestSender,
-    outcome::{grpc_code, is_not_failure},
+    outcome::is_not_failure,
     recorded_body::{RecordedBody, Recording},
 };
 use crate::response_cache::{RequestKey, ResponseCache};

@@ -5,16 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use catena_middleware::Result;
+use catena_middleware::{Result, protocol::grpc_code};
 use futures_util::future::{Either, select};
 use http::{Response, StatusCode};
 use tokio::time::sleep;
 use tonic::{Code, body::Body};
 
-use super::{
-    ProtectedCall, RequestSender,
-    outcome::{grpc_code, is_not_failure},
-};
+use super::{ProtectedCall, RequestSender, outcome::is_not_failure};
 use crate::{metrics::Refusal, settings::IdempotencyLevel};
 
 impl<S: RequestSender> ProtectedCall<'_, S> {

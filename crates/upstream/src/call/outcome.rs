@@ -2,10 +2,13 @@
 
 use std::error::Error as StdError;
 
-use catena_middleware::{Error, headers::contains, protocol::Protocol};
+use catena_middleware::{
+    Error,
+    protocol::{Protocol, grpc_code},
+};
 use catena_registry::{balance::Class, channel};
 use http::{HeaderMap, Response, StatusCode};
-use tonic::{Code, Status, body::Body};
+use tonic::{Code, body::Body};
 
 /// Whether a request shows that the called method works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,12 +73,6 @@ impl Outcome {
 pub(super) fn is_not_failure(protocol: Protocol, response: &Response<Body>) -> bool {
     let outcome = Outcome::of_head(protocol, response);
     matches!(outcome, None | Some(Outcome::Success))
-}
-
-/// The gRPC status in headers or trailers.
-pub(super) fn grpc_code(headers: &HeaderMap) -> Option<Code> {
-    let code = contains(headers, &Status::GRPC_STATUS).then(|| &headers[Status::GRPC_STATUS])?;
-    Some(Code::from_bytes(code.as_bytes()))
 }
 
 /// Finds a [`channel::Error`] among the sources of an error.

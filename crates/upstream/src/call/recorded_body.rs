@@ -7,12 +7,11 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use catena_middleware::protocol::Protocol;
+use catena_middleware::protocol::{Protocol, grpc_code};
 use http::{HeaderMap, StatusCode, response::Parts};
 use http_body::{Body as _, Frame, SizeHint};
 use tonic::{Code, Status, body::Body};
 
-use super::outcome::grpc_code;
 use crate::{
     response_cache::{CONTENT_BYTES_MAX, CachedResponse, RequestKey, ResponseCache},
     state::Clock,

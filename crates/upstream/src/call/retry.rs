@@ -4,16 +4,13 @@ use std::time::Duration;
 
 use catena_middleware::{
     Deadline, Error, Result,
-    protocol::{Protocol, grpc_status},
+    protocol::{Protocol, grpc_code, grpc_status},
 };
 use catena_registry::channel::{self, Attempts, retry, retry_after};
 use http::{HeaderMap, HeaderName, Response, StatusCode};
 use tonic::{Code, body::Body};
 
-use super::{
-    ProtectedCall, RequestSender, ResponseDeadline,
-    outcome::{channel_error, grpc_code},
-};
+use super::{ProtectedCall, RequestSender, ResponseDeadline, outcome::channel_error};
 use crate::metrics::Refusal;
 
 /// The longest wait before a retry of a call without a deadline.
