@@ -10,13 +10,9 @@ use std::{
     time::Duration,
 };
 
+pub(super) use framework::until as wait_until;
 use futures_util::{Stream, stream};
-use tokio::{
-    net::TcpListener,
-    sync::watch,
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 
 use super::grpc_server::Client;
 use crate::{
@@ -116,17 +112,6 @@ pub(super) fn options() -> ChannelOptions {
         timeout: Some(TIMEOUT),
         connect_timeout: TIMEOUT,
         ..ChannelOptions::default()
-    }
-}
-
-pub(super) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(
-            started.elapsed() < TIMEOUT,
-            "{what}: not within {TIMEOUT:?}"
-        );
-        sleep(Duration::from_millis(5)).await;
     }
 }
 
