@@ -50,9 +50,10 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
     // An embedded store does not run yet.
     if let StoreSettings::Remote(store) = &settings.store {
         let found = store::check(store).await;
+        // One dead member does not keep the others from answering.
         let answers = found
-            .iter()
-            .all(|found| found.severity != Severity::Failure);
+            .last()
+            .is_some_and(|found| found.severity != Severity::Failure);
         findings.extend(found);
         if answers {
             findings.extend(quota::check(store).await);

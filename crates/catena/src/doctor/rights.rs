@@ -21,7 +21,11 @@ pub(super) async fn check(
     let Ok(kv) = store.connect() else {
         return findings;
     };
-    for service in settings.services.iter().map(|module| module.name()) {
+    for service in settings
+        .services
+        .iter()
+        .map(|module| module.registered_name())
+    {
         let answer = kv.txn(probe(namespace, service)).await;
         if !answer.is_err_and(|error| error.is(errors::PERMISSION_DENIED)) {
             continue;

@@ -19,7 +19,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// `Date` header counts whole seconds, so a difference below two seconds is not visible.
 const SKEW_MAX_SECS: u64 = 2;
 
-/// Checks each member, and then the store with a read through the client.
+/// Checks each member, and then the store with a read through the client. The last finding is
+/// about the whole store.
 pub(super) async fn check(store: &RemoteStore) -> Vec<Finding> {
     let client = store.connect();
     // The read reports an invalid file. A pipe, as in `--cert <(…)`, is empty by now.
@@ -33,7 +34,8 @@ pub(super) async fn check(store: &RemoteStore) -> Vec<Finding> {
     // Health checks need no password, but reads do. Without a quorum, a read fails in any case.
     if !findings.iter().any(is_lost) {
         let detail = format!("{store} answers, and serves linearizable reads");
-        let success = store.uses_tls().then(|| Finding::ok("store", detail));
+        let all_answer = findings.iter().all(|it| it.severity != Severity::Failure);
+        let success = (store.uses_tls() && all_answer).then(|| Finding::ok("store", detail));
         findings.extend(read_failure(store, client).await.or(success));
     }
     findings
@@ -78,18 +80,24 @@ async fn check_endpoints(store: &RemoteStore) -> Vec<Finding> {
             continue;
         };
         let member = store.member(endpoint);
-        match timeout(RESPONSE_TIMEOUT, get(format!("{url}/health"), &store.tls)).await {
+        let result = timeout(RESPONSE_TIMEOUT, get(format!("{url}/health"), &store.tls)).await;
+        let is_conclusive = matches!(&result, Ok(Ok(it)) if it.is_healthy() || it.is_full());
+        match result {
+            // A port or a proxy with TLS may serve only gRPC.
+            Ok(_)
+                if url.is_tls
+                    && !is_conclusive
+                    && read_failure(&member, member.connect()).await.is_none() =>
+            {
+                answered += 1;
+                healthy += 1;
+            }
             Ok(Ok(response)) => {
                 answered += 1;
                 healthy += usize::from(response.is_healthy());
                 is_full |= response.is_full();
                 findings.push(Finding::ok("store", format!("{url} answers")));
                 findings.extend(clock(url, &response, SystemTime::now()));
-            }
-            // A port or a proxy with TLS may serve only gRPC.
-            Ok(Err(_)) if url.is_tls && read_failure(&member, member.connect()).await.is_none() => {
-                answered += 1;
-                healthy += 1;
             }
             Ok(Err(error)) => findings.push(unreachable(url, &error.to_string())),
             Err(_) => findings.push(unreachable(url, "no answer")),
@@ -136,7 +144,7 @@ fn quorum(healthy: usize, answered: usize) -> Finding {
         (0, _) => Finding::failure(
             "quorum",
             format!("none of the {answered} members that answer can serve linearizable reads"),
-            "a majority of the members must run and reach each other: `etcdctl endpoint status --cluster -w table` shows which do; \
+            "a majority of the members must run and reach each other: `etcdctl endpoint status -w table` with all endpoints shows which do; \
              start the others. If the majority is lost for good, restore a snapshot",
         ),
         _ if healthy < answered => Finding::warning(
