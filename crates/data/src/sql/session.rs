@@ -78,10 +78,14 @@ impl Session<'_> {
             let sql = format!("{sql} RETURNING {columns}");
             return self.query(&sql, values).await;
         }
-        // After a failure, closing the connection rolls back.
+        // If the transaction does not end, closing the connection rolls back.
         self.guard.is_reusable = false;
         self.run(Mode::Direct, "BEGIN", Vec::new()).await?;
-        self.execute(sql, values).await?;
+        if let Err(error) = self.execute(sql, values).await {
+            let rollback = self.run(Mode::Direct, "ROLLBACK", Vec::new()).await;
+            self.guard.is_reusable = rollback.is_ok();
+            return Err(error);
+        }
         let rows = self.query(read, key).await?;
         self.run(Mode::Direct, "COMMIT", Vec::new()).await?;
         self.guard.is_reusable = true;
