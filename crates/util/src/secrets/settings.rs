@@ -20,7 +20,7 @@ pub fn without_password(url: &str) -> String {
     let parameters = parameters
         .split('&')
         .map(|pair| match pair.split_once('=') {
-            Some((name, _)) if name.to_ascii_lowercase().contains("password") => {
+            Some((name, _)) if super::mentions_secret(name) => {
                 format!("{name}=***")
             }
             _ => pair.to_owned(),
@@ -87,6 +87,12 @@ pub fn without_paths(urls: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn secret_parameters_of_a_url_are_hidden() {
+        let shown = super::without_password("x://h/d?sslPassword=S3&token=S3&sslmode=require");
+        assert_eq!(shown, "x://h/d?sslPassword=***&token=***&sslmode=require");
+    }
+
     #[test]
     fn webhooks_show_only_their_host() {
         let urls = "https://a/S3,http://b?S3,http://u:S3/@c,S3,http://d:80/S3,http://[::1]";
