@@ -41,14 +41,7 @@ fn catena() -> Command {
 
 /// The binary under another name.
 fn under_name(path: &Path) -> Command {
-    let mut command = Command::new(path);
-    for (variable, _) in std::env::vars_os() {
-        let name = variable.to_string_lossy().into_owned();
-        if name.starts_with("ETCD_") || name.starts_with("CATENA_") || name.starts_with("NOTIFY_") {
-            command.env_remove(name);
-        }
-    }
-    command
+    framework::programs::isolated_command(path)
 }
 
 /// Runs a command until it exits.

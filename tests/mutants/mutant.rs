@@ -20,9 +20,8 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The start of every command. It selects all crates, so that libraries are compiled with the same
-/// features as for all other tests. Commands for unit tests exclude the checker, whose tests take
-/// long to compile.
+/// The start of every command. It selects no package, so that libraries are compiled with the same
+/// features as for all other tests.
 const COMMAND: &str = "cargo test ";
 
 /// A defect and one test that must detect it.

@@ -151,7 +151,10 @@ fn run_selected(arguments: &Arguments) -> Result<bool> {
     }
     println!("\n{summary}");
     if let Some(path) = &arguments.report {
-        fs::write(path, format!("# Runs with faults\n\n{summary}"))?;
+        fs::write(
+            framework::root().join(path),
+            format!("# Runs with faults\n\n{summary}"),
+        )?;
     }
     Ok(all_passed)
 }

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Result, bail};
 
-use crate::programs::Release;
+use crate::programs::{Release, isolated_command};
 
 /// An implementation of etcd's API. All take etcd's flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +50,7 @@ impl Target {
     /// program.
     pub(crate) fn command(self, program: Option<&Path>) -> Result<Command> {
         let program = program.map_or_else(|| self.program(), |program| Ok(program.to_owned()))?;
-        let mut command = Command::new(program);
+        let mut command = isolated_command(program);
         if self.is_catena() {
             command.arg("server");
         }

@@ -52,4 +52,4 @@ pub use prometheus::{alertmanager, promtool};
 pub use python::{python, python_packages};
 pub use redis::RedisServer;
 pub use sharding_proxy::ShardingProxy;
-pub use tool::{RunningTool, Tool, ToolOutput};
+pub use tool::{RunningTool, Tool, ToolOutput, isolated_command};

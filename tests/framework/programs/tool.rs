@@ -150,7 +150,7 @@ impl Tool {
         let given = |flag: &str| args.iter().any(|arg| arg.as_ref() == flag);
         let defaults = self.defaults.iter().filter(|(flag, _)| !given(flag));
         accept_interrupts()?;
-        Command::new(&self.program)
+        isolated_command(&self.program)
             .args(&self.leading_args)
             .args(defaults.flat_map(|(flag, value)| [flag, value]))
             .args(args)
@@ -161,6 +161,21 @@ impl Tool {
             .spawn()
             .with_context(|| format!("{:?}", self.program))
     }
+}
+
+/// A command without the settings for Catena and etcd that the user's shell has.
+pub fn isolated_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (variable, _) in std::env::vars_os() {
+        let name = variable.to_string_lossy();
+        if ["CATENA_", "ETCD_", "ETCDCTL_", "NOTIFY_"]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+        {
+            command.env_remove(&variable);
+        }
+    }
+    command
 }
 
 /// A shell starts background processes with SIGINT ignored, and their children inherit that. With a

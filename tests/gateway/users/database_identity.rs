@@ -193,6 +193,14 @@ async fn the_identity_adds_no_migration() {
     let url = sqlite(&directory, "a");
     assert!(is_accepted(&UserInstance::open(&kv, &url).await).await);
     let mut connection = SqliteConnection::connect(&url).await.unwrap();
+    let recorded = sqlx::query("SELECT name FROM sqlite_master WHERE name = '_sqlx_migrations'");
+    assert!(
+        recorded
+            .fetch_all(&mut connection)
+            .await
+            .unwrap()
+            .is_empty()
+    );
     let versions = sqlx::query_scalar::<_, i64>("SELECT version FROM catena_migrations");
     assert_eq!(versions.fetch_all(&mut connection).await.unwrap(), [1]);
 }
