@@ -23,7 +23,7 @@ pub enum Role {
     Standby,
 }
 
-/// The part of one instance in an election.
+/// An instance that takes part in an election.
 pub struct Candidate {
     kv: Arc<dyn Kv>,
     name: String,

@@ -14,7 +14,7 @@
 //! | [`database`](Module::database), [`port_flag`](Module::port_flag) | `up`, `dev`; the manifests for Kubernetes |
 //! | [`commands`](Module::commands) | `ctl` |
 //!
-//! `crates/catena/tests/module/notes` is a small service that uses all of these.
+//! `tests/module/notes` is a small example.
 
 mod documents;
 pub mod election;

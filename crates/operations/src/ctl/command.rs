@@ -22,7 +22,6 @@ const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
 /// Arguments of `catena ctl`.
 #[derive(clap::Args, Clone, Debug)]
 // Help texts list the flags of the subcommand first, and then these, as in `catena run`.
-/// The arguments of `catena ctl`.
 #[command(next_help_heading = "Store")]
 pub struct CtlOptions {
     /// Client URLs of the store, separated by commas
