@@ -3,19 +3,17 @@
 use std::{error::Error, io, iter, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use catena_tls::{Trust, handshake_failure, unverified_client_config};
+use catena_tls::{Trust, handshake_failure};
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header, uri::Scheme};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
     client::legacy::{Client, ResponseFuture, connect::HttpConnector},
     rt::TokioExecutor,
 };
 use tokio::time::timeout;
-use tokio_rustls::rustls::{
-    ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName, sign::SingleCertAndKey,
-};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring, sign::SingleCertAndKey};
 
 /// How long an unused body is read, so that its connection can be reused.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
@@ -33,10 +31,6 @@ pub struct WebClient {
 pub struct WebOptions {
     /// The authorities to trust. Default: those of the system.
     pub trust: Option<Trust>,
-    /// Whether any certificate of the server is accepted.
-    pub skips_verification: bool,
-    /// The name that the server's certificate must contain. Default: the host of the URL.
-    pub server_name: Option<String>,
     /// The client's certificate, from [`catena_tls::read_identity`].
     pub identity: Option<Arc<SingleCertAndKey>>,
     /// The largest body that is read. Default: 1 MiB.
@@ -47,8 +41,6 @@ impl Default for WebOptions {
     fn default() -> Self {
         Self {
             trust: None,
-            skips_verification: false,
-            server_name: None,
             identity: None,
             body_bytes_max: 1 << 20,
         }
@@ -74,7 +66,6 @@ impl WebClient {
     /// Like [`new`](Self::new). It blocks only if it needs the authorities of the system.
     pub fn with_options(url: &Uri, options: WebOptions) -> Result<Self, String> {
         let config = match options.trust {
-            _ if options.skips_verification => unverified_client_config(),
             Some(trust) => trust.client_config(),
             None if url.scheme() == Some(&Scheme::HTTPS) => Trust::system()
                 .map_err(|error| error.to_string())?
@@ -88,13 +79,9 @@ impl WebClient {
             Some(identity) => config.with_client_cert_resolver(identity),
             None => config.with_no_client_auth(),
         };
-        let mut connector = HttpsConnectorBuilder::new()
+        let connector = HttpsConnectorBuilder::new()
             .with_tls_config(config)
             .https_or_http();
-        if let Some(name) = options.server_name {
-            let name = ServerName::try_from(name).map_err(|error| error.to_string())?;
-            connector = connector.with_server_name_resolver(FixedServerNameResolver::new(name));
-        }
         Ok(Self {
             client: Client::builder(TokioExecutor::new()).build(connector.enable_http1().build()),
             body_bytes_max: options.body_bytes_max,
@@ -195,7 +182,7 @@ mod tests {
 
     #[tokio::test]
     async fn trust_identity_and_body_limit_apply() {
-        let issued = rcgen::generate_simple_self_signed(["member".to_owned()]).unwrap();
+        let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let (certificate, key) = (issued.cert.pem(), issued.signing_key.serialize_pem());
         let trust = Trust::parse(certificate.as_bytes()).unwrap();
         let identity = parse_identity(certificate.as_bytes(), key.as_bytes()).unwrap();
@@ -215,8 +202,6 @@ mod tests {
         for (body_bytes_max, fits) in [(4, true), (3, false)] {
             let options = WebOptions {
                 trust: Some(trust.clone()),
-                skips_verification: false,
-                server_name: Some("member".to_owned()),
                 identity: Some(identity.clone()),
                 body_bytes_max,
             };
