@@ -155,3 +155,11 @@ fn disk_and_quota_of_a_store_with_tls_are_measured() {
     let mut remote = RunningProgram::start(&mut command);
     wait_for_response(&address(&mut remote, "Console:"), "/metrics", is_measured);
 }
+
+#[test]
+fn data_directory_may_contain_url_syntax() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut running = RunningProgram::start(local("up", dir.path()).0.arg("--data-dir=a%20b?c"));
+    running.wait_for("All members are ready");
+    assert!(dir.path().join("a%20b?c/queue.db").is_file());
+}

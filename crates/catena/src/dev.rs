@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use catena_app::module::{Examples, Values};
 use catena_telemetry::log::{self, LevelControl};
 
@@ -43,6 +43,11 @@ pub(crate) struct Options {
 pub(crate) fn main(options: &Options) -> Result<ExitCode> {
     let dir = tempfile::Builder::new().prefix("catena-dev-").tempdir();
     let dir = dir.context("cannot create a temporary directory")?;
+    ensure!(
+        dir.path().to_str().is_some(),
+        "the path {} is not valid UTF-8: set TMPDIR to another directory",
+        dir.path().display()
+    );
     let mut values = options.services.values(Mode::Dev, dir.path())?;
     let mut ports = ServicePorts::new(&values, 1, vec![options.client_port, options.peer_port])?;
     ports.assign(&mut values, 0)?;

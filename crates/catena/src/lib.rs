@@ -161,6 +161,11 @@ pub fn main_with(more: &[&'static dyn Module]) -> ExitCode {
         (_, Some("config")) if is_explain_server(&rest[1..]) => {
             report_result(run::explain::server(&rest[3..]))
         }
+        (_, Some("up" | "dev")) if raw[1..].iter().any(|it| it.to_str().is_none()) => {
+            report_result(Err(anyhow::anyhow!(
+                "paths and other arguments must be valid UTF-8"
+            )))
+        }
         _ => run_subcommand(&arguments),
     }
 }

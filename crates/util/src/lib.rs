@@ -6,7 +6,9 @@ mod hex;
 mod opaque;
 pub mod private;
 pub mod secrets;
+mod sqlite;
 
 pub use clock::{millis, now_ms, since_1970};
 pub use hex::hex;
 pub use opaque::Opaque;
+pub use sqlite::sqlite_url;

@@ -178,10 +178,7 @@ pub struct DatabaseFile {
 impl DatabaseFile {
     /// The setting `database` for the file in this directory.
     pub fn setting_in(self, dir: &Path) -> (&'static str, String) {
-        (
-            "database",
-            format!("sqlite:{}", dir.join(self.name).display()),
-        )
+        ("database", catena_util::sqlite_url(&dir.join(self.name)))
     }
 }
 

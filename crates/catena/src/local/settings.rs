@@ -75,10 +75,7 @@ impl Mode {
                 set(&format!("{}.{key}", module.name()), &text);
             }
         }
-        set(
-            QUEUE_URL,
-            &format!("sqlite:{}", dir.join("queue.db").display()),
-        );
+        set(QUEUE_URL, &catena_util::sqlite_url(&dir.join("queue.db")));
         // A developer looks for the trace of a single request, and the collector shares the machine.
         set("trace-rate-max", "20");
         let mut given = variables.iter().filter(|(_, text)| !text.is_empty());

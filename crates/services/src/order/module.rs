@@ -243,7 +243,7 @@ async fn announce_queue(app: App, url: String) {
     let file = sqlite_file(&url).and_then(|file| std::path::absolute(file).ok());
     let url = file.map_or_else(
         || parse::without_password(&url),
-        |file| format!("sqlite:{}", file.display()),
+        |file| catena_util::sqlite_url(&file),
     );
     while app
         .kv()
