@@ -14,7 +14,7 @@ use catena_runtime::{Disk, SystemDisk};
 use super::{
     UpOptions,
     certificate::DevelopmentCertificate,
-    ports::member_ports,
+    ports::{FIRST_PORT_FILE, member_ports, original_first_port},
     services,
     spec::{MemberSpec, ProcessSpec, ServiceSpec, StoreKind},
     store_tls::StoreTls,
@@ -91,6 +91,7 @@ impl Plan {
                 members(options, count, &data_dir, &store, store_tls.as_ref())?
             }
         };
+        check_first_port(&members, &data_dir)?;
         let (services, service_ports) = services(options, &members, count, &data_dir)?;
         Ok(Self {
             data_dir,
@@ -221,7 +222,7 @@ impl Plan {
     }
 
     /// Creates the data directory, with the number of members and the certificates.
-    /// If no member has data, also creates the directories of the members; see
+    /// If no member has data, also records the first port and creates their directories; see
     /// [`ProcessSpec::cluster_state`].
     pub(super) fn prepare(&self) -> Result<()> {
         let dir = self.data_dir.display();
@@ -235,8 +236,12 @@ impl Plan {
             fs::write(self.data_dir.join(MEMBER_COUNT_FILE), count)
                 .with_context(|| format!("cannot write to {dir}"))?;
         }
-        let has_data = |member: &MemberSpec| SystemDisk.exists(&member.data_dir.join("member"));
-        if !self.members.iter().any(has_data) {
+        if let Some(first) = self.members.first()
+            && !self.members.iter().any(MemberSpec::has_data)
+        {
+            let port = format!("{}\n", first.client_port);
+            fs::write(self.data_dir.join(FIRST_PORT_FILE), port)
+                .with_context(|| format!("cannot write to {dir}"))?;
             for MemberSpec { data_dir, .. } in &self.members {
                 let created = SystemDisk.create_dir_all(data_dir);
                 created.with_context(|| format!("cannot create {}", data_dir.display()))?;
@@ -249,6 +254,21 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// Refuses to move a cluster to other ports. A single member has no peers, so it can move.
+fn check_first_port(members: &[MemberSpec], data_dir: &Path) -> Result<()> {
+    if let [first, _, ..] = members
+        && members.iter().any(MemberSpec::has_data)
+        && let Some(port) = original_first_port(data_dir, &first.log)
+    {
+        ensure!(
+            port == first.client_port,
+            "the cluster in {} cannot change its ports, because its members store each other's addresses: use --first-port {port}, or choose another --data-dir for a new cluster",
+            data_dir.display()
+        );
+    }
+    Ok(())
 }
 
 /// Describes the ports that have more than one use. Port 0 means any free port, so any number of

@@ -1,6 +1,16 @@
 //! The ports of the members.
 
+use std::{
+    fs::{self, File},
+    io::{BufRead, BufReader},
+    path::Path,
+};
+
 use anyhow::{Result, ensure};
+use serde_json::Value;
+
+/// File in the data directory with the first port that the cluster was created with.
+pub(super) const FIRST_PORT_FILE: &str = "first-port";
 
 /// etcd's default client port.
 pub(super) const FIRST_PORT: u16 = 2379;
@@ -46,4 +56,24 @@ pub(super) fn member_ports(first: u16, count: u8) -> Result<(Vec<u16>, Option<St
 fn port(first: u16, offset: u32) -> Option<u16> {
     let port = u16::try_from(u32::from(first) + offset).ok()?;
     (port < u16::MAX).then_some(port)
+}
+
+/// The first port that the cluster in `data_dir` was created with, if it is known. Earlier releases
+/// recorded the port only in the log of the first member.
+pub(super) fn original_first_port(data_dir: &Path, log: &Path) -> Option<u16> {
+    if let Ok(text) = fs::read_to_string(data_dir.join(FIRST_PORT_FILE)) {
+        return text.trim().parse().ok();
+    }
+    let lines = BufReader::new(File::open(log).ok()?)
+        .lines()
+        .map_while(Result::ok);
+    let creations = lines.filter(|line| {
+        line.contains(r#""member-initialized":false"#)
+            && line.contains(r#""initial-cluster-state":"new""#)
+    });
+    let creation: Value = serde_json::from_str(&creations.last()?).ok()?;
+    let (_, port) = creation["listen-client-urls"][0]
+        .as_str()?
+        .rsplit_once(':')?;
+    port.parse().ok()
 }

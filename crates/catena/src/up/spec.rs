@@ -3,6 +3,7 @@
 use std::{fmt, path::PathBuf};
 
 use catena_app::module::Values;
+use catena_runtime::{Disk, SystemDisk};
 
 use super::{certificate::DevelopmentCertificate, services};
 use crate::{local::Address, modules, server::shell_quoted};
@@ -126,6 +127,10 @@ pub(super) struct MemberSpec {
 }
 
 impl MemberSpec {
+    pub(super) fn has_data(&self) -> bool {
+        SystemDisk.exists(&self.data_dir.join("member"))
+    }
+
     pub(super) fn client_url(&self) -> String {
         format!("{}://127.0.0.1:{}", self.scheme, self.client_port)
     }

@@ -338,3 +338,22 @@ fn settings_that_do_not_fit_together_are_reported_before_the_start() {
         assert!(error.to_string().contains(reason), "{error}");
     }
 }
+
+#[test]
+fn a_cluster_with_data_keeps_its_ports() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    let plan = |port| Plan::new(&with_flags(dir.path(), &["--first-port", port]));
+    plan("2379").unwrap().prepare().unwrap();
+    plan("3379").unwrap().prepare().unwrap();
+    fs::create_dir(path("infra1.etcd/member")).unwrap();
+    let error = plan("2379").unwrap_err().to_string();
+    assert!(error.contains("use --first-port 3379"), "{error}");
+
+    // The directory of an earlier release.
+    fs::remove_file(path("first-port")).unwrap();
+    assert!(plan("2379").is_ok());
+    let line = r#"{"member-initialized":false,"listen-client-urls":["http://127.0.0.1:3379"],"initial-cluster-state":"new"}"#;
+    fs::write(path("infra1.log"), line).unwrap();
+    assert!(plan("2379").is_err() && plan("3379").is_ok());
+}
