@@ -163,3 +163,13 @@ fn data_directory_may_contain_url_syntax() {
     running.wait_for("All members are ready");
     assert!(dir.path().join("a%20b?c/queue.db").is_file());
 }
+
+#[test]
+fn up_fails_if_no_process_can_start() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("file"), "").unwrap();
+    let (mut command, _) = local("up", dir.path());
+    let mut running = RunningProgram::start(command.arg("--queue-url=sqlite:file/q.db"));
+    running.wait_for("the cluster is stopped");
+    assert_eq!(running.wait().code(), Some(1));
+}

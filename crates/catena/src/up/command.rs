@@ -1,9 +1,9 @@
 //! The command itself: starts a supervisor for each process, prints their events, and stops them in
 //! order.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{collections::HashMap, path::PathBuf, process::ExitCode};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until},
@@ -12,6 +12,7 @@ use tokio::{
 use super::{
     plan::{MEMBERS_MAX, Plan},
     ports, report,
+    spec::ProcessSpec,
     supervisor::{ProcessEvent, STOP_TIMEOUT, StopLevel, Supervisor},
 };
 use crate::{local::ServiceFlags, shutdown::StopRequests};
@@ -19,6 +20,9 @@ use crate::{local::ServiceFlags, shutdown::StopRequests};
 /// Events that can wait to be printed: a few for each of up to fourteen processes, so that none of
 /// them waits for the terminal.
 const EVENTS_QUEUED_MAX: usize = 32;
+
+/// Attempts that each process gets while no process of its kind has been ready.
+const START_ATTEMPTS_MAX: u32 = 3;
 
 /// Flags of `catena up`.
 #[derive(clap::Args, Clone, Debug)]
@@ -116,6 +120,7 @@ async fn run(plan: Plan) -> Result<ExitCode> {
         .iter()
         .map(|process| process.name.as_str())
         .collect();
+    let mut failed = FailedStarts::new(&processes);
     let mut removed: Vec<String> = Vec::new();
     // Processes whose services are still shutting down, and the time limit for that.
     let mut draining: Vec<&str> = Vec::new();
@@ -129,6 +134,10 @@ async fn run(plan: Plan) -> Result<ExitCode> {
             event = received.recv() => match event {
                 Some(event) => {
                     crate::print(&report::event(&plan, &event));
+                    failed.record(&event);
+                    if level == StopLevel::KeepRunning && failed.have_reached(START_ATTEMPTS_MAX) {
+                        stop.send_replace(StopLevel::Stop);
+                    }
                     if let ProcessEvent::Drained { name } | ProcessEvent::Stopped { name, .. } | ProcessEvent::Removed { name, .. } = &event {
                         draining.retain(|draining| draining != name);
                     }
@@ -168,5 +177,52 @@ async fn run(plan: Plan) -> Result<ExitCode> {
         result.context("the supervisor of a process panicked")?;
     }
     crate::print(&report::stopped(&plan));
+    ensure!(
+        !failed.have_reached(1),
+        "the processes could not start: correct the error above, and run the command again"
+    );
     Ok(ExitCode::SUCCESS)
+}
+
+/// Counts the failed starts of each process, in two groups: members, and processes with services.
+/// A group is emptied when one of its processes gets ready.
+struct FailedStarts([HashMap<String, u32>; 2]);
+
+impl FailedStarts {
+    fn new(processes: &[ProcessSpec]) -> Self {
+        let group = |includes: fn(&&ProcessSpec) -> bool| {
+            let group = processes.iter().filter(includes);
+            group.map(|process| (process.name.clone(), 0)).collect()
+        };
+        Self([
+            group(|it| it.member_dir.is_some()),
+            group(|it| it.has_services),
+        ])
+    }
+
+    fn record(&mut self, event: &ProcessEvent) {
+        for group in &mut self.0 {
+            match event {
+                ProcessEvent::Ready { name, .. } if group.contains_key(name) => group.clear(),
+                ProcessEvent::Died { name, .. } | ProcessEvent::StartFailed { name, .. } => {
+                    group.entry(name.clone()).and_modify(|count| *count += 1);
+                }
+                ProcessEvent::Removed { name, .. } => {
+                    group
+                        .entry(name.clone())
+                        .and_modify(|count| *count = START_ATTEMPTS_MAX);
+                }
+                ProcessEvent::Ready { .. }
+                | ProcessEvent::Drained { .. }
+                | ProcessEvent::Stopped { .. } => {}
+            }
+        }
+    }
+
+    /// Whether all processes of a group have failed `count` times.
+    fn have_reached(&self, count: u32) -> bool {
+        self.0
+            .iter()
+            .any(|group| group.values().min().is_some_and(|min| *min >= count))
+    }
 }
