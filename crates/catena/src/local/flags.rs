@@ -4,10 +4,10 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use catena_app::module::{self, CONFIG_KEY_VARIABLE, Module, Setting, Source, Values};
-use clap::{Arg, ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command, CommandFactory};
 
 use super::{Address, Mode, ports};
-use crate::{modules, run::settings::all_settings};
+use crate::{Catena, modules, run::settings::all_settings};
 
 /// The settings that `-h` shows, with texts that fit into 80 columns. `--help` shows all.
 const SUMMARIES: [(&str, &str); 4] = [
@@ -32,12 +32,17 @@ pub(crate) struct ServiceFlags(ArgMatches);
 
 impl ServiceFlags {
     /// The settings of `catena run` for services that keep their data in `dir`. Prints a warning
-    /// for each variable that has no effect.
+    /// for each variable that has no effect, and the names of the variables in use.
     pub(crate) fn values(&self, mode: Mode, dir: &Path) -> Result<Values> {
         let variables = module::variables().map_err(anyhow::Error::msg)?;
         let (values, warnings) = self.read(mode, dir, &variables)?;
         for warning in warnings {
             crate::print_to_stderr(format_args!("warning: {warning}"));
+        }
+        let origins = values.iter().map(|setting| setting.origin.as_str());
+        let used: Vec<&str> = origins.filter(|it| it.starts_with("CATENA_")).collect();
+        if !used.is_empty() {
+            crate::print(&format!("settings from variables: {}", used.join(", ")));
         }
         Ok(values)
     }
@@ -49,13 +54,15 @@ impl ServiceFlags {
         dir: &Path,
         variables: &[(String, String)],
     ) -> Result<(Values, Vec<String>)> {
+        let mut others = variables.to_vec();
+        let mut warnings = remove_flag_variables(mode, &mut others);
         let mut given = all_settings();
         // A variable that resembles no setting can be meant for another program.
-        given.read_variables(variables, |name| {
+        given.read_variables(&others, |name| {
             module::nearest(name, all_settings().iter().map(Setting::variable)).is_none()
         });
         given.read_flags(&self.0);
-        let mut warnings = given.warnings().to_vec();
+        warnings.extend_from_slice(given.warnings());
         let mut values = mode.defaults(dir, variables);
         let key = variables
             .iter()
@@ -78,6 +85,7 @@ impl ServiceFlags {
                 )),
             }
         }
+        protect_databases(&mut values);
         values.check().map_err(anyhow::Error::msg)?;
         self.apply_ports(&mut values)?;
         Ok((values, warnings))
@@ -101,6 +109,35 @@ impl ServiceFlags {
             }
         }
         Ok(())
+    }
+}
+
+/// Removes the variables that are named after the command's own flags, and returns their warnings.
+fn remove_flag_variables(mode: Mode, variables: &mut Vec<(String, String)>) -> Vec<String> {
+    let (program, settings, command) = (Catena::command(), all_settings(), mode.command());
+    let own = program.find_subcommand(command.trim_start_matches("catena "));
+    let flags = own.into_iter().flat_map(Command::get_arguments);
+    let warnings = flags.filter_map(Arg::get_long).filter_map(|flag| {
+        let name = format!("CATENA_{}", flag.replace('-', "_").to_ascii_uppercase());
+        let index = variables
+            .iter()
+            .position(|(given, text)| *given == name && !text.is_empty())?;
+        settings.iter().all(|it| it.flag() != flag).then(|| {
+            variables.remove(index);
+            format!("the variable {name} has no effect on `{command}`: use --{flag}")
+        })
+    });
+    warnings.collect()
+}
+
+/// A variable can name a real database for other commands, so it gets example data only on request.
+fn protect_databases(values: &mut Values) {
+    for module in modules::local() {
+        let database = values.get(&format!("{}.database", module.name()));
+        if database.is_some_and(|it| it.source == Source::Variable) {
+            let examples = format!("{}.examples", module.name());
+            values.set(&examples, "false", Source::File, &examples);
+        }
     }
 }
 

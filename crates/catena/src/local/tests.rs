@@ -131,3 +131,19 @@ fn preferred_port_is_taken_only_if_it_is_available() {
     // A port that the user has chosen is never replaced.
     assert!(assign(&format!("--collector-port={port}")).0);
 }
+
+#[test]
+fn variables_named_after_own_flags_give_a_warning() {
+    let (_, warnings) = read(Mode::Up, "", "CATENA_DATA_DIR=a CATENA_HTTP_PORT=1").unwrap();
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert!(warnings[1].ends_with("use --http-port"), "{warnings:?}");
+}
+
+#[test]
+fn database_from_a_variable_gets_examples_only_on_request() {
+    for (flags, expected) in [("", "false"), ("--payment-examples", "true")] {
+        let values = values(flags, "CATENA_PAYMENT_DATABASE=sqlite:real.db");
+        assert_eq!(values.text("payment.examples"), expected);
+        assert_eq!(values.text("inventory.examples"), "true");
+    }
+}
