@@ -94,7 +94,7 @@ fn settings(options: &Options, mut values: Values, dir: &Path) -> Result<RunSett
 #[tokio::main]
 async fn run(settings: RunSettings, log_level: LevelControl) -> Result<ExitCode> {
     let started = Instant::now();
-    let mut requests = StopRequests::listen().context("cannot listen for signals")?;
+    let mut requests = StopRequests::listen_with_hangup().context("cannot listen for signals")?;
     let values = settings.values.clone();
     let process = tokio::select! {
         process = Process::start(settings, log_level) => process?,

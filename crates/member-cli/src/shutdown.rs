@@ -32,6 +32,8 @@ pub enum StopRequest {
     Interrupt,
     /// SIGTERM.
     Terminate,
+    /// SIGHUP.
+    Hangup,
     /// The supervisor asked for the services to shut down.
     Drain,
     /// The supervisor closed the pipe, or died.
@@ -47,6 +49,7 @@ impl StopRequest {
         match self {
             StopRequest::Interrupt => "interrupt",
             StopRequest::Terminate => "terminated",
+            StopRequest::Hangup => "hangup",
             StopRequest::Drain => "supervisor drains",
             StopRequest::SupervisorClosed => "supervisor closed",
         }
@@ -59,6 +62,7 @@ impl StopRequest {
         let number = match self {
             StopRequest::Interrupt => SignalKind::interrupt().as_raw_value(),
             StopRequest::Terminate => SignalKind::terminate().as_raw_value(),
+            StopRequest::Hangup => SignalKind::hangup().as_raw_value(),
             StopRequest::Drain | StopRequest::SupervisorClosed => std::process::exit(0),
         };
         if std::process::id() == 1 {
@@ -76,6 +80,7 @@ impl StopRequest {
 pub struct StopRequests {
     interrupt: Signal,
     terminate: Signal,
+    hangup: Option<Signal>,
     /// `None` without a supervisor, or once its pipe has closed.
     supervisor: Option<mpsc::Receiver<StopRequest>>,
     /// The last request and its time.
@@ -89,9 +94,24 @@ impl StopRequests {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
+            hangup: None,
             supervisor: supervised.then(read_stdin),
             last: None,
         })
+    }
+
+    /// Like [`listen`](Self::listen), and also takes over SIGHUP, unless `nohup` ignores it. Without
+    /// Linux's `/proc`, SIGHUP keeps its action.
+    pub fn listen_with_hangup() -> io::Result<Self> {
+        let mut requests = Self::listen()?;
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+        // The lowest bit stands for SIGHUP.
+        if ignored.is_some_and(|mask| mask & 1 == 0) {
+            requests.hangup = Some(signal(SignalKind::hangup())?);
+        }
+        Ok(requests)
     }
 
     /// Whether a supervisor started this process. The supervisor recognises a requested exit by the
@@ -103,9 +123,12 @@ impl StopRequests {
     /// Waits for the next request; a repetition of the last one is skipped.
     pub async fn next(&mut self) -> StopRequest {
         loop {
+            // Closing the terminal must not cut short a shutdown that has begun.
+            let hangup = self.hangup.as_mut().filter(|_| self.last.is_none());
             let request = tokio::select! {
                 _ = self.interrupt.recv() => StopRequest::Interrupt,
                 _ = self.terminate.recv() => StopRequest::Terminate,
+                Some(()) = async { hangup?.recv().await } => StopRequest::Hangup,
                 request = next_from_supervisor(&mut self.supervisor) => request,
             };
             let now = Instant::now();

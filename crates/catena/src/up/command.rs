@@ -95,7 +95,7 @@ pub(crate) fn main(options: UpOptions) -> Result<ExitCode> {
 }
 
 async fn run(plan: Plan) -> Result<ExitCode> {
-    let mut requests = StopRequests::listen().context("cannot listen for signals")?;
+    let mut requests = StopRequests::listen_with_hangup().context("cannot listen for signals")?;
     let sockets = tempfile::tempdir().context("cannot create a temporary directory")?;
     let (events, mut received) = mpsc::channel(EVENTS_QUEUED_MAX);
     let (stop, stop_receiver) = watch::channel(StopLevel::KeepRunning);
