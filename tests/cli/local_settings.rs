@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{Read, Write},
-    net::TcpStream,
+    net::{TcpListener, TcpStream},
     path::Path,
     process::Command,
 };
@@ -172,4 +172,27 @@ fn up_fails_if_no_process_can_start() {
     let mut running = RunningProgram::start(command.arg("--queue-url=sqlite:file/q.db"));
     running.wait_for("the cluster is stopped");
     assert_eq!(running.wait().code(), Some(1));
+}
+
+#[test]
+fn flag_of_another_command_is_refused_with_its_name() {
+    for (name, flag, advice) in [
+        ("up", "--quota-backend-bytes", "use `catena run"),
+        ("dev", "--data-dir", "use `catena up`"),
+    ] {
+        let message = stderr(&output(catena().args([name, flag, "1"])));
+        assert!(message.contains(advice), "{message}");
+    }
+}
+
+#[test]
+fn dev_names_its_flags_if_a_port_of_the_store_is_in_use() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut command, store) = local("dev", dir.path());
+    let _taken = TcpListener::bind(store).unwrap();
+    let message = stderr(&output(&mut command));
+    assert!(
+        message.contains("--client-port and --peer-port"),
+        "{message}"
+    );
 }

@@ -1,12 +1,13 @@
 //! `catena dev`: a store and all services in one process, with temporary data.
 
 use std::{
+    net::{Ipv4Addr, TcpListener},
     path::Path,
     process::ExitCode,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::{Examples, Values};
 use catena_telemetry::log::{self, LevelControl};
 
@@ -52,11 +53,23 @@ pub(crate) fn main(options: &Options) -> Result<ExitCode> {
     let mut ports = ServicePorts::new(&values, 1, vec![options.client_port, options.peer_port])?;
     ports.assign(&mut values, 0)?;
     let settings = settings(options, values, dir.path())?;
+    check_store_ports(options)?;
     for note in &ports.notes {
         crate::print(note);
     }
     let log_level = log::init(&settings.log)?;
     run(settings, log_level)
+}
+
+fn check_store_ports(options: &Options) -> Result<()> {
+    for port in [options.client_port, options.peer_port] {
+        if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+            bail!(
+                "the store cannot listen on port {port}: {error}; choose other ports with --client-port and --peer-port (0 selects a free port)"
+            );
+        }
+    }
+    Ok(())
 }
 
 fn settings(options: &Options, mut values: Values, dir: &Path) -> Result<RunSettings> {

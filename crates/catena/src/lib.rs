@@ -173,7 +173,8 @@ pub fn main_with(more: &[&'static dyn Module]) -> ExitCode {
 fn run_subcommand(arguments: &[String]) -> ExitCode {
     // Commands that start services set the language for the clients of these services later.
     Language::set_default(Language::English);
-    let line = Catena::try_parse_from(arguments);
+    let line = Catena::try_parse_from(arguments)
+        .map_err(|error| local::misplaced_flag(arguments, &error).unwrap_or(error));
     let result = match line
         .unwrap_or_else(|error| exit_with_usage_error(&error))
         .command

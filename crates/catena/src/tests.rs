@@ -118,7 +118,9 @@ fn describe(command: &Command, path: &str, text: &mut String) {
     let has_settings = command
         .get_arguments()
         .any(|flag| flag.get_id() == "registry");
-    if has_settings {
+    if matches!(path, "catena up" | "catena dev") {
+        text.push_str("\nIt takes the [settings](settings.md), with [some exceptions](../local.md#settings-that-are-refused).\n");
+    } else if has_settings {
         text.push_str("\nIt takes all [settings](settings.md).\n");
     }
     let settings: Vec<String> = all_settings().iter().map(Setting::flag).collect();

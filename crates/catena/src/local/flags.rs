@@ -4,7 +4,10 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use catena_app::module::{self, CONFIG_KEY_VARIABLE, Module, Setting, Source, Values};
-use clap::{Arg, ArgMatches, Command, CommandFactory};
+use clap::{
+    Arg, ArgMatches, Command, CommandFactory,
+    error::{ContextKind, ErrorKind},
+};
 
 use super::{Address, Mode, ports};
 use crate::{Catena, modules, run::settings::all_settings};
@@ -209,4 +212,28 @@ fn port_argument(module: &dyn Module, mode: Mode) -> Option<Arg> {
         .help(format!("Port of the {title} {default}"))
         .long_help(format!("Port of the {title}; {details} {default}"));
     Some(argument.hide_short_help(port == 0))
+}
+
+/// If `up` or `dev` was given a flag of a related command, returns an error that names the command.
+pub(crate) fn misplaced_flag(arguments: &[String], error: &clap::Error) -> Option<clap::Error> {
+    let command = arguments.get(1)?.as_str();
+    if !matches!(command, "up" | "dev") || error.kind() != ErrorKind::UnknownArgument {
+        return None;
+    }
+    let flag = error.get(ContextKind::InvalidArg)?.to_string();
+    let (long, program) = (flag.strip_prefix("--")?, Catena::command());
+    let has_flag = |name| {
+        let mut flags = program
+            .find_subcommand(name)
+            .into_iter()
+            .flat_map(Command::get_arguments);
+        flags.any(|it| it.get_long() == Some(long))
+    };
+    let other = match (has_flag(command), has_flag("up"), has_flag("run")) {
+        (false, true, _) => "catena up",
+        (false, false, true) => "catena run SERVICE --registry embedded",
+        _ => return None,
+    };
+    let message = format!("{flag} cannot be used with `catena {command}`: use `{other}`\n");
+    Some(clap::Error::raw(error.kind(), message))
 }

@@ -14,7 +14,7 @@ mod settings;
 mod tests;
 
 pub(crate) use examples::examples;
-pub(crate) use flags::ServiceFlags;
+pub(crate) use flags::{ServiceFlags, misplaced_flag};
 #[cfg(test)]
 pub(crate) use ports::ReservedPort;
 pub(crate) use ports::{Address, ServicePorts};

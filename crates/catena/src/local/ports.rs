@@ -4,7 +4,7 @@ use std::{
     fmt,
     hash::{BuildHasher, RandomState},
     io,
-    net::{Ipv4Addr, TcpListener, UdpSocket},
+    net::{Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket},
 };
 
 use anyhow::{Context, Result};
@@ -166,6 +166,12 @@ impl ReservedPort {
         let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
         let number = lock.local_addr()?.port();
         TcpListener::bind((Ipv4Addr::LOCALHOST, number))?;
+        // Clients of `localhost` try IPv6 first. Other errors mean that the machine has no IPv6.
+        if let Err(error) = TcpListener::bind((Ipv6Addr::LOCALHOST, number))
+            && error.kind() == io::ErrorKind::AddrInUse
+        {
+            return Err(error);
+        }
         Ok(Self {
             number,
             _lock: lock,

@@ -147,3 +147,10 @@ fn database_from_a_variable_gets_examples_only_on_request() {
         assert_eq!(values.text("inventory.examples"), "true");
     }
 }
+
+#[test]
+fn port_that_is_taken_for_ipv6_is_in_use() {
+    if let Ok(taken) = std::net::TcpListener::bind("[::1]:0") {
+        assert!(ReservedPort::reserve(taken.local_addr().unwrap().port()).is_err());
+    }
+}

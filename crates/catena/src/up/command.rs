@@ -31,7 +31,7 @@ pub(crate) struct UpOptions {
     #[arg(long, value_name = "DIR", default_value = "./catena-data")]
     pub(super) data_dir: PathBuf,
 
-    /// 1 to 7 members [default: 3, or as before]
+    /// 1 to 7 members [default: 3 for new data]
     ///
     /// A cluster keeps the number of members that its data directory was created with.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MEMBERS_MAX)))]

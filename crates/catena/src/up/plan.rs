@@ -209,15 +209,23 @@ impl Plan {
                 (local(member.peer_port), format!("{name}, peers")),
             ]
         });
-        let services = self.services.iter().flat_map(|services| {
-            let addresses = services.addresses.iter().zip(modules::local());
-            addresses.map(|(address, module)| {
-                (
-                    address.clone(),
-                    format!("{}, {}", services.name, module.title().to_lowercase()),
-                )
-            })
-        });
+        let services = self
+            .services
+            .iter()
+            .enumerate()
+            .flat_map(|(index, services)| {
+                let name = match self.store {
+                    StoreKind::Catena => &self.members[index].name,
+                    StoreKind::Etcd(_) | StoreKind::External(_) => &services.name,
+                };
+                let addresses = services.addresses.iter().zip(modules::local());
+                addresses.map(move |(address, module)| {
+                    (
+                        address.clone(),
+                        format!("{name}, {}", module.title().to_lowercase()),
+                    )
+                })
+            });
         members.chain(services).collect()
     }
 

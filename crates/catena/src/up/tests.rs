@@ -146,8 +146,8 @@ fn port_with_two_uses_is_reported_before_the_start() {
     let check = |options: &UpOptions| Plan::new(options).unwrap().check_ports().unwrap_err();
     let error = check(&options).to_string();
     for port in [
-        "port 2380 is planned for (infra1, peers) and (services1, gateway)",
-        "port 50053 is planned for (services1, chat service) and (services3, user service)",
+        "port 2380 is planned for (infra1, peers) and (infra1, gateway)",
+        "port 50053 is planned for (infra1, chat service) and (infra3, user service)",
     ] {
         assert!(error.contains(port), "{error}");
     }
