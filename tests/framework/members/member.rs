@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use catena_client::Kv;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{Security, Setup, Target, in_process::InProcess, ports};
@@ -341,8 +341,7 @@ impl Member {
         let Some(process) = &self.process else {
             return Ok(());
         };
-        let pid = Pid::from_raw(process.id().try_into()?).context("a process id is not 0")?;
-        Ok(kill_process(pid, signal)?)
+        crate::programs::send_signal(process, signal)
     }
 }
 

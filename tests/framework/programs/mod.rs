@@ -52,4 +52,5 @@ pub use prometheus::{alertmanager, promtool};
 pub use python::{python, python_packages};
 pub use redis::RedisServer;
 pub use sharding_proxy::ShardingProxy;
+pub(crate) use tool::send_signal;
 pub use tool::{RunningTool, Tool, ToolOutput, isolated_command};

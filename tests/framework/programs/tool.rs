@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use signal_hook::{consts::SIGINT, flag};
 
 use crate::wait_until;
@@ -178,6 +178,18 @@ pub fn isolated_command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
+/// Sends a signal to a child. After SIGSTOP, waits until all its threads have stopped: on a busy
+/// machine, they could otherwise still answer the next request.
+pub(crate) fn send_signal(child: &Child, signal: Signal) -> Result<()> {
+    let pid = Pid::from_child(child);
+    kill_process(pid, signal)?;
+    if signal == Signal::STOP {
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options))?;
+    }
+    Ok(())
+}
+
 /// A shell starts background processes with SIGINT ignored, and their children inherit that. With a
 /// handler, the signal has its default effect again, here and in the programs that are started.
 fn accept_interrupts() -> io::Result<()> {
@@ -265,8 +277,7 @@ impl RunningTool {
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = Pid::from_raw(self.child.id().try_into()?).context("a process id is not 0")?;
-        Ok(kill_process(pid, signal)?)
+        send_signal(&self.child, signal)
     }
 
     /// Waits for the end, and returns the exit code and the output.
