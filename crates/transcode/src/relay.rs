@@ -265,7 +265,7 @@ fn error_frame(error: &Error) -> CloseFrame {
     close_frame(code, &format!("{}: {}", error.reason(), error.message()))
 }
 
-/// A close frame. A reason above [`REASON_BYTES_MAX`] is truncated.
+/// A close frame. A reason above `REASON_BYTES_MAX` is truncated.
 pub fn close_frame(code: u16, reason: &str) -> CloseFrame {
     CloseFrame {
         code,
