@@ -29,6 +29,9 @@ use std::process::ExitCode;
 
 use libtest_mimic::Trial;
 
+/// It takes 20 million steps, so only the optimised build of `tests/run` runs it.
+const LONG_TEST: &str = "sim::a_run_that_hangs_fails";
+
 fn main() -> ExitCode {
     let arguments = sim::read_arguments();
     let trials = tests::CASES.iter().map(|(name, run)| {
@@ -37,6 +40,7 @@ fn main() -> ExitCode {
             run();
             Ok(())
         })
+        .with_ignored_flag(*name == LONG_TEST && !framework::is_extended())
     });
     libtest_mimic::run(&arguments, trials.collect()).exit_code()
 }
