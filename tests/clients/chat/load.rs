@@ -8,7 +8,10 @@ use catena_api::example::{Join, Message, chat_service_client::ChatServiceClient,
 use framework::{Cluster, RunningTool, Setup, Target, http_get, wait_until};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use rustix::process::Signal;
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::timeout,
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Streaming,
@@ -35,7 +38,8 @@ const ROOM_MESSAGES: usize = ACTIVE / ROOMS * MESSAGES;
 /// Streams of one connection, fewer than the service allows.
 const STREAMS: usize = 200;
 
-/// Streams that are opened at the same time.
+/// Streams that are opened, and messages that are stored, at the same time. On a slow machine, more
+/// would exceed the service's time limit for the store.
 const CONCURRENT: usize = 100;
 
 /// The most resident memory of the service.
@@ -67,31 +71,37 @@ impl Client {
         Ok(Self { sender, messages })
     }
 
-    /// Sends its messages while it reads all messages of the room.
-    async fn chat(mut self) -> Result<Self> {
-        let sender = self.sender.clone();
-        let sending = async {
-            for _ in 0..MESSAGES {
-                let text = "x".repeat(TEXT_BYTES);
-                let message = Message {
-                    text,
-                    ..Message::default()
-                };
-                sender.send(message).await?;
+    /// Sends its messages, and reads all messages of the room. It holds a permit of `writes` until
+    /// its message has come back.
+    async fn chat(mut self, number: usize, writes: &Semaphore) -> Result<Self> {
+        let mut read = 0;
+        for index in 0..MESSAGES {
+            let (_permit, id) = (writes.acquire().await?, format!("{number}-{index}"));
+            let message = Message {
+                id: id.clone(),
+                text: "x".repeat(TEXT_BYTES),
+                ..Message::default()
+            };
+            self.sender.send(message).await?;
+            read += 1;
+            while self.next_text().await?.id != id {
+                read += 1;
             }
-            anyhow::Ok(())
-        };
-        let reading = async {
-            let mut read = 0;
-            while read < ROOM_MESSAGES {
-                let message = self.messages.message().await?;
-                let message = message.context("the stream has ended")?;
-                read += usize::from(!message.text.is_empty());
-            }
-            anyhow::Ok(())
-        };
-        tokio::try_join!(sending, reading)?;
+        }
+        for _ in read..ROOM_MESSAGES {
+            self.next_text().await?;
+        }
         Ok(self)
+    }
+
+    async fn next_text(&mut self) -> Result<Message> {
+        loop {
+            let message = self.messages.message().await?;
+            let message = message.context("the stream has ended")?;
+            if !message.text.is_empty() {
+                return Ok(message);
+            }
+        }
     }
 }
 
@@ -152,8 +162,9 @@ pub(crate) async fn thousands_of_clients_share_a_service() -> Result<()> {
     let idle = timeout(STEP_TIMEOUT, join_all(&address, "idle", IDLE)).await??;
     let active = timeout(STEP_TIMEOUT, join_all(&address, "active", ACTIVE)).await??;
     let silent = timeout(STEP_TIMEOUT, join_all(&address, "active", ROOMS)).await??;
-    let chats = stream::iter(active)
-        .map(Client::chat)
+    let writes = Semaphore::new(CONCURRENT);
+    let chats = stream::iter(active.into_iter().enumerate())
+        .map(|(number, client)| client.chat(number, &writes))
         .buffer_unordered(ACTIVE);
     let active: Vec<Client> = timeout(STEP_TIMEOUT, chats.try_collect()).await??;
     let memory = resident_kib(&service)?;
