@@ -51,14 +51,19 @@ impl Snapshot {
             .collect()
     }
 
-    /// Applies the reports. Each change of health needs a majority of all observers, silent ones included.
+    /// Applies the reports. Each change of health needs a majority of the observers that report: both of
+    /// two, so that a wrong one moves nothing, or the last one alone.
     pub(crate) fn next_state(&self, plan: &Plan, now_ms: i64) -> State {
         let mut next = State {
             plan: plan.clone(),
             ..State::default()
         };
+        let observers = plan.regions.iter().map(|it| &it.name);
+        let reporting = observers
+            .filter(|it| self.reports.contains_key(*it))
+            .count();
         for Region { name, gateway, .. } in &plan.regions {
-            let is_agreed = |vote| self.voters(plan, name, vote).len() >= plan.majority();
+            let is_agreed = |vote| 2 * self.voters(plan, name, vote).len() > reporting;
             // A region that is added later gets no clients before it has passed its probes.
             let is_new = gateway.is_some()
                 && !self.state.plan.regions.is_empty()

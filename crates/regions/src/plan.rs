@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::KEY_ROOT;
 
-/// With fewer observers, the loss of one leaves no majority.
+/// With fewer observers, the loss of one lets a wrong one decide.
 const REGIONS_MIN: usize = 3;
 
 /// With [`ADDRESSES_MAX`], this lets one transaction of 128 operations replace all keys for CoreDNS.
@@ -154,10 +154,6 @@ impl Plan {
     /// The regions that can take requests.
     pub(crate) fn with_gateways(&self) -> impl Iterator<Item = &Region> + Clone {
         self.regions.iter().filter(|it| it.gateway.is_some())
-    }
-
-    pub(crate) fn majority(&self) -> usize {
-        self.regions.len() / 2 + 1
     }
 
     /// The prefixes of all mirrored keys.

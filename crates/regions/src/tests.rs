@@ -139,9 +139,9 @@ fn next_writer_is_a_region_whose_mirror_keeps_up() {
 }
 
 #[test]
-fn no_report_of_one_observer_moves_anything() {
+fn no_report_of_one_observer_among_others_moves_anything() {
     let mut rng = SmallRng::seed_from_u64(1);
-    for silent in [vec![], vec!["b"], vec!["a", "b"]] {
+    for silent in [vec![], vec!["b"]] {
         let mut world = World {
             silent,
             ..World::new()
@@ -149,6 +149,31 @@ fn no_report_of_one_observer_moves_anything() {
         for _ in 0..500 {
             world.run(2, |observer, _| observer != "c" || rng.random_bool(0.3));
             assert_eq!(world.outcome(), "abc a");
+        }
+    }
+}
+
+#[test]
+fn clients_reach_a_living_region_after_every_combination_of_failures() {
+    // Every set of regions, except all three.
+    let subsets = (0..7).map(|bits| {
+        let members = (0..3).filter(|index| bits & (1 << index) != 0);
+        Vec::from_iter(members.map(|index| NAMES[index]))
+    });
+    for dead in subsets.clone() {
+        for silent in subsets.clone() {
+            let mut world = World {
+                silent,
+                ..World::new()
+            };
+            world.run(6, |_, region| !dead.contains(&region));
+            let serving = world.snapshot.state.serving();
+            assert_eq!(
+                Vec::from_iter(serving.iter().map(|it| &*it.name)),
+                Vec::from_iter(NAMES.into_iter().filter(|it| !dead.contains(it))),
+                "dead: {dead:?}, silent: {:?}",
+                world.silent
+            );
         }
     }
 }
