@@ -97,6 +97,18 @@ pub(crate) struct Shared {
     observer: Observer,
     reading: Progress,
     mirroring: Progress,
+    /// What the mirror leaves out.
+    left_out: Option<String>,
+}
+
+impl Shared {
+    fn problem(&self) -> String {
+        let problems = [
+            self.mirroring.problem(),
+            self.left_out.clone().unwrap_or_default(),
+        ];
+        Vec::from_iter(problems.into_iter().filter(|it| !it.is_empty())).join("; ")
+    }
 }
 
 pub(crate) struct Controller {
@@ -184,7 +196,12 @@ impl Controller {
                     }
                     other => other.map(drop),
                 };
-                self.shared.lock().mirroring.record("cannot mirror", result);
+                let (mut shared, left_out) = (self.shared.lock(), mirror.left_out());
+                shared.mirroring.record("cannot mirror", result);
+                if let Some(text) = left_out.as_ref().filter(|_| left_out != shared.left_out) {
+                    tracing::warn!("{text}");
+                }
+                shared.left_out = left_out;
             }
             sleep(ROUND_PAUSE).await;
         }
@@ -264,7 +281,7 @@ impl Controller {
                     Some(plan) if plan.region(&self.region).is_none() => {
                         "its document is not applied, because it lacks this region".to_owned()
                     }
-                    Some(_) | None => shared.mirroring.problem(),
+                    Some(_) | None => shared.problem(),
                 },
             }
         };

@@ -6,6 +6,7 @@
 //!
 //! A region that becomes the writer pulls once more before it pushes, and so does a writer whose store
 //! has lost its data. A push succeeds only while the region holds the lease, so changes cannot loop.
+//! A key or a prefix that cannot be copied is left out and reported; the others are still copied.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use catena_client::{
 };
 
 use crate::{
-    replica::Replica,
+    replica::{Batches, Replica},
     snapshot::{Head, Snapshot, encode, key},
 };
 
@@ -31,6 +32,8 @@ pub(crate) struct Mirror {
     copy: Replica,
     /// The revision of the head and the prefixes with which `copy` was read.
     copy_version: (i64, Vec<String>),
+    /// About the first key that a store has refused in the last round.
+    refused: Option<String>,
 }
 
 impl Mirror {
@@ -51,11 +54,21 @@ impl Mirror {
                 ..Replica::default()
             },
             copy_version: Default::default(),
+            refused: None,
         }
+    }
+
+    /// Names a key or a prefix that the last round has left out.
+    pub(crate) fn left_out(&self) -> Option<String> {
+        let prefix = self.own.left_out.iter().chain(&self.copy.left_out).next();
+        let prefix =
+            prefix.map(|(prefix, why)| format!("the prefix {prefix} is not mirrored: {why}"));
+        prefix.or_else(|| self.refused.clone())
     }
 
     /// Makes one round. `leads` holds while this process is the active one of its region.
     pub(crate) async fn round(&mut self, snapshot: &Snapshot, leads: &Compare) -> Result<()> {
+        self.refused = None;
         let has_data = self.has_data().await?;
         let is_source = has_data && snapshot.head.source == self.region;
         if !is_source {
@@ -73,7 +86,9 @@ impl Mirror {
                     source: self.region.clone(),
                     ..snapshot.head.clone()
                 };
-                self.write_copy(snapshot, vec![(Vec::new(), &head)]).await
+                let revision = snapshot.revisions.head;
+                let written = self.write_copy(snapshot, revision, Vec::new(), &head);
+                written.await.map(drop)
             }
             (false, true) => bail!("waiting for the next writer"),
             (false, false) => Ok(()),
@@ -100,41 +115,50 @@ impl Mirror {
 
     async fn pull(&mut self, snapshot: &Snapshot, leads: &Compare) -> Result<()> {
         self.refresh(snapshot, &snapshot.head.prefixes).await?;
-        for batch in self.own.batches_from(&self.copy) {
-            write(
-                &*self.local,
-                vec![leads.clone()],
-                self.own.operations(&batch),
-            )
-            .await?;
-            let (source, keys) = (&snapshot.head.source, batch.len());
-            tracing::info!(source, keys, "mirrored keys from the writing region");
+        let mut batches = Batches(self.own.batches_from(&self.copy).into());
+        while let Some(batch) = batches.0.pop_front() {
+            let operations = self.own.operations(&batch);
+            match write(&*self.local, vec![leads.clone()], operations).await {
+                Ok(_) => {
+                    let (source, keys) = (&snapshot.head.source, batch.len());
+                    tracing::info!(source, keys, "mirrored keys from the writing region");
+                }
+                Err(error) => self.refused = self.refused.take().or(batches.split(batch, error)?),
+            }
         }
         Ok(())
     }
 
     async fn push(&mut self, snapshot: &Snapshot) -> Result<()> {
-        let prefixes = snapshot.state.plan.mirrored(&self.namespace);
+        let mut prefixes = snapshot.state.plan.mirrored(&self.namespace);
         self.refresh(snapshot, &prefixes).await?;
         ensure!(
             self.has_data().await?,
             "the store of this region has lost its data"
         );
-        let batches = self.copy.batches_from(&self.own);
+        // Other regions leave a new prefix alone until all of its keys have arrived.
+        let is_known = |prefix: &String| snapshot.head.prefixes.contains(prefix);
+        let is_left_out =
+            |it: &String| self.own.left_out.contains_key(it) || self.copy.left_out.contains_key(it);
+        prefixes.retain(|it| is_known(it) || !is_left_out(it));
         let complete = Head {
             source: self.region.clone(),
             prefixes,
         };
-        // Other regions leave a new prefix alone until all of its keys have arrived.
         let mut partial = complete.clone();
-        partial
-            .prefixes
-            .retain(|it| snapshot.head.prefixes.contains(it));
-        let mut steps = Vec::from_iter(
-            batches
-                .iter()
-                .map(|it| (self.copy.operations(it), &partial)),
-        );
+        partial.prefixes.retain(is_known);
+        let mut revision = snapshot.revisions.head;
+        let mut batches = Batches(self.copy.batches_from(&self.own).into());
+        while let Some(batch) = batches.0.pop_front() {
+            let operations = self.copy.operations(&batch);
+            let written = self
+                .write_copy(snapshot, revision, operations, &partial)
+                .await;
+            match written {
+                Ok(written) => revision = written,
+                Err(error) => self.refused = self.refused.take().or(batches.split(batch, error)?),
+            }
+        }
         if snapshot.head != complete {
             // The copies of prefixes that are no longer mirrored.
             let is_removed = |old: &&String| {
@@ -146,28 +170,29 @@ impl Mirror {
             let removed = snapshot.head.prefixes.iter().filter(is_removed);
             let removed =
                 removed.map(|it| request::delete_prefix(format!("{}{it}", self.copy.root)).op());
-            steps.push((removed.collect(), &complete));
+            let removed = Vec::from_iter(removed);
+            self.write_copy(snapshot, revision, removed, &complete)
+                .await?;
         }
-        self.write_copy(snapshot, steps).await
+        Ok(())
     }
 
-    /// Runs a transaction for each step, as long as the writer and the head are those of the snapshot.
+    /// Runs a transaction if the writer is that of the snapshot, and the head has this revision. Returns
+    /// the head's new revision.
     async fn write_copy(
         &self,
         snapshot: &Snapshot,
-        steps: Vec<(Vec<RequestOp>, &Head)>,
-    ) -> Result<()> {
-        let (head_key, mut revision) =
-            (key(&self.namespace, "shared/head"), snapshot.revisions.head);
-        for (mut operations, head) in steps {
-            operations.push(request::put(head_key.clone(), encode(head)).op());
-            let compare = vec![
-                request::modified_at(Writer::key(&self.namespace), snapshot.revisions.writer),
-                request::modified_at(head_key.clone(), revision),
-            ];
-            revision = write(&*self.global, compare, operations).await?;
-        }
-        Ok(())
+        revision: i64,
+        mut operations: Vec<RequestOp>,
+        head: &Head,
+    ) -> Result<i64> {
+        let head_key = key(&self.namespace, "shared/head");
+        operations.push(request::put(head_key.clone(), encode(head)).op());
+        let compare = vec![
+            request::modified_at(Writer::key(&self.namespace), snapshot.revisions.writer),
+            request::modified_at(head_key, revision),
+        ];
+        write(&*self.global, compare, operations).await
     }
 }
 

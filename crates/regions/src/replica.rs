@@ -3,15 +3,16 @@
 //! The mirror compares states instead of replaying events. So a compaction, a restored store or a long
 //! absence needs no special case, and no deletion is missed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use anyhow::{Result, ensure};
+use anyhow::{Error, Result, ensure};
 use axum::body::Bytes;
 use catena_client::{
     Kv,
     pb::{RangeRequest, RequestOp},
     request::{self, Operation},
 };
+use tonic::Code;
 
 /// Each round lists all keys, and each process keeps two replicas.
 const KEYS_MAX: usize = 50_000;
@@ -32,6 +33,8 @@ pub(crate) struct Replica {
     /// The store has this text before each key.
     pub(crate) root: String,
     pub(crate) entries: BTreeMap<Bytes, Entry>,
+    /// The prefixes that could not be read, with the reason. Their keys are not changed in any store.
+    pub(crate) left_out: BTreeMap<String, String>,
 }
 
 /// A key with its new entry, or without one if it is deleted.
@@ -46,71 +49,80 @@ impl Replica {
         prefixes: &[String],
         mut revision: i64,
     ) -> Result<()> {
-        let mut entries = BTreeMap::new();
+        let (mut entries, mut left_out, mut bytes) = (BTreeMap::new(), BTreeMap::new(), 0);
         for prefix in prefixes {
-            let range = RangeRequest {
-                revision,
-                ..request::get_prefix(format!("{}{prefix}", self.root))
-            };
-            let listed = kv.range(RangeRequest {
-                keys_only: true,
-                limit: KEYS_MAX as i64,
-                ..range.clone()
+            let read = self.read(kv, prefix, &mut revision).await;
+            let fitting = read.and_then(|found| {
+                let sizes = found.iter().map(|(key, it)| key.len() + it.value.len());
+                let total = bytes + sizes.sum::<usize>();
+                ensure!(
+                    entries.len() + found.len() <= KEYS_MAX && total <= BYTES_MAX,
+                    "the mirror takes {KEYS_MAX} keys and {} MiB in all",
+                    BYTES_MAX >> 20
+                );
+                bytes = total;
+                Ok(found)
             });
-            let listed = listed.await?;
-            ensure!(
-                !listed.more,
-                "more than {KEYS_MAX} keys begin with {prefix}"
-            );
-            if revision == 0 {
-                revision = listed.header.map_or(0, |it| it.revision);
-            }
-            let mut changed_since = i64::MAX;
-            for found in listed
-                .kvs
-                .iter()
-                .map(|it| it.view())
-                .filter(|it| it.lease == 0)
-            {
-                match self.entries.get_key_value(&found.key[self.root.len()..]) {
-                    Some((key, known)) if known.revision == found.mod_revision => {
-                        entries.insert(key.clone(), known.clone());
-                    }
-                    Some(_) | None => changed_since = changed_since.min(found.mod_revision),
+            match fitting {
+                Ok(found) => entries.extend(found),
+                Err(error) if error.is::<catena_client::Error>() && !is_refusal(&error) => {
+                    return Err(error);
                 }
-            }
-            if changed_since < i64::MAX {
-                let changed = kv.range(RangeRequest {
-                    revision,
-                    min_mod_revision: changed_since,
-                    ..range
-                });
-                for found in changed
-                    .await?
-                    .kvs
-                    .iter()
-                    .map(|it| it.view())
-                    .filter(|it| it.lease == 0)
-                {
-                    // Copies, so that an entry does not keep the whole response in memory.
-                    let [key, value] =
-                        [&found.key[self.root.len()..], &found.value].map(Bytes::copy_from_slice);
-                    let revision = found.mod_revision;
-                    entries.insert(key, Entry { value, revision });
-                }
+                Err(error) => drop(left_out.insert(prefix.clone(), error.to_string())),
             }
         }
-        let bytes: usize = entries
-            .iter()
-            .map(|(key, it)| key.len() + it.value.len())
-            .sum();
-        ensure!(
-            entries.len() <= KEYS_MAX && bytes <= BYTES_MAX,
-            "there are more than {KEYS_MAX} keys or {} MiB to mirror",
-            BYTES_MAX >> 20
-        );
-        self.entries = entries;
+        (self.entries, self.left_out) = (entries, left_out);
         Ok(())
+    }
+
+    /// Reads one prefix. If `revision` is 0, it becomes the revision of this read.
+    async fn read(
+        &self,
+        kv: &dyn Kv,
+        prefix: &str,
+        revision: &mut i64,
+    ) -> Result<BTreeMap<Bytes, Entry>> {
+        let range = RangeRequest {
+            revision: *revision,
+            ..request::get_prefix(format!("{}{prefix}", self.root))
+        };
+        let listed = kv.range(RangeRequest {
+            keys_only: true,
+            limit: KEYS_MAX as i64,
+            ..range.clone()
+        });
+        let listed = listed.await?;
+        ensure!(!listed.more, "it has more than {KEYS_MAX} keys");
+        if *revision == 0 {
+            *revision = listed.header.map_or(0, |it| it.revision);
+        }
+        let (mut entries, mut changed_since) = (BTreeMap::new(), i64::MAX);
+        let found = listed.kvs.iter().map(|it| it.view());
+        for found in found.filter(|it| it.lease == 0) {
+            match self.entries.get_key_value(&found.key[self.root.len()..]) {
+                Some((key, known)) if known.revision == found.mod_revision => {
+                    entries.insert(key.clone(), known.clone());
+                }
+                Some(_) | None => changed_since = changed_since.min(found.mod_revision),
+            }
+        }
+        if changed_since < i64::MAX {
+            let changed = kv.range(RangeRequest {
+                revision: *revision,
+                min_mod_revision: changed_since,
+                ..range
+            });
+            let changed = changed.await?;
+            let found = changed.kvs.iter().map(|it| it.view());
+            for found in found.filter(|it| it.lease == 0) {
+                // Copies, so that an entry does not keep the whole response in memory.
+                let [key, value] =
+                    [&found.key[self.root.len()..], &found.value].map(Bytes::copy_from_slice);
+                let revision = found.mod_revision;
+                entries.insert(key, Entry { value, revision });
+            }
+        }
+        Ok(entries)
     }
 
     /// The transactions that make this replica equal to `source`. Keys that were written together stay
@@ -130,7 +142,9 @@ impl Replica {
                 changes.push((key.clone(), Some(entry.clone())));
             }
         }
-        let revision = |(_, entry): &Change| entry.as_ref().map(|it| it.revision);
+        for prefix in self.left_out.keys().chain(source.left_out.keys()) {
+            changes.retain(|(key, _)| !key.starts_with(prefix.as_bytes()));
+        }
         changes.sort_by_key(revision);
         let size =
             |(key, entry): &Change| key.len() + entry.as_ref().map_or(0, |it| it.value.len());
@@ -159,5 +173,45 @@ impl Replica {
             }
         };
         changes.iter().map(operation).collect()
+    }
+}
+
+/// The revision at which the source has written a key.
+fn revision((_, entry): &Change) -> Option<i64> {
+    entry.as_ref().map(|it| it.revision)
+}
+
+/// Whether a store refuses a request because of its keys or its size, so that other requests can succeed.
+fn is_refusal(error: &Error) -> bool {
+    let error = error.downcast_ref::<catena_client::Error>();
+    error.is_some_and(|error| match error.code() {
+        Code::InvalidArgument | Code::PermissionDenied => true,
+        Code::ResourceExhausted => error.to_string().contains("larger than max"),
+        _ => false,
+    })
+}
+
+/// The batches that remain to be written.
+pub(crate) struct Batches(pub(crate) VecDeque<Vec<Change>>);
+
+impl Batches {
+    /// Handles the failure of a batch. If the store has refused it, its halves are written next; of a
+    /// single key, this returns why it is left out.
+    pub(crate) fn split(&mut self, mut batch: Vec<Change>, error: Error) -> Result<Option<String>> {
+        if !is_refusal(&error) {
+            return Err(error);
+        }
+        if let [(key, _)] = &batch[..] {
+            let key = key.escape_ascii().to_string();
+            return Ok(Some(format!("the key {key:.200} is not mirrored: {error}")));
+        }
+        // Keys that were written together are separated last.
+        let middle = batch.len() / 2;
+        let borders =
+            (1..batch.len()).filter(|&at| revision(&batch[at - 1]) != revision(&batch[at]));
+        let at = borders.min_by_key(|at| at.abs_diff(middle));
+        self.0.push_front(batch.split_off(at.unwrap_or(middle)));
+        self.0.push_front(batch);
+        Ok(None)
     }
 }

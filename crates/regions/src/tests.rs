@@ -9,7 +9,7 @@ use super::{
     Status, ctl,
     observer::{Observer, PROBE_INTERVAL},
     plan::Plan,
-    replica::{Entry, Replica},
+    replica::{Batches, Entry, Replica},
     snapshot::{Report, Snapshot},
     view::View,
 };
@@ -385,4 +385,54 @@ fn batches_make_replicas_equal_and_fit_into_transactions() {
     }
     assert!(target.entries == source.entries);
     assert!(target.batches_from(&source).is_empty());
+}
+
+fn replica_with(keys: &[(&'static str, i64)]) -> Replica {
+    let entry = |&(key, revision): &(&'static str, i64)| {
+        let value = "value".into();
+        (key.into(), Entry { value, revision })
+    };
+    Replica {
+        entries: keys.iter().map(entry).collect(),
+        ..Replica::default()
+    }
+}
+
+#[test]
+fn refused_key_is_left_out_and_others_stay_together() {
+    let source = replica_with(&[
+        ("a", 1),
+        ("b", 1),
+        ("c", 1),
+        ("large", 2),
+        ("d", 3),
+        ("e", 3),
+    ]);
+    let mut batches = Batches(Replica::default().batches_from(&source).into());
+    let (mut written, mut problems) = (Vec::new(), Vec::new());
+    while let Some(batch) = batches.0.pop_front() {
+        let keys = String::from_iter(batch.iter().map(|(key, _)| String::from_utf8_lossy(key)));
+        let error = catena_client::Error::Answer {
+            code: tonic::Code::InvalidArgument,
+            text: "too large".to_owned(),
+        };
+        match keys.contains("large") {
+            true => problems.extend(batches.split(batch, error.into()).unwrap()),
+            false => written.push(keys),
+        }
+    }
+    assert_eq!(written, ["abc", "de"]);
+    assert_eq!(problems, ["the key large is not mirrored: too large"]);
+    let outage = batches.split(Vec::new(), catena_client::Error::Deadline.into());
+    assert!(outage.is_err());
+}
+
+#[test]
+fn keys_of_a_prefix_that_is_left_out_are_not_deleted() {
+    let (target, mut source) = (
+        replica_with(&[("/a/1", 1), ("/b/1", 2)]),
+        Replica::default(),
+    );
+    source.left_out.insert("/a/".to_owned(), String::new());
+    assert_eq!(target.batches_from(&source), [[("/b/1".into(), None)]]);
 }

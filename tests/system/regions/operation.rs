@@ -76,6 +76,18 @@ async fn mirror_follows_the_writer(world: &mut World) -> Result<()> {
     has_keys(3, "/shop/a 1 /shop/b 1").await?;
     until(&store(3), "ctl auth ls", |text| text.contains("ann")).await?;
 
+    // With its prefix in the global store, this value is too large. Later keys still arrive.
+    let put = ["etcdctl", "put", "/shop/large", "--endpoints", &store(1)];
+    let large = "x".repeat((3 << 19) - 150);
+    binary().run_with_input(&put, &large)?.ok()?;
+    run_all(1, &["etcdctl put /shop/b 0"]).await?;
+    has_keys(3, "/shop/a 1 /shop/b 0").await?;
+    until(GLOBAL, "ctl region ls", |text| {
+        text.contains("the key /shop/large is not mirrored")
+    })
+    .await?;
+    run_all(1, &["etcdctl del /shop/large"]).await?;
+
     // r3 misses a deletion, and gets a key of its own.
     world.take("region", 3)?.terminate().await?;
     run_all(1, &["etcdctl del /shop/a", "etcdctl put /shop/b 2"]).await?;
