@@ -90,16 +90,6 @@ impl Status {
         Ok(Some(status))
     }
 
-    /// Says so if the mirror will undo changes of configuration and accounts in this store.
-    pub async fn warning_about_changes(local: &dyn Kv, namespace: &str) -> Option<String> {
-        let status = Self::stored(local, namespace).await.ok()??;
-        let (region, source) = (&status.region, &status.snapshot.head.source);
-        (!source.is_empty() && source != region).then(|| format!(
-            "this is the store of {region}, and the mirror undoes changes in it: make them in the \
-             store of the writer, {source}"
-        ))
-    }
-
     pub(crate) async fn stored(local: &dyn Kv, namespace: &str) -> Result<Option<Self>> {
         let found = local
             .range(serializable(request::get(key(namespace, "status"))))

@@ -96,8 +96,10 @@ async fn mirror_follows_the_writer(world: &mut World) -> Result<()> {
         text.contains("is not running here")
     })
     .await?;
-    let warning = catena(&store(3), "ctl auth rm nobody")?.stderr;
-    ensure!(warning.contains("the mirror undoes changes"), "{warning}");
+    for change in ["ctl auth rm ann", "ctl config rm gateway main.yaml"] {
+        let refused = catena(&store(3), change)?.err()?;
+        ensure!(refused.contains("the store of the writer, r1"), "{refused}");
+    }
     let misnamed = format!(
         "run region --region-name r1 --endpoints {} --region-global-endpoints {GLOBAL}",
         store(3)

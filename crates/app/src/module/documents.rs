@@ -206,9 +206,12 @@ fn warn_about_shared_upstreams(reader: &Reader<'_>, root: &Map<String, Value>) {
     }
 }
 
-/// A configuration centre that refuses the documents that built-in services would reject.
+/// A configuration centre that refuses the documents that built-in services would reject, and changes
+/// that the mirror of regions would undo.
 pub fn config_center(kv: Arc<dyn Kv>, modules: &[&'static dyn Module]) -> ConfigCenter {
-    let mut center = ConfigCenter::new(kv);
+    let mut center = ConfigCenter::new(kv).with_read_only_check(|kv, namespace| {
+        Box::pin(super::global_store::why_read_only(kv, namespace))
+    });
     for module in modules.iter().copied() {
         let mut values = Values::default();
         Settings::new(module.name()).declare_process(&mut values);

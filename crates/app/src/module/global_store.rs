@@ -1,10 +1,13 @@
-//! The store that all regions share, as far as both the region service and gateways use it.
+//! The store that all regions share, and the region service's keys in the store of a region, as far as
+//! other programs use them.
 
 use std::time::Duration;
 
-use catena_client::{Options, Remote};
+use catena_client::{Kv, Options, Remote, pb::RangeRequest, request};
 use catena_registry::{ServiceName, channel::Roots};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tonic::Code;
 
 use super::{Context, Key, parse};
 use crate::StartError;
@@ -36,6 +39,49 @@ impl Writer {
     }
 }
 
+/// The status that the region service keeps in the store of its region, if there is one. It can be read
+/// without a quorum.
+pub async fn local_status(local: &dyn Kv, namespace: &str) -> catena_client::Result<Option<Value>> {
+    let found = local.range(RangeRequest {
+        serializable: true,
+        ..request::get(format!("/regions/v1/{namespace}/status"))
+    });
+    let found = found.await?.kvs.into_iter().next();
+    Ok(found.and_then(|it| serde_json::from_slice(&it.view().value).ok()))
+}
+
+/// Says why documents and accounts must not be changed in this store, if the mirror would undo it.
+pub async fn why_read_only(
+    local: &dyn Kv,
+    namespace: &str,
+) -> catena_client::Result<Option<String>> {
+    match local_status(local, namespace).await {
+        // Roles that 0.3.0 has granted, and those of most services, cannot read the status.
+        Err(error) if error.code() == Code::PermissionDenied => Ok(None),
+        status => Ok(status?.as_ref().and_then(read_only_reason)),
+    }
+}
+
+fn read_only_reason(status: &Value) -> Option<String> {
+    let (region, snapshot) = (status["region"].as_str()?, &status["snapshot"]);
+    let source = snapshot["head"]["source"]
+        .as_str()
+        .filter(|it| !it.is_empty())?;
+    let writer = snapshot["writer"]["region"].as_str().unwrap_or(source);
+    let advice = if !status["stale_since_ms"].is_null() {
+        "it has lost the global store, so another region may be the writer".to_owned()
+    } else if writer != region {
+        format!("make them in the store of the writer, {writer}")
+    } else if source != region {
+        "try again when it has taken over as the writer".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!(
+        "this is the store of {region}, and the mirror undoes changes in it: {advice}"
+    ))
+}
+
 /// Checks the name of a region, and returns it in lower case. An empty text means that it is not set.
 pub fn region_name(text: &str) -> Result<String, String> {
     let name = text.to_ascii_lowercase();
@@ -64,4 +110,37 @@ pub fn connect(context: &Context<'_>, request_timeout: Duration) -> Result<Remot
 pub fn gateway_roots(context: &Context<'_>) -> Roots {
     let options = context.app().inner.settings.tls.channel_options();
     options.tls.map(|tls| tls.roots).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_source_of_the_mirror_takes_changes() {
+        for (source, writer, stale_since_ms, advice) in [
+            ("", None, None, None),
+            ("eu", Some("eu"), None, None),
+            ("eu", None, None, None),
+            ("us", None, None, Some("the writer, us")),
+            ("eu", Some("us"), None, Some("the writer, us")),
+            ("us", Some("eu"), None, Some("taken over as the writer")),
+            ("eu", Some("eu"), Some(1), Some("may be the writer")),
+        ] {
+            let writer = writer.map(|region| json!({"region": region}));
+            let snapshot = json!({"head": {"source": source}, "writer": writer});
+            let status =
+                json!({"region": "eu", "stale_since_ms": stale_since_ms, "snapshot": snapshot});
+            let reason = read_only_reason(&status);
+            assert_eq!(reason.is_some(), advice.is_some(), "{status}");
+            assert!(
+                reason
+                    .unwrap_or_default()
+                    .ends_with(advice.unwrap_or_default()),
+                "{status}"
+            );
+        }
+    }
 }

@@ -8,11 +8,12 @@ use catena_client::{
     pb::{KeyValue, KeyValueView, RangeRequest, RangeResponse},
     request,
 };
-use futures_util::future::try_join;
+use futures_util::future::{BoxFuture, try_join};
 
 use super::{parsers::AppParser, shared_watch::SharedWatches};
 use crate::{
     AppName, DocumentName, DocumentVersion, Error, Format, ListenerState, Meta, Result, SHARED,
+    Violation,
     documents::{KeyKind, sha256},
     listener::ListenerRecord,
 };
@@ -20,12 +21,17 @@ use crate::{
 /// The most retries of reading keys at one revision while the store compacts its history.
 const READ_RETRIES_MAX: usize = 4;
 
+/// Says why the documents of a namespace must not be changed at present, if there is a reason.
+type ReadOnlyCheck =
+    for<'a> fn(&'a dyn Kv, &'a str) -> BoxFuture<'a, catena_client::Result<Option<String>>>;
+
 /// Reads and publishes the configuration documents of all applications. Cloning is cheap.
 #[derive(Clone)]
 pub struct ConfigCenter {
     pub(super) kv: Arc<dyn Kv>,
     pub(super) watches: SharedWatches,
     pub(super) parsers: Arc<Vec<AppParser>>,
+    read_only_check: Option<ReadOnlyCheck>,
 }
 
 /// The current version of a document.
@@ -46,7 +52,30 @@ impl ConfigCenter {
             kv,
             watches: SharedWatches::default(),
             parsers: Arc::default(),
+            read_only_check: None,
         }
+    }
+
+    /// Refuses every change in a namespace while `check` returns a reason.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_read_only_check(mut self, check: ReadOnlyCheck) -> Self {
+        self.read_only_check = Some(check);
+        self
+    }
+
+    /// The first step of every change.
+    pub(super) async fn check_writable(&self, name: &DocumentName) -> Result<()> {
+        if let Some(check) = self.read_only_check
+            && let Some(reason) = check(&*self.kv, name.app().ns()).await?
+        {
+            return Err(Error::Refused(vec![Violation {
+                path: String::new(),
+                rule: "writable",
+                message: format!("cannot be changed: {reason}"),
+            }]));
+        }
+        Ok(())
     }
 
     /// The current version of a document.

@@ -16,6 +16,7 @@ impl ConfigCenter {
     /// Deletes a document and its gray rules. Its history and its schema stay: a later publication
     /// continues the version numbers, and must satisfy the schema.
     pub async fn delete(&self, name: &DocumentName, expected: ExpectedVersion) -> Result<()> {
+        self.check_writable(name).await?;
         // The create revision of the document that an earlier attempt has tried to delete.
         let mut created_at = None;
         for _ in 0..ATTEMPTS_MAX {

@@ -34,6 +34,7 @@ impl ConfigCenter {
         gray: &GrayRule,
     ) -> Result<()> {
         gray.check(rule)?;
+        self.check_writable(name).await?;
         let key = name.gray_key(rule)?;
         // Cannot fail: a rule has only strings and numbers.
         let value = serde_json::to_vec(gray).map_err(|_never| Error::Closed)?;
@@ -108,6 +109,7 @@ impl ConfigCenter {
 
     /// Deletes a gray rule. Its instances return to the document that all other instances use.
     pub async fn remove_gray_rule(&self, name: &DocumentName, rule: &str) -> Result<()> {
+        self.check_writable(name).await?;
         let deleted = self
             .kv
             .delete_range(request::delete(name.gray_key(rule)?))

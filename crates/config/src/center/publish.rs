@@ -132,6 +132,7 @@ impl ConfigCenter {
         extra: TxnPart,
     ) -> Result<Meta> {
         check_sizes(&change)?;
+        self.check_writable(name).await?;
         let publication = format!("{:032x}", rand::random::<u128>());
         for _ in 0..ATTEMPTS_MAX {
             let (stored, _) = self.read(name).await?;

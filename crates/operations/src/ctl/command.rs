@@ -4,10 +4,9 @@ use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Result, bail};
 use catena_api::errors;
-use catena_app::module::{config_center, parse};
+use catena_app::module::{config_center, global_store::why_read_only, parse};
 use catena_client::{Kv, Remote, request};
 use catena_member_cli::remote_store::{PERMISSION_DENIED, RemoteStore, TlsFiles};
-use catena_regions::Status;
 use catena_registry::{Registry, RegistryOptions};
 use tokio::time::timeout;
 
@@ -108,17 +107,10 @@ pub async fn run(mut options: CtlOptions) -> Result<ExitCode> {
     let store = options.connect().await?;
     let kv: Arc<dyn Kv> = Arc::new(store.clone());
     let namespace = options.namespace;
-    let is_mirrored_change = match &options.resource {
-        Resource::Config(command) => command.is_change(),
-        Resource::Auth(command) => matches!(
-            command,
-            auth::Command::Put { .. } | auth::Command::Rm { .. }
-        ),
-        _ => false,
-    };
-    if is_mirrored_change && let Some(text) = Status::warning_about_changes(&*kv, &namespace).await
+    if let Resource::Auth(auth::Command::Put { .. } | auth::Command::Rm { .. }) = options.resource
+        && let Some(reason) = why_read_only(&*kv, &namespace).await?
     {
-        crate::print_to_stderr(catena_text::printable(&format!("warning: {text}")));
+        bail!("{}", catena_text::printable(&reason));
     }
     match options.resource {
         Resource::Svc(command) => {

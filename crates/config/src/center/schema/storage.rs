@@ -30,6 +30,7 @@ impl ConfigCenter {
     /// Sets the schema of a document, or removes it. The current version and each later version
     /// must satisfy the schema.
     pub async fn set_schema(&self, name: &DocumentName, schema: Option<&[u8]>) -> Result<()> {
+        self.check_writable(name).await?;
         let key = name.key(KeyKind::Schema);
         let Some(bytes) = schema else {
             self.kv.delete_range(request::delete(key)).await?;

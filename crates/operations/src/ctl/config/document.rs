@@ -182,14 +182,6 @@ impl Command {
             _ => None,
         }
     }
-
-    /// Whether the command publishes or deletes a document.
-    pub(in crate::ctl) fn is_change(&self) -> bool {
-        matches!(
-            self,
-            Self::Put { .. } | Self::Rm { .. } | Self::Rollback { .. }
-        )
-    }
 }
 
 /// Warns if an application has almost the name of a built-in one. Any name is valid, so nothing

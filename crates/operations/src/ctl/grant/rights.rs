@@ -121,6 +121,7 @@ impl Service {
         }
         if self.is_gateway {
             prefixes.push(Writer::key(&self.namespace));
+            prefixes.push(self.key(catena_regions::KEY_ROOT, "status"));
         } else {
             for root in DOCUMENT_ROOTS {
                 let applications = self
