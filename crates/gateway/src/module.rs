@@ -168,7 +168,7 @@ impl Module for GatewayModule {
             served.map_err(StartError::Setting)?;
         }
         if let Some(region) = settings.get(&REGION) {
-            features.routing.single_writer.follow(context, region)?;
+            features.routing.join_region(context, region)?;
         }
         let routes = own_routes(context, &features)?;
         let definition = crate::definition(users, routes, Some(features.clone()))

@@ -10,12 +10,12 @@ use catena_app::{
     App,
     module::{
         election::{Candidate, Role},
-        global_store::{WRITER_TTL, Writer},
+        global_store::{WRITER_TTL, Writer, problems_prefix},
     },
 };
 use catena_client::{
     Kv,
-    pb::{Compare, PutRequest},
+    pb::{Compare, PutRequest, RangeRequest},
     request::{self, Operation},
 };
 use catena_registry::channel::Roots;
@@ -99,6 +99,8 @@ pub(crate) struct Shared {
     mirroring: Progress,
     /// What the mirror leaves out.
     left_out: Option<String>,
+    /// The first problem that a gateway reports.
+    gateway_problem: String,
 }
 
 impl Shared {
@@ -106,6 +108,7 @@ impl Shared {
         let problems = [
             self.mirroring.problem(),
             self.left_out.clone().unwrap_or_default(),
+            self.gateway_problem.clone(),
         ];
         Vec::from_iter(problems.into_iter().filter(|it| !it.is_empty())).join("; ")
     }
@@ -335,7 +338,7 @@ impl Controller {
         Ok(())
     }
 
-    /// Keeps the status in the local store.
+    /// Keeps the status in the local store, and reads the problems of gateways there.
     async fn store_status(&self) {
         let (local, namespace, mut storing) =
             (self.app.kv(), self.app.namespace(), Progress::default());
@@ -348,6 +351,16 @@ impl Controller {
                 let put = request::put(key(namespace, "status"), status).op();
                 let written = write(&*local, vec![leads], vec![put]).await;
                 storing.record("cannot write the status of the regions", written.map(drop));
+            }
+            let prefix = problems_prefix(namespace);
+            let first = local.range(RangeRequest {
+                limit: 1,
+                ..request::get_prefix(prefix.clone())
+            });
+            if let Ok(found) = first.await {
+                let text = found.kvs.first().map(|it| it.key().slice(prefix.len()..));
+                let text = String::from_utf8_lossy(text.as_deref().unwrap_or_default());
+                self.shared.lock().gateway_problem = text.into_owned();
             }
             sleep(ROUND_PAUSE).await;
         }

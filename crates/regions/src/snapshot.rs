@@ -9,6 +9,7 @@
 //! | global | `mirror/{key}` | the copy of a mirrored key |
 //! | local | `status` | [`Status`](super::Status) |
 //! | local | `mirrored` | nothing: it shows that this store has not lost its data |
+//! | local | `problems/{text}` | nothing, with a lease: a gateway has this problem |
 //! | local | `leader/…` | the election among the processes of the region |
 //!
 //! Keys are written only when they change, so steady regions add nothing to the history of a store.

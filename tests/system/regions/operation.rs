@@ -4,14 +4,14 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use framework::{
-    Tool, http_get,
+    Tool, http_get, http_request,
     programs::{MissingProgram, install_once, run_install_command},
 };
 
 use super::{
     network::address,
     traffic::write,
-    world::{GLOBAL, HOSTS, World, binary, catena, dig, store, until},
+    world::{GLOBAL, HOSTS, ROUTES, World, binary, catena, dig, store, until},
 };
 use crate::poll;
 
@@ -40,6 +40,7 @@ pub(super) fn run() -> Result<()> {
         );
         world.spawn_beside_client("coredns", &coredns, &["-conf"], &settings)?;
         world.spawn("console", 2)?;
+        gateways_report_mistakes(world).await?;
         mirror_follows_the_writer(world).await?;
         drain_moves_clients_and_writes(world).await
     })
@@ -65,6 +66,30 @@ async fn run_all(host: usize, lines: &[&str]) -> Result<()> {
         until(&store(host), line, |_| true).await?;
     }
     Ok(())
+}
+
+async fn gateways_report_mistakes(world: &mut World) -> Result<()> {
+    let reported =
+        async |problem: &str| until(GLOBAL, "ctl region ls", |text| text.contains(problem)).await;
+    let line = format!(
+        "run gateway --gateway-region r1 --gateway-listen 127.0.0.1:8088 --endpoints {} --gateway-global-endpoints {GLOBAL}",
+        store(2)
+    );
+    let misnamed = binary().spawn(&Vec::from_iter(line.split(' ')))?;
+    reported("a gateway on the store of r2 has --gateway-region r1").await?;
+    poll("the gateway refuses writes", async || {
+        let response = http_request("127.0.0.1:8088", "POST", "/orders", "{}")
+            .await
+            .ok()?;
+        response.body.contains("NO_WRITER").then_some(())
+    })
+    .await?;
+    drop(misnamed);
+
+    let routes = format!("{ROUTES}\n    - {{path: /book, service: book, single-writer: true}}");
+    world.put(1, "gateway", &routes).await?;
+    reported("the writer has no instance of book").await?;
+    world.put(1, "gateway", ROUTES).await
 }
 
 async fn mirror_follows_the_writer(world: &mut World) -> Result<()> {

@@ -17,7 +17,7 @@ pub(super) const HOSTS: [usize; 3] = [1, 2, 3];
 pub(super) const NAME: &str = "shop.example.com";
 pub(super) const GLOBAL: &str = "http://10.77.0.1:2479,http://10.77.0.2:2479,http://10.77.0.3:2479";
 
-const ROUTES: &str = "gateway:
+pub(super) const ROUTES: &str = "gateway:
   routes:
     - {path: /orders, methods: [POST], url: 'http://127.0.0.1:9000/v1', single-writer: true}
     - {path: /orders, url: 'http://127.0.0.1:9000/v1'}";

@@ -50,6 +50,11 @@ pub async fn local_status(local: &dyn Kv, namespace: &str) -> catena_client::Res
     Ok(found.and_then(|it| serde_json::from_slice(&it.view().value).ok()))
 }
 
+/// In the store of a region, gateways report a problem by a key with this prefix and its text.
+pub fn problems_prefix(namespace: &str) -> String {
+    format!("/regions/v1/{namespace}/problems/")
+}
+
 /// Says why documents and accounts must not be changed in this store, if the mirror would undo it.
 pub async fn why_read_only(
     local: &dyn Kv,

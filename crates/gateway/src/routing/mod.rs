@@ -34,12 +34,14 @@
 //! | `table` | finds the route for a request |
 //! | `forward` | passes requests on to services |
 //! | `single_writer` | lets one region at a time serve a route |
+//! | `region_check` | checks the gateway's region, and the services of such routes |
 //!
 //! The middleware finds the route of a request first, because limits and checks depend on it
 //! ([`RouteRules`](catena_middleware::chain::RouteRules)). Requests that match no configured route
 //! go to an annotated route of a built-in service, or else to the gateway's own router.
 
 mod forward;
+mod region_check;
 mod router;
 mod row;
 mod settings;
@@ -52,4 +54,4 @@ pub use router::Routing;
 pub(crate) use router::{RESERVED_PATHS, respond};
 pub use row::RouteRow;
 pub use settings::{RouteSettings, RoutingSettings};
-pub(crate) use single_writer::SingleWriter;
+use single_writer::SingleWriter;

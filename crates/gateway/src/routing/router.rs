@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use axum::{Router, body::Body};
-use catena_app::App;
+use catena_app::{App, StartError, module::Context};
 use catena_middleware::{
     RequestContext,
     admit::content,
@@ -14,6 +14,7 @@ use catena_middleware::{
     future::boxed,
     protocol::Protocol,
 };
+use catena_registry::ServiceName;
 use catena_transcode::{AnnotatedMatch, AnnotatedRoutes, Transcoder};
 use futures_util::{FutureExt, future::BoxFuture};
 use http::{Request, Response, Uri, uri::PathAndQuery};
@@ -22,6 +23,7 @@ use tower::ServiceExt;
 use super::{
     RoutingSettings, SingleWriter,
     forward::{Route, UpstreamClient},
+    region_check::RegionCheck,
     settings::Address,
     table::RouteTable,
 };
@@ -37,7 +39,7 @@ pub struct Routing {
     routes: Arc<ArcSwap<Routes>>,
     /// The routes of built-in services. They apply if no configured route does.
     pub(crate) annotated: Arc<ArcSwap<AnnotatedRoutes>>,
-    pub(crate) single_writer: SingleWriter,
+    pub(super) single_writer: SingleWriter,
 }
 
 /// The routes of one version of the settings. Requests in progress keep theirs.
@@ -67,6 +69,32 @@ impl Routing {
             annotated: Arc::default(),
             single_writer: SingleWriter::default(),
         }
+    }
+
+    /// Makes this a gateway of a region, until the process stops.
+    pub(crate) fn join_region(
+        &self,
+        context: &Context<'_>,
+        region: String,
+    ) -> Result<(), StartError> {
+        self.single_writer.follow(context, region.clone())?;
+        let (app, routing) = (self.app.clone(), self.clone());
+        context.spawn(
+            RegionCheck {
+                app,
+                routing,
+                region,
+            }
+            .run(),
+        );
+        Ok(())
+    }
+
+    /// The registered services behind the routes with a single writer.
+    pub(super) fn single_writer_services(&self) -> Vec<ServiceName> {
+        let routes = self.routes.load();
+        let routes = routes.routes.iter().filter(|it| it.is_single_writer());
+        routes.flat_map(|it| it.services()).collect()
     }
 
     /// Uses these routes from the next request on.

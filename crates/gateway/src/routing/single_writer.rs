@@ -11,7 +11,13 @@
 //!
 //! So a gateway that is cut off stops by itself, and the clocks of the regions need not agree.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use arc_swap::ArcSwap;
 use axum::body::Body;
@@ -60,7 +66,11 @@ static NO_WRITER: Reason = Reason::new(
 
 /// What a gateway knows about the writing region. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct SingleWriter(Arc<ArcSwap<Holder>>);
+pub(crate) struct SingleWriter {
+    holder: Arc<ArcSwap<Holder>>,
+    /// Whether the gateway's store is known to be that of its region.
+    is_verified: Arc<AtomicBool>,
+}
 
 /// The holder of the lease.
 #[derive(Default)]
@@ -76,7 +86,7 @@ enum Holder {
 
 impl SingleWriter {
     /// Follows the lease until the process stops.
-    pub(crate) fn follow(&self, context: &Context<'_>, region: String) -> Result<(), StartError> {
+    pub(super) fn follow(&self, context: &Context<'_>, region: String) -> Result<(), StartError> {
         let follower = Follower {
             app: context.app().clone(),
             store: global_store::connect(context, global_store::REQUEST_TIMEOUT)?,
@@ -85,9 +95,22 @@ impl SingleWriter {
             revision: 0,
             quiet_until: Instant::now(),
         };
-        self.0.store(Arc::new(Holder::Nobody));
-        context.spawn(follower.run(self.clone()));
+        self.holder.store(Arc::new(Holder::Nobody));
+        context.spawn(follower.run(self.holder.clone()));
         Ok(())
+    }
+
+    /// Whether the region in the gateway's settings is the writer.
+    pub(super) fn is_local(&self) -> bool {
+        matches!(**self.holder.load(), Holder::Local(_))
+    }
+
+    pub(super) fn is_verified(&self) -> bool {
+        self.is_verified.load(Relaxed)
+    }
+
+    pub(super) fn set_verified(&self) {
+        self.is_verified.store(true, Relaxed);
     }
 
     /// Serves a request, forwards it to the writing region, or refuses it.
@@ -102,8 +125,8 @@ impl SingleWriter {
         headers.remove(header::UPGRADE);
         let is_forwarded = headers.remove(FORWARDED).is_some();
         let timeout = route.rules().timeout.unwrap_or(TIMEOUT_MAX);
-        match &*self.0.load_full() {
-            Holder::Local(until) if ends_in_time(Instant::now(), timeout, *until) => {
+        match &*self.holder.load_full() {
+            Holder::Local(until) if self.is_verified() && ends_in_time(Instant::now(), timeout, *until) => {
                 route.respond(&mut request, protocol).await
             }
             Holder::Remote(gateways, client) if !is_forwarded => {
@@ -150,7 +173,7 @@ struct Follower {
 }
 
 impl Follower {
-    async fn run(mut self, SingleWriter(holder): SingleWriter) {
+    async fn run(mut self, holder: Arc<ArcSwap<Holder>>) {
         let mut has_failed = false;
         loop {
             let read = self.read(&holder.load_full()).await;

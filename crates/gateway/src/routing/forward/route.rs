@@ -13,6 +13,7 @@ use catena_middleware::{
     observe::StreamedBody,
     protocol::Protocol,
 };
+use catena_registry::ServiceName;
 use catena_transcode::{GrpcMethod, Transcoder};
 use http::{Request, Response, StatusCode, Version, header};
 use http_body::Body as _;
@@ -82,6 +83,19 @@ impl Route {
 
     pub(in crate::routing) fn is_single_writer(&self) -> bool {
         self.settings.is_single_writer
+    }
+
+    /// The registered services that get requests of this route.
+    pub(in crate::routing) fn services(&self) -> Vec<ServiceName> {
+        match &self.settings.target {
+            Target::Services(services) => {
+                let used = services.iter().filter(|it| it.weight > 0);
+                used.map(|it| it.name.clone()).collect()
+            }
+            Target::Grpc(method) => Vec::from_iter(ServiceName::new(&method.service).ok()),
+            Target::Annotated(name) => vec![name.clone()],
+            Target::Url(_) => Vec::new(),
+        }
     }
 
     pub(in crate::routing) fn label(&self) -> Arc<str> {

@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use catena_api::etcd::authpb::permission::Type as Access;
-use catena_app::module::{Module, global_store::Writer};
+use catena_app::module::{
+    Module,
+    global_store::{Writer, problems_prefix},
+};
 use catena_client::request::prefix_end;
 use catena_console::CONSOLE;
 use catena_regions::REGION;
@@ -155,6 +158,7 @@ impl Service {
         let owned = owners.filter_map(built_in).flat_map(Module::key_prefixes);
         prefixes.extend(owned.map(|prefix| self.key(prefix.root, "")));
         if self.is_gateway {
+            prefixes.push(problems_prefix(&self.namespace));
             let roots = DOCUMENT_ROOTS.iter().chain(&GATEWAY_ROOTS);
             prefixes.extend(roots.map(|root| self.key(root, "")));
         } else {
