@@ -25,7 +25,7 @@ use tracing::{debug, warn};
 use crate::{
     TOKEN_EXPIRED, TOKEN_INVALID,
     authenticator::now,
-    login::{end_by_public_id, store_error},
+    login::{delete_session, find_session, store_error},
     revoked_ids::RevokedIds,
     token::{Claims, LEEWAY_SECS},
 };
@@ -143,13 +143,20 @@ pub async fn revoke(
     }
     let ttl_secs = expiry.saturating_add(LEEWAY_SECS).saturating_sub(now());
     let ttl_secs = u64::try_from(ttl_secs).map_err(|_negative| Error::of(&TOKEN_EXPIRED))?;
-    let added = put(kv, &prefix(namespace), id, Duration::from_secs(ttl_secs)).await;
-    added.map_err(store_error)?;
-    match &claims.sid {
-        // After the revocation has expired, the refresh token would give new access tokens.
-        Some(session) => end_by_public_id(kv, namespace, session)
+    let session = match &claims.sid {
+        Some(session) => find_session(kv, namespace, session)
             .await
-            .map_err(store_error),
+            .map_err(store_error)?,
+        None => None,
+    };
+    // The revocation outlives the copies of the session in other regions.
+    let ttl = Duration::from_secs(ttl_secs)
+        .saturating_add(session.as_ref().map_or(Duration::ZERO, |(_, ttl)| *ttl));
+    put(kv, &prefix(namespace), id, ttl)
+        .await
+        .map_err(store_error)?;
+    match session {
+        Some((key, _)) => delete_session(kv, key).await.map_err(store_error),
         None => Ok(()),
     }
 }

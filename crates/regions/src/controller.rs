@@ -30,6 +30,7 @@ use tokio::{
 use crate::{
     Health, Status,
     decide::REPORT_TTL,
+    logins::Logins,
     mirror::{Mirror, write},
     observer::{Observer, PROBE_INTERVAL},
     plan::Plan,
@@ -97,6 +98,7 @@ pub(crate) struct Shared {
     observer: Observer,
     reading: Progress,
     mirroring: Progress,
+    exchanging: Progress,
     /// What the mirror leaves out.
     left_out: Option<String>,
     /// The first problem that a gateway reports.
@@ -107,6 +109,7 @@ impl Shared {
     fn problem(&self) -> String {
         let problems = [
             self.mirroring.problem(),
+            self.exchanging.problem(),
             self.left_out.clone().unwrap_or_default(),
             self.gateway_problem.clone(),
         ];
@@ -132,7 +135,7 @@ pub(crate) struct Controller {
 
 impl Controller {
     /// Runs until the process stops. The leases in the global store stay, so that a restart moves nothing.
-    pub(crate) async fn run(self, id: String, mirror: Mirror) {
+    pub(crate) async fn run(self, id: String, mirror: Mirror, logins: Logins) {
         let loops = async {
             self.wait_for_own_store().await;
             tokio::join!(
@@ -140,6 +143,7 @@ impl Controller {
                 self.coordinate(),
                 self.observe(),
                 self.mirror(mirror),
+                self.exchange(logins),
                 self.store_status(),
                 self.show()
             )
@@ -207,6 +211,28 @@ impl Controller {
                 shared.left_out = left_out;
             }
             sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    async fn exchange(&self, mut logins: Logins) {
+        loop {
+            let is_listed = self
+                .shared
+                .lock()
+                .snapshot
+                .state
+                .plan
+                .region(&self.region)
+                .is_some();
+            let mut has_more = false;
+            if is_listed && self.leads().is_some() {
+                let result = logins.round().await.map(|more| has_more = more);
+                let what = "cannot exchange revocations and sessions";
+                self.shared.lock().exchanging.record(what, result);
+            }
+            if !has_more {
+                sleep(ROUND_PAUSE).await;
+            }
         }
     }
 

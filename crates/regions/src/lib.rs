@@ -8,7 +8,7 @@
 //!                                   ├─► global store ─► snapshot ─► status ─► `catena ctl region`, the console
 //!   document ─► plan ─► decide ─────┘        ▲              └─► decide ─► the writer's lease ─► gateways
 //!                                            ▼
-//!                      local store ◄─────► mirror
+//!                      local store ◄─────► mirror, logins
 //! ```
 
 mod controller;
@@ -16,6 +16,7 @@ mod ctl;
 mod decide;
 #[cfg(feature = "dns")]
 mod dns;
+mod logins;
 mod mirror;
 mod module;
 mod observer;

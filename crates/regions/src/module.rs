@@ -10,9 +10,13 @@ use catena_app::{
         election::Candidate, global_store,
     },
 };
+use catena_client::Kv;
 use tokio::sync::watch;
 
-use crate::{controller::Controller, ctl, mirror::Mirror, plan::Plan, snapshot::key, view::View};
+use crate::{
+    controller::Controller, ctl, logins::Logins, mirror::Mirror, plan::Plan, snapshot::key,
+    view::View,
+};
 
 /// The name in the registry.
 pub const REGION: &str = "catena-region";
@@ -96,7 +100,8 @@ impl Module for RegionModule {
             &controller.region,
             controller.view.subscribe(),
         );
-        let global = Arc::new(global_store::connect(context, MIRROR_TIMEOUT)?);
+        let global: Arc<dyn Kv> = Arc::new(global_store::connect(context, MIRROR_TIMEOUT)?);
+        let logins = Logins::new(app.namespace(), &app.kv(), &global);
         let mirror = Mirror::new(region, app.namespace(), app.kv(), global);
         #[cfg(feature = "dns")]
         if let Some(address) = context.settings.get(&DNS_LISTEN) {
@@ -112,7 +117,7 @@ impl Module for RegionModule {
             },
         );
         let running = served.await?;
-        let task = tokio::spawn(controller.run(running.id().to_owned(), mirror));
+        let task = tokio::spawn(controller.run(running.id().to_owned(), mirror, logins));
         context.after_shutdown(async { drop(task.await) });
         Ok(running)
     }

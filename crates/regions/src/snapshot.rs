@@ -7,6 +7,7 @@
 //! | global | `shared/reports/{region}` | [`Report`], with a lease |
 //! | global | `shared/head` | [`Head`] |
 //! | global | `mirror/{key}` | the copy of a mirrored key |
+//! | global | `logins/revoked/{id}`, `logins/sessions/{id}` | the copy of a revocation or a session, with a lease |
 //! | local | `status` | [`Status`](super::Status) |
 //! | local | `mirrored` | nothing: it shows that this store has not lost its data |
 //! | local | `problems/{text}` | nothing, with a lease: a gateway has this problem |

@@ -7,6 +7,7 @@ use framework::{
     Tool, http_get, http_request,
     programs::{MissingProgram, install_once, run_install_command},
 };
+use serde_json::{Value, json};
 
 use super::{
     network::address,
@@ -42,6 +43,7 @@ pub(super) fn run() -> Result<()> {
         world.spawn("console", 2)?;
         gateways_report_mistakes(world).await?;
         mirror_follows_the_writer(world).await?;
+        logins_hold_in_all_regions(world).await?;
         drain_moves_clients_and_writes(world).await
     })
 }
@@ -140,6 +142,58 @@ async fn mirror_follows_the_writer(world: &mut World) -> Result<()> {
     world.wipe_store(1)?;
     has_keys(1, "/shop/b 2").await?;
     has_keys(2, "/shop/b 2").await
+}
+
+/// Uses gateways with authentication on the stores of r2 and r3, and the account `ann`.
+async fn logins_hold_in_all_regions(world: &World) -> Result<()> {
+    let auth = world.path("auth.yaml");
+    binary().run(&["ctl", "auth", "init", &auth])?.ok()?;
+    let listen = |host: usize| format!("127.0.0.1:808{host}");
+    let _gateways = [2, 3].map(|host| {
+        let flags = [
+            "--gateway-listen",
+            &listen(host),
+            "--endpoints",
+            &store(host),
+        ];
+        binary().spawn(&[&["run", "gateway", "--auth", &auth], &flags[..]].concat())
+    });
+    let post = async |host, path: &str, body: Value| {
+        let response = http_request(&listen(host), "POST", path, &body.to_string()).await?;
+        let tokens = serde_json::from_str::<Value>(&response.body).unwrap_or_default();
+        anyhow::Ok((response.status, tokens["data"].clone()))
+    };
+    let refresh = |tokens: &Value| json!({"refresh_token": tokens["refresh_token"]});
+    let stores_agree = async |kind: &str| {
+        let line = format!("etcdctl get --prefix /auth/v1/default/{kind}/");
+        let expected = |host| catena(&store(host), &line).and_then(|it| it.ok()).ok();
+        poll(&line, async || {
+            expected(2).filter(|it| !it.is_empty() && Some(it) == expected(3).as_ref())
+        })
+        .await
+    };
+    for host in [2, 3] {
+        poll("the gateway is ready", async || {
+            http_get(&listen(host), "/readyz")
+                .await
+                .ok()
+                .filter(|it| it.status == 200)
+        })
+        .await?;
+    }
+
+    let login = json!({"username": "ann", "password": "a long password"});
+    let (mut status, mut tokens) = post(2, "/auth/login", login).await?;
+    for host in [3, 2] {
+        ensure!(status == 200, "{status} before the refresh in r{host}");
+        stores_agree("sessions").await?;
+        (status, tokens) = post(host, "/auth/refresh", refresh(&tokens)).await?;
+    }
+    stores_agree("sessions").await?;
+    ensure!(post(3, "/auth/logout", refresh(&tokens)).await?.0 == 204);
+    stores_agree("revoked").await?;
+    ensure!(post(2, "/auth/refresh", refresh(&tokens)).await?.0 == 401);
+    Ok(())
 }
 
 async fn drain_moves_clients_and_writes(world: &World) -> Result<()> {

@@ -85,7 +85,7 @@ impl World {
         self.wait_until_healthy(1).await.map(drop)
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         self.dir.path().join(name).display().to_string()
     }
 

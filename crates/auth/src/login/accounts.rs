@@ -6,7 +6,7 @@ use catena_client::{Kv, Result as StoreResult, request};
 use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
-use super::{passwords, store_error};
+use super::{passwords, sessions, store_error};
 
 /// The most bytes of a name and its scopes, in JSON. In base64, they leave a sixth of the longest token
 /// for the other claims and the signature.
@@ -38,6 +38,16 @@ impl StoredAccount {
             scopes: scopes.map(str::to_owned).collect(),
         }
     }
+}
+
+/// Identifies what was written for an account. It changes with each new password.
+#[derive(Clone, Deserialize, Serialize)]
+pub(super) struct AccountVersion {
+    /// The revision of the account's key, which differs between the stores of regions. 0.3.0 has only this.
+    account_revision: i64,
+    /// A hash of the password's hash, which has a random salt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    account_hash: Option<String>,
 }
 
 /// The accounts in the store, at `/auth/v1/{namespace}/accounts/{name}`.
@@ -100,17 +110,26 @@ impl Accounts {
         Ok(accounts.collect())
     }
 
-    /// The account and its revision, if the name and the password are right.
+    /// The account and its version, if the name and the password are right.
     pub(super) async fn check(
         &self,
         name: &str,
         password: String,
-    ) -> Result<Option<(Account, i64)>> {
+    ) -> Result<Option<(Account, AccountVersion)>> {
         let stored = self.read(name).await.map_err(store_error)?;
         let hash = stored.as_ref().map(|(stored, _)| stored.password.clone());
         let is_right = passwords::verify(password, hash).await?;
         let stored = stored.filter(|_| is_right);
-        Ok(stored.map(|(stored, revision)| (stored.into_account(name), revision)))
+        Ok(stored.map(|(stored, account_revision)| {
+            let account_hash = Some(sessions::hash(&stored.password));
+            (
+                stored.into_account(name),
+                AccountVersion {
+                    account_revision,
+                    account_hash,
+                },
+            )
+        }))
     }
 
     /// The account with this name.
@@ -119,14 +138,17 @@ impl Accounts {
         Ok(stored.map(|(stored, _)| stored.into_account(name)))
     }
 
-    /// The account with this name, if it is still the one that was written at this revision.
+    /// The account with this name, if it still has this version.
     pub(super) async fn find_unchanged(
         &self,
         name: &str,
-        revision: i64,
+        version: &AccountVersion,
     ) -> Result<Option<Account>> {
         let stored = self.read(name).await.map_err(store_error)?;
-        let stored = stored.filter(|(_, current)| *current == revision);
+        let stored = stored.filter(|(stored, revision)| match &version.account_hash {
+            Some(hash) => *hash == sessions::hash(&stored.password),
+            None => *revision == version.account_revision,
+        });
         Ok(stored.map(|(stored, _)| stored.into_account(name)))
     }
 

@@ -17,7 +17,7 @@ pub use accounts::{Account, Accounts};
 use catena_client::Kv;
 use catena_middleware::{Error, Result, rate_limit::RateLimiter, reasons};
 use sessions::Sessions;
-pub(crate) use sessions::end_by_public_id;
+pub(crate) use sessions::{delete_session, find_session};
 pub use tokens::Tokens;
 
 /// The most login attempts per minute with one name from one address.

@@ -10,12 +10,14 @@ use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use catena_client::{
     Kv, Result,
-    pb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest},
+    pb::{DeleteRangeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, TxnRequest},
     request::{self, Operation},
 };
 use rand::RngCore;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+
+use super::accounts::AccountVersion;
 
 /// The bytes of a session's id.
 const ID_BYTES: usize = 16;
@@ -33,17 +35,21 @@ pub(super) struct Sessions {
 struct StoredSession {
     /// The name of the account.
     subject: String,
-    /// The version of the account, which changes with its password.
-    account_revision: i64,
+    #[serde(flatten)]
+    account: AccountVersion,
     /// The hash of the current refresh token.
     secret: String,
+    /// The number of refreshes, by which regions find the newest copy. Sessions of 0.3.0 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    generation: Option<u64>,
 }
 
 /// A session with a new refresh token.
 pub(super) struct Session {
     pub(super) id: String,
     pub(super) subject: String,
-    pub(super) account_revision: i64,
+    pub(super) account: AccountVersion,
+    generation: Option<u64>,
     pub(super) refresh_token: String,
 }
 
@@ -69,11 +75,11 @@ impl Sessions {
     pub(super) async fn start(
         &self,
         subject: &str,
-        account_revision: i64,
+        account: AccountVersion,
         ttl: Duration,
     ) -> Result<Session> {
         let id = random::<ID_BYTES>();
-        let session = Session::new(id, subject.to_owned(), account_revision);
+        let session = Session::new(id, subject.to_owned(), account, Some(0));
         let put = self.put(&session, ttl).await?;
         self.kv.put(put).await?;
         Ok(session)
@@ -95,7 +101,8 @@ impl Sessions {
         let id = id.to_owned();
         // The time for comparing hashes reveals nothing about the secret.
         if hash(secret) == stored.secret {
-            let session = Session::new(id.clone(), stored.subject, stored.account_revision);
+            let generation = stored.generation.map(|it| it.saturating_add(1));
+            let session = Session::new(id.clone(), stored.subject, stored.account, generation);
             let put = self.put(&session, ttl).await?;
             let new_lease = put.lease;
             let txn = TxnRequest {
@@ -116,7 +123,7 @@ impl Sessions {
 
     /// Ends a session, so that its refresh token stops working.
     pub(super) async fn end(&self, id: &str) -> Result<()> {
-        delete(&*self.kv, format!("{}{id}", self.prefix)).await
+        delete_session(&*self.kv, format!("{}{id}", self.prefix)).await
     }
 
     /// The request that stores a session, with a new lease.
@@ -126,8 +133,9 @@ impl Sessions {
         let (_, secret) = session.refresh_token.split_once('.').unwrap_or_default();
         let stored = StoredSession {
             subject: session.subject.clone(),
-            account_revision: session.account_revision,
+            account: session.account.clone(),
             secret: hash(secret),
+            generation: session.generation,
         };
         let value = serde_json::to_vec(&stored).expect("strings can be serialised");
         Ok(PutRequest {
@@ -138,19 +146,24 @@ impl Sessions {
 }
 
 impl Session {
-    fn new(id: String, subject: String, account_revision: i64) -> Self {
+    fn new(id: String, subject: String, account: AccountVersion, generation: Option<u64>) -> Self {
         let refresh_token = format!("{id}.{}", random::<SECRET_BYTES>());
         Self {
             id,
             subject,
-            account_revision,
+            account,
+            generation,
             refresh_token,
         }
     }
 }
 
-/// Ends the session whose [`public_id`] is `id`, if it exists.
-pub(crate) async fn end_by_public_id(kv: &dyn Kv, namespace: &str, id: &str) -> Result<()> {
+/// The key of the session whose [`public_id`] is `id`, and the time for which a refresh extends it.
+pub(crate) async fn find_session(
+    kv: &dyn Kv,
+    namespace: &str,
+    id: &str,
+) -> Result<Option<(Bytes, Duration)>> {
     let prefix = prefix(namespace);
     // The keys cannot be computed from the hash, so all of them are read.
     let keys = RangeRequest {
@@ -158,13 +171,24 @@ pub(crate) async fn end_by_public_id(kv: &dyn Kv, namespace: &str, id: &str) -> 
         ..request::get_prefix(prefix.clone())
     };
     for found in kv.range(keys).await?.kvs {
-        let key = found.key();
-        let own_id = key.strip_prefix(prefix.as_bytes()).unwrap_or_default();
+        let found = found.view();
+        let own_id = found
+            .key
+            .strip_prefix(prefix.as_bytes())
+            .unwrap_or_default();
         if std::str::from_utf8(own_id).is_ok_and(|own_id| public_id(own_id) == id) {
-            delete(kv, key).await?;
+            let lease = LeaseTimeToLiveRequest {
+                id: found.lease,
+                keys: false,
+            };
+            let secs = kv.lease_time_to_live(lease).await?.granted_ttl;
+            return Ok(Some((
+                found.key,
+                Duration::from_secs(secs.try_into().unwrap_or(0)),
+            )));
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 fn prefix(namespace: &str) -> String {
@@ -172,7 +196,7 @@ fn prefix(namespace: &str) -> String {
 }
 
 /// Deletes the key of a session, and its lease.
-async fn delete(kv: &dyn Kv, key: impl Into<Bytes>) -> Result<()> {
+pub(crate) async fn delete_session(kv: &dyn Kv, key: impl Into<Bytes>) -> Result<()> {
     let delete = DeleteRangeRequest {
         prev_kv: true,
         ..request::delete(key)
@@ -197,6 +221,18 @@ fn random<const BYTES: usize>() -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
-fn hash(secret: &str) -> String {
+pub(super) fn hash(secret: &str) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, secret.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn session_of_the_previous_release_keeps_its_format() {
+        let text = r#"{"subject":"ann","account_revision":7,"secret":"x"}"#;
+        let stored: StoredSession = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&stored).unwrap(), text);
+    }
 }

@@ -60,9 +60,9 @@ impl Authenticator {
             return Err(Error::of(&TOO_MANY_LOGINS).with_retry_after(wait));
         }
         let account = logins.accounts.check(name, password).await?;
-        let (account, revision) = account.ok_or_else(|| Error::of(&LOGIN_FAILED))?;
+        let (account, version) = account.ok_or_else(|| Error::of(&LOGIN_FAILED))?;
         let sessions = &logins.sessions;
-        let session = sessions.start(&account.name, revision, login.refresh_ttl);
+        let session = sessions.start(&account.name, version, login.refresh_ttl);
         let session = session.await.map_err(store_error)?;
         issue(&settings, login, account, session)
     }
@@ -83,8 +83,15 @@ impl Authenticator {
                 return Err(Error::of(&TOKEN_INVALID).with_source("the token was used before"));
             }
         };
+        // Another region can have ended the session, or have copied it back.
+        for id in revocation_ids(&settings, &session.id) {
+            if self.is_revoked(id).await? {
+                self.end_session(&settings, login, &session.id).await?;
+                return Err(Error::of(&TOKEN_INVALID).with_source("the session has ended"));
+            }
+        }
         let accounts = &logins.accounts;
-        let account = accounts.find_unchanged(&session.subject, session.account_revision);
+        let account = accounts.find_unchanged(&session.subject, &session.account);
         let Some(account) = account.await? else {
             self.end_session(&settings, login, &session.id).await?;
             return Err(
@@ -129,17 +136,25 @@ impl Authenticator {
         login: &LoginSettings,
         session: &str,
     ) -> Result<()> {
-        // Tokens are accepted a little longer than they are valid.
-        let ttl = login.access_ttl + Duration::from_secs(60);
-        // Before the settings changed, another issuer can have signed tokens of this session.
-        let issuers = settings.issuers.iter();
-        for issuer in issuers.filter(|issuer| issuer.signing_key().is_some()) {
-            let id = RevocationId::new("sid", &issuer.name, &public_id(session));
+        // Tokens are accepted a little longer than they are valid. The revocation also outlives the
+        // copies of the session in other regions.
+        let ttl = login
+            .refresh_ttl
+            .saturating_add(login.access_ttl + Duration::from_secs(60));
+        for id in revocation_ids(settings, session) {
             self.revoke(id, ttl).await?;
         }
         let ended = self.logins().sessions.end(session).await;
         ended.map_err(store_error)
     }
+}
+
+/// Before the settings changed, another issuer can have signed tokens of a session.
+fn revocation_ids(settings: &AuthSettings, session: &str) -> Vec<RevocationId> {
+    let issuers = settings.issuers.iter();
+    let signing = issuers.filter(|issuer| issuer.signing_key().is_some());
+    let ids = signing.map(|issuer| RevocationId::new("sid", &issuer.name, &public_id(session)));
+    ids.collect()
 }
 
 /// The address of a client, or its /64 network: over IPv6, a client can use any address in it.

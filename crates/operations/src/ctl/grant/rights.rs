@@ -173,7 +173,7 @@ impl Service {
             // It mirrors these keys.
             let roots = DOCUMENT_ROOTS.iter().chain(&["config-schema"]);
             prefixes.extend(roots.map(|root| self.key(root, "")));
-            prefixes.push(self.key("auth", "accounts/"));
+            prefixes.extend(["accounts/", "revoked/", "sessions/"].map(|it| self.key("auth", it)));
         }
         if self.registers_others {
             prefixes.push(self.key("registry", ""));
