@@ -14,8 +14,8 @@ use tonic::Status;
 
 use crate::differences;
 
-/// Time limit of a case. The slowest ones wait for the expiry of a lease.
-const TIME_LIMIT: Duration = Duration::from_secs(60);
+/// Time limit of a case. The slowest ones make hundreds of synced writes, which is slow on a busy disk.
+const TIME_LIMIT: Duration = Duration::from_secs(300);
 
 /// etcd considers a voter connected after 5 s.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(20);

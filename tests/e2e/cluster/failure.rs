@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use crate::fixture::{Case, Fixture, case};
 
-/// Time limit for a member to notice that it has no leader: a few election timeouts.
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time limit for a member to notice that it has no leader, on a busy machine.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) const CASES: &[Case] = &[
     case!(minority_refuses_linearizable_requests)

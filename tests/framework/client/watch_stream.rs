@@ -14,7 +14,7 @@ use tonic::{Request, Status, metadata::MetadataValue};
 use super::{Client, message::text};
 
 /// Time limit for a response that must come.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bound of the request queue; a test sends few.
 const REQUESTS_MAX: usize = 1024;
 

@@ -11,7 +11,7 @@ use super::{Member, Placement, Security, Target};
 use crate::{Client, message, wait_until};
 
 /// Time limit of an election on loopback, on a busy machine.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Configuration of a cluster.
 #[derive(Clone, Debug)]

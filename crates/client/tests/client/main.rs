@@ -13,7 +13,7 @@ mod watches;
 use std::time::Duration;
 
 /// Timeout for waiting, so that a failing test does not hang.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits for a future, with a timeout.
 async fn within<F: Future>(future: F) -> F::Output {

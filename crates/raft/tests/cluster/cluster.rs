@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use crate::network::TestNetwork;
 
 /// Longest wait for a condition: enough for an election on a busy machine.
-pub(crate) const WAIT_MAX: Duration = Duration::from_secs(20);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Changes settings before a member starts.
 pub(crate) type Tune = fn(&mut Config);

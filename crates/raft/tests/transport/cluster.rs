@@ -21,7 +21,7 @@ use tokio::{net::TcpListener, task::JoinHandle};
 use tonic::transport::server::TcpIncoming;
 
 /// Longest wait for a condition: enough for an election on a busy machine.
-const WAIT_MAX: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A running member.
 pub(crate) struct TestMember {

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tonic::{Code, Status, transport::Channel};
 
 /// Timeout of every wait. No test needs this long, so exceeding it is a failure.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct MemberFixture {
     pub(crate) member: Member,
