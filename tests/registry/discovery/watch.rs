@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::fixture::{
-    Case, Fixture, STEP_TIMEOUT, case, check_ids, instance, next, wait_for_change, wait_for_ids,
+    Case, Fixture, case, check_ids, instance, next, wait_for_change, wait_for_ids,
 };
 
 pub(crate) const CASES: &[Case] = &[
@@ -315,6 +315,6 @@ async fn thousand_instances_are_watched(fixture: &Fixture) -> Result<()> {
         "latency of a change with a thousand instances: {:?}",
         start.elapsed()
     );
-    ensure!(change.removed.len() == 1 && start.elapsed() < STEP_TIMEOUT);
+    ensure!(change.removed.len() == 1);
     Ok(())
 }

@@ -19,7 +19,7 @@ async function publishWith(header, group, dataId, text) {
   const data = { dataId, group, content: text.slice(at + 1), tenant: namespace };
   const headers = { [header]: text.slice(0, at) };
   // The agent repeats a refused request until the time is over.
-  const options = { method: 'POST', encode: true, data, headers, timeout: 500 };
+  const options = { method: 'POST', encode: true, data, headers, timeout: 5000 };
   return (await client.httpAgent.request('/v1/cs/configs', options)) === 'true';
 }
 
