@@ -98,9 +98,9 @@ pub use identity::{Admission, IdentityGuard};
 pub use ids::Ids;
 #[doc(hidden)]
 pub use lease::{Lease, is_running as is_lease_running};
-#[doc(hidden)]
-pub use message::check_name;
 pub use message::{INVALID_MESSAGE, Message};
+#[doc(hidden)]
+pub use message::{NAMESPACE_PREFIX, check_name};
 #[doc(hidden)]
 pub use message_trace::QUEUE;
 pub use open::OpenError;

@@ -29,6 +29,9 @@ const KEY_BYTES_MAX: usize = 255;
 /// allows 249 characters.
 const NAME_BYTES_MAX: usize = 120;
 
+/// In a shared queue, the topics of a namespace begin with this text, the namespace and a dot.
+pub const NAMESPACE_PREFIX: &str = "catena-ns.";
+
 /// The first byte of a stored message.
 const FORMAT: u8 = 1;
 
@@ -182,8 +185,11 @@ pub fn check_name(kind: &str, name: &str) -> Result<()> {
         false => NAME_BYTES_MAX,
     };
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    match (1..=max).contains(&name.len()) && name.bytes().all(is_allowed) && !name.starts_with('.')
-    {
+    // The prefix of a namespace does not count.
+    let prefixed = name.strip_prefix(NAMESPACE_PREFIX);
+    let prefixed = prefixed.and_then(|rest| rest.split_once('.'));
+    let own = prefixed.map_or(name, |(_, own)| own);
+    match (1..=max).contains(&own.len()) && name.bytes().all(is_allowed) && !name.starts_with('.') {
         true => Ok(()),
         false => Err(invalid(format!(
             "invalid {kind} {name:?}: use 1 to {NAME_BYTES_MAX} letters, digits, `-`, `_` and `.`, and no `.` at the start"
