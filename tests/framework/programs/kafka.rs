@@ -11,6 +11,8 @@ use crate::{Authority, free_port, wait_until};
 /// Time limit for the broker to start, on a busy machine.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(180);
 
+const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qk";
+
 /// A running broker that is its own controller. Dropping it kills the process.
 ///
 /// Unlike a broker with default settings, it accepts sessions from 1 second on, and does not delay the
@@ -18,9 +20,10 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(180);
 pub struct Kafka {
     port: u16,
     secure_port: u16,
+    controller: String,
     authority: Authority,
     running: RunningTool,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Kafka {
@@ -37,29 +40,57 @@ impl Kafka {
         let (port, secure_port) = (free_port(), free_port());
         let path = dir.path().to_str().context("the path is UTF-8")?;
         let file = format!("{path}/server.properties");
-        let settings = settings(path, port, secure_port) + &security(&authority)?;
+        let controller = format!("127.0.0.1:{}", free_port());
+        let settings = settings(path, port, secure_port, &controller) + &security(&authority)?;
         fs::write(&file, settings)?;
         let (user, password) = (Self::USER, Self::PASSWORD);
         let scram = format!("--add-scram=SCRAM-SHA-512=[name={user},password={password}]");
-        let id = "--cluster-id=MkU3OEVBNTcwNTJENDM2Qk";
-        let mut format =
-            java.spawn(&["kafka.tools.StorageTool", "format", id, &scram, "-c", &file])?;
+        let id = format!("--cluster-id={CLUSTER_ID}");
+        let mut format = java.spawn(&[
+            "kafka.tools.StorageTool",
+            "format",
+            &id,
+            &scram,
+            "-c",
+            &file,
+        ])?;
         let has_ended = async || format.output().contains("Formatting").then_some(());
         (wait_until("Kafka formats its directory", STARTUP_TIMEOUT, has_ended).await)
             .with_context(|| format.output())?;
         let (code, output) = format.wait().await?;
         ensure!(code == 0, "cannot format Kafka's directory: {output}");
-        let running = java.spawn(&["kafka.Kafka", &file])?;
-        let has_started = async || running.output().contains("Server started").then_some(());
-        (wait_until("Kafka has started", STARTUP_TIMEOUT, has_started).await)
-            .with_context(|| running.output())?;
+        let running = run_broker(&java, &file).await?;
         Ok(Self {
             port,
             secure_port,
+            controller,
             authority,
             running,
-            _dir: dir,
+            dir,
         })
+    }
+
+    /// Starts a further broker without TLS, with an id from 2 on. Dropping the result kills it.
+    pub async fn add_broker(&self, id: u32) -> Result<RunningTool> {
+        let dir = format!("{}/broker-{id}", self.dir.path().display());
+        let (port, controller, file) = (free_port(), &self.controller, format!("{dir}.properties"));
+        // This is all that a broker needs of the formatting, which would start another Java process.
+        fs::create_dir(&dir)?;
+        let identity = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={id}\n");
+        fs::write(format!("{dir}/meta.properties"), identity)?;
+        let settings = format!(
+            "
+            process.roles=broker
+            node.id={id}
+            log.dirs={dir}
+            listeners=PLAINTEXT://127.0.0.1:{port}
+            controller.listener.names=CONTROLLER
+            controller.quorum.voters=1@{controller}
+            log.cleaner.dedupe.buffer.size=4194304
+            "
+        );
+        fs::write(&file, settings)?;
+        run_broker(&java()?, &file).await
     }
 
     /// The URL for `--queue-url`, without TLS and login.
@@ -86,6 +117,14 @@ impl Kafka {
     pub fn process(&self) -> &RunningTool {
         &self.running
     }
+}
+
+async fn run_broker(java: &Tool, settings_file: &str) -> Result<RunningTool> {
+    let running = java.spawn(&["kafka.Kafka", settings_file])?;
+    let has_started = async || running.output().contains("Server started").then_some(());
+    (wait_until("Kafka has started", STARTUP_TIMEOUT, has_started).await)
+        .with_context(|| running.output())?;
+    Ok(running)
 }
 
 /// Java with Kafka's libraries.
@@ -117,8 +156,7 @@ fn java() -> Result<Tool, MissingProgram> {
         .fold(Tool::new("java".into()), Tool::leading_arg))
 }
 
-fn settings(dir: &str, port: u16, secure_port: u16) -> String {
-    let controller = format!("127.0.0.1:{}", free_port());
+fn settings(dir: &str, port: u16, secure_port: u16, controller: &str) -> String {
     format!(
         "
         process.roles=broker,controller
