@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::namespace::CLAIMS_TOPIC;
+
 /// The settings of a queue and of its clients. All clients of a queue should have the same.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -27,6 +29,16 @@ pub struct Options {
     pub outbox_max: u64,
     /// How long the barrier remembers a message, after all copies in the queue were consumed.
     pub barrier_retention: Duration,
+}
+
+impl Options {
+    /// The number of partitions with which this topic is created.
+    pub(crate) fn partitions_of(&self, topic: &str) -> u32 {
+        match topic {
+            CLAIMS_TOPIC => 1,
+            _ => self.partitions,
+        }
+    }
 }
 
 impl Default for Options {

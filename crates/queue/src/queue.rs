@@ -1,12 +1,12 @@
 //! [`Queue`]: the interface of both back ends.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use catena_data::{Database, Message, murmur2};
 use catena_middleware::{Error, Reason, Result, reasons};
 
-use crate::{Options, kafka, sql::SqlQueue};
+use crate::{Options, Published, Weakness, kafka, sql::SqlQueue};
 
 /// The queue has reached its size limit.
 pub static QUEUE_FULL: Reason = Reason::new(503, "QUEUE_FULL", "队列已满", "the queue is full");
@@ -67,6 +67,42 @@ pub trait Queue: Send + Sync + 'static {
     /// Closes the connections.
     async fn close(&self);
 
+    /// Like [`publish`](Self::publish), but a topic that refuses messages does not stop the others, and
+    /// the result says which messages need not be sent again.
+    #[doc(hidden)]
+    async fn publish_each(&self, messages: &[Message]) -> Published {
+        Published::of(messages, self.publish(messages).await)
+    }
+
+    /// Like [`subscribe`](Self::subscribe). While its process runs, the member keeps its partitions for
+    /// `patience` between two calls of `receive`, even if the lease time is shorter.
+    #[doc(hidden)]
+    async fn subscribe_patiently(
+        &self,
+        topic: &str,
+        group: &str,
+        _patience: Duration,
+    ) -> Result<Box<dyn Subscription>> {
+        self.subscribe(topic, group).await
+    }
+
+    /// All groups, each after its topic.
+    #[doc(hidden)]
+    async fn groups(&self) -> Result<Vec<(String, String)>> {
+        let mut all = Vec::new();
+        for name in self.topic_names().await? {
+            let groups = self.topic(&name).await?.unwrap_or_default().groups;
+            all.extend(groups.into_keys().map(|group| (name.clone(), group)));
+        }
+        Ok(all)
+    }
+
+    /// The topics that can lose messages, by their names in Kafka.
+    #[doc(hidden)]
+    async fn weak_topics(&self) -> Result<Vec<(String, Weakness)>> {
+        Ok(Vec::new())
+    }
+
     /// The bytes in an SQL queue, and their limit.
     #[doc(hidden)]
     async fn size(&self) -> Result<Option<(u64, u64)>> {
@@ -106,6 +142,8 @@ pub struct Delivery {
     pub partition: u32,
     /// The position in the partition, from 0.
     pub offset: i64,
+    /// When the message was sent to the queue, by its publisher's clock.
+    pub(crate) sent_ms: Option<i64>,
 }
 
 /// The state of a topic.
@@ -186,6 +224,8 @@ pub fn check_url(url: &str) -> Result<(), String> {
 
 /// Opens the queue at a URL: that of an SQL database, or `kafka://HOST:PORT`. The error is a message
 /// for the operator.
+///
+/// The topics have their names in the queue here, with the prefixes of namespaces.
 pub async fn connect(url: &str, options: &Options) -> Result<Arc<dyn Queue>, String> {
     check_url(url)?;
     if !(1..=PARTITIONS_MAX).contains(&options.partitions) {

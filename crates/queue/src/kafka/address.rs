@@ -7,7 +7,12 @@ use std::collections::BTreeMap;
 use percent_encoding::percent_decode_str;
 use rdkafka::ClientConfig;
 
+use super::properties;
+
 const FORM: &str = "expected kafka://[USER:PASSWORD@]HOST:PORT[,HOST:PORT…][?NAME=VALUE&…], with special characters percent-encoded";
+
+const PROTOCOL: &str = "security.protocol";
+const MECHANISM: &str = "sasl.mechanism";
 
 /// The parameters with files, and their names in librdkafka.
 const FILES: [(&str, &str); 3] = [
@@ -17,10 +22,10 @@ const FILES: [(&str, &str); 3] = [
 ];
 
 pub(super) struct Address {
-    /// The brokers and the credentials.
+    /// The brokers, the credentials, and the properties that the user has set.
     pub(super) config: ClientConfig,
-    /// The replication factor of new topics; -1 for the brokers' default.
-    pub(super) replication_factor: i16,
+    /// The replication factor of new topics.
+    pub(super) replication_factor: Option<i16>,
 }
 
 pub(crate) fn check_url(url: &str) -> Result<(), String> {
@@ -42,23 +47,17 @@ impl Address {
         let mut parameters = parameters(query)?;
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", brokers);
-        let has_tls = set_tls(&mut config, &mut parameters)?;
+        let tls = set_tls(&mut config, &mut parameters)?;
         set_login(&mut config, login, parameters.remove("sasl"))?;
-        let protocol = match (login.is_some(), has_tls) {
-            (false, false) => "plaintext",
-            (false, true) => "ssl",
-            (true, false) => "sasl_plaintext",
-            (true, true) => "sasl_ssl",
-        };
-        config.set("security.protocol", protocol);
-        let replication_factor = match parameters.remove("replication-factor") {
-            Some(text) => (text.parse().ok().filter(|factor| *factor > 0))
-                .ok_or("replication-factor must be a number from 1 to 32767")?,
-            None => -1,
-        };
-        if !parameters.is_empty() {
-            return Err("unknown parameter; a Kafka URL can have tls, ca-file, cert-file, key-file, sasl and replication-factor".to_owned());
+        let replication_factor = parameters.remove("replication-factor").map(|text| {
+            let factor = text.parse().ok().filter(|factor: &i16| *factor > 0);
+            factor.ok_or("replication-factor must be a number from 1 to 32767")
+        });
+        let replication_factor = replication_factor.transpose()?;
+        for (name, value) in parameters {
+            properties::set(&mut config, name, &value)?;
         }
+        set_protocol(&mut config, tls)?;
         Ok(Self {
             config,
             replication_factor,
@@ -91,26 +90,22 @@ fn parameters(query: &str) -> Result<BTreeMap<&str, String>, String> {
     Ok(parameters)
 }
 
-/// Returns whether TLS is on.
+/// Returns the parameter `tls`.
 fn set_tls(
     config: &mut ClientConfig,
     parameters: &mut BTreeMap<&str, String>,
-) -> Result<bool, String> {
-    let has_tls = (parameters.remove("tls"))
-        .map_or(Ok(false), |text| text.parse())
-        .map_err(|_| "tls must be true or false")?;
+) -> Result<Option<bool>, String> {
+    let tls = parameters.remove("tls").map(|text| text.parse::<bool>());
+    let tls = tls.transpose().map_err(|_| "tls must be true or false")?;
     if parameters.contains_key("cert-file") != parameters.contains_key("key-file") {
         return Err("cert-file and key-file must be given together".to_owned());
     }
     for (name, setting) in FILES {
         if let Some(path) = parameters.remove(name) {
-            if !has_tls {
-                return Err(format!("{name} needs tls=true"));
-            }
             config.set(setting, path);
         }
     }
-    Ok(has_tls)
+    Ok(tls)
 }
 
 fn set_login(
@@ -118,17 +113,41 @@ fn set_login(
     login: Option<(&str, &str)>,
     mechanism: Option<String>,
 ) -> Result<(), String> {
-    let Some((user, password)) = login else {
-        return mechanism.map_or(Ok(()), |_| Err("sasl needs USER:PASSWORD@".to_owned()));
+    if let Some((user, password)) = login {
+        config
+            .set("sasl.username", decode(user)?)
+            .set("sasl.password", decode(password)?);
+    }
+    if let Some(mechanism) = mechanism {
+        config.set(MECHANISM, mechanism);
+    }
+    Ok(())
+}
+
+/// Completes the properties of TLS and of the login, which the URL can have in two forms.
+fn set_protocol(config: &mut ClientConfig, tls: Option<bool>) -> Result<(), String> {
+    let login = ["sasl.username", "sasl.password"].map(|name| config.get(name).is_some());
+    let protocol = match (config.get(PROTOCOL), tls, login[0]) {
+        (Some(_), Some(_), _) => return Err(format!("give either tls or {PROTOCOL}")),
+        (Some(protocol), None, _) => protocol.to_lowercase(),
+        (None, None | Some(false), false) => "plaintext".to_owned(),
+        (None, Some(true), false) => "ssl".to_owned(),
+        (None, None | Some(false), true) => "sasl_plaintext".to_owned(),
+        (None, Some(true), true) => "sasl_ssl".to_owned(),
     };
-    let mechanism = mechanism.map_or("SCRAM-SHA-512".to_owned(), |name| name.to_uppercase());
+    properties::check_security(config.set(PROTOCOL, &protocol))?;
+    if !protocol.starts_with("sasl") {
+        return Ok(());
+    }
+    if login != [true, true] {
+        return Err("SASL needs USER:PASSWORD@".to_owned());
+    }
+    let mechanism = config.get(MECHANISM).unwrap_or("SCRAM-SHA-512");
+    let mechanism = mechanism.to_uppercase();
     if !["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].contains(&mechanism.as_str()) {
         return Err("sasl must be plain, scram-sha-256 or scram-sha-512".to_owned());
     }
-    config
-        .set("sasl.mechanism", mechanism)
-        .set("sasl.username", decode(user)?)
-        .set("sasl.password", decode(password)?);
+    config.set(MECHANISM, mechanism);
     Ok(())
 }
 
@@ -140,7 +159,7 @@ mod tests {
     fn a_url_becomes_settings() {
         let url = "kafka://me:a%40b+c@one:1,[::1]:2/?tls=true&sasl=plain&ca-file=/a%20b&replication-factor=3";
         let address = Address::parse(url).unwrap();
-        assert_eq!(address.replication_factor, 3);
+        assert_eq!(address.replication_factor, Some(3));
         for (setting, expected) in [
             ("bootstrap.servers", "one:1,[::1]:2"),
             ("security.protocol", "sasl_ssl"),
@@ -163,7 +182,14 @@ mod tests {
             ("me:1?secret=@host:1", "unknown parameter"),
             ("host:1,", "expected"),
             ("host:1/topic", "expected"),
-            ("host:1?acks=0", "unknown parameter"),
+            ("host:1?acks=0", "rely on acks=all"),
+            ("host:1?plugin.library.paths=a", "unknown parameter"),
+            ("host:1?linger.ms=secret", "this value of linger.ms"),
+            ("host:1?ssl.key.password=secret", "needs tls=true"),
+            ("host:1?tls=false&security.protocol=ssl", "either"),
+            ("host:1?security.protocol=sasl_ssl", "needs USER"),
+            ("me:secret@host:1?security.protocol=ssl", "with sasl"),
+            ("me:secret@host:1?sasl.password=secret", "twice"),
             ("host:1?tls=yes", "true or false"),
             ("host:1?tls=true&tls=false", "twice"),
             ("host:1?ca-file=a", "needs tls=true"),

@@ -14,21 +14,23 @@ use catena_middleware::{Error, Result, reasons};
 use futures_executor::block_on;
 use rdkafka::{
     Offset, TopicPartitionList,
-    admin::{AdminClient, AdminOptions, NewTopic, TopicReplication},
+    admin::{AdminClient, AdminOptions},
     client::Client,
     config::FromClientConfigAndContext,
     consumer::{BaseConsumer, Consumer},
     error::{KafkaError, RDKafkaErrorCode},
+    metadata::Metadata,
     producer::{FutureProducer, Producer},
 };
 
 use super::{
     address::Address,
     context::{Context, lock},
-    record,
+    durability, record,
 };
 use crate::{
-    Delivery, Options, Topic,
+    Delivery, Options, Topic, Weakness,
+    namespace::{CLAIMS_DENIED, CLAIMS_TOPIC},
     queue::{BATCH_MAX, not_found},
 };
 
@@ -46,11 +48,13 @@ const INTERNAL: [&str; 3] = [
 ];
 
 pub(super) struct Cluster {
-    address: Address,
+    pub(super) address: Address,
     pub(super) options: Options,
     pub(super) context: Context,
     pub(super) clients: Mutex<Clients>,
     groups: Mutex<Groups>,
+    /// The topics whose missing copies were logged.
+    reported: Mutex<BTreeSet<String>>,
 }
 
 /// The clients that stay connected. Each is created when it is first needed.
@@ -81,6 +85,7 @@ impl Cluster {
             context: Context::default(),
             clients: Mutex::default(),
             groups: Mutex::default(),
+            reported: Mutex::default(),
         }
     }
 
@@ -88,19 +93,45 @@ impl Cluster {
         result.map_err(|error| self.context.unavailable(error))
     }
 
+    /// The error for a request about a topic that the brokers have refused.
+    pub(super) fn refusal(
+        &self,
+        topic: &str,
+        code: Option<RDKafkaErrorCode>,
+        text: String,
+    ) -> Error {
+        use RDKafkaErrorCode::{
+            ClusterAuthorizationFailed, PolicyViolation, TopicAuthorizationFailed,
+        };
+        match code {
+            Some(ClusterAuthorizationFailed | PolicyViolation | TopicAuthorizationFailed)
+                if topic == CLAIMS_TOPIC =>
+            {
+                Error::of(&CLAIMS_DENIED).with_message(format!(
+                    "Kafka: {text}; this topic keeps namespaces apart: create it, and let the user write and read it"
+                ))
+            }
+            _ => self.context.unavailable(text),
+        }
+    }
+
+    /// The properties in the URL replace `settings`.
     fn client<T: FromClientConfigAndContext<Context>>(
         &self,
         settings: &[(&str, &str)],
     ) -> Result<T> {
         let mut config = self.address.config.clone();
-        config
-            .set("client.id", "catena")
-            .set("allow.auto.create.topics", "false")
-            .set("reconnect.backoff.max.ms", "2000")
-            .set("socket.keepalive.enable", "true")
-            .set_log_level(rdkafka::config::RDKafkaLogLevel::Warning);
-        for (name, value) in settings {
-            config.set(*name, *value);
+        config.set_log_level(rdkafka::config::RDKafkaLogLevel::Warning);
+        let common = [
+            ("client.id", "catena"),
+            ("allow.auto.create.topics", "false"),
+            ("reconnect.backoff.max.ms", "2000"),
+            ("socket.keepalive.enable", "true"),
+        ];
+        for (name, value) in common.iter().chain(settings) {
+            if self.address.config.get(name).is_none() {
+                config.set(*name, *value);
+            }
         }
         self.check(config.create_with_context(self.context.for_member()))
     }
@@ -162,8 +193,13 @@ impl Cluster {
             .collect())
     }
 
+    /// All brokers and topics.
+    pub(super) fn metadata(&self) -> Result<Metadata> {
+        self.check(self.observer(None)?.fetch_metadata(None, TIMEOUT))
+    }
+
     pub(super) fn topic_names(&self) -> Result<Vec<String>> {
-        let metadata = self.check(self.observer(None)?.fetch_metadata(None, TIMEOUT))?;
+        let metadata = self.metadata()?;
         let names = metadata.topics().iter().map(|topic| topic.name());
         let names = names.filter(|name| is_usable(name)).map(str::to_owned);
         Ok(names.collect::<BTreeSet<_>>().into_iter().collect())
@@ -179,10 +215,16 @@ impl Cluster {
         let Some(topic) = metadata.topics().first() else {
             return Ok(None);
         };
+        if durability::lacks_copies(&metadata, topic)
+            && lock(&self.reported).insert(name.to_owned())
+        {
+            let (problem, remedy) = (Weakness::FewCopies.problem(), Weakness::FewCopies.remedy());
+            tracing::warn!(topic = name, "a topic has {problem}: {remedy}");
+        }
         match topic.error().map(RDKafkaErrorCode::from) {
             None => Ok(Some(topic.partitions().len()).filter(|count| *count > 0)),
             Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(None),
-            Some(code) => self.check(Err(format!("topic {name}: {code}"))),
+            Some(code) => Err(self.refusal(name, Some(code), format!("topic {name}: {code}"))),
         }
     }
 
@@ -199,19 +241,8 @@ impl Cluster {
         if let Some(partitions) = self.partitions(producer.client(), name)? {
             return Ok(partitions);
         }
-        let replication = TopicReplication::Fixed(self.address.replication_factor.into());
-        // Kafka's retention would delete messages whether or not they are committed.
-        let topic = NewTopic::new(name, self.options.partitions.cast_signed(), replication)
-            .set("cleanup.policy", "delete")
-            .set("retention.ms", "-1")
-            .set("retention.bytes", "-1");
-        let (admin, options) = self.admin()?;
-        match self.check(block_on(admin.create_topics([&topic], &options)))?[..] {
-            [Err((_, code))] if code != RDKafkaErrorCode::TopicAlreadyExists => {
-                self.check(Err(format!("cannot create the topic {name}: {code}")))
-            }
-            _ => self.wait_for("the new topic", || self.partitions(producer.client(), name)),
-        }
+        durability::create_topic(self, name)?;
+        self.wait_for("the new topic", || self.partitions(producer.client(), name))
     }
 
     /// Waits until a change has reached the brokers.
@@ -273,6 +304,14 @@ impl Cluster {
         Ok(&listed | &lock(&self.groups).joined)
     }
 
+    /// The groups whose ids have Catena's form, each after its topic.
+    pub(super) fn groups(&self) -> Result<Vec<(String, String)>> {
+        let (ids, topics) = (self.group_ids(Duration::ZERO)?, self.topic_names()?);
+        let groups = ids.iter().filter_map(|id| id.split_once(':'));
+        let groups = groups.map(|(topic, group)| (topic.to_owned(), group.to_owned()));
+        Ok(groups.filter(|(topic, _)| topics.contains(topic)).collect())
+    }
+
     /// Reads the current offsets. The list of groups is cached for `max_age`, so a group that another client
     /// has created within that time can be missing.
     pub(super) fn topic(&self, name: &str, max_age: Duration) -> Result<Option<Topic>> {
@@ -305,7 +344,7 @@ impl Cluster {
         if start >= stored.end {
             return Ok(deliveries);
         }
-        // librdkafka demands a group, which this consumer never joins.
+        // librdkafka demands a group, which this consumer never joins, and for which it needs no right.
         let reader: BaseConsumer<Context> = self.consumer(&[
             ("group.id", &group_id(name, ".read")),
             ("enable.partition.eof", "true"),
@@ -315,10 +354,15 @@ impl Cluster {
         let start = Offset::Offset(start);
         self.check(list.add_partition_offset(name, partition.cast_signed(), start))?;
         self.check(reader.assign(&list))?;
+        let end = Instant::now() + TIMEOUT;
         while deliveries.len() < BATCH_MAX {
             match self.check(reader.poll(TIMEOUT).ok_or("timed out reading messages"))? {
                 Err(KafkaError::PartitionEOF(_)) => break,
-                result => deliveries.push(record::decode(&self.check(result)?)),
+                Err(error) => match error.rdkafka_error_code() {
+                    Some(RDKafkaErrorCode::GroupAuthorizationFailed) if Instant::now() < end => {}
+                    code => return Err(self.refusal(name, code, format!("topic {name}: {error}"))),
+                },
+                Ok(record) => deliveries.push(record::decode(&record)),
             }
         }
         Ok(deliveries)
@@ -390,7 +434,7 @@ pub(super) fn retry<T>(request: impl Fn() -> Result<T, KafkaError>) -> Result<T,
     }
 }
 
-fn is_usable(topic: &str) -> bool {
+pub(super) fn is_usable(topic: &str) -> bool {
     check_name("topic", topic).is_ok() && !INTERNAL.contains(&topic)
 }
 

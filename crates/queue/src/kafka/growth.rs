@@ -21,7 +21,7 @@ use rdkafka::admin::{AdminClient, AlterConfig, ConfigSource, NewPartitions, Reso
 use super::{
     cluster::{Cluster, POLL_INTERVAL, TIMEOUT, admin_options},
     context::Context,
-    queue::PARTITIONS_CACHE_TIME,
+    publisher::PARTITIONS_CACHE_TIME,
 };
 
 const LIMIT: &str = "max.message.bytes";

@@ -6,7 +6,10 @@
 mod address;
 mod cluster;
 mod context;
+mod durability;
 mod growth;
+mod properties;
+mod publisher;
 mod queue;
 mod record;
 mod subscription;

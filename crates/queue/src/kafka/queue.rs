@@ -1,52 +1,27 @@
-//! [`KafkaQueue`]: publishes, and passes the other calls to [`Cluster`].
+//! [`KafkaQueue`]: passes the calls to [`Publisher`] and to [`Cluster`].
 
-use std::{
-    collections::HashMap,
-    mem::take,
-    sync::{Arc, Mutex},
-    time::{Duration, Instant},
-};
+use std::{mem::take, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use catena_data::{Message, check_name};
-use catena_middleware::{Error, Result};
-use rdkafka::{
-    error::{KafkaError, RDKafkaErrorCode},
-    producer::FutureProducer,
-};
+use catena_middleware::Result;
 
 use super::{
     address::Address,
-    cluster::{Cluster, TIMEOUT},
-    context::{Context, lock},
-    growth, record,
+    cluster::Cluster,
+    context::lock,
+    durability, growth,
+    publisher::Publisher,
     subscription::KafkaSubscription,
     threads::{self, DropOnThread, blocking},
 };
-use crate::{Delivery, Options, QUEUE_UNAVAILABLE, Queue, Subscription, Topic};
-
-/// How long a publisher relies on the number of a topic's partitions. [`growth`] waits for this time,
-/// so no release may increase it.
-pub(super) const PARTITIONS_CACHE_TIME: Duration = Duration::from_secs(2);
+use crate::{Delivery, Options, Published, Queue, Subscription, Topic, Weakness};
 
 /// How long [`Queue::topic`] relies on the list of groups.
 const GROUPS_CACHE_TIME: Duration = Duration::from_secs(30);
 
-/// The most messages of one call that are under way, so that they fit into the producer's buffer.
-const IN_FLIGHT_MAX: usize = 1000;
-
 struct KafkaQueue {
-    cluster: DropOnThread<Arc<Cluster>>,
-    routes: DropOnThread<Mutex<HashMap<String, Route>>>,
-}
-
-/// What a publisher needs for a topic.
-#[derive(Clone)]
-struct Route {
-    asked: Instant,
-    partitions: usize,
-    /// A producer that knows all these partitions.
-    producer: FutureProducer<Context>,
+    publisher: DropOnThread<Publisher>,
 }
 
 /// Does not wait for the brokers. Fails if a certificate cannot be read.
@@ -56,8 +31,7 @@ pub(crate) async fn connect(url: &str, options: &Options) -> Result<Arc<dyn Queu
     }
     let cluster = Cluster::new(Address::parse(url)?, options.clone());
     let queue = KafkaQueue {
-        cluster: DropOnThread::new(Arc::new(cluster)),
-        routes: DropOnThread::new(Mutex::default()),
+        publisher: DropOnThread::new(Publisher::new(cluster)),
     };
     let created = queue.call("", |cluster, _| cluster.producer().map(drop));
     created.await.map_err(|error| error.message().to_owned())?;
@@ -70,97 +44,42 @@ impl KafkaQueue {
         topic: &str,
         call: impl FnOnce(&Arc<Cluster>, &str) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (cluster, topic) = (Arc::clone(&self.cluster), topic.to_owned());
+        let (cluster, topic) = (self.publisher.cluster.clone(), topic.to_owned());
         blocking(move || call(&cluster, &topic)).await
-    }
-
-    async fn route(&self, topic: &str) -> Result<Route> {
-        let end = Instant::now() + 2 * TIMEOUT;
-        loop {
-            let known = lock(&self.routes).get(topic).cloned();
-            if let Some(route) = known.filter(|known| known.asked.elapsed() < PARTITIONS_CACHE_TIME)
-            {
-                return Ok(route);
-            }
-            if Instant::now() >= end {
-                return self.cluster.check(Err("the brokers answer too slowly"));
-            }
-            let route = self.call(topic, |cluster, topic| {
-                let (asked, producer) = (Instant::now(), cluster.producer()?);
-                Ok(Route {
-                    asked,
-                    partitions: cluster.ensure_topic(&producer, topic)?,
-                    producer,
-                })
-            });
-            let route = route.await?;
-            lock(&self.routes).insert(topic.to_owned(), route);
-        }
-    }
-
-    /// Sends messages with different keys.
-    async fn send(&self, messages: &[&Message]) -> Result<()> {
-        let mut deliveries = Vec::new();
-        for message in messages {
-            let route = self.route(&message.topic).await?;
-            let sent = (route.producer).send_result(record::encode(message, route.partitions));
-            deliveries.push(sent.map_err(|(error, _)| self.refusal(message, &error))?);
-        }
-        let mut result = Ok(());
-        for (message, delivery) in messages.iter().zip(deliveries) {
-            let delivered = self.cluster.check(delivery.await)?;
-            result = result.and(match delivered {
-                Ok(_) => Ok(()),
-                Err((error, _)) => Err(self.refusal(message, &error)),
-            });
-        }
-        result
-    }
-
-    fn refusal(&self, Message { topic, .. }: &Message, error: &KafkaError) -> Error {
-        match error.rdkafka_error_code() {
-            Some(RDKafkaErrorCode::MessageSizeTooLarge) => {
-                Error::of(&QUEUE_UNAVAILABLE).with_message(format!(
-                    "the topic {topic} is getting more partitions, or its max.message.bytes is too low; if `catena ctl queue partitions` was interrupted, run it again"
-                ))
-            }
-            _ => (self.cluster.context).unavailable(format!("topic {topic}: {error}")),
-        }
     }
 }
 
 #[async_trait]
 impl Queue for KafkaQueue {
-    /// A message is sent only after the previous message with its key is acknowledged. Otherwise, even an
-    /// idempotent producer could append the later message although the earlier message has failed.
     async fn publish(&self, messages: &[Message]) -> Result<()> {
-        let (mut rounds, mut counts) = (Vec::<Vec<&Message>>::new(), HashMap::new());
-        for message in messages {
-            message.check()?;
-            let earlier = counts.entry((&message.topic, &message.key)).or_insert(0);
-            match rounds.get_mut(*earlier) {
-                Some(round) => round.push(message),
-                None => rounds.push(vec![message]),
-            }
-            *earlier += 1;
+        self.publish_each(messages).await.result
+    }
+
+    async fn publish_each(&self, messages: &[Message]) -> Published {
+        match messages.iter().try_for_each(Message::check) {
+            Ok(()) => self.publisher.publish(messages).await,
+            Err(error) => Published::of(messages, Err(error)),
         }
-        for round in rounds {
-            for messages in round.chunks(IN_FLIGHT_MAX) {
-                self.send(messages).await?;
-            }
-        }
-        Ok(())
     }
 
     async fn subscribe(&self, topic: &str, group: &str) -> Result<Box<dyn Subscription>> {
+        self.subscribe_patiently(topic, group, Duration::ZERO).await
+    }
+
+    async fn subscribe_patiently(
+        &self,
+        topic: &str,
+        group: &str,
+        patience: Duration,
+    ) -> Result<Box<dyn Subscription>> {
         check_name("topic", topic)?;
         check_name("group", group)?;
-        self.route(topic).await?;
+        self.publisher.route(topic).await?;
         let (group, runtime) = (group.to_owned(), tokio::runtime::Handle::current());
         let joined = self.call(topic, move |cluster, topic| {
             // A `StreamConsumer` spawns a task.
             let _entered = runtime.enter();
-            KafkaSubscription::join(cluster, topic, &group)
+            KafkaSubscription::join(cluster, topic, &group, patience)
         });
         Ok(Box::new(joined.await?))
     }
@@ -196,12 +115,21 @@ impl Queue for KafkaQueue {
         .await
     }
 
+    async fn groups(&self) -> Result<Vec<(String, String)>> {
+        self.call("", |cluster, _| cluster.groups()).await
+    }
+
+    async fn weak_topics(&self) -> Result<Vec<(String, Weakness)>> {
+        self.call("", |cluster, _| durability::weak_topics(cluster))
+            .await
+    }
+
     async fn is_full(&self) -> Result<bool> {
         Ok(false)
     }
 
     async fn close(&self) {
-        let (routes, cluster) = (take(&mut *lock(&self.routes)), Arc::clone(&self.cluster));
+        let (routes, cluster) = (self.publisher.take_routes(), self.publisher.cluster.clone());
         let clients = blocking(move || Ok(take(&mut *lock(&cluster.clients)))).await;
         threads::close((routes, clients)).await;
     }

@@ -50,6 +50,7 @@ pub(super) fn decode(record: &BorrowedMessage<'_>) -> Delivery {
         message,
         partition,
         offset,
+        sent_ms: record.timestamp().to_millis(),
     }
 }
 

@@ -43,19 +43,26 @@ struct Member {
 }
 
 impl KafkaSubscription {
-    pub(super) fn join(cluster: &Arc<Cluster>, topic: &str, group: &str) -> Result<Self> {
-        let (id, lease_ms) = (
-            group_id(topic, group),
-            cluster.options.lease_time.as_millis(),
-        );
+    pub(super) fn join(
+        cluster: &Arc<Cluster>,
+        topic: &str,
+        group: &str,
+        patience: Duration,
+    ) -> Result<Self> {
+        let id = group_id(topic, group);
+        let session_ms = cluster.address.config.get("session.timeout.ms");
+        let session_ms = session_ms.and_then(|text| text.parse().ok());
+        let session_ms: u128 = session_ms.unwrap_or(cluster.options.lease_time.as_millis());
+        // A thread of librdkafka sends the heartbeats, also while the member handles its messages.
+        let poll_ms = session_ms.max(patience.as_millis());
         let consumer: StreamConsumer<Context> = cluster.consumer(&[
             ("group.id", &id),
             ("partition.assignment.strategy", "range"),
-            ("session.timeout.ms", &lease_ms.to_string()),
-            ("max.poll.interval.ms", &lease_ms.to_string()),
+            ("session.timeout.ms", &session_ms.to_string()),
+            ("max.poll.interval.ms", &poll_ms.to_string()),
             (
                 "heartbeat.interval.ms",
-                &(lease_ms / 10).min(1000).to_string(),
+                &(session_ms / 10).min(1000).to_string(),
             ),
             // New partitions are noticed after this time.
             ("topic.metadata.refresh.interval.ms", "5000"),

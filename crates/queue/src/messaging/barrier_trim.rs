@@ -1,11 +1,32 @@
 //! [`BarrierTrim`]: deletes the records of the barrier that no message needs any more.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use catena_data::{millis, now_ms};
 use catena_middleware::Result;
+use serde::{Deserialize, Serialize};
 
 use super::{Job, Progress, messaging::Shared};
-use std::sync::Arc;
+use crate::Delivery;
+
+/// The messages of a topic that were consumed, and whose records the barrier may have lost. They
+/// return if the group loses its offsets, as it does in Kafka after a week without members.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Trimmed {
+    /// For each partition, the offset after these messages.
+    ends: Vec<i64>,
+    /// Offsets alone would also match the new messages of another queue, or of a restored one.
+    before_ms: i64,
+}
+
+impl Trimmed {
+    pub(super) fn contains(&self, delivery: &Delivery) -> bool {
+        let end = self.ends.get(delivery.partition as usize);
+        end.is_some_and(|end| delivery.offset < *end)
+            && delivery.sent_ms.is_some_and(|ms| ms < self.before_ms)
+    }
+}
 
 /// Age alone is not enough: a consumer that was down for longer than the retention would apply its
 /// uncommitted messages again. So the job notes the time and the ends of the topics, and waits until
@@ -51,11 +72,14 @@ impl Job for BarrierTrim {
         for consumer in &consumers {
             before_ms = before_ms.min(consumer.parking.measure().await?.1.unwrap_or(i64::MAX));
         }
+        before_ms -= millis(self.shared.options.barrier_retention);
+        for (consumer, ends) in consumers.iter().zip(marked) {
+            if !consumer.handler.recognises_duplicates() {
+                consumer.trimmed.write(&Trimmed { ends, before_ms }).await?;
+            }
+        }
         for database in self.shared.shards.databases() {
-            while database
-                .trim_barrier(before_ms - millis(self.shared.options.barrier_retention))
-                .await?
-            {
+            while database.trim_barrier(before_ms).await? {
                 // Lets other writers take the lock.
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }

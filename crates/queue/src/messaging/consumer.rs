@@ -3,17 +3,23 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use catena_data::{Bucket, Lease, Message, Shards, Transaction};
+use catena_data::{Bucket, Lease, Message, Shards, Transaction, millis, now_ms};
 use catena_middleware::{Error, Result, reasons, recover};
 use catena_telemetry::trace::Tracer;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Failures, Metrics, delivery_trace::DeliveryTrace, parking::Parking};
+use super::{
+    Failures, Metrics, Note, barrier_trim::Trimmed, delivery_trace::DeliveryTrace, parking::Parking,
+};
 use crate::{Delivery, PARTITION_LOST, Queue, Subscription, dead_letters::ONLY_FOR};
 
 /// The time limit of a handler.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a batch may take before its partitions go to other instances: each of its 256 messages can
+/// use the time limit twice. An instance that has died loses them after the lease time.
+const BATCH_TIME_MAX: Duration = Duration::from_secs(3600);
 
 /// After this time, a transaction takes no further message, because it blocks other writers.
 const TRANSACTION_TIME: Duration = Duration::from_millis(50);
@@ -50,6 +56,8 @@ pub(super) struct Consumer {
     pub(super) handler: Box<dyn Handler>,
     pub(super) shards: Shards,
     pub(super) parking: Parking,
+    pub(super) trimmed: Note<Trimmed>,
+    pub(super) barrier_retention: Duration,
     pub(super) metrics: Metrics,
     pub(super) tracer: Tracer,
     /// If there is a lease, only its holder consumes. With SQLite, further instances would only
@@ -67,7 +75,9 @@ impl Consumer {
                     lease.held().await;
                 }
                 self.parking.check_room().await?;
-                queue.subscribe(&self.topic, self.group).await
+                queue
+                    .subscribe_patiently(&self.topic, self.group, BATCH_TIME_MAX)
+                    .await
             };
             let result = match stopping.run_until_cancelled(join).await {
                 Some(Ok(mut subscription)) => {
@@ -106,8 +116,21 @@ impl Consumer {
         subscription.commit().await
     }
 
+    /// Removes the duplicates that are too old for the barrier.
+    async fn remove_trimmed(&self, batch: &mut Vec<Delivery>) -> Result<()> {
+        let recent_ms = now_ms() - millis(self.barrier_retention);
+        let is_old = |delivery: &Delivery| delivery.sent_ms.is_some_and(|ms| ms < recent_ms);
+        if batch.iter().any(is_old)
+            && let Some(trimmed) = self.trimmed.read().await?
+        {
+            batch.retain(|delivery| !trimmed.contains(delivery));
+        }
+        Ok(())
+    }
+
     /// Applies or parks each message.
-    async fn process(&self, batch: Vec<Delivery>) -> Result<()> {
+    async fn process(&self, mut batch: Vec<Delivery>) -> Result<()> {
+        self.remove_trimmed(&mut batch).await?;
         let messages = batch.iter().map(|delivery| &delivery.message);
         let is_own = |message: &&Message| {
             message

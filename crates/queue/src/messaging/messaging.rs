@@ -12,11 +12,12 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::{
-    Failures, Handler, Job, Metrics, Schedule, Tasks,
+    Failures, Handler, Job, Metrics, Note, Schedule, Tasks,
     barrier_trim::BarrierTrim,
     consumer::Consumer,
     job,
     monitor::{self, Status},
+    note,
     parking::{self, Parking, Retries},
     relay::Relay,
 };
@@ -59,7 +60,9 @@ impl Messaging {
     /// Adds the tables that [`start`](Self::start) needs.
     #[doc(hidden)]
     pub async fn prepare(shards: &Shards) -> Result<(), OpenError> {
-        shards.databases()[0].migrate(&parking::TABLES).await
+        let database = &shards.databases()[0];
+        database.migrate(&parking::TABLES).await?;
+        database.migrate(&note::TABLES).await
     }
 
     /// Starts the relays.
@@ -154,6 +157,8 @@ impl Messaging {
             handler,
             shards: self.shards().clone(),
             parking: Parking::new(self.database().clone(), topic, options.clone()),
+            trimmed: Note::new(self.database(), &format!("trimmed/{topic}")),
+            barrier_retention: options.barrier_retention,
             metrics: self.shared.metrics.clone(),
             tracer: self.shared.tracer.clone(),
             lease: self

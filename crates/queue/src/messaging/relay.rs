@@ -1,15 +1,15 @@
 //! [`Relay`]: sends the outbox of a database to the queue.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use catena_data::{Database, Message, QUEUE, outbox};
+use catena_data::{Database, INVALID_MESSAGE, Message, QUEUE, outbox, values};
 use catena_middleware::Result;
 use catena_telemetry::trace::{Kind, Tracer};
 use tokio::time::Instant;
 
 use super::{Job, Progress};
-use crate::Queue;
+use crate::{Published, QUEUE_UNAVAILABLE, Queue};
 
 /// On SQLite, the shortest time between two deletions of sent rows. Each needs a sync, and the write
 /// lock that the service's own transactions wait for.
@@ -25,6 +25,8 @@ pub(super) struct Relay {
     /// Rows that were sent, and not deleted yet. A database that is full or read-only must not make
     /// the relay send them again and again.
     sent: Vec<i64>,
+    /// Whether the queue has refused rows before the last of these.
+    has_gaps: bool,
     deleted_at: Instant,
 }
 
@@ -35,27 +37,65 @@ impl Relay {
             queue,
             tracer,
             sent: Vec::new(),
+            has_gaps: false,
             deleted_at: Instant::now(),
         }
     }
 
     /// Whether the sent rows may stay, while later ones are sent.
     fn may_keep_sent(&self) -> bool {
-        self.database.has_single_writer() && self.sent.len() < outbox::BATCH_MAX
+        self.database.has_single_writer() && !self.has_gaps && self.sent.len() < outbox::BATCH_MAX
     }
 
-    async fn publish(&self, messages: &[Message]) -> Result<()> {
+    /// Sends rows, and adds the topics that refuse some of them to `refusing`.
+    async fn publish(
+        &mut self,
+        ids: &[i64],
+        messages: &[Message],
+        refusing: &mut HashSet<String>,
+    ) -> Result<()> {
         let started = Instant::now();
-        let result = self.queue.publish(messages).await;
+        let Published {
+            is_confirmed,
+            result,
+        } = self.queue.publish_each(messages).await;
         let latency = Some(started.elapsed());
-        for message in messages {
-            self.tracer.count(
-                (Kind::Publish, QUEUE, &message.topic),
-                latency,
-                result.is_err(),
-            );
+        for ((&id, message), is_confirmed) in ids.iter().zip(messages).zip(is_confirmed) {
+            let series = (Kind::Publish, QUEUE, message.topic.as_str());
+            self.tracer.count(series, latency, !is_confirmed);
+            if is_confirmed {
+                self.sent.push(id);
+            } else {
+                self.has_gaps = true;
+                refusing.insert(message.topic.clone());
+            }
         }
         result
+    }
+
+    /// Sends the rows of other topics, which would wait behind a full batch of refused rows.
+    ///
+    /// It ends at the row that is the last one now. On a server, a later row could follow a row with its
+    /// key that commits behind the cursor.
+    async fn overtake(&mut self, mut refusing: HashSet<String>) -> Result<()> {
+        let read = "SELECT COALESCE(MAX(id), 0) FROM catena_outbox";
+        let rows = self.database.query(read, values![]).await?;
+        let last = rows.first().map_or(Ok(0), |row| row.integer(0))?;
+        let mut cursor = i64::MIN;
+        while cursor < last {
+            let (ids, messages) = outbox::after(&self.database, cursor).await?;
+            cursor = ids.last().copied().unwrap_or(last);
+            let rows = ids.into_iter().zip(messages);
+            let (ids, messages): (Vec<_>, Vec<_>) = rows
+                .filter(|(id, message)| *id <= last && !refusing.contains(&message.topic))
+                .unzip();
+            if !messages.is_empty() {
+                let _first_is_reported = self.publish(&ids, &messages, &mut refusing).await;
+                self.has_gaps = true;
+                self.delete_sent().await?;
+            }
+        }
+        Ok(())
     }
 
     async fn delete_sent(&mut self) -> Result<()> {
@@ -63,6 +103,7 @@ impl Relay {
             outbox::delete(&self.database, &self.sent).await?;
             (self.sent, self.deleted_at) = (Vec::new(), Instant::now());
         }
+        self.has_gaps = false;
         Ok(())
     }
 }
@@ -77,10 +118,17 @@ impl Job for Relay {
                 outbox::oldest(&self.database).await?
             }
         };
-        if !messages.is_empty() {
-            self.publish(&messages).await?;
+        let mut refusing = HashSet::new();
+        if !messages.is_empty()
+            && let Err(error) = self.publish(&ids, &messages, &mut refusing).await
+        {
+            self.delete_sent().await?;
+            let is_of_a_topic = error.is(&QUEUE_UNAVAILABLE) || error.is(&INVALID_MESSAGE);
+            if is_of_a_topic && messages.len() == outbox::BATCH_MAX {
+                self.overtake(refusing).await?;
+            }
+            return Err(error);
         }
-        self.sent.extend(ids);
         if !self.may_keep_sent() || self.deleted_at.elapsed() >= DELETE_INTERVAL {
             self.delete_sent().await?;
         }

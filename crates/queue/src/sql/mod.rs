@@ -11,6 +11,7 @@
 //! a row that commits late.
 
 mod group;
+mod heartbeat;
 mod queue;
 mod retention;
 mod subscription;

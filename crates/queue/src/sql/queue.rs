@@ -14,8 +14,10 @@ use super::{
     topics::{self, TOTAL_BYTES, TopicRow},
 };
 use crate::{
-    Delivery, Options, QUEUE_FULL, QUEUE_UNAVAILABLE, Queue, Subscription, Topic, dead_letters,
+    Delivery, Options, Published, QUEUE_FULL, QUEUE_UNAVAILABLE, Queue, Subscription, Topic,
+    dead_letters,
     messaging::Tasks,
+    namespace::CLAIMS_TOPIC,
     queue::{BATCH_MAX, not_found, partition_of},
 };
 
@@ -117,9 +119,10 @@ impl Queue for SqlQueue {
         }
         let mut tx = self.database.begin().await?;
         // A batch of only dead letters is exempt from the size limit, because the queue has already accepted the original messages.
+        // So are claims, because consumers wait for them.
         if !by_topic
             .keys()
-            .all(|topic| dead_letters::is_dead_letter_topic(topic))
+            .all(|topic| dead_letters::is_dead_letter_topic(topic) || *topic == CLAIMS_TOPIC)
             && topics::total_bytes(&tx.query(TOTAL_BYTES, values![]).await?)?
                 >= self.options.max_bytes
         {
@@ -127,7 +130,7 @@ impl Queue for SqlQueue {
         }
         let (mut rows, now) = (Vec::new(), now_ms());
         for (name, messages) in by_topic {
-            let mut topic = TopicRow::lock(&mut tx, name, self.options.partitions).await?;
+            let mut topic = TopicRow::lock(&mut tx, name, self.options.partitions_of(name)).await?;
             if topic.paused_until_ms > 0 && topic.paused_until_ms > self.database.now().await? {
                 let text = format!("the topic {name} is getting more partitions");
                 return Err(Error::of(&QUEUE_UNAVAILABLE).with_message(text));
@@ -159,7 +162,24 @@ impl Queue for SqlQueue {
         tx.commit().await
     }
 
+    /// All topics share one commit, unless one of them is paused.
+    async fn publish_each(&self, messages: &[Message]) -> Published {
+        match self.publish(messages).await {
+            Err(error) if error.is(&QUEUE_UNAVAILABLE) => Published::by_topic(self, messages).await,
+            result => Published::of(messages, result),
+        }
+    }
+
     async fn subscribe(&self, topic: &str, group: &str) -> Result<Box<dyn Subscription>> {
+        self.subscribe_patiently(topic, group, Duration::ZERO).await
+    }
+
+    async fn subscribe_patiently(
+        &self,
+        topic: &str,
+        group: &str,
+        patience: Duration,
+    ) -> Result<Box<dyn Subscription>> {
         check_name("topic", topic)?;
         check_name("group", group)?;
         if TopicRow::read(&self.database, topic).await?.is_none() {
@@ -167,8 +187,8 @@ impl Queue for SqlQueue {
             TopicRow::lock(&mut tx, topic, self.options.partitions).await?;
             tx.commit().await?;
         }
-        let joined =
-            SqlSubscription::join(self.database.clone(), topic, group, self.options.lease_time);
+        let (database, lease_time) = (self.database.clone(), self.options.lease_time);
+        let joined = SqlSubscription::join(database, topic, group, lease_time, patience);
         Ok(Box::new(joined.await?))
     }
 

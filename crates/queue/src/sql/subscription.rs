@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     group::{Group, MemberId},
+    heartbeat::Heartbeat,
     topics::TopicRow,
 };
 use crate::{
@@ -22,6 +23,7 @@ pub(super) struct SqlSubscription {
     group: String,
     member: MemberId,
     lease_time: Duration,
+    heartbeat: Heartbeat,
     listener: Listener,
     /// This member's partitions.
     positions: BTreeMap<usize, Position>,
@@ -47,13 +49,16 @@ impl SqlSubscription {
         topic: &str,
         group: &str,
         lease_time: Duration,
+        patience: Duration,
     ) -> Result<Self> {
+        let member = rand::random();
         let mut this = Self {
+            heartbeat: Heartbeat::start(&database, (topic, group, member), lease_time, patience),
             listener: database.listen(topic),
             database,
             topic: topic.to_owned(),
             group: group.to_owned(),
-            member: rand::random(),
+            member,
             lease_time,
             positions: BTreeMap::new(),
             has_lost_messages: false,
@@ -89,6 +94,7 @@ impl SqlSubscription {
             group.save(tx, &self.topic, &self.group).await?;
         }
         self.follow(&group);
+        self.heartbeat.on_check();
         self.next_check = Instant::now() + (self.lease_time / 10).min(Duration::from_secs(1));
         Ok(())
     }

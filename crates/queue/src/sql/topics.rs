@@ -23,7 +23,7 @@ row! {
     }
 }
 
-row! { struct StoredMessage { place: i64, message: Message } }
+row! { struct StoredMessage { place: i64, created_ms: i64, message: Message } }
 
 pub(super) struct TopicRow {
     id: i64,
@@ -101,11 +101,16 @@ impl TopicRow {
         let read = StoredMessage::select(&format!("FROM catena_queue_messages WHERE {condition}"));
         let mut deliveries = Vec::new();
         for row in database.query(&read, bounds.collect()).await? {
-            let StoredMessage { place, message } = StoredMessage::from_row(&row)?;
+            let StoredMessage {
+                place,
+                created_ms,
+                message,
+            } = StoredMessage::from_row(&row)?;
             deliveries.push(Delivery {
                 message,
                 partition: (place >> OFFSET_BITS) as u32 % (1 << PARTITION_BITS),
                 offset: place % (1 << OFFSET_BITS),
+                sent_ms: Some(created_ms),
             });
         }
         deliveries.sort_by_key(|delivery| (delivery.partition, delivery.offset));

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use catena_middleware::reasons::CONFLICT;
-use catena_queue::{QUEUE_UNAVAILABLE, dead_letters};
+use catena_queue::{Message, QUEUE_UNAVAILABLE, Weakness, dead_letters};
 use framework::{
     Authority, case,
     programs::{MissingProgram, kafka::Kafka},
@@ -21,13 +21,16 @@ use rdkafka::{
     admin::{AdminClient, AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier},
     client::DefaultClientContext,
     message::{Header, OwnedHeaders},
+    mocking::MockCluster,
     producer::{FutureProducer, FutureRecord, Producer},
+    types::RDKafkaRespErr,
 };
 use tokio::runtime::Runtime;
 
 use crate::{
     Case,
     fixture::{Fixture, WAIT, assert_fails, assert_received, connect, messages_of, receive},
+    service::Service,
 };
 
 pub(crate) const CASES: &[Case] = &[
@@ -38,7 +41,13 @@ pub(crate) const CASES: &[Case] = &[
     case!(records_of_other_producers_become_valid_messages),
     case!(transactions_leave_no_lag),
     case!(discarded_dead_letters_do_not_return),
+    case!(batches_fit_the_limit_of_their_topic),
+    case!(properties_reach_all_clients),
+    case!(an_upgraded_service_needs_no_rights_for_claims),
 ];
+
+/// It adds brokers, so it runs alone, after all other cases.
+pub(crate) const LAST_CASE: Case = case!(topics_get_up_to_three_copies_and_weaker_ones_are_found);
 
 static BROKER: Mutex<Option<Result<Arc<Kafka>>>> = Mutex::new(None);
 
@@ -93,16 +102,20 @@ async fn settings(topic: &str) -> Result<BTreeMap<String, String>> {
         .collect())
 }
 
-async fn set_size_limit(topic: &str, bytes: &str) -> Result<()> {
+pub(crate) async fn set_size_limit(f: &Fixture, bytes: &str) -> Result<()> {
+    set_setting(&f.topic, "max.message.bytes", bytes).await
+}
+
+async fn set_setting(topic: &str, name: &str, value: &str) -> Result<()> {
     let mut wanted = settings(topic).await?;
-    wanted.insert("max.message.bytes".to_owned(), bytes.to_owned());
+    wanted.insert(name.to_owned(), value.to_owned());
     let change = AlterConfig::new(ResourceSpecifier::Topic(topic));
     let change = wanted
         .iter()
         .fold(change, |change, (name, value)| change.set(name, value));
     let admin: AdminClient<DefaultClientContext> = other_client()?.create()?;
     admin.alter_configs([&change], &AdminOptions::new()).await?;
-    wait_until("the limit is set", WAIT, async || {
+    wait_until("the setting is changed", WAIT, async || {
         (settings(topic).await.ok()? == wanted).then_some(())
     })
     .await
@@ -116,13 +129,13 @@ async fn an_interrupted_growth_is_finished_by_the_next(f: &Fixture) -> Result<()
         ("-1", "-1")
     );
 
-    set_size_limit(&f.topic, "500000").await?;
+    set_size_limit(f, "500000").await?;
     assert_fails(f.queue.set_partitions(&f.topic, 5).await, &CONFLICT);
     assert_eq!(settings(&f.topic).await?["max.message.bytes"], "500000");
 
     // An interrupted run leaves this limit, which refuses even the smallest message.
-    set_size_limit(&f.topic, "80").await?;
-    let mut smallest = [catena_queue::Message::new(&f.topic, "k", "")];
+    set_size_limit(f, "80").await?;
+    let mut smallest = [Message::new(&f.topic, "k", "")];
     smallest[0].id = "1".to_owned();
     let error = wait_until("a refusal", WAIT, async || {
         f.queue.publish(&smallest).await.err()
@@ -160,8 +173,21 @@ async fn logins_work_over_tls(f: &Fixture) -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, format!("\u{feff}{}", pem.replace('\n', "\r\n")))?;
     let ca_file = file.path().display().to_string();
-    for mechanism in ["", "&sasl=plain&replication-factor=1"] {
-        let url = secure_url(Kafka::PASSWORD, &ca_file, mechanism)?;
+    let (user, password) = (Kafka::USER, Kafka::PASSWORD);
+    let url = |mechanism| secure_url(password, &ca_file, mechanism);
+    // As the instructions of a managed service have it.
+    let properties = format!(
+        "security.protocol=SASL_SSL&sasl.mechanisms=PLAIN&sasl.username={user}&sasl.password={password}&acks=all"
+    );
+    let with_properties = url("")?
+        .replace(&format!("{user}:{password}@"), "")
+        .replace("tls=true", &properties)
+        .replace("ca-file", "ssl.ca.location");
+    for url in [
+        url("")?,
+        url("&sasl=plain&replication-factor=1")?,
+        with_properties,
+    ] {
         let secure = Fixture::new(url, f.topic.clone()).await?;
         let published = secure.publish(0..5, 5).await?;
         assert_received(&secure.consume("g", 5).await?, &published);
@@ -305,9 +331,7 @@ async fn transactions_leave_no_lag(f: &Fixture) -> Result<()> {
 
 async fn discarded_dead_letters_do_not_return(f: &Fixture) -> Result<()> {
     let (queue, dead) = (&*f.queue, dead_letters::topic_of(&f.topic, "g"));
-    queue
-        .publish(&[catena_queue::Message::new(&dead, "k", "")])
-        .await?;
+    queue.publish(&[Message::new(&dead, "k", "")]).await?;
     assert_eq!(dead_letters::discard(queue, &f.topic, "g").await?, 1);
     let forget = async || {
         queue
@@ -331,4 +355,114 @@ async fn messages_deleted_by_kafka_are_passed(f: &Fixture) -> Result<()> {
     assert_eq!(f.state().await?.lag("g"), 4);
     assert_received(&f.consume("g", 4).await?, &published[4..]);
     Ok(())
+}
+
+async fn batches_fit_the_limit_of_their_topic(f: &Fixture) -> Result<()> {
+    let mut published = f.publish(0..1, 1).await?;
+    set_size_limit(f, "1024").await?;
+    // Until the broker applies the limit, it accepts a message that the case does not count.
+    let large = [Message::new(&f.topic, "large", vec![0; 2000])];
+    let refused = async || f.queue.publish(&large).await.err();
+    wait_until("the limit applies", WAIT, refused).await?;
+    published.extend(f.publish(1..401, 200).await?);
+
+    // A message that is too large on its own delays only its key.
+    let behind = [Message::new(&f.topic, "large", "")];
+    let batch = [&large, &f.messages(401..501, 50)[..], &behind].concat();
+    let outcome = f.queue.publish_each(&batch).await;
+    assert_fails(outcome.result, &QUEUE_UNAVAILABLE);
+    let expected = batch.iter().map(|message| message.key != "large");
+    assert_eq!(outcome.is_confirmed, Vec::from_iter(expected));
+    published.extend_from_slice(&batch[1..101]);
+
+    let stored = f.state().await?.lag("g");
+    let mut received = f.consume("g", stored.try_into()?).await?;
+    received.retain(|delivery| delivery.message != large[0]);
+    assert_received(&received, &published);
+    Ok(())
+}
+
+async fn properties_reach_all_clients(f: &Fixture) -> Result<()> {
+    let with = |properties| Fixture::new(format!("{}?{properties}", f.url), f.topic.clone());
+    let mut published = f.publish(0..1, 1).await?;
+    set_size_limit(f, "1024").await?;
+    // The session is longer than the lease time.
+    let own = with("compression.type=gzip&client.id=shop&session.timeout.ms=90000").await?;
+    published.push(Message::new(&f.topic, "k", vec![0; 10_000]));
+    own.queue.publish(&published[1..]).await?;
+    let mut member = own.subscribe("g").await?;
+    assert_received(&receive(&mut *member, 2).await?, &published);
+
+    let admin: AdminClient<DefaultClientContext> = other_client()?.create()?;
+    let id = format!("{}:g", f.topic);
+    let list = admin.inner().fetch_group_list(Some(&id), WAIT)?;
+    assert_eq!(list.groups()[0].members()[0].client_id(), "shop");
+    member.close().await;
+    own.queue.close().await;
+    Ok(())
+}
+
+async fn an_upgraded_service_needs_no_rights_for_claims(f: &Fixture) -> Result<()> {
+    let mock = MockCluster::new(1)?;
+    mock.create_topic(&f.topic, 1, 1)?;
+    let denied = RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
+    mock.topic_error("catena-ns", denied)?;
+    let url = format!("kafka://{}", mock.bootstrap_servers());
+    let restricted = Fixture::new(url, f.topic.clone()).await?;
+    let service = Service::upgraded("shop").await?;
+    let own = service.in_namespace(&restricted, "production").await?;
+    own.publish(0..1, 1).await?;
+    let error = catena_queue::namespace::Claims::read(&*restricted.queue).await;
+    let error = error.expect_err("the user has no rights");
+    assert!(error.message().contains("topic catena-ns"), "{error:?}");
+    restricted.queue.close().await;
+    Ok(())
+}
+
+async fn topics_get_up_to_three_copies_and_weaker_ones_are_found(f: &Fixture) -> Result<()> {
+    let admin: AdminClient<DefaultClientContext> = other_client()?.create()?;
+    let create = async |suffix: &str| {
+        let topic = format!("{}-{suffix}", f.topic);
+        f.queue.publish(&[Message::new(&topic, "k", "")]).await?;
+        let copies = wait_until("the topic is known", WAIT, async || {
+            let metadata = admin.inner().fetch_metadata(Some(&topic), WAIT).ok()?;
+            Some(
+                metadata
+                    .topics()
+                    .first()?
+                    .partitions()
+                    .first()?
+                    .replicas()
+                    .len(),
+            )
+        });
+        let copies = copies.await?;
+        anyhow::Ok((topic, copies))
+    };
+    let until_found = async |topic: &str, expected: &[Weakness]| {
+        wait_until(&format!("{topic} has {expected:?}"), WAIT, async || {
+            let weak = f.queue.weak_topics().await.ok()?;
+            let own = weak.iter().filter(|(name, _)| name == topic);
+            own.map(|(_, weakness)| weakness).eq(expected).then_some(())
+        })
+        .await
+    };
+    let (first, copies) = create("first").await?;
+    assert_eq!(copies, 1);
+    let kafka = broker()?;
+    let _brokers = tokio::try_join!(kafka.add_broker(2), kafka.add_broker(3))?;
+    let (second, copies) = create("second").await?;
+    assert_eq!(copies, 3);
+    until_found(&first, &[Weakness::FewCopies]).await?;
+    until_found(&second, &[]).await?;
+
+    set_setting(&second, "min.insync.replicas", "1").await?;
+    set_setting(&second, "unclean.leader.election.enable", "true").await?;
+    set_setting(&second, "retention.ms", "3600000").await?;
+    let all = [
+        Weakness::ConfirmedByOneCopy,
+        Weakness::UncleanElection,
+        Weakness::DeletesMessages,
+    ];
+    until_found(&second, &all).await
 }

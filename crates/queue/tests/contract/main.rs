@@ -5,6 +5,9 @@ mod delivery;
 mod fixture;
 #[cfg(feature = "kafka")]
 mod kafka;
+mod messaging;
+mod namespaces;
+mod service;
 mod sql;
 
 use std::{any::Any, process::ExitCode, time::Duration};
@@ -22,10 +25,14 @@ type Case = framework::Case<for<'a> fn(&'a Fixture) -> LocalBoxFuture<'a, Result
 type Open = fn() -> Result<(String, Box<dyn Any>)>;
 
 /// The name of each back end, and the cases that only its kind has.
-const BACK_ENDS: &[(&str, Open, &[Case])] = &[
+const BACK_ENDS: &[(&str, Open, &[&[Case]])] = &[
     #[cfg(feature = "kafka")]
-    ("kafka", kafka::open, kafka::CASES),
-    ("sqlite", sql::open_sqlite, sql::CASES),
+    ("kafka", kafka::open, &[kafka::CASES]),
+    (
+        "sqlite",
+        sql::open_sqlite,
+        &[sql::CASES, namespaces::SQL_CASES],
+    ),
 ];
 
 const TIME_LIMIT: Duration = Duration::from_secs(300);
@@ -36,15 +43,17 @@ fn main() -> ExitCode {
     // The cases mostly wait.
     let mut suite = Suite::with_threads(6);
     for &(back_end, open, own) in BACK_ENDS {
-        for &case in [administration::CASES, own, delivery::CASES]
-            .concat()
-            .iter()
-        {
+        let common = [messaging::CASES, namespaces::CASES, delivery::CASES];
+        for case in [&[administration::CASES], own, &common].concat().concat() {
             suite.add(format!("{back_end}::{}", case.name()), move || {
                 run(open, case)
             });
         }
     }
+    #[cfg(feature = "kafka")]
+    suite.add_alone(format!("kafka::{}", kafka::LAST_CASE.name()), || {
+        run(kafka::open, kafka::LAST_CASE)
+    });
     let code = suite.run();
     #[cfg(feature = "kafka")]
     if let Err(error) = kafka::stop() {

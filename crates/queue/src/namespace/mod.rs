@@ -1,0 +1,19 @@
+//! Keeps apart the namespaces that share a queue.
+//!
+//! One namespace has the plain names of topics, such as `visits`. The topics of each other namespace
+//! have a prefix: `catena-ns.staging.visits`. A group belongs to a topic, so it needs no prefix.
+//!
+//! | file | does |
+//! |---|---|
+//! | `claims.rs` | records in the queue which names each namespace has |
+//! | `claimant.rs` | chooses the names when a service of a namespace first uses the queue |
+//! | `queue.rs` | translates the names in all calls |
+
+mod claimant;
+mod claims;
+mod queue;
+
+pub use claimant::Claimant;
+pub(crate) use claims::{CLAIMS_DENIED, CLAIMS_TOPIC};
+pub use claims::{Claims, Names};
+pub use queue::{for_operator, for_service};
