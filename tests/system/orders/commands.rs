@@ -12,6 +12,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(partitions_are_added_under_load),
     case!(dead_letters_are_replayed_or_their_orders_retried),
     case!(reconciliation_reports_a_changed_charge),
+    case!(a_second_namespace_has_its_own_topics),
     case!(demo_shows_each_kind_of_result),
 ];
 
@@ -182,6 +183,37 @@ async fn reconciliation_reports_a_changed_charge(chain: &mut Chain) -> Result<()
     );
     let message = refusal(chain, "order show 1").await?;
     assert!(message.contains("no such order"), "{message}");
+    Ok(())
+}
+
+async fn a_second_namespace_has_its_own_topics(chain: &mut Chain) -> Result<()> {
+    chain.start_together().await?;
+    chain.gateway.add_product("tea", 10).await?;
+    chain.gateway.deposit("ann", 5 * PRICE).await?;
+    let first = chain.gateway.place("ann", "first", 1).await?;
+    assert_eq!(chain.gateway.result("ann", &first).await?, "CONFIRMED");
+
+    chain.set("inventory-database", &chain.sqlite("staging"));
+    chain.add_with("staging", &["inventory"], &["--namespace=staging"])?;
+    let is_idle = |lines: &[String]| lines[1..] == ["inventory-commands catena-inventory 0 0"];
+    let lag = format!(
+        "--namespace staging queue lag --queue-url {}",
+        chain.sqlite("queue")
+    );
+    chain.ctl_until(&lag, is_idle).await?;
+    let names = chain.ctl("queue names").await?;
+    assert_eq!(
+        names[1..],
+        ["default TOPIC", "staging catena-ns.staging.TOPIC"]
+    );
+    for key in ["a", "b", "c", "d"] {
+        let id = chain.gateway.place("ann", key, 1).await?;
+        assert_eq!(chain.gateway.result("ann", &id).await?, "CONFIRMED");
+    }
+    let topics = chain.ctl(&lag.replace(" lag ", " topics ")).await?;
+    assert_eq!(topics[1..], ["inventory-commands 8 0 0 catena-inventory"]);
+    let message = refusal(chain, "queue names prefixed").await?;
+    assert!(message.contains("--force"), "{message}");
     Ok(())
 }
 

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use catena_data::{Admission, Database, IdentityGuard, Shards, Tables};
-use catena_queue::{Messaging, Metrics, Queue};
+use catena_queue::{
+    Messaging, Metrics, Queue,
+    namespace::{self, Claimant},
+};
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
@@ -14,6 +17,8 @@ use crate::{App, Health, StartError, settings::parse::without_password};
 /// The queue that the services of a process share.
 pub(crate) struct OpenQueue {
     queue: Arc<dyn Queue>,
+    /// Whether it is the queue in the settings, which other namespaces may share.
+    is_shared: bool,
     metrics: Metrics,
     admission: Admission,
     /// For each service, what stops it. They must end before the queue is closed.
@@ -75,13 +80,20 @@ impl App {
             let queue = queue.map_err(|cause| {
                 StartError::Setting(format!("cannot use the queue {url} (--queue-url): {cause}"))
             })?;
-            self.adopt_queue(queue, system).await
+            self.adopt_queue(queue, system, true).await
         };
         let open = self.inner.queue.get_or_try_init(connect).await?;
+        let mut queue = open.queue.clone();
+        if open.is_shared {
+            let database = &shards.databases()[0];
+            let claimant = Claimant::new(database, &settings.queue_url, self.namespace(), system);
+            let claimant = (claimant.await).map_err(|error| unusable(error.to_string()))?;
+            queue = namespace::for_service(queue, claimant, open.admission.clone());
+        }
         let guard = self.guard(&shards.databases()[0], service, flag).await?;
         let messaging = Messaging::start(
             shards,
-            open.queue.clone(),
+            queue,
             settings.options.clone(),
             open.metrics.clone(),
             self.tracer(traced_as),
@@ -109,7 +121,7 @@ impl App {
     /// Uses this queue instead of the one in the settings, for tests that inject faults.
     #[doc(hidden)]
     pub async fn use_queue(&self, queue: Arc<dyn Queue>, system: &str) -> Result<(), StartError> {
-        let adopt = || self.adopt_queue(queue, system);
+        let adopt = || self.adopt_queue(queue, system, false);
         self.inner.queue.get_or_try_init(adopt).await.map(drop)
     }
 
@@ -123,6 +135,7 @@ impl App {
         &self,
         queue: Arc<dyn Queue>,
         system: &str,
+        is_shared: bool,
     ) -> Result<OpenQueue, StartError> {
         let (name, flag) = (&*format!("{system}.queue").leak(), "--queue-url");
         let guard = match queue.database() {
@@ -131,6 +144,7 @@ impl App {
         };
         let open = OpenQueue {
             queue: queue.clone(),
+            is_shared,
             metrics: Metrics::register(&self.metrics())?,
             admission: guard.admission(),
             stops: Arc::default(),

@@ -9,7 +9,7 @@ use catena_api::order::{
 };
 use catena_app::{App, balanced_transport, data::sqlite_file, module::parse::without_password};
 use catena_middleware::{Outbound, Result, Transport};
-use catena_queue::{Options, Queue, dead_letters};
+use catena_queue::{Options, Queue, dead_letters, namespace};
 use catena_services::chain::{KEY_ROOT, SYSTEM, chain_key, queue_location};
 use tokio::sync::Mutex;
 use tonic::Request;
@@ -140,6 +140,7 @@ impl Console {
         let queue = catena_queue::connect(&url, &options)
             .await
             .map_err(unavailable)?;
+        let queue = namespace::for_operator(queue, self.app.namespace());
         *open = Some((url, queue.clone()));
         Ok(queue)
     }

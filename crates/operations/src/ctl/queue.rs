@@ -1,11 +1,16 @@
 //! `catena ctl queue`: inspects and repairs a queue. It opens the queue itself.
 
+use std::sync::Arc;
+
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use catena_app::data::sqlite_file;
 use catena_app::module::{parse::without_password, table};
 use catena_client::{Kv, request};
 use catena_middleware::Error;
-use catena_queue::{Options, Queue, Topic, dead_letters};
+use catena_queue::{
+    Options, Queue, Topic, dead_letters,
+    namespace::{Claims, Names, for_operator},
+};
 use catena_services::chain::queue_location;
 
 /// The most characters of a payload in a table.
@@ -59,6 +64,23 @@ enum Action {
         /// Name of the group
         group: String,
     },
+    /// List the namespaces in the queue, or choose the names of this namespace's topics
+    Names {
+        /// `plain` for the names that the services use, or `prefixed` for names that begin with the namespace
+        #[arg(value_parser = names)]
+        names: Option<Names>,
+        /// Change the names of a namespace whose services are stopped, or share the plain names with another namespace
+        #[arg(long, requires = "names")]
+        force: bool,
+    },
+}
+
+fn names(text: &str) -> Result<Names, &'static str> {
+    match text {
+        "plain" => Ok(Names::Plain),
+        "prefixed" => Ok(Names::Prefixed),
+        _ => Err("expected plain or prefixed"),
+    }
 }
 
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -98,7 +120,7 @@ pub(super) async fn run(kv: &dyn Kv, namespace: &str, command: Command) -> Resul
     let queue = catena_queue::connect(&url, &options).await;
     let queue = queue
         .map_err(|cause| anyhow!("cannot use the queue {}: {cause}", without_password(&url)))?;
-    let text = act(&*queue, command.action).await;
+    let text = act(&queue, namespace, command.action).await;
     queue.close().await;
     let text = text.map_err(|error| match error.causes() {
         Some(causes) => anyhow!("{}: {causes}", error.message()),
@@ -122,7 +144,8 @@ async fn announced_url(kv: &dyn Kv, namespace: &str) -> Result<String> {
     }
 }
 
-async fn act(queue: &dyn Queue, action: Action) -> Result<String, Error> {
+async fn act(shared: &Arc<dyn Queue>, namespace: &str, action: Action) -> Result<String, Error> {
+    let queue = &*for_operator(shared.clone(), namespace);
     let header = |titles: &str| vec![titles.split(',').map(str::to_owned).collect::<Vec<_>>()];
     let mut rows;
     match action {
@@ -204,6 +227,19 @@ async fn act(queue: &dyn Queue, action: Action) -> Result<String, Error> {
         Action::DeleteGroup { topic, group } => {
             queue.delete_group(&topic, &group).await?;
             return Ok(format!("deleted the group {group} of {topic}"));
+        }
+        Action::Names { names, force } => {
+            if let Some(names) = names {
+                Claims::set(&**shared, namespace, names, force).await?;
+            }
+            rows = header("NAMESPACE,TOPICS");
+            let claims = Claims::read(&**shared).await?;
+            for (namespace, names) in claims.all() {
+                rows.push(vec![
+                    namespace.to_owned(),
+                    names.prefix(namespace) + "TOPIC",
+                ]);
+            }
         }
     }
     Ok(table(&rows))
