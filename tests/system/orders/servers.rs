@@ -66,6 +66,12 @@ async fn mysql_redis_and_kafka() -> Result<()> {
             // The next run uses the same topics, and must not get the messages of this one.
             let is_idle = |lines: &[String]| lines[1..].iter().all(|line| line.ends_with(" 0 0"));
             assert_eq!(chain.ctl_until("queue lag", is_idle).await?.len(), 5);
+            let doctor = format!("doctor order --queue-url {}", kafka.url());
+            let report = chain.catena(&doctor).await?.stdout;
+            assert!(
+                report.contains("order-results") && report.contains("too few copies"),
+                "{report}"
+            );
 
             chain.set("queue-url", &chain.sqlite("forgotten"));
             chain.add("payment2", &["payment"])?;

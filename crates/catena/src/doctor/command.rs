@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use catena_app::module::{Finding, ModuleSettings, Severity};
 
-use super::{access, machine, quota, rights, store};
+use super::{access, machine, queue, quota, rights, store};
 use crate::run::{
     self, RunOptions,
     settings::{RunSettings, StoreSettings},
@@ -62,6 +62,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
             findings.extend(rights::check(store, &settings, are_named).await);
         }
     }
+    findings.extend(queue::check(&settings).await);
     for module in &settings.services {
         findings.extend(
             module

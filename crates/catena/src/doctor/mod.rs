@@ -9,6 +9,7 @@ mod access;
 mod command;
 mod http;
 mod machine;
+mod queue;
 mod quota;
 mod rights;
 mod store;
