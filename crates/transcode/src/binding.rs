@@ -8,10 +8,13 @@ use prost_reflect::{
     FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor, ReflectMessage, Value,
 };
 
-use super::schema::{
-    any_types::AnyTypes,
-    fields::{WellKnown, find, single_message},
-    http_rule::{Bodies, method_name},
+use super::{
+    request::user_field,
+    schema::{
+        any_types::AnyTypes,
+        fields::{WellKnown, find, single_message},
+        http_rule::{Bodies, method_name},
+    },
 };
 
 /// The name of [`HttpBody`].
@@ -55,6 +58,8 @@ pub struct Binding {
     pub requires_idempotency_key: bool,
     /// The field of a stream's messages with the id of their events.
     pub(super) event_id: Option<FieldDescriptor>,
+    /// The field that names the user for whom a built-in service acts.
+    pub(super) user: Option<FieldDescriptor>,
     /// The field that a `PATCH` fills with the paths in its body.
     pub(super) update_mask: Option<FieldDescriptor>,
     /// The messages that the paths of field masks can refer to, the most likely one first.
@@ -134,6 +139,7 @@ impl Binding {
         Ok(Self {
             status,
             event_id,
+            user: user_field(&method),
             accepts_idempotency_key: matches!(key, Some(KEY_OPTIONAL | KEY_REQUIRED)),
             requires_idempotency_key: key == Some(KEY_REQUIRED),
             path: path.map_err(|_invalid| "the name of the method is invalid")?,

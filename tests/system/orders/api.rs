@@ -13,6 +13,7 @@ use crate::{
 pub(crate) const CASES: &[Case] = &[
     case!(repeated_request_places_one_order),
     case!(invalid_order_gets_all_failing_fields),
+    case!(a_request_acts_for_the_user_that_it_names),
     case!(orders_are_listed_in_pages),
     case!(streams_report_states_and_results),
     case!(admin_routes_apply_a_key_once),
@@ -77,6 +78,41 @@ async fn invalid_order_gets_all_failing_fields(chain: &mut Chain) -> Result<()> 
         ("/stock/unknown", "404 PRODUCT_NOT_FOUND"),
     ] {
         assert_eq!(shop.get(path).await?.error(), expected, "{path}");
+    }
+    Ok(())
+}
+
+/// O7
+async fn a_request_acts_for_the_user_that_it_names(chain: &mut Chain) -> Result<()> {
+    let shop = shop(chain).await?;
+    let tea = json!([{"sku": "tea", "quantity": 1}]);
+    let placed = shop.call("POST", "/orders?user=ann", "a", json!({"items": tea}));
+    let placed = placed.await?.data(202)?;
+    assert_eq!(placed["user"], "ann");
+    shop.place("", "a", 1).await?;
+    let ann = json!({"user": "ann"});
+    for (method, path, status) in [
+        ("POST", "/orders/latest/cancel", 202),
+        ("POST", "/orders/latest/cancel?user=ann", 202),
+        ("GET", "/orders/latest", 200),
+    ] {
+        let order = shop.call(method, path, "", ann.clone()).await?;
+        assert_eq!(order.data(status)?["id"], placed["id"], "{path}");
+    }
+    for (path, body) in [
+        ("/orders?user=bob", json!({"user": "ann", "items": tea})),
+        ("/orders?user=bob&user=ann", json!({"items": tea})),
+        ("/orders/latest/cancel?user=bob", ann),
+        ("/orders/latest/cancel", json!({"user": 7})),
+        ("/admin/balances/bob/deposits?user=ann", json!({"cents": 1})),
+        (
+            "/admin/balances/bob/deposits",
+            json!({"user": "ann", "cents": 1}),
+        ),
+    ] {
+        let refused = shop.call("POST", path, "b", body).await?;
+        assert_eq!(refused.error(), "400 VALIDATION_FAILED", "{path}");
+        assert_eq!(column(items(&refused.body["details"]), "field"), ["user"]);
     }
     Ok(())
 }

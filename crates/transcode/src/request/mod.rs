@@ -7,8 +7,10 @@
 
 mod encoder;
 mod field_mask;
+mod named_user;
 mod parameter;
 mod request_fields;
 mod scalar;
 
+pub(super) use named_user::user_field;
 pub(super) use request_fields::RequestFields;

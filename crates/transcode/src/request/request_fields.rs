@@ -10,7 +10,7 @@ use catena_middleware::{
 use http::{Method, header, request::Parts};
 use prost_reflect::FieldDescriptor;
 
-use super::{encoder::Encoder, field_mask, parameter::Parameter};
+use super::{encoder::Encoder, field_mask, named_user::NamedUser, parameter::Parameter};
 use crate::{
     binding::{Binding, BodyTarget, HttpBody},
     schema::any_types::TypeResolver,
@@ -23,6 +23,7 @@ pub(crate) struct RequestFields {
     binding: Arc<Binding>,
     /// Those of the query, then those of the path.
     parameters: Vec<Parameter>,
+    user: Option<NamedUser>,
     /// Whether the update mask is created from the body.
     fills_mask: bool,
     /// The media type of the body, if the method takes a `google.api.HttpBody`.
@@ -60,9 +61,13 @@ impl RequestFields {
             false => None,
         };
         let content_type = content_type.map(|kind| String::from_utf8_lossy(kind.as_bytes()));
+        let query = request.uri.query().unwrap_or_default();
+        let user = binding.user.clone();
+        let user = user.map(|field| NamedUser::new(field, path, query));
         Ok(Self {
             binding,
             parameters,
+            user: user.transpose()?,
             fills_mask,
             content_type: content_type.unwrap_or_default().into_owned(),
         })
@@ -82,6 +87,9 @@ impl RequestFields {
         }
         for parameter in &self.parameters {
             parameter.encode(&mut encoder);
+        }
+        if let Some(user) = &self.user {
+            user.encode(body, &mut encoder)?;
         }
         encoder.finish()
     }
