@@ -16,11 +16,13 @@ use tonic::{Code, Request, Status, transport::Channel};
 use crate::{
     Case,
     fixture::Chain,
-    gateway::{Gateway, PRICE, column, items},
+    gateway::{Gateway, PRICE, column, items, text},
+    poll,
 };
 
 pub(crate) const CASES: &[Case] = &[
     case!(users_reach_only_their_own_data),
+    case!(another_first_issuer_gets_the_users_only_by_a_command),
     case!(internal_methods_need_the_key_of_the_chain),
 ];
 
@@ -122,6 +124,33 @@ async fn users_reach_only_their_own_data(chain: &mut Chain) -> Result<()> {
     let foreign = orders.get(request(get.clone(), &bob, None)?).await;
     assert_eq!(code(foreign), Code::NotFound);
     assert_eq!(code(orders.get(get).await), Code::Unauthenticated);
+    Ok(())
+}
+
+/// O7
+async fn another_first_issuer_gets_the_users_only_by_a_command(chain: &mut Chain) -> Result<()> {
+    start(chain).await?;
+    chain.gateway.deposit("ann", PRICE).await?;
+    chain.kill("all")?;
+    let file = chain.path("auth.yaml");
+    std::fs::remove_file(&file)?;
+    let init = format!("ctl auth init {file} --issuer other");
+    chain.catena(&init).await?.ok()?;
+    chain.start("all")?;
+
+    let namesake = client(chain, "ann").await?;
+    let refused = poll("the balance is refused", async || {
+        let response = namesake.request("GET", "/balance", "", "").await.ok()?;
+        assert_ne!(response.status, 200);
+        (response.error() == "409 FIRST_ISSUER_CHANGED").then_some(response)
+    });
+    let refused = refused.await?;
+    let command = text(&refused.body["message"]).split('`').nth(1);
+    let command = command.and_then(|command| command.strip_prefix("catena "));
+    let (command, endpoints) = (command.context("no command")?, chain.store.endpoints());
+    let command = format!("{command} --endpoints={endpoints}");
+    chain.catena(&command).await?.ok()?;
+    assert_eq!(namesake.balance("").await?, PRICE);
     Ok(())
 }
 

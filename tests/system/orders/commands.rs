@@ -176,6 +176,11 @@ async fn reconciliation_reports_a_changed_charge(chain: &mut Chain) -> Result<()
         .await?;
     shop.get_until("/balance?user=ann", |ann| ann["cents"] == "500")
         .await?;
+    assert_eq!(shop.result("ann", &id).await?, "CANCELLED RESOLVED");
+    // Only with this flag, a cancelled order can be resolved.
+    let again = format!("order resolve {id} cancelled");
+    assert!(refusal(chain, &again).await?.contains("only MANUAL"));
+    chain.ctl(&format!("{again} --settled")).await?;
     let report = chain.ctl("reconcile").await?;
     assert_eq!(
         report,

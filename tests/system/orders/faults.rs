@@ -4,7 +4,7 @@ use anyhow::Result;
 use framework::case;
 use futures_util::future::join_all;
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     Case,
@@ -18,6 +18,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(nothing_is_lost_when_processes_are_killed),
     case!(requests_avoid_an_instance_that_hangs),
     case!(orders_wait_while_inventory_is_down),
+    case!(an_order_is_not_charged_a_replaced_price),
 ];
 
 /// Kills and restarts groups of processes under load, and checks the result.
@@ -80,6 +81,29 @@ async fn requests_avoid_an_instance_that_hangs(chain: &mut Chain) -> Result<()> 
     chain.process("inventory2")?.signal(Signal::CONT)?;
     assert_eq!(shop.result("", &id).await?, "CONFIRMED");
     assert_eq!(shop.available().await?, 9);
+    Ok(())
+}
+
+/// O6
+async fn an_order_is_not_charged_a_replaced_price(chain: &mut Chain) -> Result<()> {
+    chain.set("queue-lease-time", "2s");
+    chain.start_separately(&[]).await?;
+    let shop = chain.gateway.clone();
+    shop.add_product("tea", 10).await?;
+    shop.deposit("guest", 5 * PRICE).await?;
+    shop.get("/stock/tea").await?.data(200)?;
+    let cheaper = json!({"name": "tea", "price_cents": PRICE / 2});
+    let changed = shop.call("PUT", "/admin/products/tea", "", cheaper).await?;
+    changed.data(200)?;
+
+    chain.kill("inventory")?;
+    let stale = shop.get_until("/stock/tea", |stock| stock["stale"] == true);
+    assert_eq!(stale.await?["priceCents"], PRICE.to_string());
+    let id = shop.place("", "a", 1).await?;
+    chain.start("inventory")?;
+    assert_eq!(shop.result("", &id).await?, "REJECTED PRICE_CHANGED");
+    assert_eq!(shop.balance("guest").await?, 5 * PRICE);
+    assert_eq!(shop.available().await?, 10);
     Ok(())
 }
 

@@ -26,7 +26,13 @@ pub(super) async fn repair<'a>(
 ) -> Result<Plan<'a>> {
     let order = part(console.order(&params.text("id"))).await?;
     let (state, effect) = match action {
-        "confirm" => (State::Confirmed, t("Its stock is sold.", "将售出其库存。")),
+        "confirm" => (
+            State::Confirmed,
+            t(
+                "It takes the stock and money that it lacks, and is then confirmed.",
+                "将补扣缺少的库存和款项，然后确认订单。",
+            ),
+        ),
         "cancel" => (
             State::Cancelled,
             t("Its stock and money are returned.", "将退回库存和款项。"),

@@ -7,6 +7,8 @@ use catena_middleware::{
 };
 use tonic::Request;
 
+use super::first_issuer::FirstIssuer;
+
 /// The user of all requests that name none, without authentication.
 const GUEST: &str = "guest";
 
@@ -18,16 +20,27 @@ const USER_BYTES_MAX: usize = 200;
 const USER: Field = Field::new("user", "用户", &[Rule::NotBlank, Rule::Printable]);
 
 #[derive(Clone)]
-pub(crate) struct Callers(Option<Authenticator>);
+pub(crate) struct Callers {
+    authenticator: Option<Authenticator>,
+    first_issuer: FirstIssuer,
+}
 
 impl Callers {
     pub(crate) fn of(app: &App) -> Self {
-        Self(app.authenticator())
+        Self {
+            authenticator: app.authenticator(),
+            first_issuer: FirstIssuer::of(app),
+        }
     }
 
     /// The user for whom a request is made. `named` is its field `user`.
-    pub(crate) fn user(&self, request: &Request<()>, named: &str) -> Result<String> {
-        let own = match self.identity(request)? {
+    pub(crate) async fn user(&self, request: &Request<()>, named: &str) -> Result<String> {
+        let sender = self.identity(request)?;
+        if let Some((identity, is_first)) = &sender {
+            let first_issuer = &self.first_issuer;
+            first_issuer.check(identity.issuer(), *is_first).await?;
+        }
+        let own = match sender {
             // Two issuers can have the same subject.
             Some((identity, false)) => format!("{}|{}", identity.issuer(), identity.subject()),
             Some((identity, true)) => identity.subject().to_owned(),
@@ -66,12 +79,12 @@ impl Callers {
     fn identity(&self, request: &Request<()>) -> Result<Option<(Identity, bool)>> {
         // If a service without `--auth` gets a token, the flag was probably forgotten. `Identity::of` below refuses
         // such a request. Accepting it would make every user an administrator.
-        if self.0.is_none() && !request.metadata().contains_key("authorization") {
+        if self.authenticator.is_none() && !request.metadata().contains_key("authorization") {
             return Ok(None);
         }
         let identity = Identity::of(request.extensions())?;
         let is_first = self
-            .0
+            .authenticator
             .as_ref()
             .map_or(Ok(true), |own| own.is_of_first_issuer(&identity))?;
         Ok(Some((identity, is_first)))

@@ -58,9 +58,14 @@ impl<T: Send + 'static> Calls<T> {
         }
     }
 
+    /// How many further calls can start.
+    pub(crate) fn room(&self) -> usize {
+        CALLS_MAX.saturating_sub(self.rows.len())
+    }
+
     /// Whether there is room for a call, and the row has none.
     pub(crate) fn admits(&self, row: i64) -> bool {
-        self.rows.len() < CALLS_MAX && !self.rows.contains(&row)
+        self.room() > 0 && !self.rows.contains(&row)
     }
 
     /// `trace` is the row's [`stored_trace`].

@@ -12,7 +12,11 @@ use tonic::{Request, Response};
 use super::{RpcResult, requests::split};
 
 /// The most entries in one response.
-const ENTRIES_MAX: i32 = 1000;
+pub(crate) const ENTRIES_MAX: i32 = 1000;
+
+/// The metadata in which the notification service says since when it has all results, in
+/// milliseconds since 1970.
+pub(crate) const COMPLETE_SINCE: &str = "catena-complete-since";
 
 row! { struct EntryRow { order_id: i64, state: i32, amount: i64 } }
 row! { struct Difference { name: String, expected: i64, found: i64 } }
@@ -23,9 +27,28 @@ pub(crate) struct Ledger {
     /// A query for order id, state and amount. Its parameters are the id after which it begins, and
     /// the number of rows.
     pub(crate) list: &'static str,
-    /// A query for everything that does not add up: its name, the expected and the found amount. One
-    /// statement sees one state of the database.
-    pub(crate) audit: String,
+    pub(crate) audits: Vec<Audit>,
+}
+
+/// A query for rows that need a person. One statement sees one state of the database.
+pub(crate) struct Audit {
+    pub(crate) query: String,
+    /// The sentence for a row. It begins with the name of a product or a user.
+    pub(crate) describe: fn(&Row) -> Result<String>,
+}
+
+impl Audit {
+    /// `query` finds everything that does not add up: its name, the expected and the found amount.
+    pub(crate) fn of_sums(query: String) -> Self {
+        let describe = |row: &Row| {
+            let row = Difference::from_row(row)?;
+            Ok(format!(
+                "{}: {} received, but {} accounted for",
+                row.name, row.expected, row.found
+            ))
+        };
+        Self { query, describe }
+    }
 }
 
 #[tonic::async_trait]
@@ -46,15 +69,12 @@ impl ledger_server::Ledger for Ledger {
 
     async fn audit(&self, request: Request<AuditRequest>) -> RpcResult<AuditResponse> {
         self.key.check(&split(request).0).await?;
-        let describe = |row: &Row| {
-            let row = Difference::from_row(row)?;
-            Ok(format!(
-                "{}: {} received, but {} accounted for",
-                row.name, row.expected, row.found
-            ))
-        };
-        let rows = self.database.query(&self.audit, values![]).await?;
-        let differences = rows.iter().map(describe).collect::<Result<_>>()?;
+        let mut differences = Vec::new();
+        for Audit { query, describe } in &self.audits {
+            for row in self.database.query(query, values![]).await? {
+                differences.push(describe(&row)?);
+            }
+        }
         Ok(Response::new(AuditResponse { differences }))
     }
 }

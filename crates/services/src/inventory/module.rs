@@ -77,7 +77,7 @@ impl Module for InventoryModule {
             database,
             key: chain_key(context.app()),
             list: reservations::LIST,
-            audit: reservations::audit(),
+            audits: vec![reservations::audit()],
         };
         let service = chain::service(TABLES.owner()).grpc(InventoryServer::new(products));
         context.serve(service.grpc(LedgerServer::new(ledger))).await

@@ -13,7 +13,8 @@ pub(super) const SIGNAL: &str = "notifications";
 
 /// Stores each result once, with a webhook for each receiver.
 pub(super) struct Inbox {
-    pub(super) receivers: u32,
+    /// In the order of the settings.
+    pub(super) url_hashes: Vec<u32>,
 }
 
 #[tonic::async_trait]
@@ -32,9 +33,10 @@ impl Handler for Inbox {
         let insert = "INSERT INTO order_notifications (user_name, order_id, state, reason, created_ms) VALUES (?, ?, ?, ?, ?)";
         tx.execute(insert, values![user, order_id, state, reason, now])
             .await?;
-        let webhooks = (1..=self.receivers).map(|receiver| {
+        let webhooks = (1_u32..).zip(&self.url_hashes).map(|(receiver, hash)| {
             values![
                 receiver,
+                *hash,
                 &message.id,
                 &message.payload[..],
                 0,
@@ -45,7 +47,7 @@ impl Handler for Inbox {
         });
         tx.signal(SIGNAL);
         tx.insert_rows(
-            "order_webhooks (receiver, event_id, body, failures, created_ms, due_ms, trace)",
+            "order_webhooks (receiver, url_hash, event_id, body, failures, created_ms, due_ms, trace)",
             webhooks.collect(),
         )
         .await

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use catena_api::notification::notifications_server::NotificationsServer;
+use catena_api::{
+    ledger::ledger_server::LedgerServer, notification::notifications_server::NotificationsServer,
+};
 use catena_app::{
     RunningService, StartError,
     module::{
@@ -16,10 +18,11 @@ use catena_util::secrets::without_paths;
 
 use super::{
     inbox::{self, Expiry, Inbox},
+    ledger::ResultLedger,
     streams::Streams,
     webhooks::{self, Receiver},
 };
-use crate::chain::{self, Callers, messages::ORDER_RESULTS};
+use crate::chain::{self, Callers, chain_key, messages::ORDER_RESULTS};
 
 const TABLES: Tables = Tables::new(
     "catena-notification",
@@ -33,6 +36,10 @@ const TABLES: Tables = Tables::new(
             failures BIGINT NOT NULL, created_ms BIGINT NOT NULL, due_ms BIGINT NOT NULL)",
         "CREATE INDEX order_webhooks_by_due_time ON order_webhooks (receiver, due_ms)",
         "ALTER TABLE order_webhooks ADD COLUMN trace {text}",
+        "CREATE INDEX order_notifications_by_order ON order_notifications (order_id)",
+        // A webhook stays with its URL if the list changes. `receiver` counts only if the URL is gone.
+        "ALTER TABLE order_webhooks ADD COLUMN url_hash BIGINT NOT NULL DEFAULT 0",
+        "CREATE INDEX order_webhooks_by_url ON order_webhooks (url_hash, due_ms)",
     ],
 );
 
@@ -98,10 +105,10 @@ impl Module for NotificationModule {
         attempts.with_label_values(&["failed"]);
         let urls = settings.get(&WEBHOOKS);
         let urls: Vec<&str> = catena_text::list(&urls).collect();
-        for (number, url) in (1..).zip(&urls) {
+        let url_hashes: Vec<_> = urls.iter().copied().map(webhooks::url_hash).collect();
+        for url in &urls {
             let receiver = Receiver::new(
                 database.clone(),
-                number,
                 url,
                 &settings.get(&WEBHOOK_SECRET),
                 attempts.clone(),
@@ -116,6 +123,15 @@ impl Module for NotificationModule {
                 Box::new(receiver),
             );
         }
+        let adoption = webhooks::Adoption {
+            database: database.clone(),
+            url_hashes: url_hashes.clone(),
+        };
+        messaging.repeat(
+            "assign webhooks to their URLs",
+            Schedule::Every(webhooks::ADOPTION_INTERVAL),
+            Box::new(adoption),
+        );
         let retention = settings.get(&RETENTION);
         let expiry = Expiry {
             database: database.clone(),
@@ -126,15 +142,17 @@ impl Module for NotificationModule {
             Schedule::Every(retention.min(Duration::from_secs(60))),
             Box::new(expiry),
         );
-        messaging.consume(
-            ORDER_RESULTS,
-            Inbox {
-                receivers: urls.len() as u32,
-            },
-        )?;
+        messaging.consume(ORDER_RESULTS, Inbox { url_hashes })?;
         let streams = Streams::new(database.clone(), Callers::of(app), app.closing());
         context.spawn(streams.clone().wake_followers());
-        let service = chain::service(TABLES.owner()).grpc(NotificationsServer::new(streams));
+        let ledger = ResultLedger {
+            database: database.clone(),
+            key: chain_key(app),
+            retention,
+        };
+        let service = chain::service(TABLES.owner())
+            .grpc(NotificationsServer::new(streams))
+            .grpc(LedgerServer::new(ledger));
         context
             .serve(service.without_time_limit("/catena.notification.v1.Notifications/Follow"))
             .await

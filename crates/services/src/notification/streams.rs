@@ -135,7 +135,10 @@ impl Notifications for Streams {
         request: Request<ListNotificationsRequest>,
     ) -> RpcResult<ListNotificationsResponse> {
         let (call, request) = split(request);
-        let (user, mut checker) = (self.callers.user(&call, &request.user)?, Checker::new());
+        let (user, mut checker) = (
+            self.callers.user(&call, &request.user).await?,
+            Checker::new(),
+        );
         let (size, after) = (
             page_size(&mut checker, request.limit),
             parse_id(&mut checker, "cursor", &request.cursor),
@@ -158,7 +161,10 @@ impl Notifications for Streams {
         request: Request<FollowNotificationsRequest>,
     ) -> RpcResult<Self::FollowStream> {
         let (call, request) = split(request);
-        let (user, permit) = (self.callers.user(&call, &request.user)?, follower_permit()?);
+        let (user, permit) = (
+            self.callers.user(&call, &request.user).await?,
+            follower_permit()?,
+        );
         // A browser that reconnects repeats its URL, and adds this header.
         let (last, mut checker) = (call.metadata().get("last-event-id"), Checker::new());
         let last = last.map_or("", |id| id.to_str().unwrap_or("?"));

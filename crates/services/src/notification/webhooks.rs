@@ -1,7 +1,9 @@
 //! [`Receiver`]: delivers webhooks to one URL, signed as the Standard Webhooks specification says.
 
+use std::time::Duration;
+
 use base64::{Engine, prelude::BASE64_STANDARD};
-use catena_data::{Database, FromRow, now_ms, row, values};
+use catena_data::{Database, FromRow, murmur2, now_ms, row, values};
 use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
 use catena_telemetry::{metrics::prometheus::IntCounterVec, trace::Tracer};
@@ -11,6 +13,35 @@ use ring::hmac;
 use crate::chain::{CALLS_MAX, Calls, Finished, retry_due, send, web_url};
 
 const KEY_BYTES_MIN: usize = 24;
+
+/// How long a webhook that an instance with other settings has stored can wait for its URL.
+pub(super) const ADOPTION_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Stands for a URL in the database, because the path of a webhook is often its password.
+pub(super) fn url_hash(url: &str) -> u32 {
+    murmur2(url.as_bytes())
+}
+
+/// Gives the webhooks of a URL that is no longer in the settings to the URL in its position.
+pub(super) struct Adoption {
+    pub(super) database: Database,
+    pub(super) url_hashes: Vec<u32>,
+}
+
+#[tonic::async_trait]
+impl Job for Adoption {
+    async fn run(&mut self) -> Result<Progress> {
+        let known = Vec::from_iter(self.url_hashes.iter().map(u32::to_string)).join(",");
+        let adopt = format!(
+            "UPDATE order_webhooks SET url_hash = ? WHERE receiver = ? AND url_hash NOT IN ({known})"
+        );
+        for (receiver, hash) in (1_u32..).zip(&self.url_hashes) {
+            let values = values![*hash, receiver];
+            self.database.execute(&adopt, values).await?;
+        }
+        Ok(Progress::Done)
+    }
+}
 
 pub(super) fn check_urls(urls: &str) -> Result<String, String> {
     catena_text::list(urls).try_for_each(|url| web_url(url).map(drop))?;
@@ -46,7 +77,7 @@ row! {
 
 pub(super) struct Receiver {
     database: Database,
-    number: u32,
+    url_hash: u32,
     url: Uri,
     key: hmac::Key,
     client: WebClient,
@@ -58,17 +89,17 @@ pub(super) struct Receiver {
 impl Receiver {
     pub(super) fn new(
         database: Database,
-        number: u32,
         url: &str,
         secret: &str,
         attempts: IntCounterVec,
         tracer: Tracer,
     ) -> Result<Self, String> {
+        let url_hash = url_hash(url);
         let (url, key) = (web_url(url)?, key(secret)?);
         let client = WebClient::new(&url)?;
         Ok(Self {
             database,
-            number,
+            url_hash,
             url,
             key,
             client,
@@ -99,11 +130,11 @@ impl Receiver {
 impl Job for Receiver {
     async fn run(&mut self) -> Result<Progress> {
         let due = Webhook::select(&format!(
-            "FROM order_webhooks WHERE receiver = ? AND due_ms <= ? ORDER BY due_ms LIMIT {CALLS_MAX}"
+            "FROM order_webhooks WHERE url_hash = ? AND due_ms <= ? ORDER BY due_ms LIMIT {CALLS_MAX}"
         ));
         let webhooks = self
             .database
-            .query(&due, values![self.number, now_ms()])
+            .query(&due, values![self.url_hash, now_ms()])
             .await?;
         for webhook in Webhook::all(&webhooks)? {
             if self.calls.admits(webhook.id) {

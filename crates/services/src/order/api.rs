@@ -21,7 +21,7 @@ use super::{
     book::{self, OrderBook, not_found},
     intake::Intake,
     saga::{Item, Order, is_final},
-    stock::StockCache,
+    stock::{Asked, StockCache},
 };
 use crate::chain::{
     Callers, IDEMPOTENCY_KEY_REUSED, PRODUCT_NOT_FOUND, RpcResult, Stream, check_sku,
@@ -56,7 +56,10 @@ impl Orders for Api {
 
     async fn place(&self, request: Request<PlaceOrderRequest>) -> RpcResult<pb::Order> {
         let (call, request) = split(request);
-        let (user, mut checker) = (self.callers.user(&call, &request.user)?, Checker::new());
+        let (user, mut checker) = (
+            self.callers.user(&call, &request.user).await?,
+            Checker::new(),
+        );
         let key = idempotency_key(&mut checker, &call, true).unwrap_or_default();
         let priced = self.price(&mut checker, &request.items).await;
         checker.finish()?;
@@ -99,7 +102,10 @@ impl Orders for Api {
 
     async fn list(&self, request: Request<ListOrdersRequest>) -> RpcResult<ListOrdersResponse> {
         let (call, request) = split(request);
-        let (user, mut checker) = (self.callers.user(&call, &request.user)?, Checker::new());
+        let (user, mut checker) = (
+            self.callers.user(&call, &request.user).await?,
+            Checker::new(),
+        );
         let (size, before) = (
             page_size(&mut checker, request.limit),
             parse_id(&mut checker, "cursor", &request.cursor),
@@ -145,18 +151,19 @@ impl Orders for Api {
         let (sku, mut checker) = (request.into_inner().sku, Checker::new());
         check_sku(&mut checker, "sku", &sku);
         checker.finish()?;
-        Ok(Response::new(
-            self.stock
-                .get(&sku)
-                .await?
-                .ok_or_else(|| Error::of(&PRODUCT_NOT_FOUND))?,
-        ))
+        let found = self.stock.get(&sku).await?;
+        let (stock, _) = found.ok_or_else(|| Error::of(&PRODUCT_NOT_FOUND))?;
+        Ok(Response::new(stock))
     }
 }
 
 impl Api {
     /// Checks the items, and adds their prices. Only the reservation decides whether there is stock.
-    async fn price(&self, checker: &mut Checker, items: &[RequestedItem]) -> Result<Vec<Item>> {
+    async fn price(
+        &self,
+        checker: &mut Checker,
+        items: &[RequestedItem],
+    ) -> Result<Vec<(Item, Asked)>> {
         let language = Language::current();
         if !(1..=ITEMS_MAX).contains(&items.len()) {
             checker.add(Violation::new(
@@ -193,7 +200,9 @@ impl Api {
         let mut priced = Vec::new();
         for (field, quantity, stock) in join_all(lookups).await {
             match stock? {
-                Some(stock) => priced.push((stock.sku, quantity, stock.price_cents)),
+                Some((stock, asked)) => {
+                    priced.push(((stock.sku, quantity, stock.price_cents), asked))
+                }
                 None => checker.add(Violation::new(
                     field,
                     "exists",
@@ -209,14 +218,16 @@ impl Api {
         &self,
         user: &str,
         key: &str,
-        items: Result<Vec<Item>>,
+        priced: Result<Vec<(Item, Asked)>>,
     ) -> Result<Option<Order>> {
         self.messaging.check_capacity()?;
+        let (priced, now) = (priced?, now_ms());
         let order = Order {
-            items: items?,
+            has_current_prices: priced.iter().all(|(_, asked)| asked.is_recent(now)),
+            items: priced.into_iter().map(|(item, _)| item).collect(),
             id: self.book.shards.next_id(Bucket::of_user(user)).await?,
             user: user.to_owned(),
-            history: vec![(State::Pending, now_ms())],
+            history: vec![(State::Pending, now)],
             ..Order::default()
         };
         Ok(self.intake.insert(&order, key).await?.then_some(order))
@@ -236,7 +247,7 @@ impl Api {
     /// The order of another user is not found, so that nobody learns that it exists.
     async fn own_order(&self, request: Request<OrderRequest>) -> Result<Order> {
         let (call, request) = split(request);
-        let user = self.callers.user(&call, &request.user)?;
+        let user = self.callers.user(&call, &request.user).await?;
         if request.id == "latest" {
             return self
                 .newest(&user, None, 1)

@@ -11,8 +11,11 @@ use catena_middleware::{Error, Reason, Result};
 use catena_queue::Handler;
 use catena_telemetry::metrics::prometheus::{IntCounterVec, IntGaugeVec};
 
-use super::saga::{Action, Item, Order, Timeouts, is_final};
-use crate::chain::messages::order_id;
+use super::{
+    commands::Action,
+    saga::{Item, Order, Timeouts, is_final},
+};
+use crate::chain::messages::{Reply, order_id};
 
 static ORDER_NOT_FOUND: Reason = Reason::new(404, "ORDER_NOT_FOUND", "订单不存在", "no such order");
 
@@ -30,9 +33,9 @@ pub(super) const TABLES: Tables = Tables::new(
         "CREATE INDEX orders_by_user ON orders (user_name, id)",
         "CREATE INDEX orders_by_bucket ON orders (bucket, id)",
         "CREATE INDEX orders_by_due_time ON orders (due_ms)",
-        // All orders up to `last_id` are final or MANUAL, and were compared.
         "CREATE TABLE order_reconciliations (id {serial}, created_ms BIGINT NOT NULL, last_id BIGINT NOT NULL,
             compared BIGINT NOT NULL, findings {text} NOT NULL)",
+        "ALTER TABLE order_reconciliations ADD COLUMN swept_id BIGINT NOT NULL DEFAULT 0",
     ],
 )
 .sharded(&[ShardedTable {
@@ -155,6 +158,26 @@ impl OrderBook {
         tx.commit().await.map(|()| order)
     }
 
+    /// Changes an order, unless it has changed since it was read.
+    pub(super) async fn change_if_unchanged(
+        &self,
+        seen: &Order,
+        change: &(dyn Fn(&mut Order) -> Action + Sync),
+    ) -> Result<()> {
+        let change = |order: &mut Order| match order == seen {
+            true => Ok(change(order)),
+            false => Ok(Action::Nothing),
+        };
+        self.change(seen.id, &change).await.map(drop)
+    }
+
+    /// Sends the messages of an order that is not stored.
+    pub(super) async fn send(&self, order: &Order, action: Action) -> Result<()> {
+        let mut tx = self.shards.begin(Bucket::of_id(order.id)).await?;
+        self.announce(&mut tx, order, action, false)?;
+        tx.commit().await
+    }
+
     /// The lock on the row decides between a cancellation and the confirmation.
     async fn change_in(
         &self,
@@ -267,12 +290,13 @@ impl OrderBook {
 #[tonic::async_trait]
 impl Handler for OrderBook {
     async fn handle(&self, tx: &mut Transaction, message: &Message) -> Result<()> {
-        let reply = message.parse()?;
-        self.change_in(tx, order_id(message)?, &|order| {
-            Ok(order.on_reply(reply, now_ms()))
-        })
-        .await
-        .map(drop)
+        let reply = Reply::of(message)?;
+        let change = |order: &mut Order| Ok(order.on_reply(reply, now_ms()));
+        match self.change_in(tx, order_id(message)?, &change).await {
+            // The reconciliation reports the stock and the money of an order that was lost.
+            Err(error) if error.is(&ORDER_NOT_FOUND) => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     fn bucket(&self, message: &Message) -> Option<Bucket> {
@@ -302,5 +326,6 @@ fn order(row: &Row) -> Result<Order> {
         is_released: row.is_released,
         is_refunded: row.is_refunded,
         repeats: row.repeats,
+        has_current_prices: false,
     })
 }

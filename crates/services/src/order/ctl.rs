@@ -17,7 +17,7 @@ use catena_data::Bucket;
 use catena_middleware::{Error, Outbound, Transport};
 use tonic::{Extensions, Request, Status, metadata::MetadataMap};
 
-use super::book::TABLES;
+use super::{book::TABLES, operations::SETTLED};
 use crate::chain::chain_key;
 
 /// The time limit of commands that read or move all orders, and that of the others.
@@ -46,8 +46,9 @@ pub(super) fn commands() -> Vec<Command> {
             .arg(flag("limit", "NUMBER", "Number of orders").default_value("20").value_parser(value_parser!(u32).range(1..))),
         Command::new("show").about("Show an order with its items and its history").arg(id()),
         Command::new("retry").about("Repeat the current step of an order now, also of a MANUAL one").arg(id()),
-        Command::new("resolve").about("End a MANUAL order; confirming it sells its stock, and cancelling it returns stock and money").arg(id())
-            .arg(Arg::new("state").value_name("STATE").required(true).help("Final state").value_parser(["CONFIRMED", "CANCELLED"]).ignore_case(true)),
+        Command::new("resolve").about("End a MANUAL order; confirming it takes the stock and money that it lacks, and cancelling it returns them").arg(id())
+            .arg(Arg::new("state").value_name("STATE").required(true).help("Final state").value_parser(["CONFIRMED", "CANCELLED"]).ignore_case(true))
+            .arg(Arg::new("settled").long("settled").action(ArgAction::SetTrue).help("With CANCELLED: you have returned the money that the payment provider has refused to refund")),
         Command::new("shards").about("List the buckets of each database"),
         Command::new("move").about("Move buckets of users to another database, while orders continue")
             .arg(Arg::new("buckets").value_name("BUCKETS").required(true).help("Buckets from 0 to 1023, such as 0-511,700").value_parser(buckets))
@@ -211,13 +212,14 @@ impl Ctl {
                         .collect::<Vec<_>>(),
                 ))
             }
-            _ => Ok(list(&[client
-                .repair(self.request(RepairOrderRequest {
-                    id,
-                    resolve_as: state,
-                }))
-                .await?
-                .into_inner()])),
+            _ => {
+                let resolve_as = state;
+                let mut request = self.request(RepairOrderRequest { id, resolve_as });
+                if action == "resolve" && flags.get_flag("settled") {
+                    request.metadata_mut().insert(SETTLED, 1.into());
+                }
+                Ok(list(&[client.repair(request).await?.into_inner()]))
+            }
         }
     }
 

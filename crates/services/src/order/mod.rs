@@ -9,19 +9,25 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `saga.rs` | the states, and the command of each state |
+//! | `saga.rs`, `commands.rs`, `repair.rs` | the states, the messages of each state, and the repairs |
 //! | `book.rs` | orders in their shards; a change and its commands are one commit |
 //! | `api.rs`, `intake.rs`, `stock.rs` | the requests of users, the group commit of new orders, and the cached answers of the inventory service |
-//! | `reconciliation.rs` | repeats overdue steps, and compares orders with reservations and charges |
+//! | `overdue.rs` | repeats overdue steps, and cancels unpaid orders |
+//! | `reconciliation.rs`, `comparison.rs`, `ledgers.rs` | compares orders with their reservations, charges and notifications |
 //! | `operations.rs`, `ctl.rs` | both sides of `catena ctl order` and `catena ctl reconcile` |
 
 mod api;
 mod book;
+mod commands;
+mod comparison;
 mod ctl;
 mod intake;
+mod ledgers;
 mod module;
 mod operations;
+mod overdue;
 mod reconciliation;
+mod repair;
 mod saga;
 mod stock;
 

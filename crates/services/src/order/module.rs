@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use catena_api::{
     inventory::inventory_client::InventoryClient,
-    ledger::ledger_client::LedgerClient,
     order::{order_operations_server::OrderOperationsServer, orders_server::OrdersServer},
 };
 use catena_app::{
-    App, Outbound, RunningService, StartError, balanced_transport,
+    App, RunningService, StartError,
     module::{
         Context, DatabaseFile, Examples, Key, KeyPrefix, Module, TypedKey, clap, database_key,
         parse, shards_key,
@@ -23,18 +22,14 @@ use super::{
     book::{OrderBook, TABLES},
     ctl,
     intake::Intake,
+    ledgers::{INVENTORY, Ledgers},
     operations::Operations,
-    reconciliation::{OverdueSteps, Reconciler, ScheduledRun},
+    overdue::OverdueSteps,
+    reconciliation::{Reconciler, ScheduledRun},
     saga::Timeouts,
     stock::{FRESH_FOR, StockCache},
 };
-use crate::chain::{self, Callers, chain_key, messages::ORDER_REPLIES};
-
-const INVENTORY: &str = "catena-inventory";
-const PAYMENT: &str = "catena-payment";
-
-/// The time limit of the reconciliation's calls.
-const LEDGER_LIMIT: Duration = Duration::from_secs(10);
+use crate::chain::{self, Callers, messages::ORDER_REPLIES};
 
 const DATABASE: TypedKey<String> = database_key("sqlite:orders.db").typed();
 const SHARDS: TypedKey<String> = shards_key().typed();
@@ -117,16 +112,9 @@ impl Module for OrderModule {
                 &["state"],
             )?,
         };
-        let ledger = |name| {
-            Ok::<_, StartError>(LedgerClient::new(balanced_transport(
-                app.channel(name)?,
-                &Outbound::new(LEDGER_LIMIT),
-            )))
-        };
         let reconciler = Reconciler {
             book: book.clone(),
-            key: chain_key(app),
-            ledgers: [ledger(INVENTORY)?, ledger(PAYMENT)?],
+            ledgers: Ledgers::new(app)?,
             findings: metrics.counters(
                 "catena_order_findings_total",
                 "Findings of the reconciliation: repaired or unresolved.",
@@ -139,6 +127,7 @@ impl Module for OrderModule {
         let scheduled = ScheduledRun {
             reconciler: reconciler.clone(),
             next_audit: None,
+            known: Vec::new(),
         };
         messaging.repeat(
             "reconcile orders",
@@ -148,7 +137,10 @@ impl Module for OrderModule {
         messaging.repeat(
             "repeat overdue steps",
             Schedule::Every(step / 4),
-            Box::new(OverdueSteps(book.clone())),
+            Box::new(OverdueSteps {
+                book: book.clone(),
+                ledgers: reconciler.ledgers.clone(),
+            }),
         );
         messaging.consume(ORDER_REPLIES, book.clone())?;
         let open_orders = metrics.gauges(

@@ -12,10 +12,16 @@ use tonic::{Request, Response};
 use super::{
     api::page,
     book::not_found,
+    commands::Action,
+    ledgers::Entries,
     reconciliation::{Mode, Reconciler},
-    saga::{Action, Order, RESOLVED, is_final},
+    repair::{RESOLVED, Refusal},
+    saga::{Order, is_final},
 };
 use crate::chain::{RpcResult, page_size, parse_id, split};
+
+/// The metadata of a cancellation whose money a person has returned at the provider.
+pub(super) const SETTLED: &str = "catena-settled";
 
 pub(super) struct Operations(pub(super) Reconciler);
 
@@ -23,7 +29,7 @@ pub(super) struct Operations(pub(super) Reconciler);
 impl OrderOperations for Operations {
     async fn find(&self, request: Request<FindOrdersRequest>) -> RpcResult<ListOrdersResponse> {
         let ((call, request), mut checker) = (split(request), Checker::new());
-        self.0.key.check(&call).await?;
+        self.0.ledgers.key.check(&call).await?;
         let (size, before) = (
             page_size(&mut checker, request.limit),
             parse_id(&mut checker, "cursor", &request.cursor),
@@ -62,22 +68,28 @@ impl OrderOperations for Operations {
 
     async fn repair(&self, request: Request<RepairOrderRequest>) -> RpcResult<pb::Order> {
         let ((call, request), mut checker) = (split(request), Checker::new());
-        self.0.key.check(&call).await?;
+        self.0.ledgers.key.check(&call).await?;
         let id = parse_id(&mut checker, "id", &request.id);
         checker.finish()?;
-        let order = self
-            .0
-            .book
-            .change(id.ok_or_else(not_found)?, &|order| {
-                repair(order, request.resolve_as())
-            })
-            .await?;
+        let id = id.ok_or_else(not_found)?;
+        let order = match request.resolve_as() {
+            State::Unspecified => self.change(id, &|order| order.retry(now_ms())).await?,
+            State::Confirmed => self.confirm(id).await?,
+            State::Cancelled => match call.metadata().contains_key(SETTLED) {
+                true => self.cancel(id, Action::Settle).await?,
+                false => self.cancel(id, Action::Repair).await?,
+            },
+            _ => {
+                let text = "an order is resolved as CONFIRMED or CANCELLED";
+                return Err(Error::of(&reasons::INVALID_PARAM).with_message(text).into());
+            }
+        };
         Ok(Response::new(order.into()))
     }
 
     async fn reconcile(&self, request: Request<ReconcileRequest>) -> RpcResult<Reconciliation> {
         let (call, request) = split(request);
-        self.0.key.check(&call).await?;
+        self.0.ledgers.key.check(&call).await?;
         Ok(Response::new(
             self.0
                 .reconcile(Mode::All {
@@ -91,14 +103,14 @@ impl OrderOperations for Operations {
         &self,
         request: Request<ListReconciliationsRequest>,
     ) -> RpcResult<Reconciliations> {
-        self.0.key.check(&split(request).0).await?;
+        self.0.ledgers.key.check(&split(request).0).await?;
         let runs = self.0.last_runs().await?;
         Ok(Response::new(Reconciliations { runs }))
     }
 
     async fn move_buckets(&self, request: Request<MoveBucketsRequest>) -> RpcResult<Shards> {
         let ((call, request), shards) = (split(request), &self.0.book.shards);
-        self.0.key.check(&call).await?;
+        self.0.ledgers.key.check(&call).await?;
         let buckets: Option<Vec<Bucket>> = request.buckets.into_iter().map(Bucket::new).collect();
         let buckets = buckets.ok_or_else(|| {
             Error::of(&reasons::INVALID_PARAM).with_message("buckets are numbered from 0 to 1023")
@@ -118,26 +130,45 @@ impl OrderOperations for Operations {
     }
 }
 
-fn repair(order: &mut Order, resolve_as: State) -> Result<Action> {
-    let conflict = |text: String| Error::of(&reasons::CONFLICT).with_message(text);
-    match (resolve_as, order.state()) {
-        (State::Unspecified, _) => order.retry(now_ms()).ok_or_else(|| {
-            conflict(
-                "the order was final before it became MANUAL: use `catena ctl order resolve`"
-                    .to_owned(),
-            )
-        }),
-        (State::Confirmed | State::Cancelled, State::Manual) => {
-            order.enter(resolve_as, RESOLVED, now_ms());
-            Ok(Action::Repair)
-        }
-        (State::Confirmed | State::Cancelled, state) => Err(conflict(format!(
-            "the order is {}; only MANUAL orders can be resolved",
-            state.as_str_name()
-        ))),
-        _ => Err(Error::of(&reasons::INVALID_PARAM)
-            .with_message("an order is resolved as CONFIRMED or CANCELLED")),
+impl Operations {
+    async fn confirm(&self, id: i64) -> Result<Order> {
+        let order = self.0.book.get(id).await?.ok_or_else(not_found)?;
+        order.check_manual().map_err(conflict)?;
+        let entries = self.0.ledgers.reader().await?.entries(id).await?;
+        self.change(id, &|order| order.resolve_as_confirmed(&entries, now_ms()))
+            .await
     }
+
+    /// Also returns the stock and the money of an order that the database has lost.
+    async fn cancel(&self, id: i64, action: Action) -> Result<Order> {
+        if self.0.book.get(id).await?.is_some() {
+            let cancel = |order: &mut Order| order.resolve_as_cancelled(action, now_ms());
+            return self.change(id, &cancel).await;
+        }
+        let Entries(entries) = self.0.ledgers.reader().await?.entries(id).await?;
+        if entries == [None; 2] {
+            return Err(not_found());
+        }
+        let mut lost = Order {
+            id,
+            ..Order::default()
+        };
+        lost.enter(State::Cancelling, RESOLVED, now_ms());
+        self.0.book.send(&lost, action).await.map(|()| lost)
+    }
+
+    async fn change(
+        &self,
+        id: i64,
+        repair: &(dyn Fn(&mut Order) -> Result<Action, Refusal> + Sync),
+    ) -> Result<Order> {
+        let change = |order: &mut Order| repair(order).map_err(conflict);
+        self.0.book.change(id, &change).await
+    }
+}
+
+fn conflict(refusal: Refusal) -> Error {
+    Error::of(&reasons::CONFLICT).with_message(refusal)
 }
 
 /// Writes sorted buckets as `0-511,700`.

@@ -1,162 +1,148 @@
-//! Finds and repairs what the messages have not achieved.
+//! [`Reconciler`]: chooses the orders that a run compares, and records the runs.
 //!
-//! [`OverdueSteps`] repeats commands that have got no reply. [`Reconciler`] reads orders, reservations
-//! and charges side by side, in the order of their ids. The scheduled run continues after the last
-//! order that it has compared, so its cost does not grow with the number of orders.
+//! A run that a person starts compares all orders. The cost of a scheduled run does not grow with
+//! their number. It compares three ranges:
+//!
+//! 1. The new orders, and one page before them. A restored database differs in these orders first.
+//! 2. Further pages before them, for as long as each page has such a difference.
+//! 3. The next pages of a sweep, which goes through all older orders again and again.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use catena_api::{
-    ledger::{
-        AuditRequest, Entry, ListEntriesRequest, State as EntryState, ledger_client::LedgerClient,
-    },
-    order::{Reconciliation, State, reconciliations},
-};
-use catena_app::module::SharedKey;
+use catena_api::order::{Reconciliation, reconciliations};
 use catena_data::{FromRow, Ids, millis, now_ms, row, values};
-use catena_middleware::{Result, Transport};
+use catena_middleware::Result;
 use catena_queue::{Job, Progress};
 use catena_telemetry::metrics::prometheus::IntCounterVec;
-use tokio::time::{Instant, sleep};
-use tonic::{Extensions, Request, metadata::MetadataMap};
+use tokio::time::Instant;
 
 use super::{
     book::OrderBook,
-    saga::{Action, Order, RESOLVED, is_final},
+    comparison::{Comparison, PAGE},
+    ledgers::Ledgers,
 };
 
-/// The orders, reservations and charges that are read at a time.
-const PAGE: usize = 500;
+/// The pages of the sweep in one run. At the default interval, these are 5 million orders a day.
+const SWEEP_PAGES: usize = 4;
 
-/// The most findings in a report.
-const FINDINGS_MAX: usize = 1000;
-
-/// How often the scheduled run adds up all stock and money, which reads whole tables.
+/// How often the scheduled run adds up all stock and money.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// How long the records of runs are kept.
 const RECORD_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Repeats the steps of overdue orders, and finishes a move of buckets whose process has died.
-pub(super) struct OverdueSteps(pub(super) OrderBook);
-
-#[tonic::async_trait]
-impl Job for OverdueSteps {
-    async fn run(&mut self) -> Result<Progress> {
-        let book = &self.0;
-        book.shards.finish_moves().await?;
-        let overdue = book
-            .read_all(
-                &format!("due_ms BETWEEN 1 AND ? ORDER BY due_ms LIMIT {PAGE}"),
-                values![now_ms()],
-            )
-            .await?;
-        for order in &overdue {
-            repeat_step(book, order).await?;
-        }
-        Ok(Progress::of(overdue.len(), PAGE))
-    }
-}
-
-async fn repeat_step(book: &OrderBook, seen: &Order) -> Result<()> {
-    let repeat = |order: &mut Order| {
-        Ok(if order == seen {
-            order.on_overdue(&book.timeouts, now_ms())
-        } else {
-            Action::Nothing
-        })
-    };
-    book.change(seen.id, &repeat).await.map(drop)
-}
-
 #[derive(Clone)]
 pub(super) struct Reconciler {
     pub(super) book: OrderBook,
-    pub(super) key: SharedKey,
-    /// Inventory and payment.
-    pub(super) ledgers: [LedgerClient<Transport>; 2],
+    pub(super) ledgers: Ledgers,
     /// Counts findings by whether they were repaired.
     pub(super) findings: IntCounterVec,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Begins after the last run, and stops at the first open order.
-    Scheduled {
-        audits: bool,
-    },
-    All {
-        is_dry_run: bool,
-    },
+    Scheduled { audits: bool },
+    All { is_dry_run: bool },
 }
 
-/// An order, its reservation and its charge. Each can be missing.
-type Records = (Option<Order>, [Option<Entry>; 2]);
+impl Mode {
+    pub(super) fn is_scheduled(self) -> bool {
+        matches!(self, Self::Scheduled { .. })
+    }
 
-/// One run.
-struct Run<'a> {
-    reconciler: &'a Reconciler,
-    mode: Mode,
-    metadata: MetadataMap,
-    report: Reconciliation,
+    pub(super) fn is_dry(self) -> bool {
+        self == Self::All { is_dry_run: true }
+    }
 }
 
 row! { struct RunRow { created_ms: i64, compared: i64, findings: String } }
 
+row! {
+    /// Where the next scheduled run continues.
+    #[derive(Default)]
+    struct Position {
+        /// The record that has this position.
+        id: i64,
+        /// Greater ids are new.
+        last_id: i64,
+        /// The sweep continues after this id.
+        swept_id: i64,
+    }
+}
+
 impl Reconciler {
     pub(super) async fn reconcile(&self, mode: Mode) -> Result<Reconciliation> {
-        let database = &self.book.shards.databases()[0];
         // Runs from before the clock went back do not count.
-        let last_run = database
-            .query(
-                "SELECT last_id FROM order_reconciliations WHERE last_id <= ? ORDER BY id DESC LIMIT 1",
-                values![Ids::first_at(now_ms())],
-            )
+        let last = "FROM order_reconciliations WHERE last_id <= ? ORDER BY id DESC LIMIT 1";
+        let rows = self.book.shards.databases()[0]
+            .query(&Position::select(last), values![Ids::first_at(now_ms())])
             .await?;
-        let mut last_id = last_run.first().map_or(Ok(0), |row| row.integer(0))?;
-        let mut run = Run {
-            reconciler: self,
-            mode,
-            metadata: self.key.metadata().await?,
-            report: Reconciliation::default(),
-        };
+        let mut position = Position::first(&rows)?.unwrap_or_default();
+        let mut comparison = Comparison::begin(self, mode).await?;
         match mode {
-            // An order with a smaller id may still be about to commit.
-            Mode::Scheduled { .. } => {
-                last_id = run
-                    .compare(
-                        last_id,
-                        Ids::first_at(now_ms() - millis(self.book.timeouts.step)),
-                    )
-                    .await?
-            }
-            Mode::All { .. } => drop(run.compare(0, Ids::first_at(now_ms() + 1)).await?),
+            Mode::Scheduled { .. } => self.advance(&mut comparison, &mut position).await?,
+            Mode::All { .. } => comparison.compare(0, i64::MAX).await?,
         }
         if mode != (Mode::Scheduled { audits: false }) {
-            run.audit().await?;
+            comparison.audit().await?;
         }
-        if !run.is_dry() {
-            let record = "INSERT INTO order_reconciliations (created_ms, last_id, compared, findings) VALUES (?, ?, ?, ?)";
-            database
-                .execute(
-                    record,
-                    values![
-                        now_ms(),
-                        last_id,
-                        run.report.compared_orders,
-                        run.report.findings.join("\n")
-                    ],
-                )
-                .await?;
-            database
-                .delete_older(
-                    "order_reconciliations",
-                    ("1 = 1", values![]),
-                    now_ms() - millis(RECORD_RETENTION),
-                )
-                .await?;
+        if !mode.is_dry() {
+            self.record(&comparison.report, &position).await?;
         }
-        Ok(run.report)
+        Ok(comparison.report)
+    }
+
+    async fn advance(&self, comparison: &mut Comparison<'_>, at: &mut Position) -> Result<()> {
+        let mut begin = self.page_before(at.last_id).await?;
+        // Most younger orders are still open.
+        at.last_id = Ids::first_at(now_ms() - millis(self.book.timeouts.step));
+        comparison.compare(begin, at.last_id).await?;
+        while std::mem::take(&mut comparison.has_found_damage) && begin > 0 {
+            let end = begin;
+            begin = self.page_before(end).await?;
+            comparison.compare(begin, end).await?;
+        }
+        for _ in 0..SWEEP_PAGES {
+            if at.swept_id < begin {
+                at.swept_id = comparison.compare_page(at.swept_id, begin).await?;
+            }
+        }
+        if at.swept_id >= begin {
+            at.swept_id = 0;
+        }
+        Ok(())
+    }
+
+    /// The id after which the page begins that ends with `end`.
+    async fn page_before(&self, end: i64) -> Result<i64> {
+        let page = format!("id <= ? ORDER BY id DESC LIMIT {PAGE}");
+        let orders = self.book.read_all(&page, values![end]).await?;
+        let before = orders.iter().rev().nth(PAGE - 1);
+        Ok(before.map_or(0, |order| order.id))
+    }
+
+    /// A run replaces the previous one if it has the same findings, which would fill the table.
+    async fn record(&self, report: &Reconciliation, position: &Position) -> Result<()> {
+        let (database, now) = (&self.book.shards.databases()[0], now_ms());
+        let (compared, findings) = (report.compared_orders, report.findings.join("\n"));
+        let mut tx = database.begin().await?;
+        let insert = "INSERT INTO order_reconciliations (created_ms, last_id, swept_id, compared, findings) VALUES (?, ?, ?, ?, ?)";
+        let row = values![
+            now,
+            position.last_id,
+            position.swept_id,
+            compared,
+            &findings
+        ];
+        tx.execute(insert, row).await?;
+        if !findings.is_empty() {
+            let same = "DELETE FROM order_reconciliations WHERE id = ? AND findings = ?";
+            tx.execute(same, values![position.id, findings]).await?;
+        }
+        tx.commit().await?;
+        let (all, before) = (("1 = 1", values![]), now - millis(RECORD_RETENTION));
+        let deleted = database.delete_older("order_reconciliations", all, before);
+        deleted.await.map(drop)
     }
 
     /// The last run, and the last ones before it that have findings.
@@ -179,198 +165,13 @@ impl Reconciler {
     }
 }
 
-impl Run<'_> {
-    fn is_dry(&self) -> bool {
-        self.mode == Mode::All { is_dry_run: true }
-    }
-
-    fn request<T>(&self, message: T) -> Request<T> {
-        Request::from_parts(self.metadata.clone(), Extensions::new(), message)
-    }
-
-    /// Compares the ids after `after`, up to `end`. Returns the last id that is done.
-    async fn compare(&mut self, mut after: i64, end: i64) -> Result<i64> {
-        while after < end {
-            let begun = Instant::now();
-            let (records, page_end) = self.read_page(after, end).await?;
-            for (id, (order, entries)) in records {
-                // The order may have been stored, or have moved, after its shard was read.
-                let order = match order {
-                    None if self.reconciler.book.get(id).await?.is_some() => continue,
-                    order => order,
-                };
-                let is_open = order.as_ref().is_some_and(|order| {
-                    !is_final(order.state()) && order.state() != State::Manual
-                });
-                if is_open && matches!(self.mode, Mode::Scheduled { .. }) {
-                    return Ok(id - 1);
-                }
-                self.compare_one(id, order, entries).await?;
-            }
-            after = page_end;
-            // The scheduled run works a fifth of the time, so that new orders do not wait for it.
-            if after < end && matches!(self.mode, Mode::Scheduled { .. }) {
-                sleep(begun.elapsed() * 4).await;
-            }
-        }
-        Ok(after)
-    }
-
-    /// Reads the next records, and the id up to which they are complete. Orders are read first: when
-    /// an order is final, its reservation and its charge are final too.
-    async fn read_page(&self, after: i64, mut end: i64) -> Result<(BTreeMap<i64, Records>, i64)> {
-        let mut records: BTreeMap<i64, Records> = BTreeMap::new();
-        let orders = self
-            .reconciler
-            .book
-            .read_all(&format!("id > ? ORDER BY id LIMIT {PAGE}"), values![after])
-            .await?;
-        end = end.min(orders.get(PAGE - 1).map_or(end, |order| order.id));
-        records.extend(
-            orders
-                .into_iter()
-                .map(|order| (order.id, (Some(order), [None; 2]))),
-        );
-        for (index, ledger) in self.reconciler.ledgers.iter().enumerate() {
-            let request = self.request(ListEntriesRequest {
-                after,
-                limit: PAGE as i32,
-            });
-            let entries = ledger.clone().list(request).await?.into_inner().entries;
-            end = end.min(entries.get(PAGE - 1).map_or(end, |entry| entry.order_id));
-            for entry in entries {
-                records.entry(entry.order_id).or_default().1[index] = Some(entry);
-            }
-        }
-        records.retain(|id, _| *id <= end);
-        Ok((records, end))
-    }
-
-    async fn compare_one(
-        &mut self,
-        id: i64,
-        order: Option<Order>,
-        entries: [Option<Entry>; 2],
-    ) -> Result<()> {
-        let book = &self.reconciler.book;
-        let holds = entries
-            .iter()
-            .flatten()
-            .any(|entry| matches!(entry.state(), EntryState::Held | EntryState::Taken));
-        let found = || {
-            let [reservation, charge] = entries.map(|entry| {
-                entry.map_or("missing".to_owned(), |entry| {
-                    format!("{} {}", entry.state().as_str_name(), entry.amount)
-                })
-            });
-            format!("its reservation is {reservation}, and its charge is {charge}")
-        };
-        let Some(order) = order else {
-            // It is not refunded: the order service may just have been given an old backup.
-            if holds {
-                self.add(format!("order {id} does not exist, but {}", found()), None);
-            }
-            return Ok(());
-        };
-        self.report.compared_orders += 1;
-        let units = order
-            .items
-            .iter()
-            .map(|(_, quantity, _)| i64::from(*quantity))
-            .sum();
-        let taken = |amount| {
-            Some(Entry {
-                order_id: id,
-                state: EntryState::Taken as i32,
-                amount,
-            })
-        };
-        let finding = || format!("order {id} is {}; {}", order.state().as_str_name(), found());
-        let since = order.history.last().map_or(0, |(_, time)| *time);
-        match order.state() {
-            State::Confirmed
-                if order.reason == RESOLVED
-                    || entries == [taken(units), taken(order.total_cents())] => {}
-            State::Confirmed => {
-                if !self.is_dry() {
-                    book.change(id, &|now| {
-                        Ok(if *now == order {
-                            now.enter(State::Manual, "MISMATCH", now_ms())
-                        } else {
-                            Action::Nothing
-                        })
-                    })
-                    .await?;
-                }
-                self.add(finding(), None);
-            }
-            State::Manual => self.add(finding(), None),
-            State::Cancelled | State::Rejected if holds => {
-                if !self.is_dry() {
-                    book.change(id, &|_| Ok(Action::Repair)).await?;
-                }
-                self.add(finding(), Some("return its stock and money"));
-            }
-            state if !is_final(state) && now_ms() - since > millis(book.timeouts.step) => {
-                if !self.is_dry() {
-                    repeat_step(book, &order).await?;
-                }
-                self.add(finding(), Some("repeat its step"));
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    async fn audit(&mut self) -> Result<()> {
-        for (ledger, name) in self
-            .reconciler
-            .ledgers
-            .iter()
-            .zip(["stock of", "balance of"])
-        {
-            for difference in ledger
-                .clone()
-                .audit(self.request(AuditRequest {}))
-                .await?
-                .into_inner()
-                .differences
-            {
-                self.add(format!("{name} {difference}"), None);
-            }
-        }
-        Ok(())
-    }
-
-    /// Without a repair, a finding needs a person.
-    fn add(&mut self, finding: String, repair: Option<&str>) {
-        let outcome = match (repair, self.is_dry()) {
-            (Some(repair), true) => format!("would {repair}"),
-            (Some(repair), false) => format!("sent messages to {repair}"),
-            (None, _) => "needs a person".to_owned(),
-        };
-        self.report.unresolved += i64::from(repair.is_none());
-        if !self.is_dry() {
-            self.reconciler
-                .findings
-                .with_label_values(&[if repair.is_some() {
-                    "repaired"
-                } else {
-                    "unresolved"
-                }])
-                .inc();
-        }
-        if self.report.findings.len() < FINDINGS_MAX {
-            self.report.findings.push(format!("{finding}: {outcome}"));
-        }
-    }
-}
-
 /// The run on the elected instance.
 pub(super) struct ScheduledRun {
     pub(super) reconciler: Reconciler,
     /// `None` before the first call, at which the other services may still be starting.
     pub(super) next_audit: Option<Instant>,
+    /// The findings of the previous run, which are not logged again.
+    pub(super) known: Vec<String>,
 }
 
 #[tonic::async_trait]
@@ -385,14 +186,12 @@ impl Job for ScheduledRun {
             // An audit that fails must not keep new orders from being compared.
             *next_audit = Instant::now() + AUDIT_INTERVAL;
         }
-        for finding in self
-            .reconciler
-            .reconcile(Mode::Scheduled { audits })
-            .await?
-            .findings
-        {
+        let run = self.reconciler.reconcile(Mode::Scheduled { audits });
+        let findings = run.await?.findings;
+        for finding in findings.iter().filter(|new| !self.known.contains(new)) {
             tracing::warn!(finding, "the reconciliation has found a difference");
         }
+        self.known = findings;
         Ok(Progress::Done)
     }
 }

@@ -3,19 +3,13 @@
 use std::time::Duration;
 
 use catena_api::order::{self as pb, State};
-use catena_data::{Message, millis};
-use catena_middleware::Result;
+use catena_data::millis;
 
-use crate::chain::{
-    messages::{
-        INVENTORY_COMMANDS, InventoryCommand, ORDER_RESULTS, OrderResult, PAYMENT_COMMANDS,
-        PaymentCommand, Reply,
-    },
-    timestamp,
-};
+use super::commands::Action;
+use crate::chain::{messages::Reply, timestamp};
 
-/// The reason of an order that a person has ended. It is not compared with its charge any more.
-pub(super) const RESOLVED: &str = "RESOLVED";
+/// The reason of an order that differs from its reservation or its charge.
+pub(super) const MISMATCH: &str = "MISMATCH";
 
 /// The pause between two repetitions of a step doubles, up to this many times the first one.
 const BACKOFF_MAX: i64 = 10;
@@ -46,16 +40,9 @@ pub(super) struct Order {
     pub(super) is_refunded: bool,
     /// How often the current step was repeated.
     pub(super) repeats: i64,
-}
-
-/// What follows a change of an order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    Nothing,
-    /// Sends the command of the current state.
-    Step,
-    /// Also makes inventory and payment agree with a final state.
-    Repair,
+    /// Whether the order has just got the current prices. This is not stored, so the inventory
+    /// checks the prices for every command but the first.
+    pub(super) has_current_prices: bool,
 }
 
 pub(super) fn is_final(state: State) -> bool {
@@ -70,11 +57,24 @@ impl Order {
     }
 
     /// The state, or the one before `MANUAL`. A late reply still moves such an order on.
-    fn step(&self) -> State {
+    pub(super) fn step(&self) -> State {
         let mut states = self.history.iter().map(|(state, _)| *state);
         states
             .rfind(|state| *state != State::Manual)
             .unwrap_or_default()
+    }
+
+    /// The time at which the order has entered its state.
+    pub(super) fn since(&self) -> i64 {
+        self.history.last().map_or(0, |(_, time)| *time)
+    }
+
+    pub(super) fn was(&self, state: State) -> bool {
+        self.history.iter().any(|(earlier, _)| *earlier == state)
+    }
+
+    pub(super) fn was_paid(&self) -> bool {
+        self.was(State::Paid) || self.was(State::Confirmed)
     }
 
     pub(super) fn total_cents(&self) -> i64 {
@@ -99,11 +99,24 @@ impl Order {
         match (self.step(), reply) {
             (State::Pending, Reply::Reserved) => self.enter(State::Reserved, "", now),
             (State::Pending, Reply::OutOfStock) => self.enter(State::Rejected, "OUT_OF_STOCK", now),
-            (State::Reserved, Reply::Charged) => self.enter(State::Paid, "", now),
-            (State::Reserved, Reply::Declined) => {
-                self.enter(State::Cancelling, "PAYMENT_DECLINED", now)
+            (State::Pending, Reply::PriceChanged) => {
+                self.enter(State::Rejected, "PRICE_CHANGED", now)
             }
-            (State::Paid, Reply::Sold) => self.enter(State::Confirmed, "", now),
+            (State::Reserved, Reply::Charged) => self.enter(State::Paid, "", now),
+            (State::Reserved, Reply::Declined) => self.give_up("PAYMENT_DECLINED", now),
+            (State::Paid, Reply::Sold) => {
+                if self.reason == MISMATCH {
+                    self.reason.clear();
+                }
+                self.enter(State::Confirmed, "", now)
+            }
+            // The inventory has lost the reservation, and cannot make it again.
+            (State::Paid, Reply::OutOfStock) => self.give_up("OUT_OF_STOCK", now),
+            // This database has lost the cancellation.
+            (State::Pending | State::Reserved | State::Paid, Reply::Released | Reply::Refunded) => {
+                self.give_up(MISMATCH, now)
+            }
+            (State::Cancelling, Reply::RefundRefused) => self.need_person("REFUND_REFUSED", now),
             (State::Cancelling, Reply::Released | Reply::Refunded) => {
                 self.is_released |= reply == Reply::Released;
                 self.is_refunded |= reply == Reply::Refunded;
@@ -112,17 +125,34 @@ impl Order {
                     false => Action::Nothing,
                 }
             }
-            (State::Cancelled | State::Rejected, Reply::Reserved | Reply::Charged) => {
-                Action::Repair
-            }
+            (
+                State::Cancelled | State::Rejected,
+                Reply::Reserved | Reply::Charged | Reply::Sold,
+            ) => Action::Repair,
             _ => Action::Nothing,
         }
+    }
+
+    /// A step has failed for good. If the order was confirmed before, its goods may be on their way.
+    fn give_up(&mut self, reason: &str, now: i64) -> Action {
+        match self.was(State::Confirmed) {
+            true => self.need_person(MISMATCH, now),
+            false => self.enter(State::Cancelling, reason, now),
+        }
+    }
+
+    fn need_person(&mut self, reason: &str, now: i64) -> Action {
+        if self.state() == State::Manual {
+            reason.clone_into(&mut self.reason);
+            return Action::Nothing;
+        }
+        self.enter(State::Manual, reason, now)
     }
 
     /// `None` if it is too late.
     pub(super) fn cancel(&mut self, now: i64) -> Option<Action> {
         match self.step() {
-            State::Pending | State::Reserved | State::Paid => {
+            State::Pending | State::Reserved | State::Paid if !self.was(State::Confirmed) => {
                 Some(self.enter(State::Cancelling, "CANCELLED_BY_USER", now))
             }
             State::Cancelling | State::Cancelled => Some(Action::Nothing),
@@ -130,17 +160,12 @@ impl Order {
         }
     }
 
-    /// The current step has got no reply in time.
+    /// The current step has got no reply in time. It is repeated at least once, because an order in
+    /// an old backup has only lost its reply.
     pub(super) fn on_overdue(&mut self, timeouts: &Timeouts, now: i64) -> Action {
-        let since = self.history.last().map_or(now, |(_, time)| *time);
         if is_final(self.state()) || self.state() == State::Manual {
             Action::Nothing
-        } else if self
-            .payment_deadline(timeouts)
-            .is_some_and(|deadline| now >= deadline)
-        {
-            self.enter(State::Cancelling, "TIMEOUT", now)
-        } else if now - since >= millis(timeouts.manual) {
+        } else if self.repeats > 0 && now - self.since() >= millis(timeouts.manual) {
             self.enter(State::Manual, "", now)
         } else {
             self.repeats += 1;
@@ -148,18 +173,19 @@ impl Order {
         }
     }
 
-    /// Repeats the current step at once. `None` if the order was final before it became `MANUAL`.
-    pub(super) fn retry(&mut self, now: i64) -> Option<Action> {
-        match (self.state(), self.step()) {
-            (State::Manual, step) if is_final(step) => None,
-            (State::Manual, step) => Some(self.enter(step, "", now)),
-            _ => Some(Action::Step),
-        }
+    /// Cancels an order that was not paid in time.
+    pub(super) fn expire(&mut self, now: i64) -> Action {
+        self.enter(State::Cancelling, "TIMEOUT", now)
+    }
+
+    pub(super) fn is_payment_late(&self, timeouts: &Timeouts, now: i64) -> bool {
+        self.payment_deadline(timeouts)
+            .is_some_and(|deadline| now >= deadline)
     }
 
     fn payment_deadline(&self, timeouts: &Timeouts) -> Option<i64> {
         let (_, placed) = self.history.first()?;
-        matches!(self.state(), State::Pending | State::Reserved)
+        (matches!(self.state(), State::Pending | State::Reserved) && !self.was_paid())
             .then(|| placed + millis(timeouts.payment))
     }
 
@@ -171,59 +197,14 @@ impl Order {
             _ => {
                 let pause = millis(timeouts.step)
                     .saturating_mul((1 << self.repeats.min(8)).min(BACKOFF_MAX));
-                now.saturating_add(pause)
-                    .min(self.payment_deadline(timeouts).unwrap_or(i64::MAX - 1))
+                let latest = match self.payment_deadline(timeouts) {
+                    Some(deadline) if deadline > now => deadline,
+                    Some(_passed) => now.saturating_add(millis(timeouts.step)),
+                    None => i64::MAX - 1,
+                };
+                now.saturating_add(pause).min(latest)
             }
         }
-    }
-
-    /// The messages for an action.
-    pub(super) fn messages(&self, action: Action) -> Result<Vec<Message>> {
-        let inventory = |command| Message::json(INVENTORY_COMMANDS, self.id.to_string(), &command);
-        let payment = |command| Message::json(PAYMENT_COMMANDS, self.id.to_string(), &command);
-        let messages = match (action, self.state()) {
-            (Action::Nothing, _) | (_, State::Manual | State::Unspecified) => Vec::new(),
-            (_, State::Pending) => {
-                let items = self
-                    .items
-                    .iter()
-                    .map(|(sku, quantity, _)| (sku.clone(), *quantity));
-                vec![inventory(InventoryCommand::Reserve(items.collect()))]
-            }
-            (_, State::Reserved) => {
-                let (user, cents) = (self.user.clone(), self.total_cents().unsigned_abs());
-                vec![payment(PaymentCommand::Charge { user, cents })]
-            }
-            (_, State::Paid) => vec![inventory(InventoryCommand::Sell)],
-            (_, State::Cancelling) => vec![
-                inventory(InventoryCommand::Release),
-                payment(PaymentCommand::Refund),
-            ],
-            (Action::Step, _) => vec![self.result()],
-            (Action::Repair, State::Confirmed) => {
-                vec![inventory(InventoryCommand::Sell), self.result()]
-            }
-            (Action::Repair, _) => vec![
-                inventory(InventoryCommand::Release),
-                payment(PaymentCommand::Refund),
-                self.result(),
-            ],
-        };
-        messages.into_iter().collect()
-    }
-
-    /// Its id is always the same, so that the user is notified once.
-    fn result(&self) -> Result<Message> {
-        let result = OrderResult {
-            order_id: self.id.to_string(),
-            user: self.user.clone(),
-            state: self.state().as_str_name().to_owned(),
-            reason: self.reason.clone(),
-            total_cents: self.total_cents(),
-        };
-        let mut message = Message::json(ORDER_RESULTS, &self.user, &result)?;
-        message.id = format!("{}-{}", result.order_id, result.state);
-        Ok(message)
     }
 
     /// The order as it was after this many changes.
@@ -302,17 +283,30 @@ mod tests {
     }
 
     #[test]
+    fn a_confirmed_order_that_repeats_a_step_is_cancelled_only_by_a_person() {
+        let mut order = after(&[Reply::Reserved, Reply::Charged, Reply::Sold]);
+        order.enter(State::Reserved, "", 0);
+        assert_eq!(order.cancel(0), None);
+        assert!(!order.is_payment_late(&TIMEOUTS, i64::MAX));
+        order.on_reply(Reply::Declined, 0);
+        assert_eq!((order.state(), &*order.reason), (State::Manual, MISMATCH));
+    }
+
+    #[test]
     fn an_order_without_replies_is_repeated_then_cancelled_then_left_to_a_person() {
         let (mut order, mut now, mut seconds) = (after(&[]), 0, Vec::new());
         while order.state() != State::Manual {
             now = order.due_ms(&TIMEOUTS, now);
-            order.on_overdue(&TIMEOUTS, now);
+            match order.is_payment_late(&TIMEOUTS, now) {
+                true => order.expire(now),
+                false => order.on_overdue(&TIMEOUTS, now),
+            };
             seconds.push(now / 1000);
         }
         assert_eq!(seconds[..7], [30, 90, 210, 450, 750, 900, 930]);
         assert_eq!(order.history[1], (State::Cancelling, 900_000));
         assert!((86_400..86_700).contains(&(now / 1000 - 900)));
-        assert_eq!(order.retry(now), Some(Action::Step));
+        assert_eq!(order.retry(now), Ok(Action::Step));
         assert_eq!(
             (order.state(), &*order.reason),
             (State::Cancelling, "TIMEOUT")

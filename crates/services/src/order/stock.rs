@@ -6,7 +6,7 @@ use catena_api::{
     inventory::{GetProductRequest, Product, inventory_client::InventoryClient},
     order::Stock,
 };
-use catena_data::Cache;
+use catena_data::{Cache, millis, now_ms};
 use catena_middleware::{Error, Result, Transport};
 use prost::Message;
 use tonic::Request;
@@ -19,6 +19,21 @@ pub(super) const FRESH_FOR: Duration = Duration::from_secs(1);
 /// The time limit of one call. If an inventory instance hangs, the call is retried once after this time.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// When the inventory service was asked for a product. In the cache, this field follows those of the
+/// product, so that instances of the previous release can still read the value.
+#[derive(Clone, Copy, Message)]
+pub(super) struct Asked {
+    #[prost(int64, tag = "1000")]
+    ms: i64,
+}
+
+impl Asked {
+    /// Whether an order may get the price without a further check.
+    pub(super) fn is_recent(self, now: i64) -> bool {
+        (0..millis(FRESH_FOR)).contains(&(now - self.ms))
+    }
+}
+
 pub(super) struct StockCache {
     pub(super) cache: Cache,
     pub(super) inventory: InventoryClient<Transport>,
@@ -26,7 +41,7 @@ pub(super) struct StockCache {
 
 impl StockCache {
     /// `None` if there is no such product.
-    pub(super) async fn get(&self, sku: &str) -> Result<Option<Stock>> {
+    pub(super) async fn get(&self, sku: &str) -> Result<Option<(Stock, Asked)>> {
         let load = async {
             match self.load(sku).await {
                 // Another instance may work.
@@ -44,12 +59,14 @@ impl StockCache {
             available,
             ..
         } = Product::decode(&*encoded).map_err(Error::internal)?;
-        Ok(Some(Stock {
+        let stock = Stock {
             sku,
             price_cents,
             available,
             stale: cached.is_stale,
-        }))
+        };
+        let asked = Asked::decode(&*encoded).map_err(Error::internal)?;
+        Ok(Some((stock, asked)))
     }
 
     async fn load(&self, sku: &str) -> Result<Option<Vec<u8>>> {
@@ -57,6 +74,7 @@ impl StockCache {
             sku: sku.to_owned(),
         });
         request.set_timeout(CALL_TIMEOUT);
+        let asked = Asked { ms: now_ms() }.encode_to_vec();
         match self
             .inventory
             .clone()
@@ -64,7 +82,7 @@ impl StockCache {
             .await
             .map_err(Error::from)
         {
-            Ok(product) => Ok(Some(product.into_inner().encode_to_vec())),
+            Ok(product) => Ok(Some([product.get_ref().encode_to_vec(), asked].concat())),
             Err(error) if error.is(&PRODUCT_NOT_FOUND) => Ok(None),
             Err(error) => Err(error),
         }

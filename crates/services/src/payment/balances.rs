@@ -38,14 +38,15 @@ impl Payments for Balances {
     async fn get_balance(&self, request: Request<GetBalanceRequest>) -> RpcResult<Balance> {
         let (call, request) = split(request);
         Ok(Response::new(
-            self.read(self.callers.user(&call, &request.user)?).await?,
+            self.read(self.callers.user(&call, &request.user).await?)
+                .await?,
         ))
     }
 
     async fn deposit(&self, request: Request<DepositRequest>) -> RpcResult<Balance> {
         let (call, DepositRequest { user, cents }) = split(request);
         self.callers.require_admin(&call)?;
-        let (user, mut checker) = (self.callers.user(&call, &user)?, Checker::new());
+        let (user, mut checker) = (self.callers.user(&call, &user).await?, Checker::new());
         checker.integer(&CENTS, cents);
         let key = idempotency_key(&mut checker, &call, false);
         checker.finish()?;

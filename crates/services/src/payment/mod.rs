@@ -6,6 +6,7 @@
 //! result.
 
 mod balances;
+mod charge;
 mod charges;
 mod module;
 mod provider;

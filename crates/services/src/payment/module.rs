@@ -15,7 +15,8 @@ use catena_queue::Schedule;
 
 use super::{
     balances::{self, Balances},
-    charges::{self, Charges},
+    charge,
+    charges::Charges,
     provider::{self, Provider},
 };
 use crate::chain::{self, Callers, Ledger, chain_key, messages::PAYMENT_COMMANDS};
@@ -30,6 +31,8 @@ const TABLES: Tables = Tables::new(
             is_external BIGINT NOT NULL, wants_refund BIGINT NOT NULL, failures BIGINT NOT NULL, due_ms BIGINT NOT NULL)",
         "CREATE INDEX charges_by_due_time ON charges (due_ms)",
         "ALTER TABLE charges ADD COLUMN trace {text}",
+        "ALTER TABLE charges ADD COLUMN attempts BIGINT NOT NULL DEFAULT 0",
+        "ALTER TABLE charges ADD COLUMN is_refund_refused BIGINT NOT NULL DEFAULT 0",
     ],
 );
 
@@ -109,8 +112,8 @@ impl Module for PaymentModule {
         let ledger = Ledger {
             database,
             key: chain_key(context.app()),
-            list: charges::LIST,
-            audit: charges::audit(),
+            list: charge::LIST,
+            audits: charge::audits(),
         };
         let service = chain::service(TABLES.owner()).grpc(PaymentsServer::new(balances));
         context.serve(service.grpc(LedgerServer::new(ledger))).await

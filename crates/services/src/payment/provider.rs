@@ -3,19 +3,24 @@
 //! A charge whose result is unknown is repeated with the same idempotency key until the provider
 //! answers, even if its order was cancelled meanwhile. Only then is it refunded. Otherwise, a request
 //! that was still on its way could charge the user after the refund.
+//!
+//! A final refusal ends a charge. If an earlier attempt had an unknown result, that attempt may have
+//! charged the user, so it is refunded. The audit reports each refund that the provider refuses.
 
-use catena_data::{Database, FromRow, now_ms, values};
+use catena_data::{Database, FromRow, Transaction, now_ms, values};
 use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
 use catena_telemetry::trace::Tracer;
 use http::{Request, StatusCode, header};
 use serde_json::json;
 
-use super::charges::Charge;
+use super::charge::Charge;
 use crate::chain::{
     CALLS_MAX, Calls,
     EntryState::{self, Held, Refused, Returned, Taken},
-    Finished, Outcome, retry_due, send, web_url,
+    Finished, Outcome,
+    messages::Reply,
+    retry_due, send, web_url,
 };
 
 pub(super) const SIGNAL: &str = "charges";
@@ -91,13 +96,59 @@ impl Provider {
     }
 }
 
-/// The state of a charge after a call.
-fn next_state(state: EntryState, outcome: Outcome) -> Result<EntryState, String> {
-    match (outcome?, state) {
-        (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, Held) => Ok(Taken),
-        (StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT, _) => Ok(Returned),
-        (StatusCode::PAYMENT_REQUIRED, Held) => Ok(Refused),
-        (status, _) => Err(format!("the status is {status}")),
+/// An attempt is stored before its call, because a crash leaves its result unknown too.
+async fn count_attempts(database: &Database, charges: &[Charge]) -> Result<()> {
+    let held = Vec::from_iter(charges.iter().filter(|charge| charge.state == Held));
+    if held.is_empty() {
+        return Ok(());
+    }
+    let mut tx = database.begin().await?;
+    for charge in held {
+        let count = "UPDATE charges SET attempts = attempts + 1 WHERE order_id = ?";
+        tx.execute(count, values![charge.order_id]).await?;
+    }
+    tx.commit().await
+}
+
+/// Stores the outcome of a call, and replies to the order service.
+async fn finish(tx: &mut Transaction, mut charge: Charge, outcome: Outcome) -> Result<()> {
+    let (order, earlier_reply) = (charge.order_id.to_string(), charge.reply());
+    let (failures, mut due_ms) = (std::mem::take(&mut charge.failures), now_ms());
+    match (outcome.as_ref().map(StatusCode::as_u16), charge.state) {
+        (Ok(200 | 201 | 204), Held) => charge.state = Taken,
+        (Ok(200 | 201 | 204), _) => charge.state = Returned,
+        (Ok(400 | 402 | 422), Held) => {
+            charge.state = Refused;
+            // The previous release counts only failures.
+            charge.attempts = charge.attempts.max(failures + 1);
+        }
+        // No attempt has charged the user.
+        (Ok(404), Refused) => charge.attempts = 0,
+        (Ok(status @ (400 | 402 | 422)), state) => {
+            tracing::error!(
+                order,
+                status,
+                "the payment provider refuses a refund; see `catena ctl reconcile`"
+            );
+            (charge.is_refund_refused, due_ms) = (true, 0);
+            if state == Taken {
+                Reply::RefundRefused.publish(tx, charge.order_id)?;
+            }
+        }
+        _ => {
+            let cause = outcome.map_or_else(|cause| cause, |code| format!("the status is {code}"));
+            tracing::warn!(
+                order,
+                cause,
+                "a call to the payment provider has failed; it will be repeated"
+            );
+            (charge.failures, due_ms) = (failures + 1, retry_due(failures));
+        }
+    }
+    charge.save(tx, due_ms).await?;
+    match charge.reply() == earlier_reply {
+        true => Ok(()),
+        false => charge.send_reply(tx),
     }
 }
 
@@ -107,11 +158,12 @@ impl Job for Provider {
         let due = Charge::select(&format!(
             "FROM charges WHERE due_ms BETWEEN 1 AND ? ORDER BY due_ms LIMIT {CALLS_MAX}"
         ));
-        for row in self.database.query(&due, values![now_ms()]).await? {
-            let charge = Charge::from_row(&row)?;
-            if self.calls.admits(charge.order_id) {
-                self.call(&charge)?;
-            }
+        let mut charges = Charge::all(&self.database.query(&due, values![now_ms()]).await?)?;
+        charges.retain(|charge| self.calls.admits(charge.order_id));
+        charges.truncate(self.calls.room());
+        count_attempts(&self.database, &charges).await?;
+        for charge in &charges {
+            self.call(charge)?;
         }
         let results = self.calls.results().await;
         if results.is_empty() {
@@ -126,28 +178,13 @@ impl Job for Provider {
         } in results
         {
             // Another instance may have stored a result meanwhile.
-            let Some(mut charge) = Charge::lock(&mut tx, id)
+            let Some(charge) = Charge::lock(&mut tx, id)
                 .await?
                 .filter(|charge| charge.state == state)
             else {
                 continue;
             };
-            let due_ms = match next_state(state, outcome) {
-                Ok(state) => {
-                    (charge.state, charge.failures) = (state, 0);
-                    now_ms()
-                }
-                Err(cause) => {
-                    tracing::warn!(
-                        order = charge.order_id.to_string(),
-                        cause,
-                        "a call to the payment provider has failed; it will be repeated"
-                    );
-                    charge.failures += 1;
-                    retry_due(charge.failures - 1)
-                }
-            };
-            span.scope(charge.save(&mut tx, due_ms)).await?;
+            span.scope(finish(&mut tx, charge, outcome)).await?;
         }
         tx.commit().await?;
         Ok(Progress::More)

@@ -77,6 +77,9 @@ impl Chain {
                 }
             }
         }
+        if self.count(Payment, "charges WHERE due_ms > 0").await > 0 {
+            return Err("calls to the provider wait".to_owned());
+        }
         match self.count(Notification, "order_webhooks").await {
             0 => Ok(()),
             count => Err(format!("{count} webhooks wait")),

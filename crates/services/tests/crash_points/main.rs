@@ -1,9 +1,11 @@
-//! Crashes the order chain at each of its crash points, and checks that no stock is lost or sold
-//! twice, no charge lacks an order, every order reaches a final state, and every user is notified.
+//! Crashes the order chain at each of its crash points, restores its databases and repairs its
+//! orders. Then checks that no stock is lost or sold twice, no charge lacks an order, every order
+//! reaches a final state, and every user is notified.
 //!
 //! ```text
-//! cargo test --test crash_points                          seed 1
-//! CATENA_CRASH_SEEDS=50 cargo test --test crash_points    seeds 1 to 50
+//! cargo test --test crash_points                          most cases, with seed 1
+//! tests/run crash_points                                  the repairs, outages and restores, with seeds 1 and 2
+//! CATENA_CRASH_SEEDS=50 cargo test --test crash_points    all cases, with seeds 1 to 50
 //! ```
 //!
 //! The seed is the end of a test's name. It selects the orders, the message at which the fault
@@ -16,6 +18,8 @@
 //! lost message in the others.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
+// The futures of the cases are deeply nested.
+#![recursion_limit = "256"]
 
 mod chain;
 mod customers;
@@ -24,8 +28,11 @@ mod instance;
 mod invariants;
 mod mocks;
 mod operations;
+mod operator;
 mod points;
+mod provider;
 mod queue;
+mod restores;
 
 use std::{env, process::ExitCode, time::Duration};
 
@@ -43,13 +50,25 @@ const WAIT_LIMIT: Duration = Duration::from_secs(120);
 type Case = framework::Case<for<'a> fn(&'a Chain) -> LocalBoxFuture<'a, ()>>;
 
 fn main() -> ExitCode {
-    let seeds = env::var("CATENA_CRASH_SEEDS").map_or(1, |text| {
-        let seeds = text.parse().ok().filter(|seeds| *seeds > 0);
-        seeds.expect("CATENA_CRASH_SEEDS must be a positive number")
-    });
+    let crashes = [points::CASES, operations::CASES];
+    let repairs = [provider::CASES];
+    let extended = [
+        operations::EXTENDED_CASES,
+        provider::EXTENDED_CASES,
+        restores::EXTENDED_CASES,
+    ];
+    let (seeds, cases) = match env::var("CATENA_CRASH_SEEDS") {
+        Ok(text) => (
+            (text.parse().ok().filter(|seeds| *seeds > 0))
+                .expect("CATENA_CRASH_SEEDS must be a positive number"),
+            [&crashes[..], &repairs, &extended].concat(),
+        ),
+        Err(_) if framework::is_extended() => (2, [&repairs[..], &extended].concat()),
+        Err(_) => (1, [&crashes[..], &repairs].concat()),
+    };
     let mut suite = Suite::with_threads(THREADS);
     for seed in 1..=seeds {
-        for case in points::CASES.iter().chain(operations::CASES) {
+        for case in cases.iter().copied().flatten() {
             suite.add(format!("{}::seed_{seed:02}", case.name()), move || {
                 run(case, seed);
                 Ok(())

@@ -1,6 +1,9 @@
 //! [`Mocks`]: a payment provider and a receiver of webhooks.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use axum::{
     Router,
@@ -38,6 +41,10 @@ pub(crate) struct Mocks {
     faults: Arc<Faults>,
     /// By idempotency key or id of the webhook.
     pub(crate) calls: Mutex<BTreeMap<String, Call>>,
+    /// The status for the paths that execute no request.
+    failures: Mutex<BTreeMap<String, StatusCode>>,
+    /// The path and the order of all requests, executed or not.
+    requests: Mutex<BTreeSet<(String, String)>>,
     /// Requests that a real server would refuse.
     pub(crate) errors: Mutex<Vec<String>>,
 }
@@ -49,11 +56,28 @@ impl Mocks {
             url: format!("http://{}", listener.local_addr().unwrap()),
             faults,
             calls: Mutex::default(),
+            failures: Mutex::default(),
+            requests: Mutex::default(),
             errors: Mutex::default(),
         });
         let routes = Router::new().route("/{path}", post(handle));
         tokio::spawn(axum::serve(listener, routes.with_state(mocks.clone())).into_future());
         mocks
+    }
+
+    /// Answers all requests for a path with this status, and does not execute them.
+    pub(crate) fn fail(&self, path: &str, status: u16) {
+        let status = StatusCode::from_u16(status).unwrap();
+        self.failures.lock().insert(path.to_owned(), status);
+    }
+
+    pub(crate) fn recover(&self, path: &str) {
+        self.failures.lock().remove(path);
+    }
+
+    pub(crate) fn was_asked(&self, path: &str, order: i64) -> bool {
+        let request = (path.to_owned(), order.to_string());
+        self.requests.lock().contains(&request)
     }
 
     /// The requests for an order that had different keys.
@@ -76,13 +100,19 @@ async fn handle(
     let order = body["order_id"].as_str().unwrap().to_owned();
     let message = [Message::new(&path, &order, text.clone())];
     mocks.faults.pass(Moment::BeforeCall, &message).await;
+    let failure = mocks.failures.lock().get(&path).copied();
+    mocks.requests.lock().insert((path.clone(), order.clone()));
+    if let Some(status) = failure {
+        return status;
+    }
+    let is_refused = body["user"] == POOR || mocks.failures.lock().contains_key("charges");
+    let is_charged = !mocks.calls_of("charges", &order).is_empty();
     let (key, is_valid) = match &*path {
         "charges" if body["user"] == POOR => return StatusCode::PAYMENT_REQUIRED,
         "charges" => (header("idempotency-key"), true),
-        "refunds" => (
-            header("idempotency-key"),
-            !mocks.calls_of("charges", &order).is_empty(),
-        ),
+        // After an attempt with an unknown result, the service cannot know that nothing was charged.
+        "refunds" if is_refused && !is_charged => return StatusCode::NOT_FOUND,
+        "refunds" => (header("idempotency-key"), is_charged),
         _ => {
             let (id, time) = (header("webhook-id"), header("webhook-timestamp"));
             let is_valid = header("webhook-signature") == signature(&format!("{id}.{time}.{text}"));

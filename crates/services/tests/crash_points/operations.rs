@@ -1,15 +1,13 @@
 //! Faults that need an operator, and the limits of the tables.
 
-use catena_api::order::{
-    RepairOrderRequest, State, order_operations_client::OrderOperationsClient,
-};
+use catena_api::order::State;
 use catena_queue::{Message, dead_letters};
 use framework::case;
 
 use crate::{
     Case,
     chain::Chain,
-    customers::{USERS, as_operator},
+    customers::USERS,
     eventually,
     instance::Service::{self, *},
     invariants::{TAKEN, TOPICS},
@@ -26,6 +24,12 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_full_queue_refuses_orders),
 ];
 
+pub(crate) const EXTENDED_CASES: &[Case] = &[
+    case!(scheduled_runs_skip_no_order),
+    case!(a_webhook_stays_with_its_url),
+];
+
+/// O2
 async fn a_changed_charge_is_flagged_and_resolved(chain: &Chain) {
     chain.start().await;
     let id = chain.place(&chain.basket(USERS[0], 0)).await;
@@ -45,21 +49,60 @@ async fn a_changed_charge_is_flagged_and_resolved(chain: &Chain) {
     );
     let flagged = "orders WHERE state = 'MANUAL' AND reason = 'MISMATCH'";
     assert_eq!(chain.count(Order, flagged).await, 1);
+    let refusal = chain.resolve(id, State::Confirmed, false).await.unwrap();
+    assert!(refusal.contains("amounts differ"), "{refusal}");
     chain
         .execute(Payment, "UPDATE charges SET cents = cents - 1")
         .await;
-    let request = RepairOrderRequest {
-        id: id.to_string(),
-        resolve_as: State::Confirmed as i32,
-    };
-    // A call that has timed out may have succeeded, and its repetition is then refused.
-    eventually("the order is resolved", async || {
-        let mut operations = OrderOperationsClient::new(chain.channel(Order));
-        let result = operations.repair(as_operator(request.clone())).await;
-        let resolved = chain.count(Order, "orders WHERE reason = 'RESOLVED'").await;
-        (resolved == 1).then_some(()).ok_or(result)
+    chain.resolve(id, State::Confirmed, false).await;
+    let resolved = "orders WHERE state = 'CONFIRMED' AND reason = 'RESOLVED'";
+    assert_eq!(chain.count(Order, resolved).await, 1);
+}
+
+/// O3. The order lies behind an open one, and pages before the newest. The second time, a person has
+/// resolved it.
+async fn scheduled_runs_skip_no_order(chain: &Chain) {
+    chain.set("order.step-timeout", "1s");
+    chain.start().await;
+    let id = chain.place(&chain.basket(USERS[0], 0)).await;
+    chain.settle().await;
+    let others = format!(
+        "WITH RECURSIVE numbers(n) AS (SELECT -1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1200)
+        INSERT INTO orders SELECT {id} + 1024 * n, {id} % 1024, 'other', n, IIF(n < 0, 'PENDING', 'REJECTED'), '', '[]',
+        IIF(n < 0, '[[1,0]]', '[[1,0],[5,0]]'), 0, 0, 0, 0 FROM numbers WHERE n <> 0"
+    );
+    chain.execute(Order, &others).await;
+    let passed = format!("order_reconciliations WHERE last_id > {id} + 1024 * 1200");
+    until("no order is new", async || {
+        chain.count(Order, &passed).await > 1
     })
     .await;
+    for _ in 0..2 {
+        let change = |cents| format!("UPDATE charges SET cents = cents + {cents}");
+        chain.execute(Payment, &change(1)).await;
+        chain.wait_for_state(id, "MANUAL").await;
+        chain.execute(Payment, &change(-1)).await;
+        chain.resolve(id, State::Confirmed, false).await;
+        chain.wait_for_state(id, "CONFIRMED").await;
+    }
+    let delete = "DELETE FROM orders WHERE user_name = 'other'";
+    chain.execute(Order, delete).await;
+}
+
+/// Another URL takes the position of the one whose webhook waits.
+async fn a_webhook_stays_with_its_url(chain: &Chain) {
+    chain.mocks.fail("webhooks", 503);
+    chain.start().await;
+    let id = chain.place(&chain.basket(USERS[0], 0)).await;
+    chain.wait_for_request("webhooks", id).await;
+    chain.kill(Notification);
+    chain.mocks.recover("webhooks");
+    let url = &chain.mocks.url;
+    let urls = format!("{url}/other,{url}/webhooks");
+    chain.set("notification.webhooks", &urls);
+    chain.revive(Notification).await;
+    chain.settle().await;
+    assert!(!chain.mocks.was_asked("other", id));
 }
 
 async fn a_charge_without_an_order_is_reported(chain: &Chain) {

@@ -1,4 +1,4 @@
-//! The crash points. Each case waits for evidence that its fault has happened.
+//! The crash points, which test O1. Each case waits for evidence that its fault has happened.
 
 use std::time::Duration;
 
@@ -60,11 +60,11 @@ const REFUND: Pattern = Pattern("payment-commands", "refund");
 const RESERVED: Pattern = Pattern("order-replies", "reserved");
 const CHARGED: Pattern = Pattern("order-replies", "charged");
 const SOLD: Pattern = Pattern("order-replies", "sold");
-const RESULT: Pattern = Pattern("order-results", "");
+pub(crate) const RESULT: Pattern = Pattern("order-results", "");
 
 /// The messages of a confirmed order, with their senders. The first four are those of the order
 /// service.
-const STEPS: [(Service, Pattern); 7] = [
+pub(crate) const STEPS: [(Service, Pattern); 7] = [
     (Order, RESERVE),
     (Order, CHARGE),
     (Order, SELL),
@@ -83,7 +83,7 @@ const FILL: &str = "CREATE TABLE ballast (id INTEGER PRIMARY KEY AUTOINCREMENT);
 const MAKE_ROOM: &str = "DROP TRIGGER disk_full";
 
 /// Starts the chain and shops. `fault` runs when one of the first matching messages is in the trap.
-async fn shop_with(
+pub(crate) async fn shop_with(
     chain: &Chain,
     moment: Moment,
     pattern: Pattern,
