@@ -52,14 +52,15 @@ impl Payments for Balances {
         checker.finish()?;
         let mut tx = self.database.begin().await?;
         if is_new_request(&mut tx, key, &format!("deposit/{user}"), cents).await? {
-            tx.insert_new(CREATE, values![&user, 0, 0]).await?;
             let add = "UPDATE balances SET cents = cents + ?, deposited = deposited + ? WHERE user_name = ? AND cents + ? BETWEEN 0 AND ?";
-            if tx
-                .execute(add, values![cents, cents, &user, cents, CENTS_MAX])
-                .await?
-                == 0
-            {
-                return Err(Error::of(&BALANCE_OUT_OF_RANGE).into());
+            let values = values![cents, cents, &user, cents, CENTS_MAX];
+            // On MySQL, an insert takes a shared lock on an existing row. Concurrent deposits that
+            // began with it would deadlock.
+            if tx.execute(add, values.clone()).await? == 0 {
+                tx.insert_new(CREATE, values![&user, 0, 0]).await?;
+                if tx.execute(add, values).await? == 0 {
+                    return Err(Error::of(&BALANCE_OUT_OF_RANGE).into());
+                }
             }
         }
         tx.commit().await?;
