@@ -30,7 +30,7 @@ use crate::{Authority, free_port, wait_until};
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// User id of `nobody`, which runs PostgreSQL if the tests run as root: it refuses to run as root.
-const NOBODY: u32 = 65_534;
+pub(super) const NOBODY: u32 = 65_534;
 
 const MYSQL_PACKAGES: [&str; 2] = ["mysql-server=8.4.2", "mysql-client=8.4.2"];
 
@@ -72,6 +72,11 @@ impl DatabaseServer {
 
     /// Starts a server. The error can be a [`MissingProgram`].
     pub async fn start(kind: DatabaseKind) -> Result<Self> {
+        Self::start_with(kind, &[]).await
+    }
+
+    /// Starts a server with further flags.
+    pub async fn start_with(kind: DatabaseKind, flags: &[&str]) -> Result<Self> {
         let (dir, port) = (tempfile::tempdir()?, free_port());
         write_certificates(dir.path())?;
         let (mut server, client) = match kind {
@@ -79,6 +84,7 @@ impl DatabaseServer {
             DatabaseKind::MariaDb => mariadb(dir.path(), port)?,
             DatabaseKind::Postgres => postgres(dir.path(), port)?,
         };
+        server.args(flags);
         let log = dir.path().join("log");
         let output = File::create(&log)?;
         server.stdin(Stdio::null()).stdout(output.try_clone()?);
@@ -145,7 +151,12 @@ impl DatabaseServer {
 
     /// The certificate of the authority that has signed the server's certificate.
     pub fn authority(&self) -> PathBuf {
-        self.dir.path().join("ca.pem")
+        self.path("ca.pem")
+    }
+
+    /// A file of the server, such as `server.pem`, `server.key` or `data/pg_hba.conf`.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
     }
 }
 
