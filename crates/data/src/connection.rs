@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use sqlx::Connection as _;
 #[cfg(feature = "database-servers")]
 use sqlx::{AssertSqlSafe, MySql, Postgres, pool::PoolConnection};
 
-use super::{Access, sqlite_pool::PooledConnection};
+use super::{Access, sql::Journal, sqlite_pool::PooledConnection};
 
 /// A connection that was acquired for one request.
 pub(crate) enum Connection {
@@ -24,6 +23,7 @@ pub(crate) enum Connection {
 pub(crate) struct ConnectionGuard {
     pub(crate) connection: Connection,
     pub(crate) is_reusable: bool,
+    pub(crate) journal: Journal,
 }
 
 impl ConnectionGuard {
@@ -31,6 +31,7 @@ impl ConnectionGuard {
         Self {
             connection,
             is_reusable: false,
+            journal: Journal::default(),
         }
     }
 }
@@ -86,20 +87,6 @@ impl Connection {
             Self::MySql(connection) => connection.close_on_drop(),
             #[cfg(feature = "database-servers")]
             Self::Postgres(connection) => connection.close_on_drop(),
-        }
-    }
-
-    pub(super) async fn ping(&mut self) -> sqlx::Result<()> {
-        match self {
-            Self::Sqlite(connection) => {
-                connection.start_statement().ping().await?;
-                connection.finish_statement();
-                Ok(())
-            }
-            #[cfg(feature = "database-servers")]
-            Self::MySql(connection) => connection.ping().await,
-            #[cfg(feature = "database-servers")]
-            Self::Postgres(connection) => connection.ping().await,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use catena_middleware::error::{Error, Reason, reasons};
 
 /// No connection became available within a second: all are in use, or the database accepts no new
-/// ones.
+/// ones. Or the server has reached another limit, such as that of its memory.
 pub static DB_POOL_EXHAUSTED: Reason = Reason::new(
     503,
     "DB_POOL_EXHAUSTED",
@@ -29,7 +29,8 @@ pub static DB_NOT_WRITABLE: Reason = Reason::new(
     "the database is full or read-only",
 );
 
-/// A transaction did not get a lock, or was rolled back to end a deadlock. It can be repeated.
+/// A transaction did not get a lock, or has lost a deadlock and could not be repeated with the same
+/// results. The caller can repeat it.
 pub static DB_BUSY: Reason = Reason::new(503, "DB_BUSY", "数据库繁忙", "the database is busy");
 
 /// `Retry-After` of these errors.
@@ -44,11 +45,30 @@ const TIMEOUT_CODES: [&str; 6] = ["9", "5", "517", "57014", "55P03", "70100"];
 /// PostgreSQL `admin_shutdown`, MariaDB `ER_SERVER_SHUTDOWN`.
 const SHUTDOWN_CODES: [&str; 2] = ["57P", "08"];
 
+/// The SQLSTATE of a connection that the server's machine has refused, or that another host may accept.
+#[cfg(feature = "database-servers")]
+pub(crate) const CONNECTION_REFUSED: &str = "08001";
+
+/// MySQL's numbers for too many connections: of the server, of each user, and of one account.
+const MYSQL_CONNECTION_LIMITS: [u16; 3] = [1040, 1203, 1226];
+
+/// MySQL's numbers for too little memory, and for too many threads, locks, prepared statements or
+/// transactions.
+const MYSQL_OTHER_LIMITS: [u16; 7] = [1037, 1038, 1041, 1135, 1206, 1461, 1637];
+
 /// Converts an error of the database. The client does not get the database's own message, which is
 /// only logged.
 pub(crate) fn database_error(error: sqlx::Error) -> Error {
     let reason = match &error {
         sqlx::Error::PoolTimedOut => &DB_POOL_EXHAUSTED,
+        error if is_at_limit(error) => &DB_POOL_EXHAUSTED,
+        error if is_deadlock(error) => &DB_BUSY,
+        // The server has ended the connection: on request, or because it was idle.
+        error
+            if matches!(mysql_number(error), Some(1927 | 4031)) || has_state(error, &["25P03"]) =>
+        {
+            &DB_UNAVAILABLE
+        }
         sqlx::Error::Io(_)
         | sqlx::Error::Tls(_)
         | sqlx::Error::PoolClosed
@@ -66,9 +86,7 @@ pub(crate) fn database_error(error: sqlx::Error) -> Error {
                 // Read-only, an error of the disk, or a full disk.
                 ("25006" | "53100", None, _)
                 | (_, Some(8 | 10 | 13), _)
-                | (_, _, Some(1021 | 1030 | 1114 | 1290 | 1836)) => &DB_NOT_WRITABLE,
-                // Deadlocks.
-                ("40001" | "40P01", None, _) => &DB_BUSY,
+                | (_, _, Some(1021 | 1030 | 1114 | 1290 | 1665 | 1836)) => &DB_NOT_WRITABLE,
                 _ if SHUTDOWN_CODES.iter().any(|begin| code.starts_with(begin)) => &DB_UNAVAILABLE,
                 _ => return Error::internal(error),
             }
@@ -80,13 +98,50 @@ pub(crate) fn database_error(error: sqlx::Error) -> Error {
         .with_source(error)
 }
 
+/// Converts the error of a server that gives no connection. No request is to blame for it.
+#[cfg(feature = "database-servers")]
+pub(crate) fn connection_error(error: sqlx::Error) -> Error {
+    let is_full = matches!(error, sqlx::Error::PoolTimedOut) || accepts_no_connection(&error);
+    let reason = match is_full {
+        true => &DB_POOL_EXHAUSTED,
+        false => &DB_UNAVAILABLE,
+    };
+    Error::of(reason)
+        .with_retry_after(RETRY_AFTER)
+        .with_source(error)
+}
+
+/// Whether a server has refused a connection that it may accept soon.
+#[cfg(feature = "database-servers")]
+pub(crate) fn accepts_no_connection(error: &sqlx::Error) -> bool {
+    has_state(error, &[CONNECTION_REFUSED])
+        || mysql_number(error).is_some_and(|number| MYSQL_CONNECTION_LIMITS.contains(&number))
+}
+
+fn is_at_limit(error: &sqlx::Error) -> bool {
+    let is_limit =
+        |number| MYSQL_CONNECTION_LIMITS.contains(&number) || MYSQL_OTHER_LIMITS.contains(&number);
+    // PostgreSQL's class `insufficient_resources`, apart from a full disk.
+    mysql_number(error).is_some_and(is_limit)
+        || has_state(error, &["53000", "53200", "53300", "53400"])
+}
+
+/// Whether the server has rolled a transaction back, to end a deadlock or a conflict in its cluster.
+pub(crate) fn is_deadlock(error: &sqlx::Error) -> bool {
+    has_state(error, &["40001", "40P01"]) || mysql_number(error) == Some(3101)
+}
+
+fn has_state(error: &sqlx::Error, states: &[&str]) -> bool {
+    let state = error.as_database_error().and_then(|error| error.code());
+    state.is_some_and(|state| states.contains(&&*state))
+}
+
 /// Like [`database_error`], for a statement whose wait for a lock is not limited by a deadline.
 pub(crate) fn statement_error(error: sqlx::Error) -> Error {
-    let code = error.as_database_error().and_then(|error| error.code());
     match (
         sqlite_code(&error),
         mysql_number(&error),
-        code.is_some_and(|code| code == "55P03"),
+        has_state(&error, &["55P03"]),
     ) {
         (Some(5), _, _) | (_, Some(1205), _) | (_, _, true) => Error::of(&DB_BUSY)
             .with_retry_after(RETRY_AFTER)
@@ -214,6 +269,7 @@ mod tests {
             ("57014", "DEADLINE_EXCEEDED"),
             ("55P03", "DB_BUSY"),
             ("53100", "DB_NOT_WRITABLE"),
+            ("53200", "DB_POOL_EXHAUSTED"),
             ("40P01", "DB_BUSY"),
             ("42601", "INTERNAL"),
         ] {

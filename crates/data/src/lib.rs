@@ -73,8 +73,6 @@ mod open;
 #[doc(hidden)]
 pub mod outbox;
 mod pools;
-#[cfg(feature = "database-servers")]
-mod server_url;
 #[cfg_attr(not(feature = "database-servers"), path = "no_servers.rs")]
 mod servers;
 mod shards;

@@ -6,17 +6,22 @@ use std::{
 };
 
 use catena_client::request;
-use catena_middleware::error::Result;
+use catena_middleware::error::{Error, Result};
 use catena_util::Opaque;
 use futures_util::future::BoxFuture;
 #[cfg(feature = "database-servers")]
 use sqlx::{MySqlPool, PgPool, Pool, pool::PoolConnection};
 
 use super::{
-    Admission, Connection, StoreDatabase, database_error,
+    Admission, Connection, DB_NOT_WRITABLE, StoreDatabase, database_error,
     signal::Signals,
     sql::{Dialect, Value, bytes_as_hex},
     sqlite_pool::SqlitePool,
+};
+#[cfg(feature = "database-servers")]
+use super::{
+    error::{accepts_no_connection, connection_error},
+    servers::Server,
 };
 
 /// How long a request waits for a connection.
@@ -62,12 +67,9 @@ pub(super) enum Pools {
         readers: SqlitePool,
     },
     #[cfg(feature = "database-servers")]
-    MySql {
-        pool: MySqlPool,
-        is_sharding_proxy: bool,
-    },
+    MySql(MySqlPool, Arc<Server>),
     #[cfg(feature = "database-servers")]
-    Postgres(PgPool),
+    Postgres(PgPool, Arc<Server>),
     Store(StoreDatabase),
 }
 
@@ -80,13 +82,13 @@ impl Pools {
                 format!("sqlite:{}", file.display())
             }
             #[cfg(feature = "database-servers")]
-            Self::MySql { pool, .. } => {
+            Self::MySql(pool, _) => {
                 let url = pool.connect_options();
                 let (host, name) = (url.get_host(), url.get_database().unwrap_or_default());
                 format!("mysql:{host}:{}/{name}", url.get_port())
             }
             #[cfg(feature = "database-servers")]
-            Self::Postgres(pool) => {
+            Self::Postgres(pool, _) => {
                 let url = pool.connect_options();
                 let (host, name) = (url.get_host(), url.get_database().unwrap_or_default());
                 format!("postgres:{host}:{}/{name}", url.get_port())
@@ -158,9 +160,9 @@ impl Database {
     pub(crate) fn dialect(&self) -> Dialect {
         match self.0.pools {
             #[cfg(feature = "database-servers")]
-            Pools::MySql { .. } => Dialect::MySql,
+            Pools::MySql(..) => Dialect::MySql,
             #[cfg(feature = "database-servers")]
-            Pools::Postgres(_) => Dialect::Postgres,
+            Pools::Postgres(..) => Dialect::Postgres,
             Pools::Sqlite { .. } | Pools::Store(_) => Dialect::Sqlite,
         }
     }
@@ -170,14 +172,41 @@ impl Database {
         let sql = self.dialect().translate(sql);
         let encodes_bytes = match self.0.pools {
             #[cfg(feature = "database-servers")]
-            Pools::MySql {
-                is_sharding_proxy, ..
-            } => is_sharding_proxy,
+            Pools::MySql(_, ref server) => server.is_sharding_proxy,
             _ => false,
         };
         match encodes_bytes {
             true => bytes_as_hex(&sql, values),
             false => sql,
+        }
+    }
+
+    /// The size of the longest statement that the database accepts.
+    pub(crate) fn statement_bytes_max(&self) -> usize {
+        match &self.0.pools {
+            #[cfg(feature = "database-servers")]
+            Pools::MySql(_, server) => server.packet_bytes_max,
+            _ => usize::MAX,
+        }
+    }
+
+    /// From now on, new connections to a server must find this token in `catena_identity`.
+    #[cfg(feature = "database-servers")]
+    pub(crate) fn expect_token(&self, token: &str) {
+        if let Pools::MySql(_, server) | Pools::Postgres(_, server) = &self.0.pools {
+            server.token.get_or_init(|| token.to_owned());
+        }
+    }
+
+    /// Closes the idle connections to a server that has refused a write. After a failover, they lead
+    /// to the old primary, and new ones lead to the new primary.
+    pub(crate) fn follow_failover(&self, error: &Error) {
+        match (&self.0.pools, error.is(&DB_NOT_WRITABLE)) {
+            #[cfg(feature = "database-servers")]
+            (Pools::MySql(pool, _), true) => close_idle(pool),
+            #[cfg(feature = "database-servers")]
+            (Pools::Postgres(pool, _), true) => close_idle(pool),
+            _ => {}
         }
     }
 
@@ -192,9 +221,7 @@ impl Database {
             if let Some(admission) = self.0.admission.get() {
                 admission.admit().await?;
             }
-            Box::pin(self.take_connection(access))
-                .await
-                .map_err(database_error)
+            self.take_connection(access).await
         })
     }
 
@@ -215,8 +242,7 @@ impl Database {
             return store.limited(read).await.map(drop);
         }
         let mut session = self.acquire(Access::Read).await?;
-        let connection = &mut session.guard.connection;
-        connection.ping().await.map_err(database_error)
+        session.query("SELECT 1", Vec::new()).await.map(drop)
     }
 
     /// Closes all connections. With SQLite, the writer is closed last, after all queued writes.
@@ -227,38 +253,63 @@ impl Database {
                 writer.close().await;
             }
             #[cfg(feature = "database-servers")]
-            Pools::MySql { pool, .. } => close_within_limit(pool).await,
+            Pools::MySql(pool, _) => close_within_limit(pool).await,
             #[cfg(feature = "database-servers")]
-            Pools::Postgres(pool) => close_within_limit(pool).await,
+            Pools::Postgres(pool, _) => close_within_limit(pool).await,
             Pools::Store(_) => {}
         }
     }
 
-    pub(crate) async fn take_connection(&self, access: Access) -> sqlx::Result<Connection> {
+    /// The future is boxed, so that callers neither compile nor store it.
+    pub(crate) fn take_connection(&self, access: Access) -> BoxFuture<'_, Result<Connection>> {
+        Box::pin(self.take_from_pool(access))
+    }
+
+    async fn take_from_pool(&self, access: Access) -> Result<Connection> {
         let AcquireTimeout(limit) = self.1;
         Ok(match &self.0.pools {
-            Pools::Sqlite { writer, .. } if access == Access::Write => {
-                Connection::Sqlite(writer.acquire(limit).await?)
+            Pools::Sqlite { writer, readers } => {
+                let pool = match access {
+                    Access::Read => readers,
+                    Access::Write => writer,
+                };
+                Connection::Sqlite(pool.acquire(limit).await.map_err(database_error)?)
             }
-            Pools::Sqlite { readers, .. } => Connection::Sqlite(readers.acquire(limit).await?),
             #[cfg(feature = "database-servers")]
-            Pools::MySql { pool, .. } => Connection::MySql(acquire_within(pool, limit).await?),
+            Pools::MySql(pool, _) => Connection::MySql(acquire_within(pool, limit).await?),
             #[cfg(feature = "database-servers")]
-            Pools::Postgres(pool) => Connection::Postgres(acquire_within(pool, limit).await?),
-            Pools::Store(_) => {
-                return Err(sqlx::Error::Configuration("the store has no SQL".into()));
-            }
+            Pools::Postgres(pool, _) => Connection::Postgres(acquire_within(pool, limit).await?),
+            Pools::Store(_) => return Err(Error::internal("the store has no SQL")),
         })
     }
 }
 
+/// If the server accepts no further connection, one of the open ones may soon be free.
 #[cfg(feature = "database-servers")]
 async fn acquire_within<DB: sqlx::Database>(
     pool: &Pool<DB>,
     limit: Duration,
-) -> sqlx::Result<PoolConnection<DB>> {
-    let acquired = tokio::time::timeout(limit, pool.acquire()).await;
-    acquired.unwrap_or(Err(sqlx::Error::PoolTimedOut))
+) -> Result<PoolConnection<DB>> {
+    const PAUSE: Duration = Duration::from_millis(100);
+    let mut refusal = sqlx::Error::PoolTimedOut;
+    let attempts = async {
+        loop {
+            match pool.acquire().await {
+                Err(error) if accepts_no_connection(&error) => refusal = error,
+                result => return result,
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    let acquired = tokio::time::timeout(limit, attempts).await;
+    acquired.unwrap_or(Err(refusal)).map_err(connection_error)
+}
+
+#[cfg(feature = "database-servers")]
+fn close_idle<DB: sqlx::Database>(pool: &Pool<DB>) {
+    while let Some(mut connection) = pool.try_acquire() {
+        connection.close_on_drop();
+    }
 }
 
 /// A connection to a server that cannot be reached may never return to its pool.

@@ -2,6 +2,7 @@
 
 mod dialect;
 mod from_row;
+mod journal;
 mod row;
 mod session;
 mod statement;
@@ -12,6 +13,7 @@ mod value;
 
 pub(crate) use dialect::{Dialect, bytes_as_hex, mysql_time_limit};
 pub use from_row::{Column, FromRow, Json};
+pub(crate) use journal::Journal;
 pub use row::Row;
 pub use session::Session;
 pub use tables::{ColumnType, ShardedTable, Tables};

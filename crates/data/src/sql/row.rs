@@ -66,6 +66,23 @@ impl Row {
         serde_json::from_str(&self.text(column)?).map_err(Error::internal)
     }
 
+    /// The columns as a server has sent them. Rows of SQLite are never compared.
+    pub(super) fn raw_columns(&self) -> Vec<Option<&[u8]>> {
+        #[cfg(feature = "database-servers")]
+        macro_rules! columns {
+            ($row:ident) => {
+                Vec::from_iter((0..$row.len()).map(|column| $row.try_get_unchecked(column).ok()))
+            };
+        }
+        match &self.0 {
+            Native::Sqlite(_) => Vec::new(),
+            #[cfg(feature = "database-servers")]
+            Native::MySql(row) => columns!(row),
+            #[cfg(feature = "database-servers")]
+            Native::Postgres(row) => columns!(row),
+        }
+    }
+
     /// Whether a column is `NULL`.
     pub fn is_null(&self, column: usize) -> Result<bool> {
         read!(&self.0, |row| {

@@ -10,17 +10,18 @@ use futures_util::{FutureExt, future::BoxFuture};
 
 use super::{
     Dialect, Row, Value,
-    statement::{Mode, Outcome},
+    statement::{Mode, Outcome, Statement, wait},
 };
 use crate::{
-    Access, Database, connection::ConnectionGuard, database_error, pools::STATEMENT_LIMIT,
+    Access, Database, connection::ConnectionGuard, database_error, is_duplicate,
+    pools::STATEMENT_LIMIT,
 };
 
 /// A connection for one request. Unlike [`Database::query`], it records no spans and does not check
 /// the database's identity.
 pub struct Session<'a> {
     database: &'a Database,
-    pub(crate) guard: ConnectionGuard,
+    guard: ConnectionGuard,
     deadline: Instant,
 }
 
@@ -29,11 +30,13 @@ impl Database {
     #[doc(hidden)]
     pub async fn acquire(&self, access: Access) -> Result<Session<'_>> {
         let deadline = Instant::now() + deadline::outbound_timeout(STATEMENT_LIMIT)?;
-        let mut connection = self.take_connection(access).await.map_err(database_error)?;
+        let mut guard = ConnectionGuard::new(self.take_connection(access).await?);
+        guard.is_reusable = self.dialect() == Dialect::Sqlite;
         let remaining = deadline.saturating_duration_since(Instant::now());
-        let limited = connection.limit(access, deadline, remaining).await;
-        limited.map_err(database_error)?;
-        let mut guard = ConnectionGuard::new(connection);
+        let limited = guard.connection.limit(access, deadline, remaining);
+        wait(deadline, limited.boxed())
+            .await?
+            .map_err(database_error)?;
         guard.is_reusable = true;
         Ok(Session {
             database: self,
@@ -82,8 +85,10 @@ impl Session<'_> {
         self.guard.is_reusable = false;
         self.run(Mode::Direct, "BEGIN", Vec::new()).await?;
         if let Err(error) = self.execute(sql, values).await {
-            let rollback = self.run(Mode::Direct, "ROLLBACK", Vec::new()).await;
-            self.guard.is_reusable = rollback.is_ok();
+            if is_duplicate(&error) {
+                let rollback = self.run(Mode::Direct, "ROLLBACK", Vec::new()).await;
+                self.guard.is_reusable = rollback.is_ok();
+            }
             return Err(error);
         }
         let rows = self.query(read, key).await?;
@@ -99,8 +104,22 @@ impl Session<'_> {
         mut values: Vec<Value>,
     ) -> BoxFuture<'_, Result<Outcome>> {
         let sql = self.database.translate(sql, &mut values);
-        let connection = &mut self.guard.connection;
-        let outcome = connection.run_until(mode, sql, values, self.deadline);
-        outcome.map(|it| it.map_err(database_error)).boxed()
+        let (database, guard, deadline) = (self.database, &mut self.guard, self.deadline);
+        async move {
+            // After a failure or a cancellation, a server may be unreachable, or no longer be the primary.
+            let was_reusable = guard.is_reusable;
+            guard.is_reusable &= database.dialect() == Dialect::Sqlite;
+            let statement = Statement::new(mode, sql, values);
+            let outcome = guard
+                .journal
+                .run(&mut guard.connection, statement, deadline);
+            let outcome = wait(deadline, outcome).await?.map_err(database_error);
+            match &outcome {
+                Err(error) if !is_duplicate(error) => database.follow_failover(error),
+                Ok(_) | Err(_) => guard.is_reusable = was_reusable,
+            }
+            outcome
+        }
+        .boxed()
     }
 }

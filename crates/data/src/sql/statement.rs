@@ -35,6 +35,19 @@ pub(super) enum Mode {
     Direct,
 }
 
+/// A statement in the database's own dialect.
+pub(super) struct Statement {
+    mode: Mode,
+    pub(super) sql: String,
+    pub(super) values: Vec<Value>,
+}
+
+impl Statement {
+    pub(super) fn new(mode: Mode, sql: String, values: Vec<Value>) -> Self {
+        Self { mode, sql, values }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Outcome {
     pub(super) rows: Vec<Row>,
@@ -68,36 +81,40 @@ macro_rules! run_prepared {
     }};
 }
 
-impl Connection {
-    /// Runs a statement in the database's own dialect, within `limit` and the request's deadline.
-    /// The future is boxed, so that callers neither compile nor store it.
+impl ConnectionGuard {
+    /// Runs a statement within `limit` and the request's deadline. The future is boxed, so that callers
+    /// neither compile nor store it.
     pub(super) fn run(
         &mut self,
-        mode: Mode,
-        sql: String,
-        values: Vec<Value>,
+        statement: Statement,
         limit: Duration,
     ) -> BoxFuture<'_, Result<Outcome>> {
         async move {
-            let limit = deadline::outbound_timeout(limit)?;
-            let statement = self.run_until(mode, sql, values, Instant::now() + limit);
-            let result = timeout(limit + GRACE, statement).await;
-            let result = result.map_err(|_elapsed| Error::of(&reasons::DEADLINE_EXCEEDED))?;
-            result.map_err(statement_error)
+            let deadline = Instant::now() + deadline::outbound_timeout(limit)?;
+            let outcome = self.journal.run(&mut self.connection, statement, deadline);
+            wait(deadline, outcome).await?.map_err(statement_error)
         }
         .boxed()
     }
+}
 
-    pub(super) async fn run_until(
+/// Waits for the database, which should answer by `deadline`.
+pub(super) async fn wait<T>(deadline: Instant, answer: impl Future<Output = T>) -> Result<T> {
+    let limit = deadline.saturating_duration_since(Instant::now()) + GRACE;
+    let answer = timeout(limit, answer).await;
+    answer.map_err(|_elapsed| Error::of(&reasons::DEADLINE_EXCEEDED))
+}
+
+impl Connection {
+    pub(super) async fn run(
         &mut self,
-        mode: Mode,
-        sql: String,
-        values: Vec<Value>,
+        statement: &Statement,
         deadline: Instant,
     ) -> sqlx::Result<Outcome> {
+        let (mode, sql, values) = (statement.mode, &*statement.sql, &statement.values);
         Ok(match self {
             Self::Sqlite(connection) => {
-                run_on_sqlite(connection, mode, &sql, &values, deadline).await?
+                run_on_sqlite(connection, mode, sql, values, deadline).await?
             }
             #[cfg(feature = "database-servers")]
             Self::MySql(connection) if mode == Mode::Direct => {
@@ -222,12 +239,10 @@ impl Database {
         };
         let mut used = ConnectionGuard::new(self.admitted_connection(access).await?);
         let sql = self.translate(sql, &mut values);
-        let outcome = used
-            .connection
-            .run(mode, sql, values, STATEMENT_LIMIT)
-            .await;
+        let statement = Statement::new(mode, sql, values);
+        let outcome = used.run(statement, STATEMENT_LIMIT).await;
         // After a failure, the server may be unreachable, or no longer be the primary.
         used.is_reusable = outcome.is_ok();
-        outcome
+        outcome.inspect_err(|error| self.follow_failover(error))
     }
 }

@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 
 use super::{
     Dialect, Row, Value,
-    statement::{Mode, Outcome},
+    statement::{Mode, Outcome, Statement},
 };
 use crate::{
     Access, Database, Message, QUEUE, connection::ConnectionGuard, outbox, pools::STATEMENT_LIMIT,
@@ -20,7 +20,7 @@ use crate::{
 /// that few different statements are prepared.
 const INSERT_ROWS_MAX: usize = 64;
 
-/// The most bytes in an `INSERT` of several rows. MariaDB refuses packets above 16 MiB by default.
+/// The most bytes in an `INSERT` of several rows, unless the server has a lower limit.
 const INSERT_BYTES_MAX: usize = 4 << 20;
 
 /// A transaction. Dropping it without [`commit`](Self::commit) rolls it back.
@@ -28,6 +28,10 @@ const INSERT_BYTES_MAX: usize = 4 << 20;
 /// On SQLite, it holds the only write lock of the file, so it must not wait for other services, and
 /// its task must not write to the same database outside of it. On database servers, its isolation
 /// level is `READ COMMITTED`: lock the rows that it reads and then changes with `{for update}`.
+///
+/// If it loses a deadlock, its statements are run again. It continues if their results are the same,
+/// and fails with [`DB_BUSY`](crate::DB_BUSY) otherwise. Its locks are released in between, so they
+/// protect only what is read in the transaction itself.
 ///
 /// After a statement has failed, all further statements and the commit fail too.
 pub struct Transaction {
@@ -103,6 +107,7 @@ impl Transaction {
     pub async fn insert_rows(&mut self, table: &str, rows: Vec<Vec<Value>>) -> Result<()> {
         let columns = rows.first().map_or(0, Vec::len);
         let row = format!("({})", vec!["?"; columns].join(","));
+        let bytes_max = INSERT_BYTES_MAX.min(self.database.statement_bytes_max() / 2);
         let mut rows = rows.into_iter();
         while rows.len() > 0 {
             let mut count = match rows.len() {
@@ -110,7 +115,7 @@ impl Transaction {
                 many => INSERT_ROWS_MAX.min(1 << many.ilog2()),
             };
             let bytes = |rows: &[Vec<Value>]| rows.iter().flatten().map(Value::size).sum::<usize>();
-            while count > 1 && bytes(&rows.as_slice()[..count]) > INSERT_BYTES_MAX {
+            while count > 1 && bytes(&rows.as_slice()[..count]) > bytes_max {
                 count /= 2;
             }
             let list = vec![row.as_str(); count].join(",");
@@ -187,10 +192,9 @@ impl Transaction {
             .ok_or_else(|| Error::internal("an earlier statement of the transaction has failed"))?;
         self.is_usable = false;
         let sql = self.database.translate(sql, &mut values);
-        let outcome = open
-            .connection
-            .run(mode, sql, values, self.statement_limit)
-            .await?;
+        let statement = Statement::new(mode, sql, values);
+        let outcome = open.run(statement, self.statement_limit).await;
+        let outcome = outcome.inspect_err(|error| self.database.follow_failover(error))?;
         self.is_usable = true;
         Ok(outcome)
     }
@@ -210,9 +214,6 @@ impl Drop for Transaction {
 }
 
 async fn roll_back(mut open: Opaque<ConnectionGuard>) {
-    let sql = "ROLLBACK".to_owned();
-    let rollback = open
-        .connection
-        .run(Mode::Direct, sql, Vec::new(), STATEMENT_LIMIT);
-    open.is_reusable = rollback.await.is_ok();
+    let rollback = Statement::new(Mode::Direct, "ROLLBACK".to_owned(), Vec::new());
+    open.is_reusable = open.run(rollback, STATEMENT_LIMIT).await.is_ok();
 }

@@ -1,9 +1,9 @@
 //! Logins, TLS, and the messages of a start that fails.
 
-use std::{net::Ipv4Addr, time::Duration};
+use std::{env, net::Ipv4Addr, process::Command, time::Duration};
 
-use anyhow::Result;
-use catena_data::{DB_BUSY, DB_NOT_WRITABLE, Database, Tables, values};
+use anyhow::{Result, ensure};
+use catena_data::{DB_BUSY, DB_NOT_WRITABLE, DB_POOL_EXHAUSTED, Database, Tables, values};
 use catena_middleware::{Error, reasons};
 use framework::{
     Authority, case, free_port,
@@ -16,13 +16,15 @@ use tokio::{
 
 use crate::{
     Backend, Case,
-    backend::{ITEMS, check_refused, connect, integers, retry},
+    backend::{ITEMS, check_refused, connect, integers, name_in, retry},
 };
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_slow_server_does_not_fail_the_start),
     case!(the_first_login_works_with_and_without_tls),
     case!(the_certificate_of_the_server_is_verified),
+    case!(a_file_of_authorities_replaces_those_of_the_system),
+    case!(a_server_at_its_limit_gives_503),
     case!(a_failed_start_names_its_cause),
     case!(parameters_without_effect_are_refused_except_in_the_user_service),
     case!(a_read_only_server_is_reported),
@@ -114,8 +116,66 @@ async fn the_certificate_of_the_server_is_verified(backend: &Backend) -> Result<
         let refused = open("127.0.0.1", mode, &wrong.path("ca.pem")).await;
         check_refused(refused, "set ssl-ca to the certificate of the authority")?;
     }
+    // `mysql` verifies if it gets only the file, and `psql` does so in the mode `require`.
+    let implied = match backend.kind {
+        Some(DatabaseKind::Postgres) => "sslmode=require&connect_timeout=60&sslrootcert",
+        _ => "connect-timeout=60&ssl-ca",
+    };
+    connect(&format!("{url}?{implied}={right}"), &NO_TABLES).await?;
+    let refused = format!("{url}?{implied}={}", wrong.path("ca.pem"));
+    check_refused(Database::connect(&refused, &NO_TABLES).await, "trusted")?;
     let missing = open("127.0.0.1", full, &wrong.path("missing.pem")).await;
     check_refused(missing, "cannot read the file in ssl-ca")
+}
+
+/// The case runs again in a process whose system trusts the server's authority.
+async fn a_file_of_authorities_replaces_those_of_the_system(backend: &Backend) -> Result<()> {
+    const URL: &str = "CATENA_TEST_URL";
+    let Ok(url) = env::var(URL) else {
+        let kind = format!("{:?}", backend.server().await?.kind()).to_lowercase();
+        let name = "connecting::a_file_of_authorities_replaces_those_of_the_system";
+        let output = Command::new(env::current_exe()?)
+            .args(["--exact", &format!("{kind}::{name}")])
+            .env(URL, backend.url().await?)
+            .env("SSL_CERT_FILE", backend.server().await?.authority())
+            .output()?;
+        let printed = String::from_utf8_lossy(&output.stdout);
+        ensure!(printed.contains(" 1 passed"), "{printed}");
+        return Ok(());
+    };
+    let ([.., authority_only, full], other) = (tls_modes(backend), Authority::new("another")?);
+    for mode in [authority_only, full] {
+        let url = format!("{url}?ssl-mode={mode}");
+        connect(&url, &NO_TABLES).await?;
+        let own = format!("{url}&ssl-ca={}", other.path("ca.pem"));
+        check_refused(Database::connect(&own, &NO_TABLES).await, "trusted")?;
+        let stranger = url.replace("127.0.0.1", "localhost");
+        let refused = Database::connect(&stranger, &NO_TABLES).await;
+        check_refused(refused, "not valid for name")?;
+    }
+    Ok(())
+}
+
+async fn a_server_at_its_limit_gives_503(backend: &Backend) -> Result<()> {
+    let (url, server) = (backend.url().await?, backend.server().await?);
+    let database = Database::connect(&url, &ITEMS).await?;
+    server.execute(&match server.kind() {
+        DatabaseKind::Postgres => format!("ALTER ROLE {} CONNECTION LIMIT 1", name_in(&url)),
+        _ => format!("ALTER USER {} WITH MAX_USER_CONNECTIONS 1", name_in(&url)),
+    })?;
+    let mut open = Vec::new();
+    let refused = loop {
+        match database.begin().await {
+            Ok(tx) => open.push(tx),
+            // On a busy machine, the server's answer can come too late.
+            Err(error) if error.causes().is_some_and(|it| it.contains("timed out")) => {}
+            Err(error) => break error,
+        }
+    };
+    assert!(refused.is(&DB_POOL_EXHAUSTED), "{refused:?}");
+    assert!(refused.retry_after().is_some());
+    drop(open);
+    retry(async || database.ping().await).await
 }
 
 async fn a_failed_start_names_its_cause(backend: &Backend) -> Result<()> {
@@ -149,7 +209,10 @@ async fn parameters_without_effect_are_refused_except_in_the_user_service(
             format!("pass={}", DatabaseServer::PASSWORD),
             "unknown parameter \"pass\"",
         ),
-        ("ssl-ca=ca.pem".to_owned(), "ssl-ca has no effect"),
+        (
+            format!("ssl-ca=ca.pem&ssl-mode={}", tls_modes(backend)[0]),
+            "has no effect",
+        ),
     ] {
         let url = format!("{url}?{parameter}");
         check_refused(Database::connect(&url, &NO_TABLES).await, expected)?;

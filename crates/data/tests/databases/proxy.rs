@@ -3,8 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use catena_data::{Bucket, Database, IdentityGuard, Ids, Lease, Message, Tables, outbox, values};
-use framework::{Cluster, Setup, Target, case, programs::ShardingProxy, wait_until};
+use catena_data::{
+    Bucket, Database, IdentityGuard, Ids, Lease, Message, Tables, outbox, values,
+};
+use framework::{
+    Cluster, Setup, Target, case,
+    programs::{DatabaseKind, DatabaseServer, ShardingProxy},
+    wait_until,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -22,11 +28,12 @@ const TABLES: Tables = Tables::new(
     ],
 );
 
-async fn a_service_works_through_the_proxy(backend: &Backend) -> Result<()> {
+async fn a_service_works_through_the_proxy(_: &Backend) -> Result<()> {
     if !ShardingProxy::isolate("mysql::proxy::a_service_works_through_the_proxy")? {
         return Ok(());
     }
-    let proxy = ShardingProxy::start(backend.server().await?).await?;
+    let server = DatabaseServer::start(DatabaseKind::MySql).await?;
+    let proxy = ShardingProxy::start(&server).await?;
     use_database(&proxy.url())
         .await
         .with_context(|| proxy.log())
@@ -76,7 +83,11 @@ async fn use_database(url: &str) -> Result<()> {
     })
     .await?;
     assert_eq!(integers(&database, confirmed).await?, [1]);
-    Ok(())
+    // A failure closes its connection, so later statements need new ones.
+    for _ in 0..10 {
+        assert!(integers(&database, "SELECT id FROM missing").await.is_err());
+    }
+    Ok(database.ping().await?)
 }
 
 /// The proxy checks a connection that has been idle for half a second. After that check, Connector/J

@@ -18,6 +18,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(any_number_of_rows_is_inserted),
     case!(a_database_that_takes_no_writes_is_reported),
     case!(a_lock_conflict_can_be_repeated),
+    case!(the_defaults_of_a_server_have_no_effect),
 ];
 
 const INSERT: &str = "INSERT INTO items VALUES (?, 0)";
@@ -172,25 +173,54 @@ async fn a_database_that_takes_no_writes_is_reported(backend: &Backend) -> Resul
     Ok(())
 }
 
-/// A deadlock on servers. SQLite has no deadlocks, but another process can keep its lock too long.
+/// On servers, the loser of a deadlock finds the winner's row. SQLite has no deadlocks, but another
+/// process can keep its lock too long.
 async fn a_lock_conflict_can_be_repeated(backend: &Backend) -> Result<()> {
     let url = backend.url().await?;
     let (database, other) = (connect(&url, &ITEMS).await?, connect(&url, &ITEMS).await?);
     let conflict = async || {
+        database.execute("DELETE FROM items", values![]).await?;
         let mut first = database.begin().await?;
-        first.execute(INSERT, values![1]).await?;
+        first.insert_new(INSERT, values![1]).await?;
         let mut second = other.begin().await?;
-        second.execute(INSERT, values![2]).await?;
-        let cross =
-            async |mut tx: catena_data::Transaction, id: i64| tx.execute(INSERT, values![id]).await;
+        second.insert_new(INSERT, values![2]).await?;
+        let cross = async |mut tx: catena_data::Transaction, id: i64| {
+            tx.insert_new(INSERT, values![id]).await?;
+            tx.commit().await
+        };
         let (first, second) = tokio::join!(cross(first, 2), cross(second, 1));
         first.and(second)
     };
     // On a busy machine, the time limit can come first.
-    while !conflict().await.err().context("no conflict")?.is(&DB_BUSY) {}
+    while !conflict().await.is_err_and(|error| error.is(&DB_BUSY)) {}
     assert_eq!(
-        retry(async || other.execute(INSERT, values![1]).await).await?,
+        retry(async || other.execute(INSERT, values![3]).await).await?,
         1
     );
+    Ok(())
+}
+
+async fn the_defaults_of_a_server_have_no_effect(backend: &Backend) -> Result<()> {
+    let tables = Tables::new("test", &["CREATE TABLE t (id {id}, k {key})"]);
+    let url = backend.url().await?;
+    let (database, other) = (connect(&url, &tables).await?, connect(&url, &tables).await?);
+    let (insert, count) = ("INSERT INTO t VALUES (?, ?)", "SELECT COUNT(*) FROM t");
+    database.begin().await?.commit().await?;
+    database.execute(insert, values![1, ""]).await?;
+    assert_eq!(integers(&other, count).await?, [1], "it is committed");
+    let Some(kind) = backend.kind else {
+        return Ok(());
+    };
+    let mut tx = database.begin().await?;
+    tx.query(count, values![]).await?;
+    other.execute(insert, values![2, ""]).await?;
+    assert_eq!(tx.query(count, values![]).await?[0].integer(0)?, 2);
+    if kind == DatabaseKind::Postgres {
+        let syncs = tx.query("SHOW synchronous_commit", values![]).await?;
+        assert_eq!(syncs[0].text(0)?, "on");
+    } else {
+        let is_cut = tx.execute(insert, values![3, "k".repeat(513)]).await;
+        assert!(is_cut.is_err());
+    }
     Ok(())
 }
