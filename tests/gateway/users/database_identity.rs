@@ -1,8 +1,12 @@
-//! An instance of the user service does not serve while other instances use another database.
+//! An instance of the user service serves only the database that the store remembers for it.
 
-use std::{sync::Arc, time::Duration};
+use std::{fs, sync::Arc};
 
 use catena_api::user::{GetUserRequest, users_client::UsersClient};
+use catena_app::{
+    App, Language, Settings,
+    data::{DatabaseKeys, Replacement},
+};
 use catena_client::{Kv, Remote, request};
 use catena_middleware::serve::{ConnectionLimits, serve};
 use framework::{free_port, wait_until};
@@ -41,14 +45,24 @@ async fn wait_for_service(instance: &UserInstance) {
     served.await.unwrap();
 }
 
-/// Advances the clock of the instances. After each step, they get time for their calls of the store.
-async fn skip_seconds(kv: &Arc<dyn Kv>, seconds: u32) {
-    for _ in 0..2 * seconds {
-        tokio::time::pause();
-        tokio::time::advance(Duration::from_millis(500)).await;
-        tokio::time::resume();
-        for _ in 0..3 {
-            kv.put(request::put("step", "")).await.unwrap();
+/// Does what the command in the error of a refused instance does.
+async fn run_printed_command(kv: &Arc<dyn Kv>, refused: &UserInstance) -> Replacement {
+    let problem = refused.app.health().subscribe().borrow()["database"]
+        .clone()
+        .unwrap();
+    let (_, arguments) = problem.split_once("catena ctl database use user ").unwrap();
+    let keys = DatabaseKeys::new(kv.clone(), "default", "user");
+    keys.replace(arguments.split(' ').next().unwrap())
+        .await
+        .unwrap()
+}
+
+/// Copies an SQLite file that is in use. The copy has another location, as a moved file has.
+fn copy(directory: &TempDir, from: &str, to: &str) {
+    for suffix in ["", "-wal"] {
+        let [from, to] = [from, to].map(|name| directory.path().join(format!("{name}{suffix}")));
+        if from.exists() {
+            fs::copy(from, to).unwrap();
         }
     }
 }
@@ -98,47 +112,99 @@ async fn one_of_several_databases_is_served_from_the_first_request_on() {
 }
 
 #[tokio::test]
-async fn a_copy_of_an_sqlite_file_is_another_database() {
+async fn a_copy_of_an_sqlite_file_does_not_replace_a_running_original() {
     let ((_store, kv), directory) = (start_store().await, tempdir().unwrap());
-    let original = sqlite(&directory, "a");
-    UserInstance::open(&kv, &original)
-        .await
-        .service
-        .close()
-        .await;
-    std::fs::copy(directory.path().join("a"), directory.path().join("b")).unwrap();
-    let first = UserInstance::open(&kv, &original).await;
-    assert!(is_accepted(&first).await);
+    let original = UserInstance::open(&kv, &sqlite(&directory, "a")).await;
+    assert!(is_accepted(&original).await);
+    copy(&directory, "a", "b");
+    copy(&directory, "a", "c");
+    let refused = UserInstance::open(&kv, &sqlite(&directory, "b")).await;
+    assert!(!is_accepted(&refused).await);
+    refused.service.close().await;
+    // The original stops before this copy has seen a renewal of its claim.
+    let waiting = UserInstance::open(&kv, &sqlite(&directory, "c")).await;
+    wait_until("the copy has seen the claim", STEP_TIMEOUT, async || {
+        let problem = waiting.app.health().subscribe().borrow()["database"].clone()?;
+        (!problem.contains("waiting for the store")).then_some(())
+    })
+    .await
+    .unwrap();
+    original.service.close().await;
+    assert!(!is_accepted(&waiting).await);
     assert!(!is_accepted(&UserInstance::open(&kv, &sqlite(&directory, "b")).await).await);
-    let elsewhere = UserInstance::open_in(app(&kv, "other"), &sqlite(&directory, "b")).await;
+    let elsewhere = UserInstance::open_in(app(&kv, "other"), &sqlite(&directory, "a")).await;
     assert!(is_accepted(&elsewhere).await);
 }
 
 #[tokio::test]
-async fn the_database_can_change_when_all_instances_have_ended() {
+async fn a_moved_file_is_served_after_a_stop_and_after_a_crash() {
     let ((_store, kv), directory) = (start_store().await, tempdir().unwrap());
-    let stopped = UserInstance::open(&kv, &sqlite(&directory, "a")).await;
-    assert!(is_accepted(&stopped).await);
+    let open = async |name: &str| {
+        let settings = Settings::new("user").language(Language::Chinese);
+        let app = App::with_store(kv.clone(), settings.embedded_store(true)).unwrap();
+        let instance = UserInstance::open_in(app, &sqlite(&directory, name)).await;
+        assert!(is_accepted(&instance).await, "{name}");
+        instance
+    };
+    let stopped = open("a").await;
+    stopped.create("a@example.com").await.unwrap();
     stopped.service.close().await;
-    let killed = UserInstance::open(&kv, &sqlite(&directory, "b")).await;
-    wait_for_service(&killed).await;
-    drop(killed);
-    wait_for_service(&UserInstance::open(&kv, "store:").await).await;
+    copy(&directory, "a", "b");
+    drop(open("b").await);
+    copy(&directory, "b", "c");
+    assert_eq!(open("c").await.list().await.unwrap().len(), 1);
 }
 
 #[tokio::test]
-async fn a_refused_instance_does_not_take_over_when_the_others_restart() {
+async fn another_database_is_served_only_after_the_printed_command() {
     let ((_store, kv), directory) = (start_store().await, tempdir().unwrap());
     let right = UserInstance::open(&kv, "store:").await;
     assert!(is_accepted(&right).await);
     let wrong = UserInstance::open(&kv, &sqlite(&directory, "a")).await;
     assert!(!is_accepted(&wrong).await);
-    // The refusal is final after 30 seconds.
-    skip_seconds(&kv, 35).await;
+    assert_eq!(run_printed_command(&kv, &wrong).await, Replacement::InUse);
     right.service.close().await;
-    skip_seconds(&kv, 2).await;
+    assert!(!is_accepted(&UserInstance::open(&kv, &sqlite(&directory, "b")).await).await);
     assert!(!is_accepted(&wrong).await);
+
+    let previous = Some("store".to_owned());
+    let replaced = run_printed_command(&kv, &wrong).await;
+    assert_eq!(replaced, Replacement::Done { previous });
+    wait_for_service(&wrong).await;
+    wrong.service.close().await;
+    assert!(!is_accepted(&UserInstance::open(&kv, "store:").await).await);
+}
+
+#[tokio::test]
+async fn a_database_in_memory_is_not_remembered() {
+    let (_store, kv) = start_store().await;
+    let first = UserInstance::open(&kv, "sqlite::memory:").await;
+    assert!(is_accepted(&first).await);
+    first.service.close().await;
+    wait_for_service(&UserInstance::open(&kv, "sqlite::memory:").await).await;
+}
+
+/// Instances of earlier releases write only claims, and refuse to serve beside other keys.
+#[tokio::test]
+async fn an_instance_of_an_earlier_release_keeps_its_database() {
+    let ((_store, kv), directory) = (start_store().await, tempdir().unwrap());
+    let own = "/databases/v1/default/user/store/";
+    let lease = kv.lease_grant(request::grant(600)).await.unwrap().id;
+    let mut claim = request::put(format!("{own}{lease:x}"), "");
+    claim.lease = lease;
+    kv.put(claim).await.unwrap();
+    let wrong = UserInstance::open(&kv, &sqlite(&directory, "a")).await;
+    assert!(!is_accepted(&wrong).await);
+    wrong.service.close().await;
+    kv.lease_revoke(lease).await.unwrap();
+    assert!(!is_accepted(&UserInstance::open(&kv, &sqlite(&directory, "a")).await).await);
     assert!(is_accepted(&UserInstance::open(&kv, "store:").await).await);
+    let keys = kv.range(request::get_prefix("/databases/")).await.unwrap();
+    assert!(
+        keys.kvs
+            .iter()
+            .all(|it| it.view().key.starts_with(own.as_bytes()))
+    );
 }
 
 #[tokio::test]
@@ -147,7 +213,11 @@ async fn a_claim_that_the_store_has_lost_is_written_again() {
     let instance = UserInstance::open(&kv, &sqlite(&directory, "a")).await;
     let claim = async || {
         let claims = kv.range(request::get_prefix("/databases/")).await.unwrap();
-        claims.kvs.first().map(|claim| claim.view().lease)
+        claims
+            .kvs
+            .iter()
+            .map(|claim| claim.view().lease)
+            .find(|lease| *lease != 0)
     };
     let lease = wait_until("the claim", STEP_TIMEOUT, &claim).await.unwrap();
     kv.lease_revoke(lease).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catena_data::{Admission, Database, IdentityGuard, Shards, Tables};
+use catena_data::{Admission, Database, DatabaseKeys, IdentityGuard, OpenError, Shards, Tables};
 use catena_queue::{
     Messaging, Metrics, Queue,
     namespace::{self, Claimant},
@@ -29,8 +29,8 @@ impl App {
     /// Opens the database of [`Settings::database`](crate::Settings::database), migrates it, and
     /// connects it with the queue. Call it once.
     ///
-    /// The program is not ready while the database is down, or while other instances of the service
-    /// use another database or another queue. Everything is closed at shutdown.
+    /// The program is not ready while the database is down, or if the store remembers another
+    /// database or another queue for the service. Everything is closed at shutdown.
     pub async fn messaging(&self, tables: &Tables) -> Result<Messaging, StartError> {
         let urls = &self.messaging_settings()?.databases;
         let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
@@ -159,6 +159,18 @@ impl App {
         Ok(open)
     }
 
+    /// Claims a database for the service `name`. `flag` sets the database.
+    #[doc(hidden)]
+    pub async fn claim_database(
+        &self,
+        database: &Database,
+        name: &str,
+        flag: &'static str,
+    ) -> Result<IdentityGuard, OpenError> {
+        let keys = DatabaseKeys::new(self.kv(), self.namespace(), name);
+        IdentityGuard::start(database, keys, self.inner.settings.is_store_embedded, flag).await
+    }
+
     /// Starts an [`IdentityGuard`]. Statements on `database` then fail while other instances use a different database.
     async fn guard(
         &self,
@@ -166,7 +178,7 @@ impl App {
         name: &'static str,
         flag: &'static str,
     ) -> Result<IdentityGuard, StartError> {
-        let guard = IdentityGuard::start(database, self.kv(), self.namespace(), name, flag).await;
+        let guard = self.claim_database(database, name, flag).await;
         let guard =
             guard.map_err(|error| StartError::Setting(format!("{flag}: {}", error.cause())))?;
         database.require(guard.admission());

@@ -39,6 +39,8 @@ pub struct Settings {
     pub(crate) trusted_proxies: Option<TrustedProxies>,
     pub(crate) endpoints: Vec<String>,
     pub(crate) store_tls: StoreTls,
+    #[cfg_attr(not(feature = "queue"), allow(dead_code, reason = "for databases"))]
+    pub(crate) is_store_embedded: bool,
     pub(crate) tls: TlsSettings,
     pub(crate) namespace: String,
     pub(crate) cache_file: Option<PathBuf>,
@@ -91,6 +93,7 @@ impl Settings {
             trusted_proxies: None,
             endpoints: vec!["http://127.0.0.1:2379".to_owned()],
             store_tls: StoreTls::default(),
+            is_store_embedded: false,
             tls: TlsSettings::default(),
             namespace: "default".to_owned(),
             cache_file: None,
@@ -316,6 +319,14 @@ impl Settings {
     #[must_use]
     pub fn drain_delay(mut self, delay: Duration) -> Self {
         self.drain_delay = delay;
+        self
+    }
+
+    /// Sets whether the store is a member that runs in this process, and serves no other `App` there.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn embedded_store(mut self, is_embedded: bool) -> Self {
+        self.is_store_embedded = is_embedded;
         self
     }
 

@@ -33,7 +33,7 @@ impl Process {
         // Servers derive their limit of connections from it.
         catena_server::raise_descriptor_limit();
         let (store, kv) = Store::open(settings.store).await?;
-        let app = match App::with_store(kv, settings.app) {
+        let app = match App::with_store(kv, settings.app.embedded_store(store.is_embedded())) {
             Ok(app) => app,
             Err(error) => {
                 store.stop().await;

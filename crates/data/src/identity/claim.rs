@@ -1,70 +1,166 @@
-//! The claims of a service's instances in the store.
+//! [`Claimant`]: claims a database in the store.
+//!
+//! | the store remembers | the claim is |
+//! |---|---|
+//! | this identity | accepted |
+//! | nothing | accepted, unless other instances claim another database |
+//! | another token | refused |
+//! | this token at another location | accepted if the file has moved, and refused if it is a copy |
+//!
+//! A file has moved if no instance uses the other location. Instances that have crashed leave their
+//! claims behind, so the claimant waits until these claims expire, or show a sign of life.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use catena_client::{
-    Kv, Result, Session, SessionOptions,
-    pb::{Compare, PutRequest, TxnRequest},
+    Result, Session, SessionOptions,
+    pb::{LeaseTimeToLiveRequest, PutRequest},
     request::{self, Operation},
 };
 
+use super::{
+    DatabaseKeys,
+    keys::{Entry, Snapshot},
+    record::{Record, token_of},
+};
+
 /// How long a claim outlives an instance that was killed.
-pub(super) const CLAIM_TTL: Duration = Duration::from_secs(10);
+const CLAIM_TTL: Duration = Duration::from_secs(10);
+
+pub(super) enum Answer {
+    /// The claim lasts as long as the session.
+    Accepted(Session),
+    /// The same SQLite file is claimed at another location, possibly by instances that have crashed.
+    Undecided,
+    Refused,
+}
 
 /// Claims one database for one service.
 pub(super) struct Claimant {
-    kv: Arc<dyn Kv>,
-    /// The prefix of all claims of the service.
-    all: String,
-    /// The prefix of the claims for this database.
-    own: String,
+    pub(super) keys: DatabaseKeys,
+    identity: String,
+    is_in_memory: bool,
+    /// Whether the store is a member in this process.
+    is_embedded: bool,
+    /// The revision of the remembered key when the first answer was [`Answer::Undecided`].
+    waits_since: Option<i64>,
+    /// Another instance's lease, the store's term and the lease's remaining seconds, at the last look.
+    last_ttl: Option<(i64, u64, i64)>,
 }
 
 impl Claimant {
-    pub(super) fn new(kv: Arc<dyn Kv>, namespace: &str, service: &str, identity: &str) -> Self {
-        let all = format!("/databases/v1/{namespace}/{service}/");
-        let own = format!("{all}{identity}/");
-        Self { kv, all, own }
-    }
-
-    /// Writes a claim, which lasts as long as the returned session. `None` if another database is
-    /// claimed.
-    pub(super) async fn claim(&self) -> Result<Option<Session>> {
-        // A refused instance asks again and again, so it only reads.
-        let check = TxnRequest {
-            compare: self.no_other_database(),
-            ..TxnRequest::default()
-        };
-        if !self.kv.txn(check.clone()).await?.succeeded {
-            return Ok(None);
+    pub(super) fn new(keys: DatabaseKeys, record: &Record, is_embedded: bool) -> Self {
+        Self {
+            keys,
+            identity: record.identity.clone(),
+            is_in_memory: record.is_in_memory,
+            is_embedded,
+            waits_since: None,
+            last_ttl: None,
         }
-        let options = SessionOptions {
-            ttl_secs: CLAIM_TTL.as_secs().cast_signed(),
-            ..SessionOptions::default()
-        };
-        let session = Session::open(self.kv.clone(), options).await?;
-        let lease = session.lease();
-        let put = PutRequest {
-            lease,
-            ..request::put(format!("{}{lease:x}", self.own), "")
-        };
-        let claim = TxnRequest {
-            success: vec![put.op()],
-            ..check
-        };
-        Ok(self.kv.txn(claim).await?.succeeded.then_some(session))
     }
 
-    /// The conditions that the service has no claims before or after those for this database.
-    fn no_other_database(&self) -> Vec<Compare> {
-        let before = Compare {
-            range_end: self.own.clone().into(),
-            ..request::absent(self.all.clone())
+    /// A database that `needs_command` is accepted only if the store remembers exactly its identity.
+    pub(super) async fn claim(&mut self, needs_command: bool) -> Result<Answer> {
+        let mut opened = None;
+        loop {
+            let snapshot = self.keys.read().await?;
+            if let Some(answer) = self.objection(&snapshot, needs_command).await? {
+                return Ok(answer);
+            }
+            let options = SessionOptions {
+                ttl_secs: CLAIM_TTL.as_secs().cast_signed(),
+                ..SessionOptions::default()
+            };
+            let session = match opened.take() {
+                Some(session) => session,
+                None => Session::open(self.keys.kv.clone(), options).await?,
+            };
+            let (identity, lease) = (&self.identity, session.lease());
+            let holder = self.own_member(&snapshot).unwrap_or_default();
+            let claim = PutRequest {
+                lease,
+                ..request::put(self.keys.claim_key(identity, lease), holder)
+            };
+            let lasting = (!self.is_in_memory).then_some(identity.as_str());
+            let written = self.keys.remember(&snapshot, lasting, Some(claim.op()));
+            if written.await? {
+                self.waits_since = None;
+                return Ok(Answer::Accepted(session));
+            }
+            opened = Some(session);
+        }
+    }
+
+    /// Ends a claim. Writing the remembered key again tells waiting copies that this instance was alive.
+    pub(super) async fn release(&self, session: &Session) -> Result<()> {
+        let only_if_present = PutRequest {
+            ignore_value: true,
+            ..request::put(self.keys.remembered_key(&self.identity), "")
         };
-        let after = Compare {
-            range_end: request::prefix_end(self.all.as_bytes()),
-            ..request::absent(request::prefix_end(self.own.as_bytes()))
+        let written = self.keys.kv.put(only_if_present).await;
+        session.close().await.and(written.map(drop))
+    }
+
+    async fn objection(
+        &mut self,
+        snapshot: &Snapshot,
+        needs_command: bool,
+    ) -> Result<Option<Answer>> {
+        let others = self.other_claims(snapshot).await?;
+        let remembered = snapshot.remembered.as_ref();
+        if remembered.is_some_and(|it| it.identity == self.identity) {
+            return Ok(others.first().map(|_| Answer::Undecided));
+        }
+        let revision = remembered.map_or(0, |it| it.mod_revision);
+        let mut known = others.iter().copied().chain(remembered);
+        if needs_command
+            || known.any(|it| token_of(&it.identity) != token_of(&self.identity))
+            || self.waits_since.is_some_and(|since| since != revision)
+        {
+            return Ok(Some(Answer::Refused));
+        }
+        let Some(other) = others.first() else {
+            return Ok(None);
         };
-        vec![before, after]
+        self.waits_since = Some(revision);
+        Ok(Some(match self.was_renewed(other.lease).await? {
+            true => Answer::Refused,
+            false => Answer::Undecided,
+        }))
+    }
+
+    /// The claims for other identities. A member runs in one process at a time, so those that name
+    /// this process' member are left from a crash, and are deleted.
+    async fn other_claims<'a>(&self, snapshot: &'a Snapshot) -> Result<Vec<&'a Entry>> {
+        let (member, mut others) = (self.own_member(snapshot), Vec::new());
+        for claim in &snapshot.claims {
+            if claim.identity == self.identity {
+                continue;
+            }
+            if member.as_ref() == Some(&claim.value) {
+                let delete = request::delete(claim.key.clone());
+                self.keys.kv.delete_range(delete).await?;
+            } else {
+                others.push(claim);
+            }
+        }
+        Ok(others)
+    }
+
+    fn own_member(&self, snapshot: &Snapshot) -> Option<String> {
+        self.is_embedded.then(|| format!("{:x}", snapshot.member))
+    }
+
+    /// A new leader extends all leases, so only an extension within one term counts.
+    async fn was_renewed(&mut self, lease: i64) -> Result<bool> {
+        let request = LeaseTimeToLiveRequest {
+            id: lease,
+            keys: false,
+        };
+        let found = self.keys.kv.lease_time_to_live(request).await?;
+        let term = found.header.unwrap_or_default().raft_term;
+        let last = self.last_ttl.replace((lease, term, found.ttl));
+        Ok(last.is_some_and(|last| (last.0, last.1) == (lease, term) && found.ttl > last.2))
     }
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | has not been asked yet | lets requests wait |
 //! | accepts the claim | serves |
-//! | refuses the claim | does not serve |
+//! | refuses the claim | does not serve, until an operator's command makes the store remember its database |
 //! | fails later | keeps its last verdict, and claims again when the lease is lost |
 //! | fails from the start | serves if the database was last confirmed |
 //! | cannot be reached from the start | also serves a database without a verdict |
@@ -19,14 +19,16 @@ use catena_middleware::{
     deadline,
     error::{Error, Result},
 };
+use futures_util::FutureExt;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    claim::{CLAIM_TTL, Claimant},
+    DatabaseKeys,
+    claim::{Answer, Claimant},
     record::{Record, Verdict},
 };
 use crate::{Database, OpenError, error::unavailable, pools::STATEMENT_LIMIT};
@@ -40,11 +42,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Time limit for releasing the claim. If it is exceeded, the claim expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a refused instance keeps asking: until the claims of killed instances have certainly
-/// expired. An instance that asked forever would replace the service's database with its own as
-/// soon as the other instances restart.
-const REFUSAL_FINAL_AFTER: Duration = CLAIM_TTL.saturating_mul(3);
-
 /// Whether an instance serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
@@ -52,6 +49,8 @@ enum State {
     Pending,
     /// The store gives no verdict, and there is no earlier one to rely on.
     Unconfirmed,
+    /// The claims for the same file at another location may be left from a crash.
+    Undecided,
     Serving,
     /// With the message for the operator.
     Refused(String),
@@ -73,6 +72,10 @@ impl Admission {
             State::Serving => Ok(()),
             State::Pending | State::Unconfirmed => Err(
                 "waiting for the store to confirm that all instances use this database".to_owned(),
+            ),
+            State::Undecided => Err(
+                "waiting until the claims for this database at another location have expired"
+                    .to_owned(),
             ),
             State::Refused(message) => Err(message.clone()),
         }
@@ -108,26 +111,19 @@ pub struct IdentityGuard {
 }
 
 impl IdentityGuard {
-    /// Reads the identity of `database`, and claims it for `service` in the background. `flag` sets
-    /// the service's database, and is named in messages.
+    /// Reads the identity of `database`, and claims it in the background. `is_embedded` tells whether
+    /// the store is a member in this process. `flag` sets the database, and is named in messages.
     pub async fn start(
         database: &Database,
-        kv: Arc<dyn Kv>,
-        namespace: &str,
-        service: &'static str,
+        keys: DatabaseKeys,
+        is_embedded: bool,
         flag: &'static str,
     ) -> Result<Self, OpenError> {
-        let record = Record::load(&database.patient())
-            .await
-            .map_err(load_error)?;
-        let claimant = Claimant::new(kv, namespace, service, &record.identity);
-        Ok(Self::spawn(
-            claimant,
-            Some(database.clone()),
-            record,
-            service,
-            flag,
-        ))
+        let patient = database.patient();
+        let record = Record::load(&patient, &keys.namespace, &keys.service).boxed();
+        let record = record.await.map_err(load_error)?;
+        let claimant = Claimant::new(keys, &record, is_embedded);
+        Ok(Self::spawn(claimant, Some(database.clone()), record, flag))
     }
 
     /// Like [`start`](Self::start), for a queue in Kafka. All Kafka clusters have the same identity.
@@ -137,19 +133,18 @@ impl IdentityGuard {
         service: &'static str,
         flag: &'static str,
     ) -> Self {
-        let record = Record {
-            identity: "kafka".to_owned(),
-            verdict: None,
-        };
-        let claimant = Claimant::new(kv, namespace, service, &record.identity);
-        Self::spawn(claimant, None, record, service, flag)
+        let (record, keys) = (
+            Record::named("kafka"),
+            DatabaseKeys::new(kv, namespace, service),
+        );
+        let claimant = Claimant::new(keys, &record, false);
+        Self::spawn(claimant, None, record, flag)
     }
 
     fn spawn(
         claimant: Claimant,
         database: Option<Database>,
         record: Record,
-        service: &'static str,
         flag: &'static str,
     ) -> Self {
         let (state, receiver) = watch::channel(State::Pending);
@@ -157,7 +152,6 @@ impl IdentityGuard {
             claimant,
             database,
             record,
-            service,
             flag,
             state,
             session: None,
@@ -192,7 +186,6 @@ struct ClaimTask {
     /// `None` for Kafka.
     database: Option<Database>,
     record: Record,
-    service: &'static str,
     flag: &'static str,
     state: watch::Sender<State>,
     session: Option<Session>,
@@ -201,32 +194,25 @@ struct ClaimTask {
 impl ClaimTask {
     async fn run(mut self, release: CancellationToken) {
         release.run_until_cancelled(self.keep_claimed()).await;
-        if let Some(session) = self.session
-            && let Err(error) = session.close().await
+        if let Some(session) = &self.session
+            && let Err(error) = self.claimant.release(session).await
         {
             tracing::debug!(%error, "cannot release the claim on the database; it expires");
         }
     }
 
-    /// Returns when a refusal is final.
     async fn keep_claimed(&mut self) {
-        let mut refused_since = None;
         loop {
-            let claimed = timeout(CLAIM_TIMEOUT, self.claimant.claim()).await;
+            let claim = self.claimant.claim(self.record.needs_command());
+            let claimed = timeout(CLAIM_TIMEOUT, claim).await;
             match claimed.unwrap_or(Err(StoreError::Deadline)) {
-                Ok(Some(session)) => {
-                    refused_since = None;
+                Ok(Answer::Accepted(session)) => {
                     self.hold(session).await;
                     continue;
                 }
-                Ok(None) => {
-                    let since = refused_since.get_or_insert_with(Instant::now);
-                    let is_final = since.elapsed() >= REFUSAL_FINAL_AFTER;
-                    self.refuse().await;
-                    if is_final {
-                        return;
-                    }
-                }
+                Ok(Answer::Undecided) if *self.state.borrow() == State::Serving => {}
+                Ok(Answer::Undecided) => drop(self.state.send_replace(State::Undecided)),
+                Ok(Answer::Refused) => self.refuse().await,
                 Err(error) => self.continue_without_verdict(&error),
             }
             sleep(RETRY_PAUSE).await;
@@ -238,7 +224,7 @@ impl ClaimTask {
         self.session = Some(session);
         self.save(Verdict::Confirmed).await;
         if let State::Refused(_) = self.state.send_replace(State::Serving) {
-            let service = self.service;
+            let service = &self.claimant.keys.service;
             tracing::info!(service, "no instance uses another database any more");
         }
         if let Some(session) = &self.session {
@@ -248,22 +234,42 @@ impl ClaimTask {
     }
 
     async fn refuse(&mut self) {
-        let Self { service, flag, .. } = *self;
+        let message = self.refusal();
+        // An instance that serves must stop at once. Others first make the verdict outlive a restart.
+        if *self.state.borrow() == State::Serving {
+            self.state.send_replace(State::Unconfirmed);
+        }
+        self.save(Verdict::Refused).await;
+        let refused = State::Refused(message.clone());
+        if self.state.send_replace(refused.clone()) != refused {
+            tracing::error!(service = self.claimant.keys.service, "{message}");
+        }
+    }
+
+    fn refusal(&self) -> String {
+        let (keys, flag) = (&self.claimant.keys, self.flag);
+        let (namespace, service, identity) =
+            (&keys.namespace, &keys.service, &self.record.identity);
         // Services with an outbox cannot keep their data in the store.
         let or_store = match self.database.as_ref().map(Database::owner) {
             Some("") => "`store:` or ",
             _ => "",
         };
-        let message = format!(
-            "other instances of the service {service} use another database: restart this instance \
-             with the same {flag} as theirs. Several machines need {or_store}a database server, \
-             and cannot share an SQLite file. To change the database, stop all instances first"
-        );
-        let refused = State::Refused(message.clone());
-        if self.state.send_replace(refused.clone()) != refused {
-            tracing::error!(service, "{message}");
-        }
-        self.save(Verdict::Refused).await;
+        let cause = match &self.record.other_namespace {
+            Some(other) => format!(
+                "this database has the data of {service} in the namespace {other}: set {flag} to \
+                 another database"
+            ),
+            None => format!(
+                "other instances of the service {service} use another database, or have used it: \
+                 restart this instance with the same {flag} as theirs. Several machines need \
+                 {or_store}a database server, and cannot share an SQLite file"
+            ),
+        };
+        format!(
+            "{cause}. To use this database instead, and leave the data of any other behind, stop the \
+             other instances and run `catena ctl database use {service} {identity} --namespace {namespace}`"
+        )
     }
 
     fn continue_without_verdict(&self, error: &StoreError) {
@@ -272,13 +278,14 @@ impl ClaimTask {
             return;
         }
         let is_serving = match self.record.verdict {
+            _ if self.record.needs_command() => false,
             Some(verdict) => verdict == Verdict::Confirmed,
             None => matches!(error, StoreError::Unreachable(_)),
         };
         if state == State::Pending {
             tracing::warn!(
                 %error,
-                service = self.service,
+                service = self.claimant.keys.service,
                 is_serving,
                 "cannot check in the store that all instances use this database; trying again"
             );
@@ -290,9 +297,8 @@ impl ClaimTask {
     }
 
     async fn save(&mut self, verdict: Verdict) {
-        if let Some(database) = &self.database
-            && let Err(error) = self.record.save(database, verdict).await
-        {
+        let (database, namespace) = (self.database.as_ref(), &self.claimant.keys.namespace);
+        if let Err(error) = self.record.save(database, namespace, verdict).await {
             tracing::warn!(%error, "cannot write to the table catena_identity");
         }
     }

@@ -1,20 +1,26 @@
 //! Keeps the instances of a service on one database.
 //!
-//! Each database has a random identity (`record.rs`). An instance serves while it holds a claim for
-//! that identity: a key in the store, attached to a lease (`claim.rs`). The store accepts a claim
-//! only if all other claims of the service have the same identity. For example, with two instances
-//! on the database `7f3a`, a third instance on another database is refused:
+//! Each database has a random token. Its identity is that token, followed by the file's location if
+//! it is an SQLite file (`record.rs`). The store remembers the identity of each service's database,
+//! and each instance that serves holds a claim: a key that is attached to a lease (`keys.rs`). This
+//! service has two instances on the database `7f3a`:
 //!
 //! ```text
 //! /databases/v1/default/user/7f3a/694d7a11    lease 694d7a11
 //! /databases/v1/default/user/7f3a/694d7a58    lease 694d7a58
+//! /databases/v1/default/user/7f3a/remembered
 //! ```
 //!
-//! The claims end with their instances, so a service whose instances have all stopped may start on
-//! any database. `guard.rs` decides whether an instance serves, also while the store is down.
+//! Earlier releases refuse to serve if the service has a key outside of their identity, and may have
+//! no rights for other prefixes. So the remembered identity is in a key's name, not in its value.
+//!
+//! `claim.rs` decides whether a claim is accepted. `guard.rs` decides whether an instance serves, also
+//! while the store is down.
 
 mod claim;
 mod guard;
+mod keys;
 mod record;
 
 pub use guard::{Admission, IdentityGuard};
+pub use keys::{DatabaseKeys, Replacement};

@@ -45,18 +45,34 @@ impl Verdict {
 pub(super) struct Record {
     /// The same for all processes that use this database, and for no others.
     pub(super) identity: String,
+    /// Whether the database ends with this process. The store does not remember such a database.
+    pub(super) is_in_memory: bool,
     /// The last verdict on a claim for this database.
     pub(super) verdict: Option<Verdict>,
+    /// The namespace whose instances of this service use the database, if it is another one.
+    pub(super) other_namespace: Option<String>,
+}
+
+/// The part of an identity that a copy of the database has too.
+pub(super) fn token_of(identity: &str) -> &str {
+    identity.split('-').next().unwrap_or_default()
 }
 
 impl Record {
+    /// The record of a database that has no tables.
+    pub(super) fn named(identity: &str) -> Self {
+        Self {
+            identity: identity.to_owned(),
+            is_in_memory: false,
+            verdict: None,
+            other_namespace: None,
+        }
+    }
+
     /// Reads the record of a database, or creates it.
-    pub(super) async fn load(database: &Database) -> Result<Self> {
+    pub(super) async fn load(database: &Database, namespace: &str, service: &str) -> Result<Self> {
         if database.store().is_some() {
-            return Ok(Self {
-                identity: "store".to_owned(),
-                verdict: None,
-            });
+            return Ok(Self::named("store"));
         }
         let mut row = read(database).await;
         for _ in 0..ATTEMPTS_MAX {
@@ -69,22 +85,74 @@ impl Record {
             };
         }
         let Stored { token, verdict } = row?;
+        #[cfg(feature = "database-servers")]
+        database.expect_token(&token);
+        // Two namespaces would send each other's outbox. They may share users, or a queue.
+        let has_outbox = database.owner() == service;
+        let user = match has_outbox {
+            true => Some(first_namespace(database, namespace).await?),
+            false => None,
+        };
         let mut verdicts = [Verdict::Confirmed, Verdict::Refused].into_iter();
+        let location = file_location(database);
         Ok(Self {
-            identity: token + &file_location(database).unwrap_or_default(),
+            is_in_memory: database.has_single_writer() && location.is_none(),
+            identity: token + &location.unwrap_or_default(),
             verdict: verdicts.find(|known| known.name() == verdict),
+            other_namespace: user.filter(|user| user != namespace),
         })
     }
 
-    /// Keeps a verdict for the next start, at which the store may be down.
-    pub(super) async fn save(&mut self, database: &Database, verdict: Verdict) -> Result<()> {
-        if self.verdict != Some(verdict) && database.store().is_none() {
-            let mut session = database.acquire(Access::Write).await?;
-            let update = "UPDATE catena_identity SET verdict = ?";
-            session.execute(update, values![verdict.name()]).await?;
+    /// Whether only an operator's command can make this the service's database.
+    pub(super) fn needs_command(&self) -> bool {
+        let was_refused = self.verdict == Some(Verdict::Refused) && !self.is_in_memory;
+        was_refused || self.other_namespace.is_some()
+    }
+
+    /// Keeps a verdict for the next start, at which the store may be down or have lost its keys.
+    /// `database` is `None` for Kafka.
+    pub(super) async fn save(
+        &mut self,
+        database: Option<&Database>,
+        namespace: &str,
+        verdict: Verdict,
+    ) -> Result<()> {
+        if self.other_namespace.is_some() && verdict == Verdict::Refused {
+            return Ok(());
         }
-        self.verdict = Some(verdict);
-        Ok(())
+        let is_known = self.verdict.replace(verdict) == Some(verdict);
+        let changes_namespace = self.other_namespace.take().is_some();
+        let Some(database) = database.filter(|it| it.store().is_none()) else {
+            return Ok(());
+        };
+        if is_known && !changes_namespace {
+            return Ok(());
+        }
+        let database = database.patient();
+        let mut session = database.acquire(Access::Write).await?;
+        if changes_namespace {
+            let update = "UPDATE catena_namespaces SET namespace = ? WHERE owner = ?";
+            let values = values![namespace, database.owner()];
+            session.execute(update, values).await?;
+        }
+        let update = "UPDATE catena_identity SET verdict = ?";
+        let values = values![verdict.name()];
+        session.execute(update, values).await.map(drop)
+    }
+}
+
+/// The namespace in which the service has used the database first.
+async fn first_namespace(database: &Database, own: &str) -> Result<String> {
+    let (owner, select) = (
+        database.owner(),
+        "SELECT namespace FROM catena_namespaces WHERE owner = ?",
+    );
+    loop {
+        if let Some(row) = database.query(select, values![owner]).await?.first() {
+            return row.text(0);
+        }
+        let insert = "INSERT INTO catena_namespaces (owner, namespace) VALUES (?, ?)";
+        database.insert_new(insert, values![owner, own]).await?;
     }
 }
 

@@ -30,6 +30,7 @@ const OWN: Tables = Tables::new(
         "CREATE INDEX catena_barrier_by_time ON catena_barrier (owner, created_ms)",
         "CREATE TABLE catena_leases (name {key} NOT NULL PRIMARY KEY, holder BIGINT NOT NULL, expires_ms BIGINT NOT NULL)",
         "CREATE TABLE catena_shard (owner {key} NOT NULL PRIMARY KEY, shard BIGINT NOT NULL, buckets {text} NOT NULL, moving_to BIGINT NOT NULL)",
+        "CREATE TABLE catena_namespaces (owner {key} NOT NULL PRIMARY KEY, namespace {key} NOT NULL)",
     ],
 );
 

@@ -8,6 +8,7 @@ mod cache;
 mod connecting;
 mod coordination;
 mod deadlocks;
+mod identity;
 mod migrations;
 mod postgres;
 mod proxy;
@@ -38,7 +39,7 @@ fn main() -> ExitCode {
         coordination::CASES,
         shards::CASES,
     ];
-    let on_servers = [connecting::CASES, deadlocks::CASES];
+    let on_servers = [connecting::CASES, deadlocks::CASES, identity::CASES];
     let pooled = [migrations::CASES, statements::CASES];
     let groups = [
         (proxy::CASES.to_vec(), &backend::KINDS[1..2]),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use catena_data::{
-    Bucket, Database, IdentityGuard, Ids, Lease, Message, Tables, outbox, values,
+    Bucket, Database, DatabaseKeys, IdentityGuard, Ids, Lease, Message, Tables, outbox, values,
 };
 use framework::{
     Cluster, Setup, Target, case,
@@ -76,7 +76,8 @@ async fn use_database(url: &str) -> Result<()> {
     let kv = store.members[0]
         .embedded()
         .context("the member is in this process")?;
-    let guard = IdentityGuard::start(&database, kv, "default", "test", "--database").await?;
+    let keys = DatabaseKeys::new(kv, "default", "test");
+    let guard = IdentityGuard::start(&database, keys, false, "--database").await?;
     let confirmed = "SELECT id FROM catena_identity WHERE verdict = 'confirmed'";
     wait_until("the database is confirmed", TIMEOUT, async || {
         guard.admission().check().ok()

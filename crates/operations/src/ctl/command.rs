@@ -10,7 +10,7 @@ use catena_member_cli::remote_store::{PERMISSION_DENIED, RemoteStore, TlsFiles};
 use catena_registry::{Registry, RegistryOptions};
 use tokio::time::timeout;
 
-use super::{auth, config, grant, queue, service::ServiceCommand, svc};
+use super::{auth, config, database, grant, queue, service::ServiceCommand, svc};
 use crate::modules;
 
 /// Time for the store to answer, after which the command fails.
@@ -70,6 +70,9 @@ enum Resource {
     /// role are named SERVICE~NAMESPACE. The password of a new user is read from standard input; an
     /// existing user keeps its password. The role gets exactly the rights that the flags describe.
     Grant(grant::Command),
+    /// Change the database that the store remembers for a service
+    #[command(subcommand)]
+    Database(database::Command),
     /// Inspect the queue, replay dead letters, and add partitions
     Queue(queue::Command),
     #[command(flatten)]
@@ -135,6 +138,7 @@ pub async fn run(mut options: CtlOptions) -> Result<ExitCode> {
             }
         }
         Resource::Service(command) => command.run(kv, &namespace).await?,
+        Resource::Database(command) => database::run(kv, &namespace, command).await?,
         Resource::Queue(command) => queue::run(&*kv, &namespace, command).await?,
         Resource::Auth(command) => auth::run(kv, &namespace, command).await?,
         Resource::Grant(command) => grant::run(&store, &namespace, command).await?,

@@ -7,6 +7,7 @@
 mod auth;
 mod command;
 mod config;
+mod database;
 mod grant;
 mod private_file;
 mod queue;

@@ -69,8 +69,8 @@ impl UserService {
     /// Opens the database and creates the service as a part of `app`. `database` is a URL as in
     /// [`UserOptions`], or `store:` for the store of `app`. Does not wait for the store.
     ///
-    /// While other instances use another database, the check `database` fails and all requests are
-    /// refused.
+    /// If the store remembers another database for the service, the check `database` fails and all
+    /// requests are refused.
     pub async fn open_in(app: &App, database: &str, age_min: u8) -> Result<Self, OpenError> {
         let options = UserOptions {
             database: database.to_owned(),
@@ -82,8 +82,7 @@ impl UserService {
         };
         let namespace = app.namespace();
         let database = Database::open_with_store(database, &TABLES, app.kv(), namespace).await?;
-        let identity =
-            IdentityGuard::start(&database, app.kv(), namespace, NAME, DATABASE_FLAG).await?;
+        let identity = app.claim_database(&database, NAME, DATABASE_FLAG).await?;
         let store = UserStore::new(database, identity.admission(), age_min);
         Ok(Self {
             tracer: app.tracer(NAME),

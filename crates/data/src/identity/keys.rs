@@ -1,0 +1,136 @@
+//! [`DatabaseKeys`]: what the store knows about the database of a service.
+
+use std::sync::Arc;
+
+use catena_client::{
+    Kv, Result,
+    pb::{Compare, RequestOp, TxnRequest, compare::CompareResult},
+    request::{self, Operation},
+};
+
+/// The keys of one service.
+#[derive(Clone)]
+pub struct DatabaseKeys {
+    pub(super) kv: Arc<dyn Kv>,
+    pub(super) namespace: String,
+    pub(super) service: String,
+}
+
+/// The result of [`DatabaseKeys::replace`].
+#[derive(Debug, PartialEq, Eq)]
+pub enum Replacement {
+    /// The store remembers the new identity.
+    Done {
+        /// The identity that it has remembered before.
+        previous: Option<String>,
+    },
+    /// Nothing has changed, because instances have claims for another database.
+    InUse,
+}
+
+/// The keys at one revision.
+pub(super) struct Snapshot {
+    revision: i64,
+    /// The member of the store that has answered.
+    pub(super) member: u64,
+    pub(super) remembered: Option<Entry>,
+    pub(super) claims: Vec<Entry>,
+}
+
+pub(super) struct Entry {
+    pub(super) key: String,
+    pub(super) identity: String,
+    pub(super) value: String,
+    pub(super) lease: i64,
+    pub(super) mod_revision: i64,
+}
+
+impl DatabaseKeys {
+    /// `service` is the name of a service, or `NAME.queue` for its queue.
+    pub fn new(kv: Arc<dyn Kv>, namespace: &str, service: &str) -> Self {
+        let (namespace, service) = (namespace.to_owned(), service.to_owned());
+        Self {
+            kv,
+            namespace,
+            service,
+        }
+    }
+
+    /// Makes the store remember this identity, instead of that of the service's present database.
+    pub async fn replace(&self, identity: &str) -> Result<Replacement> {
+        loop {
+            let snapshot = self.read().await?;
+            if snapshot.claims.iter().any(|it| it.identity != identity) {
+                return Ok(Replacement::InUse);
+            }
+            if self.remember(&snapshot, Some(identity), None).await? {
+                let previous = snapshot.remembered.map(|it| it.identity);
+                return Ok(Replacement::Done { previous });
+            }
+        }
+    }
+
+    fn prefix(&self) -> String {
+        format!("/databases/v1/{}/{}/", self.namespace, self.service)
+    }
+
+    pub(super) fn claim_key(&self, identity: &str, lease: i64) -> String {
+        format!("{}{identity}/{lease:x}", self.prefix())
+    }
+
+    pub(super) fn remembered_key(&self, identity: &str) -> String {
+        format!("{}{identity}/remembered", self.prefix())
+    }
+
+    pub(super) async fn read(&self) -> Result<Snapshot> {
+        let prefix = self.prefix();
+        let found = self.kv.range(request::get_prefix(prefix.clone())).await?;
+        let entries = found.kvs.iter().filter_map(|pair| {
+            let pair = pair.view();
+            let key = String::from_utf8_lossy(&pair.key).into_owned();
+            Some(Entry {
+                identity: key.strip_prefix(&prefix)?.split('/').next()?.to_owned(),
+                value: String::from_utf8_lossy(&pair.value).into_owned(),
+                lease: pair.lease,
+                mod_revision: pair.mod_revision,
+                key,
+            })
+        });
+        let (claims, mut lasting): (Vec<_>, Vec<_>) = entries.partition(|it| it.lease != 0);
+        let header = found.header.unwrap_or_default();
+        Ok(Snapshot {
+            revision: header.revision,
+            member: header.member_id,
+            remembered: lasting.pop(),
+            claims,
+        })
+    }
+
+    /// Remembers an identity or none, and writes `claim`. Returns `false`, and does nothing, if a key
+    /// has been written since the snapshot.
+    pub(super) async fn remember(
+        &self,
+        snapshot: &Snapshot,
+        identity: Option<&str>,
+        claim: Option<RequestOp>,
+    ) -> Result<bool> {
+        let (prefix, key) = (self.prefix(), identity.map(|it| self.remembered_key(it)));
+        let is_unchanged = Compare {
+            result: CompareResult::Less.into(),
+            range_end: request::prefix_end(prefix.as_bytes()),
+            ..request::modified_at(prefix, snapshot.revision + 1)
+        };
+        let replaced = snapshot
+            .remembered
+            .as_ref()
+            .filter(|it| Some(&it.key) != key.as_ref());
+        let forget = replaced.map(|it| request::delete(it.key.clone()).op());
+        let writes = [forget, key.map(|key| request::put(key, "").op()), claim];
+        let txn = TxnRequest {
+            compare: vec![is_unchanged],
+            success: writes.into_iter().flatten().collect(),
+            ..TxnRequest::default()
+        };
+        Ok(self.kv.txn(txn).await?.succeeded)
+    }
+}
