@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use framework::free_port_range;
+use framework::{free_port_range, http_request};
 
 use crate::{
     RunningProgram, catena, is_running, output, signal, stderr, stdout, under_name, wait_until,
@@ -73,6 +73,57 @@ fn a_cluster_survives_the_death_of_a_member_and_continues_with_its_data() {
         assert!(data.join(format!("{name}.etcd")).is_dir());
         assert!(data.join(format!("{name}.log")).is_file());
     }
+}
+
+/// The status of a request to a gateway.
+#[tokio::main(flavor = "current_thread")]
+async fn status_of(gateway: &str, method: &str, path: &str, body: &str) -> u16 {
+    let response = http_request(gateway, method, path, body).await;
+    response.unwrap().status
+}
+
+#[test]
+fn ready_means_that_the_services_have_their_own_databases() {
+    let dir = tempfile::tempdir().unwrap();
+    let [data, copy] = ["data", "copy"].map(|name| dir.path().join(name));
+    let (port, http) = (free_port_range(MEMBER_PORTS), free_port_range(1));
+    let start = |data: &Path| {
+        let mut command = catena();
+        command.args(["up", "--members=1", &format!("--first-port={port}")]);
+        let grpc = format!("--grpc-port={}", free_port_range(1));
+        command.args([&format!("--http-port={http}"), &grpc, "--data-dir"]);
+        RunningProgram::start(command.arg(data))
+    };
+    let gateway = format!("127.0.0.1:{http}");
+    let mut running = start(&data);
+    let pid = all_ready(&mut running)[0];
+    let alice = r#"{"name":"Alice","email":"alice@example.com"}"#;
+    assert_eq!(status_of(&gateway, "POST", "/users", alice), 201);
+
+    // The copy has the claims of a process that has crashed.
+    running.signal("STOP");
+    signal(pid, "KILL");
+    drop(running);
+    wait_until("the member has ended", || !is_running(pid));
+    let copied = output(Command::new("cp").arg("-a").args([&data, &copy]));
+    assert!(copied.status.success(), "{copied:?}");
+    let mut running = start(&copy);
+    all_ready(&mut running);
+    assert_eq!(status_of(&gateway, "GET", "/users/1", ""), 200);
+    running.signal("INT");
+    assert_eq!(running.wait().code(), Some(0));
+
+    fs::remove_file(copy.join("users.db")).unwrap();
+    let mut running = start(&copy);
+    let refusal = running.wait_for("run `catena ");
+    assert!(!running.seen.iter().any(|line| line.contains("is ready")));
+    let (_, command) = refusal.split_once("run `catena ").unwrap();
+    let mut replace = catena();
+    replace.args(command.trim_end_matches('`').split(' '));
+    let replaced = output(replace.arg(format!("--endpoints=127.0.0.1:{port}")));
+    assert!(stdout(&replaced).contains("user now uses"), "{replaced:?}");
+    all_ready(&mut running);
+    assert_eq!(status_of(&gateway, "GET", "/users/1", ""), 404);
 }
 
 /// An upgrade replaces the file of the program while the cluster is running.

@@ -1,10 +1,17 @@
 //! The command itself: starts the store and the services, and stops them in order.
 
-use std::{io::IsTerminal, pin::pin, process::ExitCode, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::IsTerminal,
+    pin::pin,
+    process::ExitCode,
+    time::Duration,
+};
 
 use anyhow::{Context, Result};
 use catena_app::{Health, module::variables};
 use catena_telemetry::log::{self, Format, LevelControl};
+use tokio::time::timeout;
 
 use super::{
     process::Process,
@@ -33,6 +40,9 @@ On each of three machines in a trusted network, with its own --name:
 /// How long a process with a member waits for its services to become ready, before it reports that
 /// it has started.
 const READINESS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The start of a notification that tells the supervisor why the process is not ready.
+pub(crate) const NOT_READY: &str = "STATUS=not ready: ";
 
 /// Runs until a signal, or until an embedded store member stops.
 pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
@@ -138,6 +148,30 @@ enum StopCause {
     MemberStopped(Result<()>),
 }
 
+/// Waits until all services may use their databases. Tells the supervisor about problems that last.
+async fn wait_for_databases(health: &Health) {
+    let (mut checks, mut reported) = (health.subscribe(), BTreeSet::new());
+    loop {
+        let usable = checks.wait_for(|checks| database_problems(checks).next().is_none());
+        if timeout(READINESS_TIMEOUT, usable).await.is_ok() {
+            return;
+        }
+        for problem in database_problems(&checks.borrow()) {
+            if reported.insert(problem.clone()) {
+                notify::send_state(&format!("{NOT_READY}{problem}"));
+            }
+        }
+    }
+}
+
+/// The checks are named `database` and `SERVICE-database`.
+fn database_problems<'a>(
+    checks: &'a BTreeMap<&'static str, Option<String>>,
+) -> impl Iterator<Item = &'a String> {
+    let checks = checks.iter().filter(|(name, _)| name.ends_with("database"));
+    checks.filter_map(|(_, problem)| problem.as_ref())
+}
+
 async fn wait_for_stop(
     store: &Store,
     health: Health,
@@ -146,12 +180,13 @@ async fn wait_for_stop(
 ) -> StopCause {
     let started = async {
         store.ready().await;
+        if StopRequests::is_supervised() {
+            wait_for_databases(&health).await;
+        }
         if store.is_embedded() {
             let mut checks = health.subscribe();
             let passed = checks.wait_for(|checks| checks.values().all(Option::is_none));
-            let _late = tokio::time::timeout(READINESS_TIMEOUT, passed)
-                .await
-                .is_err();
+            let _late = timeout(READINESS_TIMEOUT, passed).await.is_err();
         }
     };
     tokio::select! {

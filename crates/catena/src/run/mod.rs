@@ -20,6 +20,6 @@ mod store;
 mod store_auth;
 mod store_size;
 
-pub(crate) use command::{EXAMPLES, main, read_values, serve};
+pub(crate) use command::{EXAMPLES, NOT_READY, main, read_values, serve};
 pub(crate) use process::Process;
 pub(crate) use settings::RunOptions;

@@ -213,6 +213,7 @@ impl FailedStarts {
                         .and_modify(|count| *count = START_ATTEMPTS_MAX);
                 }
                 ProcessEvent::Ready { .. }
+                | ProcessEvent::NotReady { .. }
                 | ProcessEvent::Drained { .. }
                 | ProcessEvent::Stopped { .. } => {}
             }

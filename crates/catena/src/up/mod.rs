@@ -23,6 +23,7 @@
 //! - A real etcd ignores the pipe. `up` stops it by SIGTERM; it keeps running if `up` is killed.
 //! - A process that dies is restarted after a pause, which grows while it keeps dying.
 //!   If no member, or no process with services, has ever been ready, `up` gives up and fails.
+//! - A process is ready only when its services may use their databases. `up` prints why it waits.
 //! - A member that the cluster has removed or rejects, or whose data is damaged, is not restarted,
 //!   because only the user can add it again.
 

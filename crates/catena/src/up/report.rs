@@ -52,6 +52,7 @@ pub(super) fn event(plan: &Plan, event: &ProcessEvent) -> String {
                 error.map_or_else(String::new, |error| format!("\n  its last error: {error}"))
             )
         }
+        ProcessEvent::NotReady { name, why } => format!("{name} is waiting: {why}"),
         ProcessEvent::Drained { name } => format!("{name}: the services have stopped"),
         ProcessEvent::Removed { name, why } => removed(plan, name, why),
         ProcessEvent::StartFailed { name, error, pause } => {

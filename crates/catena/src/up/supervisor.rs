@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     local, notify,
+    run::NOT_READY,
     shutdown::{DRAIN_LINE, SUPERVISED_ENV},
 };
 
@@ -66,6 +67,8 @@ pub(super) enum ProcessEvent {
         pid: u32,
         took: Duration,
     },
+    /// The process runs, but a service cannot use its database.
+    NotReady { name: String, why: String },
     /// The services in the process have shut down.
     Drained { name: String },
     /// The process ended without being asked to.
@@ -238,7 +241,7 @@ impl Supervisor {
         let mut is_ready = false;
         let mut is_draining = false;
         loop {
-            let mut state = [0; 64];
+            let mut state = [0; 2048];
             tokio::select! {
                 status = child.wait() => return match (status, *self.stop.borrow()) {
                     (Ok(status), StopLevel::KeepRunning) => RunResult::Died(status),
@@ -249,6 +252,9 @@ impl Supervisor {
                     if state == notify::DRAINED.as_bytes() {
                         let name = self.process.name.clone();
                         self.report(ProcessEvent::Drained { name }).await;
+                    } else if let Some(why) = state.strip_prefix(NOT_READY.as_bytes()) {
+                        let (name, why) = (self.process.name.clone(), String::from_utf8_lossy(why).into_owned());
+                        self.report(ProcessEvent::NotReady { name, why }).await;
                     } else if state == notify::READY.as_bytes() && !is_ready {
                         is_ready = true;
                         let name = self.process.name.clone();
