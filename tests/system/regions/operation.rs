@@ -70,7 +70,7 @@ async fn run_all(host: usize, lines: &[&str]) -> Result<()> {
     Ok(())
 }
 
-async fn gateways_report_mistakes(world: &mut World) -> Result<()> {
+async fn gateways_report_mistakes(world: &World) -> Result<()> {
     let reported =
         async |problem: &str| until(GLOBAL, "ctl region ls", |text| text.contains(problem)).await;
     let line = format!(
