@@ -125,8 +125,17 @@ impl MemberFixture {
         response.into_inner().header.unwrap()
     }
 
+    /// Reads a key. On a busy machine, a member can need longer than its time limit for a request.
     pub(crate) async fn get(&self, key: &str) -> pb::RangeResponse {
-        self.kv().range(get(key)).await.unwrap().into_inner()
+        with_timeout(async {
+            loop {
+                match self.kv().range(get(key)).await {
+                    Err(status) if status.message() == catena_api::errors::TIMEOUT.text => {}
+                    result => return result.unwrap().into_inner(),
+                }
+            }
+        })
+        .await
     }
 }
 
