@@ -144,7 +144,9 @@ fn disk_and_quota_of_a_store_with_tls_are_measured() {
     wait_for_response(&address(&mut member, "Console:"), "/metrics", is_measured);
 
     let (mut command, _) = local("up", dir.path());
-    command.args(["--data-dir=remote", &format!("--etcd=https://{store}")]);
+    // Other databases on the same store need another namespace.
+    command.args(["--data-dir=remote", "--namespace=remote"]);
+    command.arg(format!("--etcd=https://{store}"));
     for (flag, file) in [
         ("cacert", "ca.pem"),
         ("cert", "client.pem"),
