@@ -139,13 +139,15 @@ pub(crate) async fn check_ids_are_not_reused(testbed: &Testbed) {
 /// request is unknown.
 async fn create_with_retries(client: &mut Client, name: &str) -> i64 {
     let start = Instant::now();
-    for attempt in 0.. {
+    for attempt in 0_u64.. {
         let email = format!("{name}-{attempt}@example.com");
         let created = create(client, json!({"name": "many", "email": email})).await;
         if !matches!(created.status, 503 | 504) {
             return id(&created);
         }
         assert!(start.elapsed() < RETRY_TIMEOUT, "{created:?}");
+        // Without pauses that differ, all clients keep a busy machine from opening any connection.
+        tokio::time::sleep(Duration::from_secs(attempt.min(8)).mul_f64(rand::random())).await;
     }
     unreachable!("the loop ends only with a response")
 }

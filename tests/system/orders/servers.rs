@@ -9,6 +9,7 @@ use framework::{
     },
     with_time_limit,
 };
+use sqlx::Connection;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -118,6 +119,11 @@ async fn shardingsphere_proxy() -> Result<()> {
     }
     let mysql = DatabaseServer::start(DatabaseKind::MySql).await?;
     let proxy = ShardingProxy::start(&mysql).await?;
+    // On a busy machine, its first login takes longer than a service waits at its start.
+    poll("the proxy accepts a login", async || {
+        sqlx::MySqlConnection::connect(&proxy.url()).await.ok()
+    })
+    .await?;
     run_on(|| Ok(proxy.url())).await
 }
 
