@@ -10,8 +10,9 @@
 //! | file | [`read_file`], [`decode`]; [`position`] for errors |
 //! | secret | [`secret`] |
 //! | list | [`list`] |
-//! | boolean, number, size in bytes | [`boolean`], [`unsigned`], [`signed`] |
-//! | time | [`duration`], [`nanoseconds`] |
+//! | boolean, number | [`boolean`], [`unsigned`], [`signed`] |
+//! | size, share, CPU | [`bytes`]; [`share`], [`percentage`]; [`cores`] |
+//! | time | [`duration`], [`nanoseconds`], [`rate`] |
 //! | URL | [`Url`], [`MemberUrl`] |
 //!
 //! Errors of [`decode`] and of values say what is expected, and never contain the text, because it
@@ -23,6 +24,8 @@ mod list;
 mod member_url;
 mod nearest;
 mod printable;
+mod quantity;
+mod time;
 mod type_description;
 mod url;
 mod value;
@@ -32,6 +35,8 @@ pub use list::{list, trim};
 pub use member_url::MemberUrl;
 pub use nearest::nearest;
 pub use printable::printable;
+pub use quantity::{bytes, cores, percentage, share};
+pub use time::{duration, nanoseconds, rate};
 pub use type_description::type_description;
 pub use url::{Url, UrlError, without_user};
-pub use value::{ValueError, boolean, duration, nanoseconds, signed, unsigned};
+pub use value::{ValueError, boolean, signed, unsigned};

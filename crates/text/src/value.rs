@@ -1,6 +1,4 @@
-//! Booleans, whole numbers and times.
-
-use std::time::Duration;
+//! Booleans and whole numbers.
 
 use crate::trim;
 
@@ -17,7 +15,6 @@ pub enum ValueError {
 
 const BOOLEAN: ValueError = ValueError::Form("true or false");
 const NUMBER: ValueError = ValueError::Form("a whole number, such as 100");
-const TIME: ValueError = ValueError::Form("a duration with its unit, such as 5s");
 
 /// Parses `true` or `false`, and the other words for them in Go and YAML: `yes`, `on`, `t`, `1` and
 /// their opposites, in any letter case.
@@ -45,7 +42,7 @@ pub fn signed(text: &str) -> Result<i64, ValueError> {
     number.try_into().map_err(|_| ValueError::Range)
 }
 
-fn split_sign(text: &str) -> (bool, &str) {
+pub(crate) fn split_sign(text: &str) -> (bool, &str) {
     match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
@@ -87,59 +84,6 @@ fn whole_decimal(text: &str) -> Result<u64, ValueError> {
         },
         Ok(_) | Err(_) => Err(NUMBER),
     }
-}
-
-/// Nanoseconds per unit of time.
-const UNITS: [(&str, f64); 8] = [
-    ("ns", 1.0),
-    ("us", 1e3),
-    ("µs", 1e3),
-    ("μs", 1e3),
-    ("ms", 1e6),
-    ("s", 1e9),
-    ("m", 6e10),
-    ("h", 3.6e12),
-];
-
-/// Parses a time with units, such as `5s`, `1h30m` or `-1.5ms`, into nanoseconds. Only `0` needs no
-/// unit.
-pub fn nanoseconds(text: &str) -> Result<i64, ValueError> {
-    let (is_negative, mut rest) = split_sign(trim(text));
-    if rest == "0" {
-        return Ok(0);
-    }
-    let mut total = 0.0_f64;
-    loop {
-        let (number, unit, more) = split_time(rest).ok_or(TIME)?;
-        total += number * unit;
-        rest = more;
-        if rest.is_empty() {
-            break;
-        }
-    }
-    // Rounded, because 2.01 times 1e9 is slightly less than 2,010,000,000.
-    let total = total.round();
-    match total < i64::MAX as f64 {
-        true if is_negative => Ok(-(total as i64)),
-        true => Ok(total as i64),
-        false => Err(ValueError::Range),
-    }
-}
-
-/// Splits off the first number and its unit. For `1h30m` it returns 1, the number of nanoseconds in
-/// an hour, and `30m`.
-fn split_time(text: &str) -> Option<(f64, f64, &str)> {
-    let is_digit = |c: char| c.is_ascii_digit() || c == '.';
-    let (number, rest) = text.split_at(text.find(|c| !is_digit(c))?);
-    let (name, rest) = rest.split_at(rest.find(is_digit).unwrap_or(rest.len()));
-    let (_, unit) = UNITS.iter().find(|(known, _)| *known == name)?;
-    Some((number.parse().ok()?, *unit, rest))
-}
-
-/// Parses a time that cannot be negative; otherwise like [`nanoseconds`].
-pub fn duration(text: &str) -> Result<Duration, ValueError> {
-    let nanoseconds = u64::try_from(nanoseconds(text)?).map_err(|_| ValueError::Range)?;
-    Ok(Duration::from_nanos(nanoseconds))
 }
 
 #[cfg(test)]
@@ -210,39 +154,5 @@ mod tests {
         ] {
             assert_eq!(signed(text), value, "{text:?}");
         }
-    }
-
-    #[test]
-    fn times() {
-        for (text, value) in [
-            ("0", Ok(0)),
-            ("1h30m", Ok(5_400_000_000_000)),
-            (" 1.5s\r\n", Ok(1_500_000_000)),
-            (".5s", Ok(500_000_000)),
-            ("2.01s", Ok(2_010_000_000)),
-            ("0.29h", Ok(1_044_000_000_000)),
-            ("-5m", Ok(-300_000_000_000)),
-            ("10ms", Ok(10_000_000)),
-            ("3us", Ok(3000)),
-            ("3µs", Ok(3000)),
-            ("5", Err(TIME)),
-            ("s", Err(TIME)),
-            ("1x", Err(TIME)),
-            ("1.2.3s", Err(TIME)),
-            ("5s6", Err(TIME)),
-            ("", Err(TIME)),
-            ("-", Err(TIME)),
-            ("9999999h", Err(ValueError::Range)),
-        ] {
-            assert_eq!(nanoseconds(text), value, "{text:?}");
-        }
-        assert_eq!(duration("5s"), Ok(Duration::from_secs(5)));
-        assert_eq!(duration("-5s"), Err(ValueError::Range));
-    }
-
-    #[test]
-    fn errors_show_the_expected_form() {
-        let error = duration("5").unwrap_err().to_string();
-        assert_eq!(error, "expected a duration with its unit, such as 5s");
     }
 }

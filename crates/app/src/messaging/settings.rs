@@ -25,7 +25,7 @@ const PARTITIONS: TypedKey<u32> = Key::new("partitions", "NUMBER", "Partitions o
 const RETENTION: TypedKey<Duration> = Key::duration("retention", "1h", "How long an SQL queue keeps messages that all groups have consumed").typed();
 #[rustfmt::skip]
 const MAX_BYTES: TypedKey<u64> = Key::new("max-bytes", "BYTES", "Size of an SQL queue above which publishing fails")
-    .default("1073741824").parse(|text| parse::number(text, "a number of bytes", 1 << 16..=1 << 50)).typed();
+    .default("1073741824").parse(|text| parse::bytes(text, 1 << 16..=1 << 50)).typed();
 #[rustfmt::skip]
 const OUTBOX_MAX: TypedKey<u64> = Key::new("outbox-max", "NUMBER", "Unsent messages of a service above which it refuses new work")
     .default("100000").parse(|text| parse::number(text, "a number of messages", 1..=100_000_000)).typed();

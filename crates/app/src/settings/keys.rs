@@ -200,13 +200,12 @@ fn optional(text: &str) -> Option<String> {
 }
 
 fn ratio(text: &str) -> Result<String, String> {
-    let ratio = text
-        .parse::<f64>()
+    let ratio = catena_text::share(text)
         .ok()
         .filter(|it| (0.0..=1.0).contains(it));
-    ratio
-        .map(|ratio| ratio.to_string())
-        .ok_or_else(|| "expected a number from 0 to 1, such as 0.1".to_owned())
+    ratio.map(|ratio| ratio.to_string()).ok_or_else(|| {
+        "expected a number from 0 to 1, such as 0.1, or a percentage, such as 10%".to_owned()
+    })
 }
 
 fn ttl(text: &str) -> Result<String, String> {

@@ -51,9 +51,25 @@ pub fn duration_between(text: &str, min: &str, max: &str) -> Result<String, Stri
 
 /// A whole number in a range. `what` names it, such as "a number of bytes".
 pub fn number(text: &str, what: &str, range: RangeInclusive<u64>) -> Result<String, String> {
-    match catena_text::unsigned(text) {
-        Ok(number) if range.contains(&number) => Ok(number.to_string()),
-        Ok(_) | Err(_) => {
+    within(catena_text::unsigned(text).ok(), what, range)
+}
+
+/// A size in a range, such as `65536` or `2GiB`.
+pub fn bytes(text: &str, range: RangeInclusive<u64>) -> Result<String, String> {
+    within(catena_text::bytes(text).ok(), "a number of bytes", range)
+}
+
+/// A size in a range of MiB, such as `256` or `2GiB`.
+pub fn mebibytes(text: &str, range: RangeInclusive<u64>) -> Result<String, String> {
+    let with_unit = |_| catena_text::bytes(text).map(|bytes| bytes >> 20);
+    let size = catena_text::unsigned(text).or_else(with_unit);
+    within(size.ok(), "a number of MiB", range)
+}
+
+fn within(number: Option<u64>, what: &str, range: RangeInclusive<u64>) -> Result<String, String> {
+    match number {
+        Some(number) if range.contains(&number) => Ok(number.to_string()),
+        Some(_) | None => {
             let (first, last) = range.into_inner();
             Err(format!("expected {what} from {first} to {last}"))
         }

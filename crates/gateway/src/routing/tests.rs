@@ -205,8 +205,8 @@ async fn errors_name_the_routes_and_no_values() {
             "gateway.routes: expected one route for each path, method and condition (routes.1 repeats routes.0)",
         ),
         (
-            json!({"path": "/b", "service": "shop", "body-bytes-max": "1MB"}),
-            "gateway.routes.1.body-bytes-max: expected a number of bytes above 0, such as 1048576",
+            json!({"path": "/b", "service": "shop", "body-bytes-max": "lots"}),
+            "gateway.routes.1.body-bytes-max: expected a number of bytes above 0, such as 1MiB",
         ),
         (
             json!({"path": "/b", "service": "shop", "timeout": 30}),

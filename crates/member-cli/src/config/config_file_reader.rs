@@ -178,7 +178,7 @@ impl<'de> Visitor<'de> for Entry<'_> {
     fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
         let text = value.to_string();
         self.set(&text, |flag| match flag.kind {
-            ValueKind::Int | ValueKind::Uint | ValueKind::Uint32 => Err("a number"),
+            kind if kind.is_number() => Err("a number"),
             _ => Ok(text.clone()),
         })
     }
@@ -192,12 +192,8 @@ impl<'de> Visitor<'de> for Entry<'_> {
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<(), E> {
-        let is_number = flag_for_key(&self.path).is_some_and(|flag| {
-            matches!(
-                flag.kind,
-                ValueKind::Int | ValueKind::Uint | ValueKind::Uint32 | ValueKind::Duration
-            )
-        });
+        let is_number = flag_for_key(&self.path)
+            .is_some_and(|flag| flag.kind.is_number() || flag.kind == ValueKind::Duration);
         match number.fract() == 0.0 {
             // The parser does not tell how the number is written: 1.10 is 1.1 here.
             _ if !is_number => self.set(&number.to_string(), |_| {

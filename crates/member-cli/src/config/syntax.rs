@@ -19,6 +19,10 @@ pub enum ValueKind {
     Uint,
     /// An unsigned 32-bit integer.
     Uint32,
+    /// A number of bytes: a signed 64-bit integer, or a size such as `8GiB`.
+    Size,
+    /// A number of bytes that cannot be negative.
+    UnsignedSize,
     /// A duration with units, such as `1h30m`.
     Duration,
     /// URLs separated by commas.
@@ -39,6 +43,12 @@ impl ValueKind {
         matches!(self, ValueKind::Bool | ValueKind::Ignored)
     }
 
+    /// Whether the value is a whole number.
+    pub fn is_number(self) -> bool {
+        use ValueKind::{Int, Size, Uint, Uint32, UnsignedSize};
+        matches!(self, Int | Uint | Uint32 | Size | UnsignedSize)
+    }
+
     /// Parses a value, and returns its canonical form. The error says what is expected.
     pub fn parse(self, text: &str) -> Result<String, String> {
         let text = catena_text::trim(text);
@@ -47,6 +57,8 @@ impl ValueKind {
             ValueKind::Bool => catena_text::boolean(text).map(|value| value.to_string()),
             ValueKind::Int => parse_int(text).map(|number| number.to_string()),
             ValueKind::Uint => parse_uint(text).map(|number| number.to_string()),
+            ValueKind::Size => with_unit(text, parse_int),
+            ValueKind::UnsignedSize => with_unit(text, parse_uint),
             ValueKind::Uint32 => parse_uint(text).and_then(|number| match number {
                 0..=0xffff_ffff => Ok(number.to_string()),
                 _ => Err(ValueError::Range),
@@ -63,6 +75,15 @@ impl ValueKind {
         };
         usual.map_err(|error| error.to_string())
     }
+}
+
+/// Parses a size with its unit, or else a number as etcd does.
+fn with_unit<T: ToString>(
+    text: &str,
+    parse: fn(&str) -> Result<T, ValueError>,
+) -> Result<String, ValueError> {
+    let size = |error| parse(&catena_text::bytes(text).map_err(|_| error)?.to_string());
+    parse(text).or_else(size).map(|number| number.to_string())
 }
 
 /// Finds a word in any letter case.

@@ -61,19 +61,11 @@ pub(crate) enum LimitBy {
 
 impl Rate {
     fn parse(text: &str) -> Option<Self> {
-        let (count, period) = text.split_once('/')?;
-        let count = u32::try_from(catena_text::unsigned(count).ok()?).ok()?;
-        let period = catena_text::trim(period);
-        // `s` stands for `1s`.
-        let period = match period.starts_with(|c: char| c.is_ascii_digit()) {
-            true => catena_text::duration(period),
-            false => catena_text::duration(&format!("1{period}")),
-        };
-        let is_valid = |period: &Duration| (PERIOD_MIN..=PERIOD_MAX).contains(period);
-        Some(Self {
-            count: NonZeroU32::new(count)?,
-            period: period.ok().filter(is_valid)?,
-        })
+        let (count, period) = catena_text::rate(text).ok()?;
+        let count = NonZeroU32::new(count.try_into().ok()?)?;
+        (PERIOD_MIN..=PERIOD_MAX)
+            .contains(&period)
+            .then_some(Self { count, period })
     }
 
     /// How many requests are allowed at once, unless the settings have another number.

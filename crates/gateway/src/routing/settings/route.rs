@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 use catena_middleware::path::{Methods, PathPattern, RuleCheck};
 use catena_registry::ServiceName;
 use catena_transcode::GrpcMethod;
-use catena_util::de::value;
+use catena_util::de::quantity;
 use http::HeaderName;
 use serde::{Deserialize, Deserializer, de::Error};
 
@@ -148,7 +148,8 @@ impl Fields {
 }
 
 fn byte_count<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU64>, D::Error> {
-    value(from, "a number of bytes above 0, such as 1048576")
+    let parse = |text: &str| NonZeroU64::new(catena_text::bytes(text).ok()?);
+    quantity(from, parse, "a number of bytes above 0, such as 1MiB")
 }
 
 /// Finds the settings of a route that cannot work.
