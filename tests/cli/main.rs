@@ -10,6 +10,7 @@ mod auth;
 mod check;
 mod completions;
 mod discovery;
+mod documents;
 mod flags;
 mod head_limits;
 mod local;

@@ -7,8 +7,8 @@ use catena_api::{example::user_service_server::UserService, user::users_server::
 use catena_app::{
     App, Discovery, Outbound, RunningService, ServiceName, StartError, balanced_transport,
     module::{
-        Context, DocumentResult, Examples, Key, KeyPrefix, Module, ModuleSettings, PortFlag,
-        Reader, TypedKey, global_store, parse,
+        Context, DocumentResult, Examples, Key, KeyPrefix, KnownNames, Lookup, Module,
+        ModuleSettings, Names, PortFlag, Reader, TypedKey, global_store, parse,
     },
 };
 use catena_middleware::{
@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     LiveFeatureSettings, LiveFeatures, UserClient, chat, config_api, nacos,
     routes::{Group, auth, openapi},
+    transcode::{annotated_routes, own_paths},
 };
 
 const NAME: &str = "gateway";
@@ -56,15 +57,15 @@ const TLS_KEY: TypedKey<String> = Key::new("tls-key", "FILE", "Key of the certif
 const TLS_CLIENT_CA: TypedKey<String> = Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the authority in this file, in PEM format").typed();
 #[rustfmt::skip]
 const BODY_BYTES_MAX: TypedKey<u64> = Key::new("body-bytes-max", "BYTES", "Maximum size of a request body")
-    .default("1048576").parse(|text| parse::number(text, "a number of bytes", BODY_BYTES)).live().typed();
+    .default("1048576").parse(|text| parse::bytes(text, BODY_BYTES)).live().typed();
 #[rustfmt::skip]
 const BODY_IDLE: TypedKey<Duration> = Key::duration("body-idle", "10s", "Time limit for the next bytes of a request body to arrive").live().typed();
 #[rustfmt::skip]
 const URL_BYTES_MAX: TypedKey<usize> = Key::new("url-bytes-max", "BYTES", "Maximum size of the path and query of a request")
-    .default("8192").parse(|text| parse::number(text, "a number of bytes", URL_BYTES)).typed();
+    .default("8192").parse(|text| parse::bytes(text, URL_BYTES)).typed();
 #[rustfmt::skip]
 const HEADER_BYTES_MAX: TypedKey<usize> = Key::new("header-bytes-max", "BYTES", "Maximum size of all header names and values of a request together")
-    .default("16384").parse(|text| parse::number(text, "a number of bytes", HEADER_BYTES)).typed();
+    .default("16384").parse(|text| parse::bytes(text, HEADER_BYTES)).typed();
 #[rustfmt::skip]
 const HEADERS_MAX: TypedKey<usize> = Key::new("headers-max", "NUMBER", "Maximum number of headers of a request")
     .default("100").parse(|text| parse::number(text, "a number of headers", HEADERS)).typed();
@@ -153,6 +154,44 @@ impl Module for GatewayModule {
     #[inline]
     fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
         Self::read_tables(documents).map(drop)
+    }
+
+    fn names(&self) -> Names {
+        Names {
+            services: &[
+                "routes.*.service",
+                "routes.*.services.*",
+                "routes.*.services.*.name",
+                "routes.*.mirror",
+                "upstreams.KEY",
+            ],
+            routes: &["policies.paths.*.path"],
+            is_critical: false,
+        }
+    }
+
+    #[inline]
+    async fn known_names(&self, lookup: &Lookup<'_>) -> KnownNames {
+        let mut known = KnownNames::default();
+        known
+            .routes
+            .extend(own_paths().into_iter().map(str::to_owned));
+        for module in lookup
+            .modules
+            .iter()
+            .filter(|it| !it.grpc_services().is_empty())
+        {
+            let annotated = annotated_routes(module.descriptors(), module.grpc_services());
+            known
+                .routes
+                .extend(annotated.into_iter().flatten().map(|(_, path, _)| path));
+        }
+        let table = lookup.table(NAME).await;
+        let configured = table["routes"].as_array().into_iter().flatten();
+        known
+            .routes
+            .extend(configured.filter_map(|it| Some(it["path"].as_str()?.to_owned())));
+        known
     }
 
     #[inline]
@@ -254,7 +293,7 @@ impl GatewayModule {
 fn own_routes(context: &Context<'_>, features: &LiveFeatures) -> Result<Router, StartError> {
     let app = context.app();
     let chat_service = balanced_transport(app.channel("chat")?, &Outbound::without_limit());
-    let center = catena_app::module::config_center(app.kv(), context.modules());
+    let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
     let mut groups = vec![Group::Config, Group::Chat, Group::Jobs];
     let mut routes = config_api::router(center.clone(), app.closing())
         .merge(chat::router(chat_service, app.closing()));

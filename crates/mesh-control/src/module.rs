@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 use catena_app::{
     Access, App, ConnectionLimits, RunningService, Service, StartError,
     module::{
-        Context, DocumentResult, Key, KeyPrefix, Module, Reader, TypedKey, clap, parse,
-        report_certificate,
+        Context, DocumentResult, Key, KeyPrefix, KnownNames, Lookup, Module, Names, Reader,
+        TypedKey, clap, parse, report_certificate,
     },
 };
-use catena_mesh::{APPLICATION, CONTROL_PLANE, Credentials, Rules};
+use catena_mesh::{APPLICATION, CONTROL_PLANE, Credentials, Keys, Rules};
 use tokio::sync::OnceCell;
 
 use crate::{ads::Ads, api::Api, ctl, tokens::Tokens, xds};
@@ -65,6 +65,26 @@ impl Module for MeshModule {
 
     fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
         Rules::read(documents).map(drop)
+    }
+
+    fn names(&self) -> Names {
+        Names {
+            services: &[
+                "rules.KEY",
+                "rules.*.allow.*.from.*",
+                "rules.*.deny.*.from.*",
+            ],
+            routes: &[],
+            is_critical: true,
+        }
+    }
+
+    async fn known_names(&self, lookup: &Lookup<'_>) -> KnownNames {
+        let with_tokens = lookup.names_below(Keys::of(lookup.namespace()).tokens());
+        KnownNames {
+            services: with_tokens.await.unwrap_or_default(),
+            ..KnownNames::default()
+        }
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use catena_app::{
     Access, App, RunningService, Service, StartError,
     module::{
-        Context, DatabaseFile, DocumentResult, Examples, Key, KeyPrefix, Module, ModuleSettings,
-        Placement, PortFlag, Reader, TypedKey, clap, parse,
+        Context, DatabaseFile, DocumentResult, Examples, Key, KeyPrefix, KnownNames, Lookup,
+        Module, ModuleSettings, Names, Placement, PortFlag, Reader, TypedKey, clap, parse,
     },
 };
 use catena_data::{Database, Tables, sqlite_file};
@@ -71,6 +71,29 @@ impl Module for CollectorModule {
 
     fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
         Objectives::read(documents).map(drop)
+    }
+
+    fn names(&self) -> Names {
+        Names {
+            services: &["objectives.*.service"],
+            routes: &["objectives.*.route"],
+            is_critical: false,
+        }
+    }
+
+    /// The services and routes that have had requests in the last hour.
+    async fn known_names(&self, lookup: &Lookup<'_>) -> KnownNames {
+        let mut known = KnownNames::default();
+        if let Some(app) = lookup.app()
+            && let Ok(topology) = Client::new(app).topology(Duration::from_secs(3600)).await
+        {
+            known.has_all_routes = true;
+            for node in topology.nodes {
+                known.services.insert(node.name);
+                known.routes.extend(node.routes.into_keys());
+            }
+        }
+        known
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {

@@ -5,8 +5,8 @@ use std::{net::IpAddr, time::Duration};
 use catena_app::{
     Access, App, Registry, RunningService, Service, StartError,
     module::{
-        Context, DocumentResult, Key, KeyPrefix, Module, ModuleSettings, Reader, TypedKey, clap,
-        parse,
+        Context, DocumentResult, Key, KeyPrefix, Module, ModuleSettings, Names, Reader, TypedKey,
+        clap, parse,
     },
 };
 use catena_observe::Client;
@@ -99,6 +99,14 @@ impl Module for ScalerModule {
 
     fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
         Policies::read(documents).map(drop)
+    }
+
+    fn names(&self) -> Names {
+        Names {
+            services: &["policies.KEY"],
+            routes: &[],
+            is_critical: true,
+        }
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {

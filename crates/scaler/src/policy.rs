@@ -6,7 +6,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use catena_app::module::{DocumentResult, Reader};
 use catena_registry::ServiceName;
-use serde::{Deserialize, Deserializer, de::Error};
+use catena_util::de;
+use serde::{Deserialize, Deserializer};
 
 use crate::{
     Metric,
@@ -32,7 +33,9 @@ pub struct Policy {
     pub min: u32,
     /// The most instances.
     pub max: u32,
+    #[serde(default, deserialize_with = "cores")]
     cpu: Option<f64>,
+    #[serde(default, deserialize_with = "per_second")]
     requests_per_second: Option<f64>,
     queue_lag: Option<f64>,
     /// How long fewer instances must have been enough.
@@ -49,7 +52,24 @@ fn five_minutes() -> Duration {
 }
 
 fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    catena_text::duration(&String::deserialize(deserializer)?).map_err(Error::custom)
+    de::duration(deserializer, Duration::ZERO, "a duration such as 5m")
+}
+
+fn cores<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+    let parse = |text: &str| catena_text::cores(text).ok();
+    de::quantity(
+        deserializer,
+        parse,
+        "a number of cores, such as 0.5 or 500m",
+    )
+}
+
+fn per_second<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+    let parse = |text: &str| match catena_text::rate(text) {
+        Ok((count, period)) => Some(count as f64 / period.as_secs_f64()),
+        Err(_) => (catena_text::trim(text).replace('_', "").parse()).ok(),
+    };
+    de::quantity(deserializer, parse, "a number, or a rate such as 300/min")
 }
 
 impl Policy {

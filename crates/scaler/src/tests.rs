@@ -147,6 +147,39 @@ fn schedule_raises_the_minimum_in_its_periods() {
 }
 
 #[test]
+fn schedule_follows_the_daylight_saving_time_of_a_named_zone() {
+    let policy = parse(json!({"schedule": [
+        {"from": "9:00", "until": "24:00", "time-zone": "europe/berlin", "days": ["mon-fri"], "min": 3},
+        {"from": "2027-01-09 Asia/Tokyo", "until": "2027-01-09 24:00 Asia/Tokyo", "min": 4},
+    ]}));
+    let (policy, summer) = (policy.unwrap(), 26 * 7 * 24);
+    for (hour, expected) in [
+        (7, 0),
+        (8, 3),
+        (22, 3),
+        (23, 0),
+        (4 * 24 + 14, 3),
+        (4 * 24 + 15, 4),
+        (5 * 24 + 14, 4),
+        (5 * 24 + 15, 0),
+        (summer + 7, 3),
+        (summer + 22, 0),
+    ] {
+        let scheduled = policy.scheduled(MONDAY_MS + hour * HOUR_MS);
+        assert_eq!(scheduled, expected, "hour {hour}");
+    }
+}
+
+#[test]
+fn targets_can_have_units() {
+    let entry =
+        json!({"cpu": "500m", "requests-per-second": "300/min", "scale-down-after": "10min"});
+    let policy = parse(entry).unwrap();
+    assert_eq!(Vec::from_iter(policy.targets().map(|it| it.1)), [0.5, 5.0]);
+    assert_eq!(policy.scale_down_after.as_secs(), 600);
+}
+
+#[test]
 fn invalid_policies_are_refused() {
     let period = |from, until| json!({"schedule": [{"from": from, "until": until, "min": 3}]});
     for (entry, problem) in [
@@ -156,8 +189,10 @@ fn invalid_policies_are_refused() {
         (json!({"cpu": 0}), "cpu: expected a number"),
         (json!({"rps": 5}), "unknown field `rps`"),
         (json!({"cpu": 1, "scale-down-after": "2h"}), "at most 1h"),
-        (period("09:00", "10:00"), "UTC offset"),
-        (period("09:00+01:00", "10:00Z"), "UTC offset"),
+        (period("09:00", "10:00"), "`time-zone`"),
+        (period("09:00+01:00", "10:00Z"), "one time zone"),
+        (period("09:00 Europe/Berln", "10:00"), "Europe/Berlin?"),
+        (period("24:01Z", "10:00Z"), "times of day"),
         (
             period("2027-01-02T00:00:00Z", "2027-01-01T00:00:00Z"),
             "must be after",

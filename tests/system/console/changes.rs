@@ -40,7 +40,12 @@ async fn a_change_needs_a_preview_of_the_current_state(chain: &mut Chain) -> Res
         assert_eq!(refused.status, 400, "{}", refused.body);
     }
 
-    let canary = [("action", "canary"), ("rule", "few"), ("percent", "10")];
+    let doubtful = "scaler: {policies: {user: {min: 1, max: 2, cpu: 70}}}";
+    let doubtful = console.edit("catena-scaler", doubtful).await?;
+    let (preview, _) = console.preview(doubtful).await?;
+    assert!(preview.contains("70 cores"), "{preview}");
+
+    let canary = [("action", "canary"), ("rule", "few"), ("percent", "10%")];
     let canary = with_fields(console.edit("shop", "a: 2\n").await?, &canary);
     let promote = with_fields(canary.clone(), &[("action", "promote")]);
     console.change(canary.clone()).await?;

@@ -20,10 +20,11 @@ use tracing::Level;
 
 use super::{
     Key, Module, ModuleSettings, Source, Values, nearest,
+    review::Review,
     settings::{declare, has_documents, keys},
 };
 use crate::{
-    Settings, UpstreamSettings,
+    App, Settings, UpstreamSettings,
     authentication::{MISPLACED, is_misplaced},
     settings::{
         keys::{LOG_LEVEL, TTL, is_process_setting},
@@ -206,12 +207,18 @@ fn warn_about_shared_upstreams(reader: &Reader<'_>, root: &Map<String, Value>) {
     }
 }
 
-/// A configuration centre that refuses the documents that built-in services would reject, and changes
-/// that the mirror of regions would undo.
-pub fn config_center(kv: Arc<dyn Kv>, modules: &[&'static dyn Module]) -> ConfigCenter {
-    let mut center = ConfigCenter::new(kv).with_read_only_check(|kv, namespace| {
-        Box::pin(super::global_store::why_read_only(kv, namespace))
-    });
+/// A configuration centre that refuses the documents that built-in services would reject or misread,
+/// and changes that the mirror of regions would undo. With `app`, it looks up the names in documents.
+pub fn config_center(
+    kv: Arc<dyn Kv>,
+    modules: &[&'static dyn Module],
+    app: Option<&App>,
+) -> ConfigCenter {
+    let mut center = ConfigCenter::new(kv)
+        .with_reviewer(Arc::new(Review::new(modules, app)))
+        .with_read_only_check(|kv, namespace| {
+            Box::pin(super::global_store::why_read_only(kv, namespace))
+        });
     for module in modules.iter().copied() {
         let mut values = Values::default();
         Settings::new(module.name()).declare_process(&mut values);
@@ -220,8 +227,14 @@ pub fn config_center(kv: Arc<dyn Kv>, modules: &[&'static dyn Module]) -> Config
         if let Some((layers, parser)) = Documents::source(module, &values, check_tables) {
             let parser: Parser<()> = Arc::new(move |reader| {
                 // Until an optional service has documents of its own, a key of `_shared` such as
-                // `region` belongs to other programs.
-                match module.is_local() || !reader.own_keys().is_empty() {
+                // `region` belongs to other programs, unless it has a table of the service.
+                let has_table = |table: &&str| {
+                    let path = format!("{}.{table}", module.name());
+                    reader.get::<Value>(&path).is_ok_and(|it| !it.is_null())
+                };
+                let is_used =
+                    !reader.own_keys().is_empty() || module.tables().iter().any(has_table);
+                match module.is_local() || is_used {
                     true => parser(reader).map(drop),
                     false => Ok(()),
                 }

@@ -9,6 +9,7 @@
 //! | [`start`](Module::start) | `run`, `up`, `dev` |
 //! | [`grpc_services`](Module::grpc_services) with `google.api.http` options | the routes and `/openapi.json` of every gateway |
 //! | settings that are [`live`](Key::live), [`tables`](Module::tables) | the service while it runs; `ctl config put`, which refuses what the service would reject |
+//! | [`names`](Module::names), [`known_names`](Module::known_names) | each publication of a document, to find typos |
 //! | [`check`](Module::check), [`examine`](Module::examine) | `doctor` |
 //! | [`key_prefixes`](Module::key_prefixes), [`queue`](Module::queue) | `ctl grant`; the console, which hides secret keys |
 //! | [`database`](Module::database), [`port_flag`](Module::port_flag) | `up`, `dev`; the manifests for Kubernetes |
@@ -25,6 +26,7 @@ mod log_levels;
 #[expect(clippy::module_inception, reason = "a file is named after its type")]
 mod module;
 pub mod program;
+mod review;
 mod settings;
 mod shared_key;
 mod table;
@@ -35,6 +37,7 @@ pub use documents::{Documents, config_center};
 pub use finding::{Finding, Severity};
 pub use host::{Context, Host, Local};
 pub use module::{DatabaseFile, Examples, KeyPrefix, Module, Placement, PortFlag};
+pub use review::{KnownNames, Lookup, Names, main_name};
 pub use settings::{ModuleSettings, check, declare};
 pub use shared_key::SharedKey;
 pub use table::table;

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Context, DocumentResult, Finding, Key, ModuleSettings, Reader};
+use super::{
+    Context, DocumentResult, Finding, Key, KnownNames, Lookup, ModuleSettings, Names, Reader,
+};
 use crate::{App, RunningService, StartError};
 
 /// A built-in service.
@@ -69,6 +71,16 @@ pub trait Module: Sync {
     /// Checks the values of [`tables`](Self::tables).
     fn check_tables(&self, _documents: &Reader<'_>) -> DocumentResult<()> {
         Ok(())
+    }
+
+    /// Where its table names services and routes.
+    fn names(&self) -> Names {
+        Names::default()
+    }
+
+    /// The services and routes that it knows, apart from those in the registry.
+    async fn known_names(&self, _lookup: &Lookup<'_>) -> KnownNames {
+        KnownNames::default()
     }
 
     /// Starts the service with [`Context::serve`]. Must not wait for the store or other services.

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use catena_app::module::{Finding, ModuleSettings, Severity};
 
-use super::{access, machine, queue, quota, rights, store};
+use super::{access, documents, machine, queue, quota, rights, store};
 use crate::run::{
     self, RunOptions,
     settings::{RunSettings, StoreSettings},
@@ -58,6 +58,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
         if answers {
             findings.extend(quota::check(store).await);
             findings.extend(access::of_remote(store).await);
+            findings.extend(documents::check(store, settings.values.text("namespace")).await);
             let are_named = !options.services_or_file.is_empty();
             findings.extend(rights::check(store, &settings, are_named).await);
         }

@@ -7,6 +7,7 @@
 
 mod access;
 mod command;
+mod documents;
 mod http;
 mod machine;
 mod queue;

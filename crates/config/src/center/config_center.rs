@@ -10,7 +10,7 @@ use catena_client::{
 };
 use futures_util::future::{BoxFuture, try_join};
 
-use super::{parsers::AppParser, shared_watch::SharedWatches};
+use super::{parsers::AppParser, review::Reviewer, shared_watch::SharedWatches};
 use crate::{
     AppName, DocumentName, DocumentVersion, Error, Format, ListenerState, Meta, Result, SHARED,
     Violation,
@@ -31,6 +31,7 @@ pub struct ConfigCenter {
     pub(super) kv: Arc<dyn Kv>,
     pub(super) watches: SharedWatches,
     pub(super) parsers: Arc<Vec<AppParser>>,
+    pub(super) reviewer: Option<Arc<dyn Reviewer>>,
     read_only_check: Option<ReadOnlyCheck>,
 }
 
@@ -52,6 +53,7 @@ impl ConfigCenter {
             kv,
             watches: SharedWatches::default(),
             parsers: Arc::default(),
+            reviewer: None,
             read_only_check: None,
         }
     }

@@ -93,10 +93,9 @@ impl ConfigCenter {
         let gray: GrayRule = serde_json::from_slice(&kv.value)
             .map_err(|_may_quote_content| rule_not_found(name, rule))?;
         let change = Change {
-            content: gray.content.into(),
-            format: gray.format,
             author: author.to_owned(),
             comment: format!("promote {rule}"),
+            ..gray.into()
         };
         let delete_rule = TxnPart {
             was_published: true,
@@ -134,7 +133,19 @@ impl ConfigCenter {
         let content = Bytes::from(gray.content.clone());
         check_new_content(name, format, &content)?;
         check_content(name, format, &content, stored.schema.as_ref())?;
-        self.check_with_parsers(name, format, &content, true).await
+        self.check_with_parsers(name, format, &content, true)
+            .await
+            .map(drop)
+    }
+}
+
+impl From<GrayRule> for Change {
+    fn from(gray: GrayRule) -> Self {
+        Self {
+            content: gray.content.into(),
+            format: gray.format,
+            ..Self::default()
+        }
     }
 }
 

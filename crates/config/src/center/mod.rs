@@ -24,6 +24,8 @@ mod gray;
 mod history;
 mod parsers;
 mod publish;
+#[doc(hidden)]
+pub mod review;
 pub mod schema;
 mod shared_watch;
 mod watch;

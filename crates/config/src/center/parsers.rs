@@ -6,13 +6,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use catena_client::{
+    pb::{Compare, compare::CompareResult},
+    request,
+};
 use serde_json::Value;
 
-use super::{ConfigCenter, config_center::retry_compacted};
+use super::{
+    ConfigCenter,
+    config_center::retry_compacted,
+    review::{Draft, Effect},
+};
 use crate::{
     DocumentName, Error, Format, Layer, Outcome, Parser, Result, SHARED,
     apply::{Applier, Fallbacks, Startup, Warning, watched_value},
-    documents::{Document, DocumentId},
+    documents::{Document, DocumentId, DocumentSet, KeyKind},
     seal::Unsealer,
     sources::{Scope, Source, read_published},
 };
@@ -20,7 +28,7 @@ use crate::{
 /// How the processes of an application read their configuration.
 #[derive(Clone)]
 pub(super) struct AppParser {
-    application: String,
+    pub(super) application: String,
     defaults: Value,
     parser: Parser<()>,
 }
@@ -48,17 +56,36 @@ impl ConfigCenter {
     #[must_use]
     pub fn without_parsers(mut self) -> Self {
         self.parsers = Arc::default();
+        self.reviewer = None;
         self
     }
 
-    /// Checks new content with the parsers of the applications that would use it.
+    /// Checks new content with the parsers of the applications that would use it, and with the
+    /// reviewer. Returns the conditions under which the result holds.
     pub(super) async fn check_with_parsers(
         &self,
         name: &DocumentName,
         format: Format,
         content: &Bytes,
         is_gray: bool,
-    ) -> Result<()> {
+    ) -> Result<Vec<Compare>> {
+        let (draft, conditions) = self.draft(name, format, content, is_gray).await?;
+        if let Some(reviewer) = &self.reviewer
+            && let Some((path, message)) = reviewer.refusal(&draft).await
+        {
+            return Err(Error::explained(&path, message));
+        }
+        Ok(conditions)
+    }
+
+    /// Runs the parsers. Also returns the conditions that the documents they have seen are unchanged.
+    pub(super) async fn draft<'a>(
+        &'a self,
+        name: &'a DocumentName,
+        format: Format,
+        content: &Bytes,
+        is_gray: bool,
+    ) -> Result<(Draft<'a>, Vec<Compare>)> {
         let app = name.app().app();
         let (application, profile, layer) = match app.split_once('@') {
             Some((application, profile)) => (application, Some(profile), Layer::Profile),
@@ -76,47 +103,102 @@ impl ConfigCenter {
             version: u64::MAX,
             at_ms: u64::MAX,
         };
+        let (mut effects, mut conditions) = (Vec::new(), Vec::new());
         for parser in self.parsers.iter() {
             if app != SHARED && parser.application != application {
                 continue;
             }
             let scope = Scope::new(name.app().ns(), &parser.application, profile)?;
+            let (stored, fallbacks) = self.read_others(scope, &mut conditions).await?;
+            effects.extend(parser.dry_run(stored, fallbacks, &new)?);
+        }
+        // Plain text has no keys.
+        let parsed = (format != Format::Text).then(|| format.parse(name.doc(), content).ok());
+        let tree = parsed
+            .flatten()
+            .and_then(|it| it.into_tree(name.doc()).ok());
+        let draft = Draft {
+            center: self,
+            name,
+            tree: tree.unwrap_or_default(),
+            effects,
+        };
+        Ok((draft, conditions))
+    }
+
+    /// Reads the documents of a scope, and adds the conditions that they are unchanged. The weakest
+    /// layers are left out as far as the publisher has no permission to read them.
+    async fn read_others(
+        &self,
+        mut scope: Scope,
+        conditions: &mut Vec<Compare>,
+    ) -> Result<(Vec<Document>, Fallbacks)> {
+        while !scope.apps.is_empty() {
             let read = || async { Ok(read_published(&*self.kv, &scope).await?) };
-            let (stored, histories) = match retry_compacted(read).await {
+            match retry_compacted(read).await {
+                Ok((stored, histories, revision)) => {
+                    let prefixes = scope.apps.iter().map(|it| it.1.prefix(KeyKind::Document));
+                    conditions.extend(prefixes.map(|prefix| unchanged_since(prefix, revision)));
+                    let fallbacks = Fallbacks {
+                        histories,
+                        last_good: Vec::new(),
+                    };
+                    return Ok((stored, fallbacks));
+                }
                 Err(Error::Store(error)) if error.is_transient() || error.is_compacted() => {
                     return Err(error.into());
                 }
-                // The publisher may have no permission to read the other documents.
-                read => read.unwrap_or_default(),
-            };
-            let fallbacks = Fallbacks {
-                histories,
-                last_good: Vec::new(),
-            };
-            parser.dry_run(stored, fallbacks, &new)?;
+                Err(_denied) => drop(scope.apps.remove(0)),
+            }
         }
-        Ok(())
+        Ok(Default::default())
+    }
+}
+
+/// The condition that no key with this prefix was written after a revision.
+fn unchanged_since(prefix: String, revision: i64) -> Compare {
+    let range = request::get_prefix(prefix);
+    Compare {
+        result: CompareResult::Less.into(),
+        range_end: range.range_end,
+        ..request::modified_at(range.key, revision + 1)
     }
 }
 
 impl AppParser {
-    fn dry_run(&self, stored: Vec<Document>, fallbacks: Fallbacks, new: &Document) -> Result<()> {
+    /// The stored documents, merged.
+    pub(super) async fn merged(&self, center: &ConfigCenter, ns: &str) -> Option<Value> {
+        let scope = Scope::new(ns, &self.application, None).ok()?;
+        let (stored, fallbacks) = center.read_others(scope, &mut Vec::new()).await.ok()?;
+        let (applier, _watched) = self.start(stored, fallbacks).ok()?;
+        Some(documents(&applier).merged())
+    }
+
+    /// Returns `None` if no process can start, neither with the new document nor without it.
+    fn dry_run(
+        &self,
+        stored: Vec<Document>,
+        fallbacks: Fallbacks,
+        new: &Document,
+    ) -> Result<Option<Effect>> {
         let mut after = stored.clone();
         after.retain(|document| document.id.name != new.id.name);
         after.push(new.clone());
-        let (applier, _watched, warnings_before) = match self.start(stored, fallbacks) {
+        let (applier, _watched, warnings_before, before) = match self.start(stored, fallbacks) {
             Ok((mut applier, watched)) => {
-                let warnings = applier.warnings();
+                let (warnings, before) = (applier.warnings(), documents(&applier));
                 applier.confirm();
                 applier.apply(Source::Store, after);
-                (applier, watched, warnings)
+                (applier, watched, warnings, before)
             }
             // No process can start so far, because a required value is missing.
             Err(before) => match self.start(after, Fallbacks::default()) {
-                Ok((applier, watched)) => (applier, watched, Default::default()),
+                Ok((applier, watched)) => {
+                    (applier, watched, Default::default(), Default::default())
+                }
                 // Another document may follow.
-                Err(Error::Missing { .. }) => return Ok(()),
-                Err(error) if error == before => return Ok(()),
+                Err(Error::Missing { .. }) => return Ok(None),
+                Err(error) if error == before => return Ok(None),
                 Err(error) => return Err(error),
             },
         };
@@ -131,7 +213,17 @@ impl AppParser {
             return Err(error);
         }
         let warnings = applier.warnings();
-        refuse_warnings(warnings.difference(&warnings_before), &new.id.name)
+        refuse_warnings(warnings.difference(&warnings_before), &new.id.name)?;
+        let is_own = |warning: &&Warning| warning.document.as_ref() == Some(&new.id.name);
+        let after = documents(&applier);
+        Ok(Some(Effect {
+            application: self.application.clone(),
+            before: before.merged(),
+            after: after.merged(),
+            overrides_before: before.overrides(&self.application),
+            overrides: after.overrides(&self.application),
+            warnings: Vec::from_iter(warnings.iter().filter(is_own).map(Warning::to_string)),
+        }))
     }
 
     /// Starts the dry run of a process. The parser is in use as long as the returned value exists.
@@ -154,6 +246,11 @@ impl AppParser {
         let watched = applier.watch(|snapshot| watched_value::parsed(snapshot, parser.clone()))?;
         Ok((applier, watched))
     }
+}
+
+/// The documents in effect.
+fn documents(applier: &Applier) -> DocumentSet {
+    applier.current().load().documents.clone()
 }
 
 /// Fails if there are warnings that do not belong to another document.

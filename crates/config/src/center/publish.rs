@@ -160,12 +160,13 @@ impl ConfigCenter {
                 &publication,
                 extra.was_published,
             )?;
-            self.check_with_parsers(name, meta.format, &change.content, false)
+            let others = self
+                .check_with_parsers(name, meta.format, &change.content, false)
                 .await?;
             let last_to_delete = self
                 .last_version_to_delete(name, meta.version, meta.at_ms)
                 .await?;
-            let txn = transaction(
+            let mut txn = transaction(
                 name,
                 &stored,
                 &meta,
@@ -173,6 +174,7 @@ impl ConfigCenter {
                 last_to_delete,
                 &extra,
             )?;
+            txn.compare.extend(others);
             if self.send(txn).await? {
                 return Ok(meta);
             }

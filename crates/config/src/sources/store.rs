@@ -347,13 +347,14 @@ impl StoreWatcher {
     }
 }
 
-/// Reads the documents of a scope without their gray rules, and their histories.
+/// Reads the documents of a scope without their gray rules, and their histories. Also returns the
+/// revision at which they were read.
 pub(crate) async fn read_published(
     kv: &dyn Kv,
     scope: &Scope,
-) -> catena_client::Result<(Vec<Document>, Histories)> {
+) -> catena_client::Result<(Vec<Document>, Histories, i64)> {
     let (stored, histories) = read_scope(kv, scope, &[KeyKind::Document, KeyKind::Meta]).await?;
-    Ok((stored.documents(scope), histories))
+    Ok((stored.documents(scope), histories, stored.position.revision))
 }
 
 /// Reads these kinds of keys at one revision, and then the histories of the documents.

@@ -10,7 +10,7 @@ use maud::html;
 use super::{Plan, changed};
 use crate::{
     console::{Console, invalid, not_found, part},
-    pages::documents::{Current, audience, name_of, visible},
+    pages::documents::{Current, audience, name_of, visible, warnings},
     params::Params,
     secrets::restore,
     session::User,
@@ -32,20 +32,26 @@ pub(super) async fn plan<'a>(
     action: &str,
     params: &Params,
 ) -> Result<Plan<'a>> {
-    let name = name_of(console, params)?;
+    let name = name_of(console, params).await?;
     let current = part(Current::read(console, &name)).await?;
     let (before, after, step) = step(console, &name, &current, action, params).await?;
     let expected = match &current.document {
         Some(document) => ExpectedVersion::Version(document.meta.version),
         None => ExpectedVersion::Absent,
     };
-    let preview = html! {
+    let mut preview = html! {
         @if let Step::Canary(rule, gray) = &step { p { code { (rule) } " → " (audience(&gray.matches)) } }
         (diff(&visible(&name, before.as_bytes()), &visible(&name, after.as_bytes())))
     };
     if !matches!(step, Step::Abort(_)) {
         let checked = step.run(&console.store.documents, &name, &user.name, expected);
         checked.await.map_err(document_error)?;
+        let change = Change {
+            content: after.into(),
+            ..Change::default()
+        };
+        let warnings = warnings(console, &name, Some(&change)).await;
+        preview = html! { (warnings) (preview) };
     }
     let rule = format!(
         "{}/{}/{}",
@@ -137,10 +143,12 @@ fn edited(name: &DocumentName, current: &Current, params: &Params) -> Result<Str
 }
 
 fn gray_rule(content: String, params: &Params) -> Result<GrayRule> {
-    let (ids, labels) = (params.text("ids"), params.text("labels"));
+    let [ids, labels, percent] = ["ids", "labels", "percent"].map(|name| params.text(name));
     let matches = GrayMatch {
         labels: catena_app::module::parse::labels(&labels).map_err(invalid)?,
-        percent: params.optional("percent")?,
+        percent: (!percent.is_empty())
+            .then(|| catena_text::percentage(&percent).map_err(invalid))
+            .transpose()?,
         ids: catena_text::list(&ids).map(str::to_owned).collect(),
     };
     if matches == GrayMatch::default() {

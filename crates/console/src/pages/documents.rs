@@ -5,7 +5,8 @@ use std::{borrow::Cow, collections::BTreeMap};
 use catena_client::{pb::RangeRequest, request};
 use catena_middleware::Result;
 use catena_registry::config::{
-    self, DocumentName, DocumentVersion, GrayMatch, GrayRule, ListenerOutcome, ListenerState, Meta,
+    self, AppName, Change, DocumentName, DocumentVersion, GrayMatch, GrayRule, ListenerOutcome,
+    ListenerState, Meta,
 };
 use catena_util::secrets::document::has_signing_keys;
 use maud::{Markup, html};
@@ -76,13 +77,23 @@ pub(crate) fn visible(name: &DocumentName, content: &[u8]) -> String {
     }
 }
 
-pub(crate) fn name_of(console: &Console, params: &Params) -> Result<DocumentName> {
-    DocumentName::new(
-        console.app.namespace(),
-        &params.text("app"),
-        &params.text("name"),
-    )
-    .map_err(invalid)
+pub(crate) async fn name_of(console: &Console, params: &Params) -> Result<DocumentName> {
+    let app = AppName::new(console.app.namespace(), &params.text("app")).map_err(invalid)?;
+    let doc = params.text("name");
+    let resolved = console.store.documents.resolve(&app, Some(&doc));
+    let app = part(async { resolved.await.map_err(document_error) }).await?;
+    app.document(&doc).map_err(invalid)
+}
+
+/// The warnings about a document or a change to it, as far as they are known in time.
+pub(crate) async fn warnings(
+    console: &Console,
+    name: &DocumentName,
+    change: Option<&Change>,
+) -> Markup {
+    let warnings = part(async { Ok(console.store.documents.warnings(name, change).await) });
+    let warnings = warnings.await.unwrap_or_default();
+    html! { @for warning in warnings { (notice(&hide(&warning))) } }
 }
 
 pub(super) fn link_of(app: &str, name: &str) -> String {
@@ -161,7 +172,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
 }
 
 pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
-    let (name, center) = (name_of(console, params)?, &console.store.documents);
+    let (name, center) = (name_of(console, params).await?, &console.store.documents);
     let history = async {
         match center.history(&name).await {
             Err(config::Error::Absent { .. }) => Ok(Vec::new()),
@@ -174,10 +185,11 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
             .await
             .map_err(document_error)
     };
-    let (current, history, listeners) = tokio::join!(
+    let (current, history, listeners, warnings) = tokio::join!(
         part(Current::read(console, &name)),
         part(history),
-        part(listeners)
+        part(listeners),
+        warnings(console, &name, None)
     );
     let current = current?;
     let earlier = match params.optional("version")? {
@@ -188,6 +200,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     };
     let content = html! {
         (tabs(false))
+        div { (warnings) }
         div.columns {
             div {
                 div {

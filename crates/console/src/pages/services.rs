@@ -162,7 +162,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     let content = html! {
         p.row {
             a.button href=(link_to("traces", "service", &name)) { (t("Traces", "链路")) }
-            a.button href=(link_to("documents", "app", &name)) { (t("Documents", "配置文档")) }
+            a.button href=(link_to("documents", "app", console.store.documents.main_name(&name))) { (t("Documents", "配置文档")) }
         }
         (card(t("Instances", "实例"), &instances))
         div { (scaling) }

@@ -55,8 +55,8 @@ impl Store {
         let reader: Arc<dyn Kv> = Arc::new(ReadOnly(app.kv()));
         Self {
             app: app.clone(),
-            documents: config_center(reader.clone(), modules),
-            publisher: config_center(app.kv(), modules),
+            documents: config_center(reader.clone(), modules, Some(app)),
+            publisher: config_center(app.kv(), modules, Some(app)),
             reader,
             registry: OnceLock::new(),
             last_services: Mutex::default(),

@@ -169,7 +169,7 @@ pub(super) async fn put(
     };
     let publish = |expected| api.center.publish(&name, change.clone(), expected);
     let meta = conditions.write(&api.center, &name, publish).await?;
-    Ok(published(meta))
+    Ok(published(&api, &name, meta).await)
 }
 
 pub(super) async fn delete(
@@ -185,9 +185,31 @@ pub(super) async fn delete(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// The response to all requests that publish.
-pub(super) fn published(meta: Meta) -> Response {
-    with_etag(meta.version, Success::new(meta))
+/// The body of the response to a publication.
+#[derive(Serialize)]
+pub(super) struct Published {
+    /// `None` for a gray rule.
+    #[serde(flatten)]
+    pub(super) meta: Option<Meta>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) warnings: Vec<String>,
+}
+
+/// The response to all requests that publish a version.
+pub(super) async fn published(api: &Api, name: &DocumentName, meta: Meta) -> Response {
+    let warnings = warnings(api, name, None).await;
+    let (version, meta) = (meta.version, Some(meta));
+    with_etag(version, Success::new(Published { meta, warnings }))
+}
+
+/// The warnings about a document that is published. A slow store must not turn that into an error.
+pub(super) async fn warnings(
+    api: &Api,
+    name: &DocumentName,
+    change: Option<&Change>,
+) -> Vec<String> {
+    let warnings = timeout(REQUEST_TIMEOUT / 2, api.center.warnings(name, change));
+    warnings.await.unwrap_or_default()
 }
 
 fn with_etag(version: u64, body: impl IntoResponse) -> Response {

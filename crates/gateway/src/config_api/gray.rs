@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::{
     condition::Conditions,
-    document::published,
+    document::{Published, published, warnings},
     extract::{DocumentPath, JsonBody},
     router::Api,
 };
@@ -51,7 +51,12 @@ pub(super) async fn set(
         content: body.content,
     };
     api.center.set_gray_rule(&name, &body.rule, &gray).await?;
-    Ok(Success::empty().into_response())
+    let warnings = warnings(&api, &name, Some(&gray.into())).await;
+    Ok(Success::new(Published {
+        meta: None,
+        warnings,
+    })
+    .into_response())
 }
 
 pub(super) async fn remove(
@@ -79,5 +84,5 @@ pub(super) async fn promote(
     let conditions = Conditions::parse(&headers)?;
     let promote = |expected| api.center.promote(&name, &segment, &author, expected);
     let meta = conditions.write(&api.center, &name, promote).await?;
-    Ok(published(meta))
+    Ok(published(&api, &name, meta).await)
 }

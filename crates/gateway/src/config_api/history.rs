@@ -63,7 +63,7 @@ pub(super) async fn rollback(
     let conditions = Conditions::parse(&headers)?;
     let roll_back = |expected| api.center.rollback(&name, to, &author, expected);
     let meta = conditions.write(&api.center, &name, roll_back).await?;
-    Ok(published(meta))
+    Ok(published(&api, &name, meta).await)
 }
 
 pub(super) async fn set_schema(

@@ -30,6 +30,7 @@ mod events;
 mod extract;
 mod gray;
 mod history;
+mod other_name;
 mod router;
 mod websocket;
 

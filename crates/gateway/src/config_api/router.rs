@@ -1,11 +1,14 @@
 //! The routes.
 
-use axum::{Router, middleware::from_fn};
+use axum::{
+    Router,
+    middleware::{from_fn, from_fn_with_state},
+};
 use catena_config::ConfigCenter;
 use catena_middleware::fixed_route::with_timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{document, events, gray, history};
+use super::{document, events, gray, history, other_name};
 use crate::routes::{
     COMPARE_VERSIONS, DELETE_DOCUMENT, DELETE_GRAY_RULE, DELETE_SCHEMA, FOLLOW_DOCUMENTS,
     LIST_DOCUMENTS, LIST_GRAY_RULES, LIST_LISTENERS, LIST_VERSIONS, PROMOTE_GRAY_RULE,
@@ -46,5 +49,9 @@ pub fn router(center: ConfigCenter, closing: CancellationToken) -> Router {
         .route(DELETE_GRAY_RULE.path, DELETE_GRAY_RULE.to(gray::remove))
         .route(PROMOTE_GRAY_RULE.path, PROMOTE_GRAY_RULE.to(gray::promote))
         .route_layer(from_fn(with_timeout));
-    waiting.merge(immediate).with_state(api)
+    let redirect = from_fn_with_state(api.clone(), other_name::redirect);
+    waiting
+        .merge(immediate)
+        .route_layer(redirect)
+        .with_state(api)
 }

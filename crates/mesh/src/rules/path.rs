@@ -9,11 +9,11 @@
 //! | `/A/1`, `/%61/1`, `//a/1/`, `/a;v=2/1`, `/a%2F1` | – | matches |
 //! | `/a/1%2Fb` | – | matches |
 //!
-//! These are deliberately not the patterns of `catena_middleware::path`. Those accept `*`, `:id` and
-//! percent encoding, which are errors here. They also refuse `/{id}/{id}`, which stored rules can contain.
+//! The syntax of patterns is that of [`catena_middleware::path`].
 
 use std::sync::OnceLock;
 
+use catena_middleware::path::{PathPattern, Segment};
 use regex::Regex;
 
 /// The paths of health checks. Rules do not apply to them, or callers would eject healthy instances.
@@ -44,12 +44,6 @@ pub struct PathRegex {
     compiled: OnceLock<Regex>,
 }
 
-enum Segment<'a> {
-    Literal(&'a str),
-    One,
-    Rest,
-}
-
 impl PathRegex {
     fn new(source: String) -> Self {
         let compiled = OnceLock::new();
@@ -64,9 +58,9 @@ impl PathRegex {
     /// Matches the plain spelling of a checked pattern.
     pub(super) fn plain(pattern: &str) -> Self {
         let part = |segment| match segment {
-            Segment::Literal(text) => format!("/{}", String::from_iter(text.chars().map(escaped))),
-            Segment::One => format!("/{PLAIN_SEGMENT}"),
-            Segment::Rest => "(?:/.*)?".to_owned(),
+            Segment::Literal(text) => format!("/{}", String::from_iter(text.chars().map(written))),
+            Segment::Parameter(_) => format!("/{PLAIN_SEGMENT}"),
+            Segment::Rest(_) => "(?:/.*)?".to_owned(),
         };
         let segments = segments(pattern).unwrap_or_default();
         Self::new(segments.into_iter().map(part).collect())
@@ -76,12 +70,12 @@ impl PathRegex {
     pub(super) fn all_spellings(pattern: &str) -> Self {
         let separator = format!("(?:{PARAMETERS}{SLASH})+");
         let part = |segment| match segment {
-            Segment::Literal("") => String::new(),
+            Segment::Literal(text) if text.is_empty() => String::new(),
             Segment::Literal(text) => {
                 separator.clone() + &String::from_iter(text.chars().map(spellings))
             }
-            Segment::One => format!("{separator}[^/]+"),
-            Segment::Rest => format!("(?:{separator}.*)?"),
+            Segment::Parameter(_) => format!("{separator}[^/]+"),
+            Segment::Rest(_) => format!("(?:{separator}.*)?"),
         };
         let segments = segments(pattern).unwrap_or_default();
         let parts = String::from_iter(segments.into_iter().map(part));
@@ -117,44 +111,70 @@ impl PathRegex {
     }
 }
 
-fn segments(pattern: &str) -> Result<Vec<Segment<'_>>, &'static str> {
-    let path = pattern.strip_prefix('/');
-    let path = path.ok_or("expected a path that begins with /, such as /orders/{id}")?;
+fn segments(pattern: &str) -> Result<Vec<Segment>, &'static str> {
+    if !pattern.starts_with('/') {
+        return Err("expected a path that begins with /, such as /orders/{id}");
+    }
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err("expected at most 256 characters");
     }
-    let is_literal = |c: char| c.is_ascii_alphanumeric() || "-._~:@!$&'()+,=".contains(c);
-    let (mut texts, mut segments) = (path.split('/').peekable(), Vec::new());
-    while let Some(text) = texts.next() {
-        let is_last = texts.peek().is_none();
-        let name = text.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
-        segments.push(match name {
-            Some(name) if name.starts_with('*') && is_last => Segment::Rest,
-            Some(name) if name.starts_with('*') => return Err("{*rest} must be the last segment"),
-            Some(_) => Segment::One,
-            None if text.contains('*') => {
-                return Err("write {name} for one segment, or {*rest} for all further ones");
-            }
-            None if matches!(text, "." | "..") || (text.is_empty() && !is_last) => {
-                return Err("expected a path without //, /./ and /../");
-            }
-            None if text.starts_with(':') => return Err("write a parameter as {name}"),
-            None if text.chars().all(is_literal) => Segment::Literal(text),
-            None => return Err("expected a path in ASCII, without a query, spaces, % and ;"),
-        });
+    // Names have no meaning here, and stored rules can have any, as in `/{id}/{id}` and `/{}`.
+    let rename = |(index, text): (usize, &str)| match text {
+        _ if text.starts_with("{*") && text.ends_with('}') => format!("{{*{index}}}"),
+        _ if text.starts_with('{') && text.ends_with('}') => format!("{{{index}}}"),
+        _ if text.starts_with(':') && text.len() > 1 => format!(":{index}{}", &text[1..]),
+        _ => text.to_owned(),
+    };
+    let renamed = Vec::from_iter(pattern.split('/').enumerate().map(rename)).join("/");
+    let parsed = PathPattern::parse(&renamed).filter(|_| !pattern.contains("//"));
+    let parsed = parsed.ok_or(
+        "expected a path without a query, //, /./ and /../, with {*rest} only as its last segment",
+    )?;
+    let is_foreign = |c: char| c == '*' || (c.is_ascii() && !is_plain(c) && c != ' ');
+    for segment in parsed.segments() {
+        if let Segment::Literal(text) = segment
+            && (text.contains(is_foreign) || text.starts_with(':') || text.trim() != text)
+        {
+            return Err(
+                "expected segments that are {name}, {*rest}, or text without wildcards, ; and an encoded /",
+            );
+        }
     }
-    Ok(segments)
+    Ok(parsed.segments().to_vec())
+}
+
+/// Whether clients write a character without percent encoding.
+fn is_plain(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "-._~:@!$&'()+,=".contains(c)
+}
+
+/// A character as clients write it.
+fn written(c: char) -> String {
+    match c {
+        _ if c.is_ascii_alphanumeric() => c.to_string(),
+        _ if is_plain(c) => escaped(c),
+        _ => format!("(?:{}|(?i:{}))", escaped(c), encoded(c)),
+    }
 }
 
 fn escaped(c: char) -> String {
-    match c.is_ascii_alphanumeric() {
-        true => c.to_string(),
-        false => format!(r"\x{:02x}", u32::from(c)),
+    match c {
+        _ if c.is_ascii_alphanumeric() => c.to_string(),
+        _ if c.is_ascii() => format!(r"\x{:02x}", u32::from(c)),
+        _ => format!(r"\x{{{:x}}}", u32::from(c)),
     }
+}
+
+fn encoded(c: char) -> String {
+    String::from_iter(c.to_string().bytes().map(|byte| format!("%{byte:02x}")))
 }
 
 /// A character in both cases, plain or percent-encoded.
 fn spellings(c: char) -> String {
-    let [lower, upper] = [c.to_ascii_lowercase(), c.to_ascii_uppercase()].map(u32::from);
-    format!("(?i:{}|%{lower:02x}|%{upper:02x})", escaped(c))
+    let [lower, upper] = [c.to_lowercase().next(), c.to_uppercase().next()];
+    let [lower, upper] = [lower, upper].map(|case| encoded(case.unwrap_or(c)));
+    match encoded(c) {
+        own if own == lower || own == upper => format!("(?i:{}|{lower}|{upper})", escaped(c)),
+        own => format!("(?i:{}|{own})", escaped(c)),
+    }
 }

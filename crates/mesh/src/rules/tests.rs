@@ -95,6 +95,36 @@ async fn dry_run_changes_no_decision() {
 }
 
 #[tokio::test]
+async fn paths_have_the_syntax_of_routes() {
+    let allowed = [
+        "/a/:id/:id",
+        "/b/*/c",
+        "/{}/{}/stored",
+        "/caf%C3%A9",
+        "/files/**",
+    ];
+    let condition = of_shop(json!({ "shop": {
+        "allow": [{ "from": ["web"], "paths": allowed }, { "from": ["ops"] }],
+        "deny": [{ "from": ["*"], "paths": ["/files/admin/*", "/été"] }],
+    } }));
+    let condition = condition.await;
+    for (line, expected) in [
+        ("web GET /a/1/2", true),
+        ("web GET /b/1/c", true),
+        ("web GET /x/y/stored", true),
+        ("web GET /caf%c3%a9", true),
+        ("web GET /files/a/b", true),
+        ("web GET /b/1/2/c", false),
+        ("web GET /files/admin", false),
+        ("web GET /files/ADMIN/a/b", false),
+        ("ops GET /ete", true),
+        ("ops GET /%C3%89T%C3%A9/", false),
+    ] {
+        assert_eq!(admits(&condition, line), expected, "{line}");
+    }
+}
+
+#[tokio::test]
 async fn mistakes_are_refused_with_their_place() {
     let deny = |rule| json!({ "rules": { "shop": { "deny": [rule] } } });
     let path = |path| deny(json!({ "from": ["a"], "paths": [path] }));
@@ -107,8 +137,9 @@ async fn mistakes_are_refused_with_their_place() {
         (deny(json!({ "from": ["a"], "paths": null })), "empty list"),
         (deny(json!({ "from": ["a"], "methods": ["List"] })), "gRPC"),
         (path("admin"), "begins with /"),
-        (path("/admin/*"), "{*rest}"),
-        (path("/a/:id"), "{name}"),
+        (path("/admin/*.js"), "{*rest}"),
+        (path("/admin/**/x"), "{*rest}"),
+        (path("/a%2Fb"), "encoded /"),
         (path("/{*rest}/a"), "last segment"),
         (path("/a?b=1"), "without a query"),
     ] {

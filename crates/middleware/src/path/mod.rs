@@ -1,4 +1,4 @@
-//! Path patterns and methods. Routes, access rules and policies use the same syntax:
+//! Path patterns and methods. Routes, access rules, policies, objectives and the mesh use the same syntax:
 //!
 //! | pattern | aliases | matches |
 //! |---|---|---|
@@ -20,6 +20,8 @@ mod tree;
 pub use check::{CheckedRules, RuleCheck};
 pub use methods::Methods;
 pub use pattern::PathPattern;
+#[doc(hidden)]
+pub use pattern::Segment;
 pub use rules::PathRules;
 #[doc(hidden)]
 pub use spelling::Spelling;

@@ -22,8 +22,9 @@ pub struct PathPattern {
 }
 
 /// The part of a pattern between two slashes.
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Segment {
+pub enum Segment {
     /// Exactly this text. Its percent encoding is already decoded.
     Literal(String),
     /// `{name}`: any text that is not empty. The name of `*` is empty.
@@ -168,7 +169,8 @@ impl PathPattern {
         &self.text
     }
 
-    pub(super) fn segments(&self) -> &[Segment] {
+    #[doc(hidden)]
+    pub fn segments(&self) -> &[Segment] {
         &self.segments
     }
 

@@ -4,7 +4,10 @@ use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Result, bail};
 use catena_api::errors;
-use catena_app::module::{config_center, global_store::why_read_only, parse};
+use catena_app::{
+    App, Settings,
+    module::{config_center, global_store::why_read_only, parse},
+};
 use catena_client::{Kv, Remote, request};
 use catena_member_cli::remote_store::{PERMISSION_DENIED, RemoteStore, TlsFiles};
 use catena_registry::{Registry, RegistryOptions};
@@ -126,16 +129,15 @@ pub async fn run(mut options: CtlOptions) -> Result<ExitCode> {
             registry.close().await;
         }
         Resource::Config(command) => {
-            let published = command.published_application();
-            config::run(
-                &config_center(kv.clone(), modules::all()),
-                &namespace,
-                command,
-            )
-            .await?;
-            if let Some(application) = published {
-                config::hidden_lists::warn(kv, &namespace, &application).await;
+            // A namespace of Nacos can have a name that services cannot use.
+            let app =
+                App::with_store(kv.clone(), Settings::new("catena").namespace(&namespace)).ok();
+            let center = config_center(kv, modules::all(), app.as_ref());
+            let done = config::run(&center, &namespace, command).await;
+            if let Some(app) = app {
+                app.shut_down().await;
             }
+            done?;
         }
         Resource::Service(command) => command.run(kv, &namespace).await?,
         Resource::Database(command) => database::run(kv, &namespace, command).await?,

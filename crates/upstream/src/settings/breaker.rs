@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use serde::{
-    Deserialize, Deserializer,
-    de::{Error, Unexpected},
-};
+use catena_util::de::quantity;
+use serde::{Deserialize, Deserializer};
 
 use super::{duration, integer, word_or_table::WordOrTable};
 
@@ -93,12 +91,7 @@ fn calls_min<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error
 }
 
 fn ratio<'de, D: Deserializer<'de>>(from: D) -> Result<Option<f64>, D::Error> {
-    let ratio = f64::deserialize(from)?;
-    match ratio > 0.0 && ratio < 1.0 {
-        true => Ok(Some(ratio)),
-        false => Err(Error::invalid_value(
-            Unexpected::Float(ratio),
-            &"a ratio between 0 and 1, such as 0.5",
-        )),
-    }
+    let is_valid = |ratio: &f64| *ratio > 0.0 && *ratio < 1.0;
+    let parse = |text: &str| catena_text::share(text).ok().filter(is_valid);
+    quantity(from, parse, "a ratio between 0 and 1, such as 0.5 or 50%")
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 
-use super::{duration, integer, word_or_table::WordOrTable};
+use super::{duration, word_or_table::WordOrTable};
 
 /// The most memory that can be set for a method. A larger number is probably a mistake in the unit.
 const BYTES_MAX: u32 = 1 << 30;
@@ -53,5 +53,9 @@ impl WordOrTable for FallbackSettings {
 }
 
 fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
-    integer(from, 1..=BYTES_MAX, "a number of bytes up to 1073741824")
+    let parse = |text: &str| {
+        let size = u32::try_from(catena_text::bytes(text).ok()?).ok();
+        size.filter(|size| (1..=BYTES_MAX).contains(size))
+    };
+    catena_util::de::quantity(from, parse, "a number of bytes up to 1073741824")
 }

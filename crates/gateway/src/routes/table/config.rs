@@ -241,7 +241,9 @@ pub(crate) static SET_GRAY_RULE: DocumentedRoute = DocumentedRoute {
         rule["properties"]["match"]["additionalProperties"] = json!(false);
         rule
     })),
-    responses: &[DocumentedResponse::data("the rule is set", empty)],
+    responses: &[DocumentedResponse::data("the rule is set", || {
+        with_warnings(empty())
+    })],
     errors: CHANGE_ERRORS,
     ..route(
         "POST",
@@ -296,7 +298,7 @@ const ETAG: &[(&str, &str)] = &[("ETag", "the current version in quotes")];
 
 static PUBLISHED: &[DocumentedResponse] = &[DocumentedResponse {
     headers: ETAG,
-    ..DocumentedResponse::data("the metadata of the new version", meta)
+    ..DocumentedResponse::data("the metadata of the new version", || with_warnings(meta()))
 }];
 
 /// The errors of requests that publish a document.
@@ -369,6 +371,11 @@ fn meta() -> Value {
         },
         "publication": text()
     }))
+}
+
+fn with_warnings(mut schema: Value) -> Value {
+    schema["properties"]["warnings"] = list_of(text());
+    schema
 }
 
 fn version() -> Value {

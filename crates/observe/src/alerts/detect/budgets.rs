@@ -183,7 +183,7 @@ struct Sum {
 }
 
 /// Adds up the series of a bucket by their scopes.
-fn sums<'a>(objectives: &Objectives, bucket: &'a Bucket) -> HashMap<Scope<&'a str>, Sum> {
+fn sums<'a>(objectives: &'a Objectives, bucket: &'a Bucket) -> HashMap<Scope<&'a str>, Sum> {
     let mut sums = HashMap::new();
     for (key, figures) in &bucket.series {
         let (service, instance, (route, objective)) = match key.kind {

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use catena_app::module::{DocumentResult, Reader};
-use serde::Deserialize;
+use catena_middleware::path::PathRules;
+use http::Method;
+use serde::{Deserialize, Deserializer};
 
 use crate::alerts::AlertKind;
 
@@ -49,9 +51,24 @@ pub(super) struct Entry {
     service: String,
     route: String,
     enabled: Option<bool>,
+    #[serde(deserialize_with = "percentage")]
     success: Option<f64>,
+    #[serde(deserialize_with = "percentage")]
     fast: Option<f64>,
     latency: Option<String>,
+}
+
+fn percentage<'de, D: Deserializer<'de>>(from: D) -> Result<Option<f64>, D::Error> {
+    let parse = |text: &str| catena_text::percentage(text).ok();
+    catena_util::de::quantity(from, parse, "a percentage, such as 99.5%")
+}
+
+/// The method and the path of a route such as `GET /users/{id}`. The name of a gRPC method or a topic
+/// counts as a path without a method.
+fn method_and_path(route: &str) -> (Option<Method>, String) {
+    let (method, path) = route.trim().split_once(' ').unwrap_or(("", route));
+    let path = format!("/{}", path.trim().trim_start_matches('/'));
+    (method.to_ascii_uppercase().parse().ok(), path)
 }
 
 impl Entry {
@@ -81,9 +98,20 @@ impl Entry {
     }
 }
 
-/// The objectives by service and route. An empty name stands for all others.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Objectives(BTreeMap<String, BTreeMap<String, Objective>>);
+/// The objectives of all services.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Objectives {
+    /// By service and route, as they are written. An empty name stands for all others.
+    entries: BTreeMap<String, BTreeMap<String, Objective>>,
+    /// For each service, the routes of `entries` as patterns.
+    patterns: BTreeMap<String, PathRules<String>>,
+}
+
+impl PartialEq for Objectives {
+    fn eq(&self, other: &Self) -> bool {
+        self.entries == other.entries
+    }
+}
 
 impl Objectives {
     pub(crate) fn read(reader: &Reader<'_>) -> DocumentResult<Self> {
@@ -106,7 +134,14 @@ impl Objectives {
             }
             let objective = entry.apply(all.of(&entry.service, "").1);
             let objective = objective.map_err(|problem| invalid(&problem))?;
-            let routes = all.0.entry(entry.service).or_default();
+            if !entry.route.is_empty() {
+                let (method, path) = method_and_path(&entry.route);
+                let patterns = all.patterns.entry(entry.service.clone()).or_default();
+                // Any other text still matches a route with exactly this name.
+                let _is_pattern =
+                    patterns.insert(&path, Vec::from_iter(method), entry.route.clone());
+            }
+            let routes = all.entries.entry(entry.service).or_default();
             if routes.insert(entry.route, objective).is_some() {
                 return Err(invalid("another entry has the same service and route"));
             }
@@ -114,19 +149,30 @@ impl Objectives {
         Ok(all)
     }
 
-    /// The objective of a route, and the route itself if it has an objective of its own.
-    pub(super) fn of<'a>(&self, service: &str, route: &'a str) -> (&'a str, Objective) {
-        let get = |service: &str, route: &str| self.0.get(service)?.get(route).copied();
-        match get(service, route) {
-            Some(own) => (route, own),
-            None => ("", get(service, "").or(get("", "")).unwrap_or(DEFAULT)),
-        }
+    /// The objective of a route, and the route of its entry; empty for the entry of a service.
+    pub(super) fn of(&self, service: &str, route: &str) -> (&str, Objective) {
+        let get = |service: &str, route: &str| self.entries.get(service)?.get_key_value(route);
+        let by_pattern = || {
+            let patterns = self.patterns.get(service).filter(|_| !route.is_empty())?;
+            let (method, path) = method_and_path(route);
+            get(
+                service,
+                patterns.find(&method.unwrap_or(Method::POST), &path)?,
+            )
+        };
+        let found = get(service, route).or_else(by_pattern);
+        let found = found.or(get(service, "")).or(get("", ""));
+        found.map_or(("", DEFAULT), |(route, objective)| (route, *objective))
     }
 
     /// The objective for calls to a service. Callers do not count by route, so this is the weakest
     /// of the service's objectives.
     pub(super) fn of_calls(&self, service: &str) -> Objective {
-        let routes = self.0.get(service).into_iter().flat_map(BTreeMap::values);
+        let routes = self
+            .entries
+            .get(service)
+            .into_iter()
+            .flat_map(BTreeMap::values);
         routes.fold(self.of(service, "").1, |weakest, route| Objective {
             is_enabled: weakest.is_enabled && route.is_enabled,
             success: weakest.success.min(route.success),
@@ -137,7 +183,10 @@ impl Objectives {
 
     /// The services and routes that the table names.
     pub(super) fn named(&self) -> impl Iterator<Item = (&String, &String)> {
-        let services = self.0.iter().filter(|(service, _)| !service.is_empty());
+        let services = self
+            .entries
+            .iter()
+            .filter(|(service, _)| !service.is_empty());
         services.flat_map(|(service, routes)| routes.keys().map(move |route| (service, route)))
     }
 }
@@ -179,6 +228,23 @@ mod tests {
         ] {
             let error = parse(entries).unwrap_err();
             assert!(error.starts_with(problem), "{error}");
+        }
+    }
+
+    #[test]
+    fn routes_are_patterns_and_shares_can_have_a_percent_sign() {
+        let entries = serde_json::json!([
+            {"service": "shop", "route": "get /items/:id", "success": "95%"},
+            {"service": "shop", "route": "/items/**", "success": 96},
+        ]);
+        let all = Objectives::new(serde_json::from_value(entries).unwrap()).unwrap();
+        for (route, entry, success) in [
+            ("GET /items/{item}", "get /items/:id", 0.95),
+            ("PUT /items/{item}", "/items/**", 0.96),
+            ("GET /orders", "", 0.999),
+        ] {
+            let (found, objective) = all.of("shop", route);
+            assert_eq!((found, objective.success), (entry, success));
         }
     }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use catena_app::module::table;
+use catena_app::module::{main_name, table};
 use catena_registry::config::{
     AppName, Change, ConfigCenter, DocumentName, ExpectedVersion, Format, Meta,
     center::PUBLISHED_BYTES_MAX,
@@ -169,36 +169,25 @@ impl AuthorArg {
 }
 
 impl DocumentArgs {
-    pub(super) fn document(&self, namespace: &str) -> Result<DocumentName> {
-        Ok(DocumentName::new(namespace, &self.app, &self.doc)?)
+    pub(super) async fn document(
+        &self,
+        center: &ConfigCenter,
+        namespace: &str,
+    ) -> Result<DocumentName> {
+        let app = AppName::new(namespace, &self.app)?;
+        let app = center.resolve(&app, Some(&self.doc)).await?;
+        Ok(app.document(&self.doc)?)
+    }
+
+    /// The name under which a new document is published.
+    pub(super) fn new_document(&self, namespace: &str) -> Result<DocumentName> {
+        let app = main_name(crate::modules::all(), &self.app).unwrap_or(&self.app);
+        Ok(DocumentName::new(namespace, app, &self.doc)?)
     }
 }
 
-impl Command {
-    /// The application in which `put` publishes a document.
-    pub(in crate::ctl) fn published_application(&self) -> Option<String> {
-        match self {
-            Self::Put { name, .. } => Some(name.app.clone()),
-            _ => None,
-        }
-    }
-}
-
-/// Warns if an application has almost the name of a built-in one. Any name is valid, so nothing
-/// else reports such a typo.
-fn warn_about_similar_application(name: &str) {
-    let built_in = crate::modules::all()
-        .iter()
-        .map(|module| match module.tables() {
-            [] => module.registered_name(),
-            _ => module.name(),
-        });
-    let near = catena_app::module::nearest(name, built_in.chain(["_shared", "auth"]));
-    if let Some(near) = near.filter(|near| *near != name && !name.contains('@')) {
-        crate::print_to_stderr(format_args!(
-            "note: no built-in service follows the application {name}; did you mean {near}?"
-        ));
-    }
+async fn application(center: &ConfigCenter, namespace: &str, app: &str) -> Result<AppName> {
+    Ok(center.resolve(&AppName::new(namespace, app)?, None).await?)
 }
 
 /// Runs a subcommand.
@@ -208,8 +197,10 @@ pub(in crate::ctl) async fn run(
     command: Command,
 ) -> Result<()> {
     match command {
-        Command::Ls { app } => list(center, &AppName::new(namespace, &app)?).await,
-        Command::Get { name, version } => get(center, &name.document(namespace)?, version).await,
+        Command::Ls { app } => list(center, &application(center, namespace, &app).await?).await,
+        Command::Get { name, version } => {
+            get(center, &name.document(center, namespace).await?, version).await
+        }
         Command::Put {
             name,
             file,
@@ -219,8 +210,7 @@ pub(in crate::ctl) async fn run(
             author,
             force,
         } => {
-            warn_about_similar_application(&name.app);
-            let name = name.document(namespace)?;
+            let name = name.document(center, namespace).await?;
             let change = Change {
                 content: read_document(&file)?.into(),
                 format: format.as_deref().and_then(Format::from_name),
@@ -236,15 +226,17 @@ pub(in crate::ctl) async fn run(
             verdict::report(center, &name, &meta).await
         }
         Command::Rm { name, expect } => {
-            let name = name.document(namespace)?;
+            let name = name.document(center, namespace).await?;
             let expect = expect.map_or(ExpectedVersion::Any, ExpectedVersion::Version);
             center.delete(&name, expect).await?;
             crate::print(&format!("{name}: deleted; its history is kept"));
             Ok(())
         }
-        Command::History { name } => history(center, &name.document(namespace)?).await,
+        Command::History { name } => {
+            history(center, &name.document(center, namespace).await?).await
+        }
         Command::Diff { name, from, to } => {
-            diff(center, &name.document(namespace)?, from, to).await
+            diff(center, &name.document(center, namespace).await?, from, to).await
         }
         Command::Rollback {
             name,
@@ -252,7 +244,7 @@ pub(in crate::ctl) async fn run(
             author,
             force,
         } => {
-            let name = name.document(namespace)?;
+            let name = name.document(center, namespace).await?;
             let author = author.name();
             let rolled_back = force
                 .center(center)
@@ -260,8 +252,12 @@ pub(in crate::ctl) async fn run(
                 .await?;
             verdict::report(center, &name, &rolled_back).await
         }
-        Command::Watch { app, doc } => watch(center, &AppName::new(namespace, &app)?, doc).await,
-        Command::Listeners { app } => listeners(center, &AppName::new(namespace, &app)?).await,
+        Command::Watch { app, doc } => {
+            watch(center, &application(center, namespace, &app).await?, doc).await
+        }
+        Command::Listeners { app } => {
+            listeners(center, &application(center, namespace, &app).await?).await
+        }
         Command::Gray(command) => gray::run(center, namespace, command).await,
         Command::Schema(command) => schema::run(center, namespace, command).await,
         // `ctl` has handled these commands already, since they need no store.

@@ -71,7 +71,7 @@ pub(in crate::ctl) enum Command {
 #[group(required = true, multiple = true)]
 pub(in crate::ctl) struct InstanceSelector {
     /// Percentage of the instances, from 0 to 100, in steps of 0.01
-    #[arg(long, value_name = "PERCENT")]
+    #[arg(long, value_name = "PERCENT", value_parser = catena_text::percentage)]
     percent: Option<f64>,
     /// Label that an instance must have; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
@@ -100,7 +100,7 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
             format,
             force,
         } => {
-            let name = name.document(namespace)?;
+            let name = name.document(center, namespace).await?;
             let gray = GrayRule {
                 priority,
                 matches: GrayMatch {
@@ -117,15 +117,20 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
                 .await?;
             let instances = describe_match(&gray.matches);
             crate::print(&format!("{name}: rule {rule} now applies to {instances}"));
+            verdict::warn(center, &name, Some(&gray.into())).await;
         }
-        Command::Ls { name } => list(&center.gray_rules(&name.document(namespace)?).await?),
+        Command::Ls { name } => list(
+            &center
+                .gray_rules(&name.document(center, namespace).await?)
+                .await?,
+        ),
         Command::Promote {
             name,
             rule,
             author,
             force,
         } => {
-            let name = name.document(namespace)?;
+            let name = name.document(center, namespace).await?;
             let promoted = force
                 .center(center)
                 .promote(&name, &rule, &author.name(), ExpectedVersion::Any)
@@ -134,7 +139,7 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
             verdict::report(center, &name, &meta).await?;
         }
         Command::Abort { name, rule } => {
-            let name = name.document(namespace)?;
+            let name = name.document(center, namespace).await?;
             let aborted = center.remove_gray_rule(&name, &rule).await;
             aborted.with_context(|| unchanged_rule(&rule))?;
             crate::print(&format!("{name}: deleted rule {rule}"));

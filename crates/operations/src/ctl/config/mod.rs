@@ -3,7 +3,6 @@
 
 mod document;
 mod gray;
-pub(super) mod hidden_lists;
 mod schema;
 mod seal;
 mod verdict;

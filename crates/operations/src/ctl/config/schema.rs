@@ -33,17 +33,17 @@ pub(in crate::ctl) enum Command {
 pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command) -> Result<()> {
     match command {
         Command::Put { name, file } => {
-            let name = name.document(namespace)?;
+            let name = name.document(center, namespace).await?;
             let schema = read_input(&file, SCHEMA_BYTES_MAX)?;
             center.set_schema(&name, Some(&schema)).await?;
             crate::print(&format!("{name}: schema set"));
         }
         Command::Get { name } => {
-            let schema = schema(center, &name.document(namespace)?).await?;
+            let schema = schema(center, &name.document(center, namespace).await?).await?;
             print_content(&schema)?;
         }
         Command::Rm { name } => {
-            let name = name.document(namespace)?;
+            let name = name.document(center, namespace).await?;
             schema(center, &name).await?;
             center.set_schema(&name, None).await?;
             crate::print(&format!("{name}: schema removed"));

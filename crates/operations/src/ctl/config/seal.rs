@@ -63,7 +63,7 @@ pub(in crate::ctl) fn run(namespace: &str, command: Command) -> Result<()> {
             file,
             config_keys,
         } => {
-            let name = name.document(namespace)?;
+            let name = name.new_document(namespace)?;
             let keys = parse::keyring(
                 config_keys.as_deref(),
                 std::env::var(CONFIG_KEY_VARIABLE).ok().as_deref(),

@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Result, bail};
-use catena_registry::config::{ConfigCenter, DocumentName, ListenerOutcome, ListenerState, Meta};
+use catena_registry::config::{
+    Change, ConfigCenter, DocumentName, ListenerOutcome, ListenerState, Meta,
+};
 use catena_text::printable;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -21,6 +23,7 @@ type States = BTreeMap<String, Option<ListenerState>>;
 pub(super) async fn report(center: &ConfigCenter, name: &DocumentName, meta: &Meta) -> Result<()> {
     let version = meta.version;
     crate::print(&format!("{name}: version {version} is published"));
+    warn(center, name, None).await;
     let mut states = wait_for_listeners(center, name, version).await;
     if name.app().app().contains('@') {
         // These instances have another profile.
@@ -43,6 +46,13 @@ pub(super) async fn report(center: &ConfigCenter, name: &DocumentName, meta: &Me
         );
     }
     Ok(())
+}
+
+/// Prints the warnings about the stored document, or about a change to it.
+pub(super) async fn warn(center: &ConfigCenter, name: &DocumentName, change: Option<&Change>) {
+    for warning in center.warnings(name, change).await {
+        crate::print_to_stderr(format_args!("warning: {warning}"));
+    }
 }
 
 /// The states once all instances have received a version, or else at the timeout.

@@ -1,0 +1,108 @@
+//! Documents in an application that nobody follows, or that the service of their settings does not.
+
+use catena_config::{Error, SHARED};
+use futures_util::future::join;
+use serde_json::Value;
+
+use super::{
+    Lookup,
+    names::{nearest, with_suggestion},
+};
+use crate::module::{
+    Module,
+    settings::{has_documents, keys},
+};
+
+/// The application that `--auth store` follows, and the keys of its table that restrict access.
+const AUTH: (&str, [&str; 2]) = ("auth", ["access", "manage-users"]);
+
+/// The application of a service's documents, for its name in the registry.
+pub fn main_name(modules: &[&dyn Module], application: &str) -> Option<&'static str> {
+    let mut modules = modules.iter().filter(|module| has_documents(**module));
+    let module = modules.find(|module| module.registered_name() == application)?;
+    Some(module.name()).filter(|name| *name != application)
+}
+
+/// Refuses a new document under the other name of an application. It comes from a client that does
+/// not translate that name.
+pub(super) async fn refusal(lookup: &Lookup<'_>) -> Option<(String, String)> {
+    let (center, name) = (lookup.draft.center, lookup.draft.name);
+    let main = main_name(lookup.modules, name.app().app())?;
+    let is_new = matches!(center.get(name).await, Err(Error::Absent { .. }));
+    is_new.then(|| {
+        (
+            String::new(),
+            format!("publish it in the application {main}"),
+        )
+    })
+}
+
+pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
+    let (draft, modules) = (lookup.draft, lookup.modules);
+    let application = draft.name.app().app();
+    if let Some(main) = main_name(modules, application) {
+        return vec![format!(
+            "the document has no effect under the name {application}: \
+             publish it in the application {main}, and delete it here"
+        )];
+    }
+    let mut warnings = Vec::new();
+    let has_any = |table: &Value, keys: &[&str]| keys.iter().any(|key| !table[key].is_null());
+    let is_read = |table: &str| application == table || application == SHARED;
+    let elsewhere = |table: &str| {
+        format!("{table}: has no effect in {application}: publish it in the application {table}")
+    };
+    if has_any(&draft.tree[AUTH.0], &AUTH.1) && !is_read(AUTH.0) {
+        warnings.push(elsewhere(AUTH.0));
+    }
+    for module in modules.iter().copied() {
+        let (name, own) = (module.name(), module.registered_name());
+        let mut settings = Vec::from_iter(keys(module).iter().map(|key| key.name));
+        settings.extend(module.tables());
+        let is_its_profile = application.split_once('@').is_some_and(|it| it.0 == name);
+        let has_settings = has_any(&draft.tree[name], &settings);
+        if !has_documents(module) {
+            if (application == own && own != name) || (has_settings && is_read(name)) {
+                warnings.push(format!(
+                    "the built-in service {name} reads no documents: use its flags, variables or settings file"
+                ));
+            }
+        } else if has_any(&draft.tree[name], module.tables()) && !is_read(name)
+            || has_settings && is_its_profile
+        {
+            warnings.push(elsewhere(name));
+        } else if application == name && !module.is_local() {
+            warnings.extend(unread_keys(name, &draft.tree));
+        }
+    }
+    if warnings.is_empty() && draft.effects.is_empty() {
+        warnings.extend(similar_application(lookup, application).await);
+    }
+    warnings
+}
+
+/// The top-level keys of a document that lacks the table of its service.
+fn unread_keys(table: &str, tree: &Value) -> Option<String> {
+    let keys = tree.as_object().filter(|keys| !keys.contains_key(table))?;
+    let key = keys.keys().find(|key| *key != "log-level")?;
+    Some(format!(
+        "{key}: has no effect, except through placeholders: write the settings below the key {table}"
+    ))
+}
+
+/// Any name of an application is valid, so only a name that is similar to a known one is reported.
+async fn similar_application(lookup: &Lookup<'_>, application: &str) -> Option<String> {
+    let application = application.split('@').next()?;
+    let listeners = lookup.names_below(format!("/config-listener/v1/{}/", lookup.namespace()));
+    let (followed, registered) = join(listeners, lookup.registered()).await;
+    // Without the lists, a program's own name could be reported.
+    lookup.app?;
+    let mut known = followed.unwrap_or_default();
+    known.extend(registered.into_iter().flatten());
+    known.retain(|name| main_name(lookup.modules, name).is_none());
+    known.extend(lookup.modules.iter().map(|it| it.name().to_owned()));
+    known.extend([SHARED, AUTH.0].map(str::to_owned));
+    let near = nearest(application, &known).filter(|_| !known.contains(application))?;
+    let problem = format!("no service follows the application {application}");
+    Some(with_suggestion(problem, Some(near)))
+}

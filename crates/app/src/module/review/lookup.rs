@@ -1,0 +1,111 @@
+//! [`Lookup`]: finds the names that a document may refer to.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use catena_client::{pb::RangeRequest, request};
+use catena_config::center::review::Draft;
+use catena_registry::{Discovery, Registry, RegistryOptions};
+use futures_util::future::{join, join_all};
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::{App, module::Module};
+
+/// The time for each source of names. A publication must not hang with the collector.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The most keys that are read for a list of names.
+const KEYS_MAX: i64 = 10_000;
+
+/// Names that exist.
+#[derive(Debug, Default)]
+pub struct KnownNames {
+    /// Services.
+    pub services: BTreeSet<String>,
+    /// Routes, such as `/users/{id}` or `GET /users/{id}`.
+    pub routes: BTreeSet<String>,
+    /// Whether the routes of all services are known, and not only those of the gateway.
+    pub has_all_routes: bool,
+}
+
+/// What [`Module::known_names`] can consult.
+pub struct Lookup<'a> {
+    /// All built-in services.
+    pub modules: &'a [&'static dyn Module],
+    pub(super) app: Option<&'a App>,
+    pub(super) draft: &'a Draft<'a>,
+}
+
+impl Lookup<'_> {
+    /// The namespace of the document.
+    pub fn namespace(&self) -> &str {
+        self.draft.name.app().ns()
+    }
+
+    /// This process, if it can call the services of that namespace.
+    pub fn app(&self) -> Option<&App> {
+        self.app.filter(|app| app.namespace() == self.namespace())
+    }
+
+    /// The table of a built-in service, as it is with the document.
+    pub async fn table(&self, name: &str) -> Value {
+        let mut effects = self.draft.effects.iter();
+        let merged = match effects.find(|effect| effect.application == name) {
+            Some(effect) => Some(effect.after.clone()),
+            None => self.draft.center.merged(self.namespace(), name).await,
+        };
+        merged.map_or(Value::Null, |merged| merged[name].clone())
+    }
+
+    /// The names in the keys `{prefix}{name}/…`, if they can be read.
+    pub async fn names_below(&self, prefix: String) -> Option<BTreeSet<String>> {
+        let read = RangeRequest {
+            keys_only: true,
+            limit: KEYS_MAX,
+            ..request::get_prefix(prefix.clone())
+        };
+        let kv = self.app?.kv();
+        let found = timeout(TIMEOUT, kv.range(read)).await.ok()?.ok()?.kvs;
+        let names = found.iter().filter_map(|found| {
+            let key = found.key();
+            let rest = str::from_utf8(key.get(prefix.len()..)?).ok()?;
+            Some(rest.split_once('/')?.0.to_owned())
+        });
+        Some(names.collect())
+    }
+
+    /// The names that built-in services, the registry, the gateway and an application know. Also
+    /// returns whether the registry has answered.
+    pub(super) async fn known(&self, application: &str) -> (KnownNames, bool) {
+        let is_asked = |it: &&&dyn Module| it.name() == application || it.is_entry_point();
+        let asked = self.modules.iter().filter(is_asked);
+        let asked = Vec::from_iter(asked.map(|it| timeout(TIMEOUT, it.known_names(self))));
+        let (registered, answers) = join(self.registered(), join_all(asked)).await;
+        let (mut all, has_registry) = (KnownNames::default(), registered.is_some());
+        let built_in = self
+            .modules
+            .iter()
+            .map(|it| it.registered_name().to_owned());
+        all.services
+            .extend(built_in.chain(registered.into_iter().flatten()));
+        for known in answers.into_iter().flatten() {
+            all.services.extend(known.services);
+            all.routes.extend(known.routes);
+            all.has_all_routes |= known.has_all_routes;
+        }
+        (all, has_registry)
+    }
+
+    /// The services in the registry, if it answers.
+    pub(super) async fn registered(&self) -> Option<Vec<String>> {
+        let options = RegistryOptions {
+            namespace: self.namespace().to_owned(),
+            ..RegistryOptions::default()
+        };
+        let registry = Registry::new(self.app?.kv(), options).ok()?;
+        let services = timeout(TIMEOUT, registry.services()).await;
+        let _store_is_down = timeout(TIMEOUT, registry.close()).await;
+        let services = services.ok()?.ok()?.into_iter();
+        Some(services.map(|it| it.name.as_str().to_owned()).collect())
+    }
+}

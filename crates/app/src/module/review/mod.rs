@@ -1,0 +1,23 @@
+//! Finds documents that are valid, but do not do what their author meant. `ctl`, the REST API and the
+//! console share these checks.
+//!
+//! | a publication that | is | see |
+//! |---|---|---|
+//! | drops entries of another document | refused | `overrides.rs` |
+//! | replaces the name of a known service by an unknown name | refused | `names.rs` |
+//! | has a value that another document replaces | published with a warning | `overrides.rs` |
+//! | names an unknown service or route | published with a warning | `names.rs` |
+//! | has settings that no service reads in this application | published with a warning | `application.rs` |
+//! | has a value whose unit is probably wrong | published with a warning | `units.rs` |
+
+mod application;
+mod lookup;
+mod names;
+mod overrides;
+mod reviewer;
+mod units;
+
+pub use application::main_name;
+pub use lookup::{KnownNames, Lookup};
+pub use names::Names;
+pub(super) use reviewer::Review;

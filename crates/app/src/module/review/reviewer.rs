@@ -1,0 +1,82 @@
+//! [`Review`]: runs all checks.
+
+use catena_config::center::review::{Draft, Effect, Reviewer};
+use futures_util::future::BoxFuture;
+
+use super::{Lookup, Names, application, names, overrides, units};
+use crate::{App, module::Module};
+
+/// The names in the table `auth`, which belongs to no module.
+const AUTH: Names = Names {
+    services: &[],
+    routes: &["access.*.path"],
+    is_critical: true,
+};
+
+/// The most warnings about one document.
+const WARNINGS_MAX: usize = 32;
+
+pub(in crate::module) struct Review {
+    modules: Vec<&'static dyn Module>,
+    app: Option<App>,
+}
+
+impl Review {
+    pub(in crate::module) fn new(modules: &[&'static dyn Module], app: Option<&App>) -> Self {
+        Self {
+            modules: modules.to_vec(),
+            app: app.cloned(),
+        }
+    }
+
+    fn names(&self, effect: &Effect) -> Names {
+        let mut modules = self.modules.iter();
+        let module = modules.find(|module| module.name() == effect.application);
+        module.map_or(AUTH, |module| module.names())
+    }
+
+    fn lookup<'a>(&'a self, draft: &'a Draft<'a>) -> Lookup<'a> {
+        Lookup {
+            modules: &self.modules,
+            app: self.app.as_ref(),
+            draft,
+        }
+    }
+}
+
+impl Reviewer for Review {
+    fn main_name(&self, application: &str) -> Option<&'static str> {
+        application::main_name(&self.modules, application)
+    }
+
+    fn refusal<'a>(&'a self, draft: &'a Draft<'a>) -> BoxFuture<'a, Option<(String, String)>> {
+        Box::pin(async move {
+            let lookup = self.lookup(draft);
+            for effect in &draft.effects {
+                let names = self.names(effect);
+                if let Some(refusal) = overrides::refusal(effect, names.is_critical) {
+                    return Some(refusal);
+                }
+                if let Some(refusal) = names::refusal(&lookup, effect, names).await {
+                    return Some(refusal);
+                }
+            }
+            application::refusal(&lookup).await
+        })
+    }
+
+    fn warnings<'a>(&'a self, draft: &'a Draft<'a>) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(async move {
+            let lookup = self.lookup(draft);
+            let mut all = application::warnings(&lookup).await;
+            for effect in &draft.effects {
+                all.extend(overrides::warnings(draft, effect));
+                all.extend(units::warnings(&effect.application, &draft.tree));
+                all.extend(names::warnings(&lookup, effect, self.names(effect)).await);
+            }
+            let all = all.iter().take(WARNINGS_MAX);
+            all.map(|text| catena_text::printable(text).to_string())
+                .collect()
+        })
+    }
+}
