@@ -13,7 +13,7 @@
 
 use std::sync::OnceLock;
 
-use catena_middleware::path::{PathPattern, Segment};
+use catena_middleware::path::Segment;
 use regex::Regex;
 
 /// The paths of health checks. Rules do not apply to them, or callers would eject healthy instances.
@@ -118,29 +118,35 @@ fn segments(pattern: &str) -> Result<Vec<Segment>, &'static str> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err("expected at most 256 characters");
     }
-    // Names have no meaning here, and stored rules can have any, as in `/{id}/{id}` and `/{}`.
-    let rename = |(index, text): (usize, &str)| match text {
-        _ if text.starts_with("{*") && text.ends_with('}') => format!("{{*{index}}}"),
-        _ if text.starts_with('{') && text.ends_with('}') => format!("{{{index}}}"),
-        _ if text.starts_with(':') && text.len() > 1 => format!(":{index}{}", &text[1..]),
-        _ => text.to_owned(),
-    };
-    let renamed = Vec::from_iter(pattern.split('/').enumerate().map(rename)).join("/");
-    let parsed = PathPattern::parse(&renamed).filter(|_| !pattern.contains("//"));
-    let parsed = parsed.ok_or(
-        "expected a path without a query, //, /./ and /../, with {*rest} only as its last segment",
-    )?;
-    let is_foreign = |c: char| c == '*' || (c.is_ascii() && !is_plain(c) && c != ' ');
-    for segment in parsed.segments() {
-        if let Segment::Literal(text) = segment
-            && (text.contains(is_foreign) || text.starts_with(':') || text.trim() != text)
-        {
-            return Err(
-                "expected segments that are {name}, {*rest}, or text without wildcards, ; and an encoded /",
-            );
-        }
+    let (mut texts, mut segments) = (pattern[1..].split('/').peekable(), Vec::new());
+    while let Some(text) = texts.next() {
+        let is_last = texts.peek().is_none();
+        segments.push(match segment(text, is_last) {
+            Some(Segment::Rest(_)) if !is_last => return Err("{*rest} must be the last segment"),
+            Some(segment) if is_last || !text.is_empty() => segment,
+            Some(_) | None => {
+                return Err(
+                    "expected segments that are {name}, {*rest} or text, without a query, wildcards, \
+                     an encoded /, //, /./ and /../",
+                );
+            }
+        });
     }
-    Ok(parsed.segments().to_vec())
+    Ok(segments)
+}
+
+/// Unlike in a route, the names of parameters do not matter: stored rules can have `/{id}/{id}` or `/{}`.
+fn segment(text: &str, is_last: bool) -> Option<Segment> {
+    let is_foreign = |c: char| c.is_ascii() && !is_plain(c) && c != ' ';
+    match text.strip_prefix('{').and_then(|it| it.strip_suffix('}')) {
+        Some(name) if name.starts_with('*') => Some(Segment::Rest(String::new())),
+        Some(_) => Some(Segment::Parameter(String::new())),
+        None => match Segment::parse_alias(text, is_last).or_else(|| Segment::parse(text))? {
+            Segment::Literal(literal) if literal.contains(is_foreign) => None,
+            Segment::Literal(_) if text.starts_with(':') || text.trim() != text => None,
+            segment => Some(segment),
+        },
+    }
 }
 
 /// Whether clients write a character without percent encoding.

@@ -34,7 +34,8 @@ pub enum Segment {
 }
 
 impl Segment {
-    fn parse(text: &str) -> Option<Self> {
+    /// Parses literal text, or a parameter in braces.
+    pub fn parse(text: &str) -> Option<Self> {
         let Some(name) = text.strip_prefix('{') else {
             let is_literal = !text.contains(['{', '}', '?', '#']) && text != "." && text != "..";
             let decoded = decode_segment(text).filter(|_| is_literal)?;
@@ -55,7 +56,7 @@ impl Segment {
     ///
     /// Routers disagree on `*` at the end of a path. It stands for the whole rest here, so that an
     /// access rule for `/admin/*` leaves no path below `/admin` open.
-    fn parse_alias(text: &str, is_last: bool) -> Option<Self> {
+    pub fn parse_alias(text: &str, is_last: bool) -> Option<Self> {
         match text.split_at_checked(1)? {
             ("*", "") if !is_last => Some(Self::Parameter(String::new())),
             ("*", "" | "*") => Some(Self::Rest(String::new())),
