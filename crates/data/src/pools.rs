@@ -10,18 +10,15 @@ use catena_middleware::error::{Error, Result};
 use catena_util::Opaque;
 use futures_util::future::BoxFuture;
 #[cfg(feature = "database-servers")]
-use sqlx::{MySqlPool, PgPool, Pool, pool::PoolConnection};
+use sqlx::{MySqlPool, PgPool, Pool};
 
+#[cfg(feature = "database-servers")]
+use super::servers::Server;
 use super::{
     Admission, Connection, DB_NOT_WRITABLE, StoreDatabase, database_error,
     signal::Signals,
     sql::{Dialect, Value, bytes_as_hex},
     sqlite_pool::SqlitePool,
-};
-#[cfg(feature = "database-servers")]
-use super::{
-    error::{accepts_no_connection, connection_error},
-    servers::Server,
 };
 
 /// How long a request waits for a connection.
@@ -253,9 +250,9 @@ impl Database {
                 writer.close().await;
             }
             #[cfg(feature = "database-servers")]
-            Pools::MySql(pool, _) => close_within_limit(pool).await,
+            Pools::MySql(pool, server) => close_within_limit(pool, server).await,
             #[cfg(feature = "database-servers")]
-            Pools::Postgres(pool, _) => close_within_limit(pool).await,
+            Pools::Postgres(pool, server) => close_within_limit(pool, server).await,
             Pools::Store(_) => {}
         }
     }
@@ -276,33 +273,16 @@ impl Database {
                 Connection::Sqlite(pool.acquire(limit).await.map_err(database_error)?)
             }
             #[cfg(feature = "database-servers")]
-            Pools::MySql(pool, _) => Connection::MySql(acquire_within(pool, limit).await?),
+            Pools::MySql(pool, server) => {
+                Connection::MySql(server.acquirer.acquire(pool, limit).await?)
+            }
             #[cfg(feature = "database-servers")]
-            Pools::Postgres(pool, _) => Connection::Postgres(acquire_within(pool, limit).await?),
+            Pools::Postgres(pool, server) => {
+                Connection::Postgres(server.acquirer.acquire(pool, limit).await?)
+            }
             Pools::Store(_) => return Err(Error::internal("the store has no SQL")),
         })
     }
-}
-
-/// If the server accepts no further connection, one of the open ones may soon be free.
-#[cfg(feature = "database-servers")]
-async fn acquire_within<DB: sqlx::Database>(
-    pool: &Pool<DB>,
-    limit: Duration,
-) -> Result<PoolConnection<DB>> {
-    const PAUSE: Duration = Duration::from_millis(100);
-    let mut refusal = sqlx::Error::PoolTimedOut;
-    let attempts = async {
-        loop {
-            match pool.acquire().await {
-                Err(error) if accepts_no_connection(&error) => refusal = error,
-                result => return result,
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
-    };
-    let acquired = tokio::time::timeout(limit, attempts).await;
-    acquired.unwrap_or(Err(refusal)).map_err(connection_error)
 }
 
 #[cfg(feature = "database-servers")]
@@ -314,6 +294,7 @@ fn close_idle<DB: sqlx::Database>(pool: &Pool<DB>) {
 
 /// A connection to a server that cannot be reached may never return to its pool.
 #[cfg(feature = "database-servers")]
-async fn close_within_limit<DB: sqlx::Database>(pool: &Pool<DB>) {
+async fn close_within_limit<DB: sqlx::Database>(pool: &Pool<DB>, server: &Server) {
+    server.acquirer.cancel();
     let _dropped_otherwise = tokio::time::timeout(STATEMENT_LIMIT, pool.close()).await;
 }

@@ -18,6 +18,7 @@ use sqlx::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
+    acquire::Acquirer,
     settings,
     target::Target,
     tunnel::Tunnel,
@@ -44,6 +45,7 @@ pub(crate) struct Server {
     /// The token in the table `catena_identity`, once it is known. New connections check it,
     /// because another database can appear at the same address.
     pub(crate) token: OnceLock<String>,
+    pub(crate) acquirer: Acquirer,
     _tunnel: Tunnel,
 }
 
@@ -53,6 +55,7 @@ impl Server {
             is_sharding_proxy: false,
             packet_bytes_max: usize::MAX,
             token: OnceLock::new(),
+            acquirer: Acquirer::default(),
             _tunnel: tunnel,
         }
     }

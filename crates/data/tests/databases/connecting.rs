@@ -20,7 +20,7 @@ use crate::{
 };
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_slow_server_does_not_fail_the_start),
+    case!(a_slow_login_fails_neither_the_start_nor_all_requests),
     case!(the_first_login_works_with_and_without_tls),
     case!(the_certificate_of_the_server_is_verified),
     case!(a_file_of_authorities_replaces_those_of_the_system),
@@ -52,7 +52,7 @@ async fn is_encrypted(backend: &Backend, database: &Database) -> Result<bool> {
     Ok(!rows[0].text(1)?.is_empty())
 }
 
-async fn a_slow_server_does_not_fail_the_start(backend: &Backend) -> Result<()> {
+async fn a_slow_login_fails_neither_the_start_nor_all_requests(backend: &Backend) -> Result<()> {
     let (url, port) = (backend.url().await?, backend.server().await?.port());
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let url = url.replace(
@@ -69,11 +69,15 @@ async fn a_slow_server_does_not_fail_the_start(backend: &Backend) -> Result<()> 
             });
         }
     });
-    let database = connect(&url, &ITEMS).await?;
-    assert_eq!(
-        integers(&database, "SELECT COUNT(*) FROM items").await?,
-        [0]
-    );
+    let database = Database::connect(&url, &ITEMS).await?;
+    // These need more connections than the start has left, and each login outlasts a request's wait.
+    let mut open = Vec::new();
+    for _ in 0..5 {
+        open.push(retry(async || database.begin().await).await?);
+    }
+    drop(open);
+    let count = "SELECT COUNT(*) FROM items";
+    assert_eq!(integers(&database.patient(), count).await?, [0]);
     Ok(())
 }
 
