@@ -109,6 +109,12 @@ pub trait Queue: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// The id of a Kafka cluster; empty if its brokers report none.
+    #[doc(hidden)]
+    async fn cluster_id(&self) -> Result<String> {
+        Ok(String::new())
+    }
+
     /// The database of an SQL queue.
     #[doc(hidden)]
     fn database(&self) -> Option<&Database> {

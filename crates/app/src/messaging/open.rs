@@ -140,7 +140,14 @@ impl App {
         let (name, flag) = (&*format!("{system}.queue").leak(), "--queue-url");
         let guard = match queue.database() {
             Some(database) => self.guard(database, name, flag).await?,
-            None => IdentityGuard::for_kafka(self.kv(), self.namespace(), name, flag),
+            None => {
+                let keys = DatabaseKeys::new(self.kv(), self.namespace(), name);
+                let queue = queue.clone();
+                IdentityGuard::for_kafka(keys, flag, move || {
+                    let queue = queue.clone();
+                    Box::pin(async move { queue.cluster_id().await })
+                })
+            }
         };
         let open = OpenQueue {
             queue: queue.clone(),

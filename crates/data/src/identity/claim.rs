@@ -21,7 +21,7 @@ use catena_client::{
 use super::{
     DatabaseKeys,
     keys::{Entry, Snapshot},
-    record::{Record, token_of},
+    record::{ANY_KAFKA, Record, token_of},
 };
 
 /// How long a claim outlives an instance that was killed.
@@ -109,6 +109,7 @@ impl Claimant {
     ) -> Result<Option<Answer>> {
         let others = self.other_claims(snapshot).await?;
         let remembered = snapshot.remembered.as_ref();
+        let remembered = remembered.filter(|it| !self.is_any_kafka(it));
         if remembered.is_some_and(|it| it.identity == self.identity) {
             return Ok(others.first().map(|_| Answer::Undecided));
         }
@@ -135,7 +136,7 @@ impl Claimant {
     async fn other_claims<'a>(&self, snapshot: &'a Snapshot) -> Result<Vec<&'a Entry>> {
         let (member, mut others) = (self.own_member(snapshot), Vec::new());
         for claim in &snapshot.claims {
-            if claim.identity == self.identity {
+            if claim.identity == self.identity || self.is_any_kafka(claim) {
                 continue;
             }
             if member.as_ref() == Some(&claim.value) {
@@ -146,6 +147,11 @@ impl Claimant {
             }
         }
         Ok(others)
+    }
+
+    /// Whether an earlier release has written the entry, for what may be the same Kafka cluster.
+    fn is_any_kafka(&self, entry: &Entry) -> bool {
+        entry.identity == ANY_KAFKA && self.identity.starts_with(ANY_KAFKA)
     }
 
     fn own_member(&self, snapshot: &Snapshot) -> Option<String> {

@@ -12,14 +12,14 @@
 //! The last row lets a process run without any store. A store that has no quorum yet is different:
 //! its other members are starting, each possibly with a new database of its own.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use catena_client::{Error as StoreError, Kv, Session};
+use catena_client::{Error as StoreError, Session};
 use catena_middleware::{
     deadline,
     error::{Error, Result},
 };
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -45,6 +45,9 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Whether an instance serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
+    /// With the reason why the queue has not told its identity. Messages can wait in the outbox, so the
+    /// instance is ready, but it does not use the queue.
+    Unidentified(String),
     /// The first attempt to claim has not ended.
     Pending,
     /// The store gives no verdict, and there is no earlier one to rely on.
@@ -54,6 +57,26 @@ enum State {
     Serving,
     /// With the message for the operator.
     Refused(String),
+}
+
+impl State {
+    fn readiness(&self) -> Result<(), String> {
+        match self {
+            Self::Serving | Self::Unidentified(_) => Ok(()),
+            Self::Pending | Self::Unconfirmed => Err(
+                "waiting for the store to confirm that all instances use this database".to_owned(),
+            ),
+            Self::Undecided => Err(
+                "waiting until the claims for this database at another location have expired"
+                    .to_owned(),
+            ),
+            Self::Refused(message) => Err(message.clone()),
+        }
+    }
+
+    fn has_no_answer(&self) -> bool {
+        matches!(self, Self::Unidentified(_) | Self::Pending)
+    }
 }
 
 /// Tells whether an instance may serve. Clones share the state.
@@ -68,17 +91,7 @@ impl Admission {
 
     /// The result for a readiness check.
     pub fn check(&self) -> Result<(), String> {
-        match &*self.0.borrow() {
-            State::Serving => Ok(()),
-            State::Pending | State::Unconfirmed => Err(
-                "waiting for the store to confirm that all instances use this database".to_owned(),
-            ),
-            State::Undecided => Err(
-                "waiting until the claims for this database at another location have expired"
-                    .to_owned(),
-            ),
-            State::Refused(message) => Err(message.clone()),
-        }
+        self.0.borrow().readiness()
     }
 
     /// Completes when the result of [`check`](Self::check) may have changed.
@@ -91,14 +104,17 @@ impl Admission {
     /// Fails if the instance must not serve. A request that arrives just after the start waits for
     /// the store's first answer.
     pub async fn admit(&self) -> Result<()> {
-        if *self.0.borrow() == State::Pending {
+        if self.0.borrow().has_no_answer() {
             let limit = deadline::outbound_timeout(STATEMENT_LIMIT)?;
             let mut state = self.0.clone();
-            let decided = state.wait_for(|state| *state != State::Pending);
+            let decided = state.wait_for(|state| !state.has_no_answer());
             let _checked_below = timeout(limit, decided).await.is_ok();
         }
-        self.check()
-            .map_err(|problem| unavailable().with_message(problem))
+        let admitted = match &*self.0.borrow() {
+            State::Unidentified(cause) => Err(cause.clone()),
+            state => state.readiness(),
+        };
+        admitted.map_err(|problem| unavailable().with_message(problem))
     }
 }
 
@@ -123,31 +139,8 @@ impl IdentityGuard {
         let record = Record::load(&patient, &keys.namespace, &keys.service).boxed();
         let record = record.await.map_err(load_error)?;
         let claimant = Claimant::new(keys, &record, is_embedded);
-        Ok(Self::spawn(claimant, Some(database.clone()), record, flag))
-    }
-
-    /// Like [`start`](Self::start), for a queue in Kafka. All Kafka clusters have the same identity.
-    pub fn for_kafka(
-        kv: Arc<dyn Kv>,
-        namespace: &str,
-        service: &'static str,
-        flag: &'static str,
-    ) -> Self {
-        let (record, keys) = (
-            Record::named("kafka"),
-            DatabaseKeys::new(kv, namespace, service),
-        );
-        let claimant = Claimant::new(keys, &record, false);
-        Self::spawn(claimant, None, record, flag)
-    }
-
-    fn spawn(
-        claimant: Claimant,
-        database: Option<Database>,
-        record: Record,
-        flag: &'static str,
-    ) -> Self {
-        let (state, receiver) = watch::channel(State::Pending);
+        let (state, database) = (watch::Sender::new(State::Pending), Some(database.clone()));
+        let admission = Admission(state.subscribe());
         let task = ClaimTask {
             claimant,
             database,
@@ -157,9 +150,48 @@ impl IdentityGuard {
             session: None,
         };
         let release = CancellationToken::new();
+        Ok(Self {
+            admission,
+            task: AbortOnDropHandle::new(tokio::spawn(task.run(release.clone()))),
+            release,
+        })
+    }
+
+    /// Like [`start`](Self::start), for a queue in Kafka. `cluster_id` is called until it succeeds.
+    pub fn for_kafka(
+        keys: DatabaseKeys,
+        flag: &'static str,
+        cluster_id: impl Fn() -> BoxFuture<'static, Result<String>> + Send + 'static,
+    ) -> Self {
+        let waiting = State::Unidentified("Kafka has not answered yet".to_owned());
+        let (state, receiver) = watch::channel(waiting);
+        let release = CancellationToken::new();
+        let released = release.clone();
+        let task = async move {
+            let record = loop {
+                let asked = cluster_id();
+                match released.run_until_cancelled(asked).await {
+                    Some(Ok(id)) => break Record::of_kafka(&id),
+                    Some(Err(error)) => {
+                        state.send_replace(State::Unidentified(error.message().to_owned()));
+                    }
+                    None => return,
+                }
+                released.run_until_cancelled(sleep(RETRY_PAUSE)).await;
+            };
+            let task = ClaimTask {
+                claimant: Claimant::new(keys, &record, false),
+                database: None,
+                record,
+                flag,
+                state,
+                session: None,
+            };
+            task.run(released).await;
+        };
         Self {
             admission: Admission(receiver),
-            task: AbortOnDropHandle::new(tokio::spawn(task.run(release.clone()))),
+            task: AbortOnDropHandle::new(tokio::spawn(task)),
             release,
         }
     }
@@ -260,6 +292,10 @@ impl ClaimTask {
                 "this database has the data of {service} in the namespace {other}: set {flag} to \
                  another database"
             ),
+            None if self.database.is_none() => format!(
+                "the services of {service} use another queue than this Kafka cluster, or have used \
+                 it: restart this instance with the same {flag} as theirs"
+            ),
             None => format!(
                 "other instances of the service {service} use another database, or have used it: \
                  restart this instance with the same {flag} as theirs. Several machines need \
@@ -274,7 +310,7 @@ impl ClaimTask {
 
     fn continue_without_verdict(&self, error: &StoreError) {
         let state = self.state.borrow().clone();
-        if !matches!(state, State::Pending | State::Unconfirmed) {
+        if !state.has_no_answer() && state != State::Unconfirmed {
             return;
         }
         let is_serving = match self.record.verdict {
@@ -282,7 +318,7 @@ impl ClaimTask {
             Some(verdict) => verdict == Verdict::Confirmed,
             None => matches!(error, StoreError::Unreachable(_)),
         };
-        if state == State::Pending {
+        if state.has_no_answer() {
             tracing::warn!(
                 %error,
                 service = self.claimant.keys.service,

@@ -89,7 +89,7 @@ impl DatabaseKeys {
             let pair = pair.view();
             let key = String::from_utf8_lossy(&pair.key).into_owned();
             Some(Entry {
-                identity: key.strip_prefix(&prefix)?.split('/').next()?.to_owned(),
+                identity: key.strip_prefix(&prefix)?.rsplit_once('/')?.0.to_owned(),
                 value: String::from_utf8_lossy(&pair.value).into_owned(),
                 lease: pair.lease,
                 mod_revision: pair.mod_revision,

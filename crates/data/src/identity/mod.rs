@@ -14,6 +14,9 @@
 //! Earlier releases refuse to serve if the service has a key outside of their identity, and may have
 //! no rights for other prefixes. So the remembered identity is in a key's name, not in its value.
 //!
+//! A Kafka cluster has the identity `kafka/ID`. Earlier releases claim `kafka` for every cluster, and so
+//! accept these keys.
+//!
 //! `claim.rs` decides whether a claim is accepted. `guard.rs` decides whether an instance serves, also
 //! while the store is down.
 

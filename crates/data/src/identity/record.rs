@@ -20,6 +20,9 @@ const CREATE: &str = "CREATE TABLE IF NOT EXISTS catena_identity (
 
 const INSERT: &str = "INSERT INTO catena_identity VALUES (1, ?, '')";
 
+/// The identity that earlier releases claim for every Kafka cluster.
+pub(super) const ANY_KAFKA: &str = "kafka";
+
 row! { struct Stored { token: String, verdict: String } }
 
 /// The store's answer to a claim.
@@ -67,6 +70,12 @@ impl Record {
             verdict: None,
             other_namespace: None,
         }
+    }
+
+    /// The record of a Kafka cluster. Its id is in base64, but `-` would end the token.
+    pub(super) fn of_kafka(cluster_id: &str) -> Self {
+        let id = cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', ".");
+        Self::named(&format!("{ANY_KAFKA}/{id}"))
     }
 
     /// Reads the record of a database, or creates it.

@@ -22,7 +22,7 @@ pub(super) enum Command {
         #[arg(value_parser = key_part)]
         service: String,
         /// The identity of the database, as in that error
-        #[arg(value_parser = key_part)]
+        #[arg(value_parser = identity)]
         identity: String,
     },
 }
@@ -32,6 +32,11 @@ fn key_part(text: &str) -> Result<String, &'static str> {
     let is_valid = !text.is_empty() && text.bytes().all(is_allowed);
     let advice = "copy the command from the log of the refused instance";
     is_valid.then(|| text.to_owned()).ok_or(advice)
+}
+
+/// The identity of a Kafka cluster has a second part, which is empty if the cluster has no id.
+fn identity(text: &str) -> Result<String, &'static str> {
+    key_part(&text.replacen("kafka/", "kafka", 1)).map(|_| text.to_owned())
 }
 
 pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> Result<()> {

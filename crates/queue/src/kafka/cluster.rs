@@ -193,6 +193,14 @@ impl Cluster {
             .collect())
     }
 
+    /// The client learns the id from the brokers' metadata.
+    pub(super) fn id(&self) -> Result<String> {
+        let observer = self.observer(None)?;
+        self.check(observer.fetch_metadata(Some(CLAIMS_TOPIC), TIMEOUT))?;
+        let id = observer.client().fetch_cluster_id(TIMEOUT);
+        Ok(id.unwrap_or_default())
+    }
+
     /// All brokers and topics.
     pub(super) fn metadata(&self) -> Result<Metadata> {
         self.check(self.observer(None)?.fetch_metadata(None, TIMEOUT))

@@ -124,6 +124,10 @@ impl Queue for KafkaQueue {
             .await
     }
 
+    async fn cluster_id(&self) -> Result<String> {
+        self.call("", |cluster, _| cluster.id()).await
+    }
+
     async fn is_full(&self) -> Result<bool> {
         Ok(false)
     }

@@ -9,10 +9,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow};
+use catena_client::{pb::PutRequest, request};
+use catena_data::{DatabaseKeys, IdentityGuard};
 use catena_middleware::reasons::CONFLICT;
-use catena_queue::{Message, QUEUE_UNAVAILABLE, Weakness, dead_letters};
+use catena_queue::{Message, QUEUE_UNAVAILABLE, Queue, Weakness, dead_letters};
 use framework::{
-    Authority, case,
+    Authority, Cluster, Setup, Target, case,
     programs::{MissingProgram, kafka::Kafka},
     wait_until,
 };
@@ -42,6 +44,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(transactions_leave_no_lag),
     case!(discarded_dead_letters_do_not_return),
     case!(batches_fit_the_limit_of_their_topic),
+    case!(another_cluster_is_used_only_after_the_printed_command),
     case!(properties_reach_all_clients),
     case!(an_upgraded_service_needs_no_rights_for_claims),
 ];
@@ -465,4 +468,50 @@ async fn topics_get_up_to_three_copies_and_weaker_ones_are_found(f: &Fixture) ->
         Weakness::DeletesMessages,
     ];
     until_found(&second, &all).await
+}
+
+async fn another_cluster_is_used_only_after_the_printed_command(f: &Fixture) -> Result<()> {
+    const PREFIX: &str = "/databases/v1/default/shop.queue/";
+    let store = Cluster::start(Setup::new(Target::InProcess, 1)).await?;
+    let kv = store.members[0].embedded().context("it is embedded")?;
+    let keys = DatabaseKeys::new(kv.clone(), "default", "shop.queue");
+    let start = |queue: Arc<dyn Queue>| {
+        IdentityGuard::for_kafka(keys.clone(), "--queue-url", move || {
+            let queue = queue.clone();
+            Box::pin(async move { queue.cluster_id().await })
+        })
+    };
+    let until_admitted = async |guard: &IdentityGuard| {
+        let admit = async || guard.admission().admit().await.ok();
+        wait_until("the cluster is admitted", WAIT, admit).await
+    };
+    // An instance of 0.3.0 runs. It refuses to serve beside keys that are not below its identity.
+    let lease = kv.lease_grant(request::grant(600)).await?.id;
+    let claim = request::put(format!("{PREFIX}kafka/{lease:x}"), "");
+    kv.put(PutRequest { lease, ..claim }).await?;
+    let first = start(f.queue.clone());
+    until_admitted(&first).await?;
+    let count = async |prefix| anyhow::Ok(kv.range(request::get_prefix(prefix)).await?.count);
+    assert_eq!(count(PREFIX.to_owned()).await?, 3);
+    assert_eq!(count(format!("{PREFIX}kafka/")).await?, 3);
+    kv.lease_revoke(lease).await?;
+    first.release().await;
+
+    // While its brokers are down, an instance is ready, but does not use the queue.
+    let mock = MockCluster::new(1)?;
+    mock.broker_down(1)?;
+    let other = connect(&format!("kafka://{}", mock.bootstrap_servers()), |_| ()).await?;
+    let second = start(other.clone());
+    assert!(second.admission().admit().await.is_err());
+    assert_eq!(second.admission().check(), Ok(()));
+    mock.broker_up(1)?;
+    let refusal = async || second.admission().check().err();
+    let refusal = wait_until("the other cluster is refused", WAIT, refusal).await?;
+    let command = refusal.split_once("catena ctl database use shop.queue ");
+    let identity = command.and_then(|(_, rest)| rest.split(' ').next());
+    keys.replace(identity.context("no command")?).await?;
+    until_admitted(&second).await?;
+    second.release().await;
+    other.close().await;
+    Ok(())
 }
