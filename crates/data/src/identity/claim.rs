@@ -20,24 +20,29 @@ use catena_client::{
 
 use super::{
     DatabaseKeys,
+    copies::{CopyCheck, Finding},
     keys::{Entry, Snapshot},
     record::{ANY_KAFKA, Record, token_of},
 };
 
 /// How long a claim outlives an instance that was killed.
-const CLAIM_TTL: Duration = Duration::from_secs(10);
+pub(super) const CLAIM_TTL: Duration = Duration::from_secs(10);
 
 pub(super) enum Answer {
     /// The claim lasts as long as the session.
     Accepted(Session),
-    /// The same SQLite file is claimed at another location, possibly by instances that have crashed.
+    /// The same database is claimed at another location, possibly by instances that have crashed.
     Undecided,
+    /// Other instances use the original of this database on a server.
+    Copy,
     Refused,
 }
 
 /// Claims one database for one service.
 pub(super) struct Claimant {
     pub(super) keys: DatabaseKeys,
+    /// For a database on a server.
+    pub(super) copies: Option<CopyCheck>,
     identity: String,
     is_in_memory: bool,
     /// Whether the store is a member in this process.
@@ -52,6 +57,7 @@ impl Claimant {
     pub(super) fn new(keys: DatabaseKeys, record: &Record, is_embedded: bool) -> Self {
         Self {
             keys,
+            copies: None,
             identity: record.identity.clone(),
             is_in_memory: record.is_in_memory,
             is_embedded,
@@ -68,6 +74,11 @@ impl Claimant {
             if let Some(answer) = self.objection(&snapshot, needs_command).await? {
                 return Ok(answer);
             }
+            match self.check_copies(&snapshot).await? {
+                Finding::Original => {}
+                Finding::Unknown => return Ok(Answer::Undecided),
+                Finding::Copy => return Ok(Answer::Copy),
+            }
             let options = SessionOptions {
                 ttl_secs: CLAIM_TTL.as_secs().cast_signed(),
                 ..SessionOptions::default()
@@ -78,9 +89,10 @@ impl Claimant {
             };
             let (identity, lease) = (&self.identity, session.lease());
             let holder = self.own_member(&snapshot).unwrap_or_default();
+            let suffix = self.copies.as_ref().map_or("", |it| &it.suffix);
             let claim = PutRequest {
                 lease,
-                ..request::put(self.keys.claim_key(identity, lease), holder)
+                ..request::put(self.keys.claim_key(identity, lease) + suffix, holder)
             };
             let lasting = (!self.is_in_memory).then_some(identity.as_str());
             let written = self.keys.remember(&snapshot, lasting, Some(claim.op()));
@@ -94,12 +106,41 @@ impl Claimant {
 
     /// Ends a claim. Writing the remembered key again tells waiting copies that this instance was alive.
     pub(super) async fn release(&self, session: &Session) -> Result<()> {
+        if let Some(copies) = &self.copies {
+            copies.answer(&self.keys).await;
+        }
         let only_if_present = PutRequest {
             ignore_value: true,
             ..request::put(self.keys.remembered_key(&self.identity), "")
         };
         let written = self.keys.kv.put(only_if_present).await;
         session.close().await.and(written.map(drop))
+    }
+
+    /// Completes when the claim is lost.
+    pub(super) async fn hold(&self, session: &Session) {
+        match &self.copies {
+            Some(copies) => tokio::select! {
+                () = copies.keep_answering(&self.keys) => {}
+                _ = session.lost() => {}
+            },
+            None => {
+                session.lost().await;
+            }
+        }
+    }
+
+    async fn check_copies(&mut self, snapshot: &Snapshot) -> Result<Finding> {
+        let copies = self.copies.as_ref();
+        let was_renewed = match copies.and_then(|it| it.claim_elsewhere(snapshot)) {
+            Some(claim) => self.was_renewed(claim.lease).await?,
+            None => false,
+        };
+        let Some(copies) = &mut self.copies else {
+            return Ok(Finding::Original);
+        };
+        let claimed = (self.identity.as_str(), snapshot);
+        copies.step(&self.keys, claimed, was_renewed).await
     }
 
     async fn objection(

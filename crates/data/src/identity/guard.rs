@@ -29,6 +29,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::{
     DatabaseKeys,
     claim::{Answer, Claimant},
+    copies::CopyCheck,
     record::{Record, Verdict},
 };
 use crate::{Database, OpenError, error::unavailable, pools::STATEMENT_LIMIT};
@@ -52,7 +53,7 @@ enum State {
     Pending,
     /// The store gives no verdict, and there is no earlier one to rely on.
     Unconfirmed,
-    /// The claims for the same file at another location may be left from a crash.
+    /// The claims for the same database at another location may be left from a crash.
     Undecided,
     Serving,
     /// With the message for the operator.
@@ -138,7 +139,8 @@ impl IdentityGuard {
         let patient = database.patient();
         let record = Record::load(&patient, &keys.namespace, &keys.service).boxed();
         let record = record.await.map_err(load_error)?;
-        let claimant = Claimant::new(keys, &record, is_embedded);
+        let mut claimant = Claimant::new(keys, &record, is_embedded);
+        claimant.copies = CopyCheck::new(database);
         let (state, database) = (watch::Sender::new(State::Pending), Some(database.clone()));
         let admission = Admission(state.subscribe());
         let task = ClaimTask {
@@ -244,6 +246,7 @@ impl ClaimTask {
                 }
                 Ok(Answer::Undecided) if *self.state.borrow() == State::Serving => {}
                 Ok(Answer::Undecided) => drop(self.state.send_replace(State::Undecided)),
+                Ok(Answer::Copy) => self.set_refused(&self.copy_refusal()),
                 Ok(Answer::Refused) => self.refuse().await,
                 Err(error) => self.continue_without_verdict(&error),
             }
@@ -260,7 +263,7 @@ impl ClaimTask {
             tracing::info!(service, "no instance uses another database any more");
         }
         if let Some(session) = &self.session {
-            session.lost().await;
+            self.claimant.hold(session).await;
         }
         self.session = None;
     }
@@ -272,10 +275,23 @@ impl ClaimTask {
             self.state.send_replace(State::Unconfirmed);
         }
         self.save(Verdict::Refused).await;
-        let refused = State::Refused(message.clone());
+        self.set_refused(&message);
+    }
+
+    fn set_refused(&self, message: &str) {
+        let refused = State::Refused(message.to_owned());
         if self.state.send_replace(refused.clone()) != refused {
             tracing::error!(service = self.claimant.keys.service, "{message}");
         }
+    }
+
+    fn copy_refusal(&self) -> String {
+        let (service, flag) = (&self.claimant.keys.service, self.flag);
+        format!(
+            "the writes of other instances of the service {service} do not arrive in this database, so it \
+             is a copy: restart this instance with the same {flag} as theirs. To use this database \
+             instead, stop all instances, bring it up to date, and start them with it"
+        )
     }
 
     fn refusal(&self) -> String {

@@ -45,6 +45,13 @@ pub(super) struct Entry {
     pub(super) mod_revision: i64,
 }
 
+impl Entry {
+    /// The part of the key after the identity.
+    pub(super) fn name(&self) -> &str {
+        self.key.rsplit('/').next().unwrap_or_default()
+    }
+}
+
 impl DatabaseKeys {
     /// `service` is the name of a service, or `NAME.queue` for its queue.
     pub fn new(kv: Arc<dyn Kv>, namespace: &str, service: &str) -> Self {
@@ -76,6 +83,10 @@ impl DatabaseKeys {
 
     pub(super) fn claim_key(&self, identity: &str, lease: i64) -> String {
         format!("{}{identity}/{lease:x}", self.prefix())
+    }
+
+    pub(super) fn question_key(&self, identity: &str, number: i64) -> String {
+        format!("{}{identity}/?{number}", self.prefix())
     }
 
     pub(super) fn remembered_key(&self, identity: &str) -> String {

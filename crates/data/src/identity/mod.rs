@@ -18,9 +18,10 @@
 //! accept these keys.
 //!
 //! `claim.rs` decides whether a claim is accepted. `guard.rs` decides whether an instance serves, also
-//! while the store is down.
+//! while the store is down. `copies.rs` finds copies of databases on servers.
 
 mod claim;
+mod copies;
 mod guard;
 mod keys;
 mod record;

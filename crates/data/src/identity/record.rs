@@ -188,6 +188,10 @@ fn file_location(database: &Database) -> Option<String> {
         return None;
     };
     let inode = fs::metadata(writer.path()).ok()?.ino();
-    let machine = fs::read_to_string(BOOT_ID).unwrap_or_default();
-    Some(format!("-{}-{inode}", machine.trim()))
+    Some(format!("-{}-{inode}", boot_id()))
+}
+
+pub(super) fn boot_id() -> String {
+    let id = fs::read_to_string(BOOT_ID).unwrap_or_default();
+    id.trim().to_owned()
 }

@@ -9,7 +9,10 @@ use crate::{
     backend::{ITEMS, connect, retry},
 };
 
-pub(crate) const CASES: &[Case] = &[case!(a_database_has_one_owner)];
+pub(crate) const CASES: &[Case] = &[
+    case!(a_database_has_one_owner),
+    case!(a_copy_on_a_server_does_not_serve_beside_its_original),
+];
 
 async fn a_database_has_one_owner(backend: &Backend) -> Result<()> {
     let store = Cluster::start(Setup::new(Target::InProcess, 1)).await?;
@@ -53,4 +56,50 @@ async fn a_database_has_one_owner(backend: &Backend) -> Result<()> {
     );
     other.execute(set, values![token]).await?;
     retry(async || database.ping().await).await
+}
+
+async fn a_copy_on_a_server_does_not_serve_beside_its_original(backend: &Backend) -> Result<()> {
+    let store = Cluster::start(Setup::new(Target::InProcess, 1)).await?;
+    let kv = store.members[0].embedded().context("it is embedded")?;
+    let start = async |url: &str| {
+        let keys = DatabaseKeys::new(kv.clone(), "default", "test");
+        let database = connect(url, &ITEMS).await?;
+        anyhow::Ok(IdentityGuard::start(&database, keys, false, "--database").await?)
+    };
+    let until_serving = async |guard: &IdentityGuard| {
+        let check = async || guard.admission().check().ok();
+        wait_until("the instance serves", TIMEOUT, check).await
+    };
+    let (url, copy_url) = (backend.url().await?, backend.url().await?);
+    let first = start(&url).await?;
+    until_serving(&first).await?;
+    let (original, copy) = (
+        connect(&url, &ITEMS).await?,
+        connect(&copy_url, &ITEMS).await?,
+    );
+    let tokens = original.query("SELECT token FROM catena_identity", values![]);
+    let token = tokens.await?[0].text(0)?;
+    let create =
+        "CREATE TABLE catena_identity (id INTEGER, token VARCHAR(32), verdict VARCHAR(16))";
+    copy.execute(create, values![]).await?;
+    let insert = "INSERT INTO catena_identity VALUES (1, ?, 'confirmed')";
+    copy.execute(insert, values![token]).await?;
+
+    let renamed = start(&url.replace("127.0.0.1", "localhost")).await?;
+    let second = start(&copy_url).await?;
+    until_serving(&renamed).await?;
+    let refusal = async || {
+        let problem = second.admission().check().expect_err("the copy serves");
+        problem.contains("so it is a copy").then_some(())
+    };
+    wait_until("the copy is refused", TIMEOUT, refusal).await?;
+
+    // It does not take over by itself in a rolling restart, but after all instances have stopped.
+    first.release().await;
+    renamed.release().await;
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    assert!(second.admission().check().is_err());
+    let moved = start(&copy_url).await?;
+    until_serving(&moved).await?;
+    Ok(())
 }
