@@ -73,6 +73,7 @@ async fn mysql_redis_and_kafka() -> Result<()> {
                 report.contains("order-results") && report.contains("too few copies"),
                 "{report}"
             );
+            chain.ctl("queue release").await?;
 
             chain.set("queue-url", &chain.sqlite("forgotten"));
             chain.add("payment2", &["payment"])?;

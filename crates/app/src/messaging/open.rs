@@ -83,14 +83,18 @@ impl App {
             self.adopt_queue(queue, system, true).await
         };
         let open = self.inner.queue.get_or_try_init(connect).await?;
-        let mut queue = open.queue.clone();
+        let (mut queue, database) = (open.queue.clone(), &shards.databases()[0]);
+        let mut claimant = None;
         if open.is_shared {
-            let database = &shards.databases()[0];
-            let claimant = Claimant::new(database, &settings.queue_url, self.namespace(), system);
-            let claimant = (claimant.await).map_err(|error| unusable(error.to_string()))?;
+            let new = Claimant::new(database, &settings.queue_url, self.namespace(), system);
+            claimant = Some(new.await.map_err(|error| unusable(error.to_string()))?);
+        }
+        let guard = self.guard(database, service, flag).await?;
+        if let Some(claimant) = claimant {
+            let keys = DatabaseKeys::new(self.kv(), self.namespace(), service);
+            let claimant = claimant.with_database(guard.token(), keys);
             queue = namespace::for_service(queue, claimant, open.admission.clone());
         }
-        let guard = self.guard(&shards.databases()[0], service, flag).await?;
         let messaging = Messaging::start(
             shards,
             queue,

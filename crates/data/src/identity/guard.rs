@@ -30,7 +30,7 @@ use super::{
     DatabaseKeys,
     claim::{Answer, Claimant},
     copies::CopyCheck,
-    record::{Record, Verdict},
+    record::{Record, Verdict, token_of},
 };
 use crate::{Database, OpenError, error::unavailable, pools::STATEMENT_LIMIT};
 
@@ -122,6 +122,7 @@ impl Admission {
 /// Holds the claim of an instance. If the guard is dropped, the claim expires.
 #[derive(Debug)]
 pub struct IdentityGuard {
+    token: Option<String>,
     admission: Admission,
     release: CancellationToken,
     task: AbortOnDropHandle<()>,
@@ -143,6 +144,7 @@ impl IdentityGuard {
         claimant.copies = CopyCheck::new(database);
         let (state, database) = (watch::Sender::new(State::Pending), Some(database.clone()));
         let admission = Admission(state.subscribe());
+        let token = (!record.is_in_memory).then(|| token_of(&record.identity).to_owned());
         let task = ClaimTask {
             claimant,
             database,
@@ -153,6 +155,7 @@ impl IdentityGuard {
         };
         let release = CancellationToken::new();
         Ok(Self {
+            token,
             admission,
             task: AbortOnDropHandle::new(tokio::spawn(task.run(release.clone()))),
             release,
@@ -192,10 +195,16 @@ impl IdentityGuard {
             task.run(released).await;
         };
         Self {
+            token: None,
             admission: Admission(receiver),
             task: AbortOnDropHandle::new(tokio::spawn(task)),
             release,
         }
+    }
+
+    /// The random token of the database, unless it ends with this process.
+    pub fn token(&self) -> Option<&str> {
+        self.token.as_deref()
     }
 
     /// Tells whether the instance may serve.

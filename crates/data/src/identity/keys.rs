@@ -8,6 +8,11 @@ use catena_client::{
     request::{self, Operation},
 };
 
+use super::record::token_of;
+
+/// How many replaced databases the store remembers. A queue that has missed more needs an operator.
+const EARLIER_TOKENS_MAX: usize = 8;
+
 /// The keys of one service.
 #[derive(Clone)]
 pub struct DatabaseKeys {
@@ -77,6 +82,12 @@ impl DatabaseKeys {
         }
     }
 
+    /// Whether an operator has replaced the database with this token by the present one.
+    pub async fn has_replaced(&self, token: &str) -> Result<bool> {
+        let remembered = self.read().await?.remembered;
+        Ok(remembered.is_some_and(|it| it.value.split_whitespace().any(|it| it == token)))
+    }
+
     fn prefix(&self) -> String {
         format!("/databases/v1/{}/{}/", self.namespace, self.service)
     }
@@ -136,7 +147,18 @@ impl DatabaseKeys {
             .as_ref()
             .filter(|it| Some(&it.key) != key.as_ref());
         let forget = replaced.map(|it| request::delete(it.key.clone()).op());
-        let writes = [forget, key.map(|key| request::put(key, "").op()), claim];
+        // The value has the tokens of earlier databases, the latest first.
+        let entry = snapshot.remembered.as_ref();
+        let last = replaced.map(|it| token_of(&it.identity));
+        let last = last.filter(|token| Some(*token) != identity.map(token_of));
+        let earlier = entry.into_iter().flat_map(|it| it.value.split_whitespace());
+        let earlier = last.into_iter().chain(earlier).take(EARLIER_TOKENS_MAX);
+        let earlier = Vec::from_iter(earlier).join(" ");
+        let writes = [
+            forget,
+            key.map(|key| request::put(key, earlier).op()),
+            claim,
+        ];
         let txn = TxnRequest {
             compare: vec![is_unchanged],
             success: writes.into_iter().flatten().collect(),

@@ -9,7 +9,7 @@ use catena_client::{Kv, request};
 use catena_middleware::Error;
 use catena_queue::{
     Options, Queue, Topic, dead_letters,
-    namespace::{Claims, Names, for_operator},
+    namespace::{Claims, Names, for_operator, release},
 };
 use catena_services::chain::queue_location;
 
@@ -64,6 +64,8 @@ enum Action {
         /// Name of the group
         group: String,
     },
+    /// Give this namespace's topics to a new environment, after the old one has stopped for good
+    Release,
     /// List the namespaces in the queue, or choose the names of this namespace's topics
     Names {
         /// `plain` for the names that the services use, or `prefixed` for names that begin with the namespace
@@ -227,6 +229,12 @@ async fn act(shared: &Arc<dyn Queue>, namespace: &str, action: Action) -> Result
         Action::DeleteGroup { topic, group } => {
             queue.delete_group(&topic, &group).await?;
             return Ok(format!("deleted the group {group} of {topic}"));
+        }
+        Action::Release => {
+            release(&**shared, namespace).await?;
+            return Ok(format!(
+                "the next services that start in {namespace} get its topics, with the messages in them"
+            ));
         }
         Action::Names { names, force } => {
             if let Some(names) = names {

@@ -14,13 +14,14 @@
 //! | is new to this queue | has a group of this service, which has run with another database | prefixed |
 //! | is new to this queue | has only groups of other services | an operator decides |
 
-use catena_data::{Database, NAMESPACE_PREFIX, murmur2, values};
+use catena_data::{Database, DatabaseKeys, NAMESPACE_PREFIX, murmur2, values};
 use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use super::{
     CLAIMS_DENIED,
     claims::{Claim, Claims, Names},
+    owners::Owner,
 };
 use crate::{QUEUE_UNAVAILABLE, Queue, messaging::Note};
 
@@ -35,6 +36,7 @@ pub struct Claimant {
     queue: u32,
     service: &'static str,
     history: Note<History>,
+    owner: Option<Owner>,
 }
 
 /// What the database of a service knows about its queue.
@@ -80,7 +82,17 @@ impl Claimant {
             queue: murmur2(address.as_bytes()),
             service: database.owner(),
             history,
+            owner: None,
         })
+    }
+
+    /// Refuses the topics if the service has used them with another database than the one with `token`.
+    /// `keys` tell whether an operator has replaced that database.
+    #[must_use]
+    pub fn with_database(mut self, token: Option<&str>, keys: DatabaseKeys) -> Self {
+        let token = token.map(str::to_owned);
+        self.owner = token.map(|token| Owner { token, keys });
+        self
     }
 
     /// The prefix of the namespace's topics. An instance whose database is refused claims nothing.
@@ -107,6 +119,9 @@ impl Claimant {
             }
             (names, _) => names?,
         };
+        if let Some(owner) = &self.owner {
+            owner.claim(queue, &self.namespace, self.service).await?;
+        }
         let prefix = names.prefix(&self.namespace);
         if used.is_some_and(|used| used != names) {
             tracing::warn!(

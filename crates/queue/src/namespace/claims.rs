@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use catena_data::NAMESPACE_PREFIX;
 use catena_middleware::{Error, Reason, Result, reasons};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{Message, Queue, queue::BATCH_MAX};
 
@@ -67,6 +67,22 @@ impl Claim {
     }
 }
 
+/// The messages of one type in [`CLAIMS_TOPIC`], in their order.
+pub(super) async fn read_records<T: DeserializeOwned>(queue: &dyn Queue) -> Result<Vec<T>> {
+    let (mut records, mut partition, mut offset) = (Vec::new(), 0, 0);
+    loop {
+        let batch = match queue.read(CLAIMS_TOPIC, partition, offset).await {
+            Err(error) if error.is(&reasons::NOT_FOUND) => return Ok(records),
+            batch => batch?,
+        };
+        records.extend(batch.iter().filter_map(|it| it.message.parse::<T>().ok()));
+        (partition, offset) = match batch.get(BATCH_MAX - 1) {
+            Some(last) => (partition, last.offset + 1),
+            None => (partition + 1, 0),
+        };
+    }
+}
+
 /// The accepted claims of a queue, by namespace.
 #[derive(Debug, Default)]
 pub struct Claims(BTreeMap<String, Claim>);
@@ -74,21 +90,11 @@ pub struct Claims(BTreeMap<String, Claim>);
 impl Claims {
     /// Reads the claims of a queue from [`connect`](crate::connect).
     pub async fn read(queue: &dyn Queue) -> Result<Self> {
-        let (mut claims, mut partition, mut offset) = (Self::default(), 0, 0);
-        loop {
-            let batch = match queue.read(CLAIMS_TOPIC, partition, offset).await {
-                Err(error) if error.is(&reasons::NOT_FOUND) => return Ok(claims),
-                batch => batch?,
-            };
-            let payloads = batch.iter().map(|delivery| delivery.message.parse());
-            for claim in payloads.flatten() {
-                claims.add(claim);
-            }
-            (partition, offset) = match batch.get(BATCH_MAX - 1) {
-                Some(last) => (partition, last.offset + 1),
-                None => (partition + 1, 0),
-            };
+        let mut claims = Self::default();
+        for claim in read_records(queue).await? {
+            claims.add(claim);
         }
+        Ok(claims)
     }
 
     fn add(&mut self, claim: Claim) {

@@ -7,13 +7,16 @@
 //! |---|---|
 //! | `claims.rs` | records in the queue which names each namespace has |
 //! | `claimant.rs` | chooses the names when a service of a namespace first uses the queue |
+//! | `owners.rs` | refuses a second environment whose namespace has the same name |
 //! | `queue.rs` | translates the names in all calls |
 
 mod claimant;
 mod claims;
+mod owners;
 mod queue;
 
 pub use claimant::Claimant;
 pub(crate) use claims::{CLAIMS_DENIED, CLAIMS_TOPIC};
 pub use claims::{Claims, Names};
+pub use owners::release;
 pub use queue::{for_operator, for_service};

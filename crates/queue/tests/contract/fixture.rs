@@ -3,8 +3,12 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use anyhow::{Result, anyhow, ensure};
+use catena_data::Admission;
 use catena_middleware::Reason;
-use catena_queue::{Delivery, Message, Options, Queue, Subscription, Topic};
+use catena_queue::{
+    Delivery, Message, Options, Queue, Subscription, Topic,
+    namespace::{self, Claimant},
+};
 use framework::wait_until;
 use tokio::time::Instant;
 
@@ -23,6 +27,15 @@ impl Fixture {
     pub(crate) async fn new(url: String, topic: String) -> Result<Self> {
         let queue = connect(&url, |_| ()).await?;
         Ok(Self { url, queue, topic })
+    }
+
+    /// The queue and the topic, as a service sees them.
+    pub(crate) fn seen_by(&self, claimant: Claimant) -> Self {
+        Self {
+            url: self.url.clone(),
+            queue: namespace::for_service(self.queue.clone(), claimant, Admission::always()),
+            topic: self.topic.clone(),
+        }
     }
 
     /// Messages whose payload is their number, spread over some keys.

@@ -1,13 +1,13 @@
 //! Namespaces that share a queue.
 
 use anyhow::{Context, Result};
-use catena_data::INVALID_MESSAGE;
+use catena_data::{DatabaseKeys, INVALID_MESSAGE};
 use catena_middleware::reasons::{CONFLICT, NOT_FOUND};
 use catena_queue::{
     Message, dead_letters,
-    namespace::{Claims, Names, for_operator},
+    namespace::{Claimant, Claims, Names, for_operator, release},
 };
-use framework::case;
+use framework::{Cluster, Setup, Target, case};
 use futures_util::future::try_join_all;
 
 use crate::{
@@ -24,6 +24,7 @@ pub(crate) const SQL_CASES: &[Case] = &[
     case!(namespaces_that_have_mixed_their_messages_are_separated),
     case!(an_operator_decides_what_the_queue_does_not_show),
     case!(a_lost_claim_is_repeated_only_in_its_queue),
+    case!(a_second_environment_with_the_same_namespace_is_refused),
     case!(a_full_queue_takes_claims),
 ];
 
@@ -153,5 +154,32 @@ async fn a_full_queue_takes_claims(f: &Fixture) -> Result<()> {
     assert!(own.queue.is_full().await?);
     assert_received(&own.consume("shop", 5).await?, &published);
     full.queue.close().await;
+    Ok(())
+}
+
+async fn a_second_environment_with_the_same_namespace_is_refused(f: &Fixture) -> Result<()> {
+    let store = Cluster::start(Setup::new(Target::InProcess, 1)).await?;
+    let kv = store.members[0].embedded().context("it is embedded")?;
+    // Separate keys stand for the two stores.
+    let [production, staging] = ["a", "b"].map(|it| DatabaseKeys::new(kv.clone(), it, "shop"));
+    let publish = async |keys: &DatabaseKeys, token: &str| {
+        keys.replace(token).await?;
+        let service = Service::new("shop").await?;
+        let claimant = Claimant::new(service.database(), &f.url, "default", "shop").await?;
+        let own = f.seen_by(claimant.with_database(Some(token), keys.clone()));
+        own.publish(0..1, 1).await
+    };
+    publish(&production, "first").await?;
+    let refusal = publish(&staging, "other").await.err();
+    let refusal = refusal.context("staging publishes")?.to_string();
+    assert!(refusal.contains("default queue release"), "{refusal}");
+    // Production restarts, and later replaces its database.
+    publish(&production, "first").await?;
+    publish(&production, "second").await?;
+    assert_eq!(f.state().await?.lag("shop"), 3);
+
+    release(&*f.queue, "default").await?;
+    publish(&staging, "other").await?;
+    assert!(publish(&production, "second").await.is_err());
     Ok(())
 }

@@ -3,11 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
-use catena_data::{Admission, Database, Shards, Tables, values};
-use catena_queue::{
-    Messaging, Metrics, Options, Queue,
-    namespace::{self, Claimant},
-};
+use catena_data::{Database, Shards, Tables, values};
+use catena_queue::{Messaging, Metrics, Options, Queue, namespace::Claimant};
 use catena_telemetry::{metrics::Registry, trace::Tracer};
 use tempfile::TempDir;
 
@@ -52,11 +49,7 @@ impl Service {
     pub(crate) async fn in_namespace(&self, f: &Fixture, namespace: &str) -> Result<Fixture> {
         let database = self.database();
         let claimant = Claimant::new(database, &f.url, namespace, database.owner()).await?;
-        Ok(Fixture {
-            url: f.url.clone(),
-            queue: namespace::for_service(f.queue.clone(), claimant, Admission::always()),
-            topic: f.topic.clone(),
-        })
+        Ok(f.seen_by(claimant))
     }
 
     /// Starts the relay.
