@@ -2,7 +2,7 @@
 
 use catena_middleware::error::{Error, Result};
 
-use crate::{Database, Transaction, now_ms, values};
+use crate::{Database, Shards, Transaction, now_ms, values};
 
 /// The size of the type `{key}` in MySQL.
 const NAME_BYTES_MAX: usize = 512;
@@ -25,6 +25,27 @@ impl Transaction {
         let insert = "INSERT INTO catena_barrier (owner, name, created_ms) VALUES (?, ?, ?)";
         let values = values![self.database.owner(), name, now_ms()];
         self.insert_new(insert, values).await
+    }
+}
+
+impl Shards {
+    /// Like [`Transaction::first_time`], for a transaction that has locked a bucket. Records stay in the
+    /// database in which they were made, so it also looks in the shards that the bucket may have left.
+    pub async fn first_time(&self, tx: &mut Transaction, name: &str) -> Result<bool> {
+        if !tx.first_time(name).await? {
+            return Ok(false);
+        }
+        let select = "SELECT 1 FROM catena_barrier WHERE owner = ? AND name = ?";
+        for other in self.databases() {
+            if other.is_same(&tx.database) {
+                continue;
+            }
+            let values = values![other.owner(), name];
+            if !other.query(select, values).await?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 

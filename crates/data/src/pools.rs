@@ -131,6 +131,10 @@ impl Database {
         Self(self.0.clone(), AcquireTimeout(START_TIMEOUT))
     }
 
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     pub(super) fn pools(&self) -> &Pools {
         &self.0.pools
     }

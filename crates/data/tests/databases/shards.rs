@@ -14,6 +14,7 @@ use crate::{
 
 pub(crate) const CASES: &[Case] = &[
     case!(moves_under_concurrent_writes_lose_and_duplicate_nothing),
+    case!(the_barrier_holds_after_a_move),
     case!(an_interrupted_move_is_finished),
     case!(shards_in_the_wrong_order_or_missing_are_refused),
     case!(a_bucket_moves_to_another_kind_of_database),
@@ -192,5 +193,23 @@ async fn a_bucket_moves_to_another_kind_of_database(backend: &Backend) -> Result
         assert!(rows[600].is_null(column)?);
     }
     assert_eq!(ids_in(&shards, 0).await?, [0; 0]);
+    Ok(())
+}
+
+async fn the_barrier_holds_after_a_move(backend: &Backend) -> Result<()> {
+    let shards = open(&[backend.url().await?, backend.url().await?]).await?;
+    let bucket = Bucket::of_user("alice");
+    let first_time = async |name: &str| {
+        let attempt = async || {
+            let mut tx = shards.begin(bucket).await?;
+            let is_new = shards.first_time(&mut tx, name).await?;
+            tx.commit().await.map(|()| is_new)
+        };
+        retry(attempt).await
+    };
+    assert!(first_time("before").await?);
+    move_to(&shards, bucket, 1).await?;
+    assert!(!first_time("before").await?);
+    assert!(first_time("after").await?);
     Ok(())
 }

@@ -43,8 +43,8 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 
-    /// With `true`, the handler also gets duplicates, and must recognise them itself. A handler on
-    /// shards needs this, because records of the barrier do not move with their buckets.
+    /// With `true`, the handler also gets duplicates, and must recognise them itself. Otherwise, a
+    /// message with a bucket needs the barriers of all shards, because records do not move with buckets.
     fn recognises_duplicates(&self) -> bool {
         false
     }
@@ -228,14 +228,17 @@ impl Consumer {
     }
 
     async fn handle(&self, tx: &mut Transaction, message: &Message) -> Result<()> {
-        if let Some(bucket) = self.handler.bucket(message) {
+        let bucket = self.handler.bucket(message);
+        if let Some(bucket) = bucket {
             self.shards.lock(tx, bucket).await?;
         }
-        if self.handler.recognises_duplicates()
-            || tx
-                .first_time(&format!("{}/{}", self.topic, message.id))
-                .await?
-        {
+        let name = || format!("{}/{}", self.topic, message.id);
+        let is_new = match bucket {
+            _ if self.handler.recognises_duplicates() => true,
+            Some(_) => self.shards.first_time(tx, &name()).await?,
+            None => tx.first_time(&name()).await?,
+        };
+        if is_new {
             let handled = timeout(
                 HANDLER_TIMEOUT,
                 recover::catch(self.handler.handle(tx, message)),
