@@ -105,7 +105,7 @@ impl CopyCheck {
             return Ok(Finding::Original);
         }
         let key = keys.question_key(identity, question.number);
-        if !is_alone && snapshot.claims.iter().all(|it| it.key != key) {
+        if snapshot.claims.iter().all(|it| it.key != key) {
             let grant = request::grant(CLAIM_TTL.as_secs().cast_signed());
             let lease = keys.kv.lease_grant(grant).await?.id;
             let put = request::put(key, "");
