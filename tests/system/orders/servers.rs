@@ -73,17 +73,18 @@ async fn mysql_redis_and_kafka() -> Result<()> {
                 report.contains("order-results") && report.contains("too few copies"),
                 "{report}"
             );
-            chain.ctl("queue release").await?;
 
             chain.set("queue-url", &chain.sqlite("forgotten"));
-            chain.add("payment2", &["payment"])?;
+            chain.add("order2", &["order"])?;
             poll("an instance with another queue is refused", async || {
-                let ready = http_get(chain.address("payment2", "payment"), "/readyz")
+                let ready = http_get(chain.address("order2", "order"), "/readyz")
                     .await
                     .ok()?;
                 (ready.status == 503 && ready.body.contains("--queue-url")).then_some(())
             })
             .await?;
+            // The command must still find Kafka, or the next run is refused as another environment.
+            chain.ctl("queue release").await?;
             Ok(())
         });
         let result = run.await;

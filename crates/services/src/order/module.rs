@@ -1,6 +1,6 @@
 //! The order service as a part of the `catena` program.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use catena_api::{
     inventory::inventory_client::InventoryClient,
@@ -15,7 +15,7 @@ use catena_app::{
 };
 use catena_client::request;
 use catena_data::{Cache, Redis, RedisUrl, sqlite_file};
-use catena_queue::Schedule;
+use catena_queue::{Queue, Schedule};
 
 use super::{
     api::Api,
@@ -149,7 +149,11 @@ impl Module for OrderModule {
             &["state"],
         )?;
         context.spawn(book.clone().count_open_orders(open_orders));
-        context.spawn(announce_queue(app.clone(), app.queue_url()?.to_owned()));
+        context.spawn(announce_queue(
+            app.clone(),
+            messaging.queue(),
+            app.queue_url()?.to_owned(),
+        ));
         let stock = StockCache {
             cache: cache(context)?,
             inventory: InventoryClient::new(app.grpc_client(INVENTORY)?),
@@ -230,8 +234,12 @@ fn cache(context: &Context<'_>) -> Result<Cache, StartError> {
     ))
 }
 
-/// Writes the URL of the queue to the store, so that `catena ctl queue` finds it.
-async fn announce_queue(app: App, url: String) {
+/// Writes the URL of the queue to the store, so that `catena ctl queue` finds it. An instance whose queue is
+/// refused must not direct repairs to that queue.
+async fn announce_queue(app: App, queue: Arc<dyn Queue>, url: String) {
+    while queue.is_full().await.is_err() {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
     let file = sqlite_file(&url).and_then(|file| std::path::absolute(file).ok());
     let url = file.map_or_else(
         || parse::without_password(&url),
