@@ -25,6 +25,8 @@ mod replica;
 mod snapshot;
 mod status;
 #[cfg(test)]
+mod store_tests;
+#[cfg(test)]
 mod tests;
 mod view;
 

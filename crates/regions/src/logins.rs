@@ -4,6 +4,10 @@
 //! writer. A store gets a key that it lacks, or of which it has a lower `generation`, with the remaining
 //! time of the key's lease. Deletions are not copied: a session that has ended has a revocation, which
 //! outlives it.
+//!
+//! Each round copies the keys that have changed. It also compares one page of a sweep over all keys, which
+//! finds what a store has missed or lost. So memory does not grow with the number of keys, and no key is
+//! left out.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -11,7 +15,7 @@ use anyhow::Result;
 use axum::body::Bytes;
 use catena_client::{
     Kv,
-    pb::{LeaseTimeToLiveRequest, PutRequest, RangeRequest, TxnRequest},
+    pb::{KeyValueView, LeaseTimeToLiveRequest, PutRequest, RangeRequest, TxnRequest},
     request::{self, Operation},
 };
 use futures_util::future::try_join_all;
@@ -20,150 +24,180 @@ use tokio::time::Instant;
 
 use crate::snapshot::key;
 
-/// A round reads only changed keys. After this time it reads all, and so forgets the expired ones.
-const FULL_READ_INTERVAL: Duration = Duration::from_secs(60);
+/// The pause between the end of a sweep and the next one.
+const SWEEP_PAUSE: Duration = Duration::from_secs(60);
 
-/// Keys that are copied at a time, in each direction. With a longer backlog, rounds follow without a pause.
+/// Keys that are read at a time. Even with the largest sessions, a response has only a few MiB.
+const PAGE_KEYS_MAX: i64 = 500;
+
+/// Keys that are copied at a time, in each direction.
 const COPIES_MAX: usize = 64;
 
 /// A store can round a short TTL up. Without this limit, two stores would renew each other's copies.
 const COPIED_TTL_SECS_MIN: i64 = 10;
 
-struct Entry {
-    value: Bytes,
-    generation: u64,
-    lease: i64,
-    revision: i64,
-}
-
-/// The keys of one kind in one store, without their prefix.
+/// The keys of one kind in one store.
+#[derive(Clone)]
 struct Side {
     kv: Arc<dyn Kv>,
     prefix: String,
-    entries: HashMap<Bytes, Entry>,
-    /// The store's revision at the last read.
+}
+
+/// Keys in their order, without their prefix.
+struct Page {
+    entries: Vec<(Bytes, KeyValueView)>,
+    /// Where the next page begins, if there is one.
+    next: Option<Vec<u8>>,
     revision: i64,
 }
 
-/// The revocations, and then the sessions; each in the local and in the global store.
-pub(crate) struct Logins {
-    kinds: [[Side; 2]; 2],
-    fully_read_at: Instant,
+/// Copies the keys of one kind in one direction.
+struct Copier {
+    source: Side,
+    target: Side,
+    /// The source's revision up to which changes are copied. The first sweep covers those before the start.
+    revision: Option<i64>,
+    /// The name at which the sweep continues, and the time for that.
+    sweep: (Vec<u8>, Instant),
 }
+
+/// For the revocations, and then the sessions: to the global store, and from it.
+pub(crate) struct Logins([[Copier; 2]; 2]);
 
 impl Logins {
     pub(crate) fn new(namespace: &str, local: &Arc<dyn Kv>, global: &Arc<dyn Kv>) -> Self {
-        let side = |kv: &Arc<dyn Kv>, prefix| Side {
-            kv: kv.clone(),
-            prefix,
-            entries: HashMap::new(),
-            revision: 0,
+        let copiers = |kind| {
+            let side = |kv: &Arc<dyn Kv>, prefix| Side {
+                kv: kv.clone(),
+                prefix,
+            };
+            let local = side(local, format!("/auth/v1/{namespace}/{kind}/"));
+            let global = side(global, key(namespace, &format!("logins/{kind}/")));
+            [(local.clone(), global.clone()), (global, local)].map(|(source, target)| Copier {
+                source,
+                target,
+                revision: None,
+                sweep: (Vec::new(), Instant::now()),
+            })
         };
-        let sides = |kind| {
-            [
-                side(local, format!("/auth/v1/{namespace}/{kind}/")),
-                side(global, key(namespace, &format!("logins/{kind}/"))),
-            ]
-        };
-        Self {
-            kinds: ["revoked", "sessions"].map(sides),
-            fully_read_at: Instant::now(),
-        }
+        Self(["revoked", "sessions"].map(copiers))
     }
 
-    /// Makes one round. Returns whether more keys wait to be copied.
+    /// Makes one round. Returns whether a sweep has found missing keys, and should continue without a pause.
     pub(crate) async fn round(&mut self) -> Result<bool> {
-        let is_full = self.fully_read_at.elapsed() > FULL_READ_INTERVAL;
         let mut has_more = false;
-        for [local, global] in &mut self.kinds {
-            tokio::try_join!(local.read(is_full), global.read(is_full))?;
-            has_more |= local.copy_to(global).await?;
-            has_more |= global.copy_to(local).await?;
-        }
-        if is_full {
-            self.fully_read_at = Instant::now();
+        for [up, down] in &mut self.0 {
+            let (local_lost, global_lost) =
+                tokio::try_join!(up.copy_changes(), down.copy_changes())?;
+            if local_lost || global_lost {
+                up.sweep = (Vec::new(), Instant::now());
+                down.sweep = up.sweep.clone();
+            }
+            let (up, down) = tokio::try_join!(up.sweep(), down.sweep())?;
+            has_more |= up || down;
         }
         Ok(has_more)
     }
 }
 
 impl Side {
-    async fn read(&mut self, is_full: bool) -> Result<()> {
-        let since = if is_full { 0 } else { self.revision };
+    fn key(&self, name: &[u8]) -> Vec<u8> {
+        [self.prefix.as_bytes(), name].concat()
+    }
+
+    /// Reads the keys from the name `start` on that have changed after the revision `since`.
+    async fn page(&self, start: &[u8], since: Option<i64>) -> Result<Page> {
         let found = self.kv.range(RangeRequest {
-            min_mod_revision: since + 1,
+            key: self.key(start).into(),
+            limit: PAGE_KEYS_MAX,
+            min_mod_revision: since.map_or(0, |it| it + 1),
             ..request::get_prefix(self.prefix.clone())
         });
         let found = found.await?;
-        self.revision = found.header.map_or(0, |it| it.revision);
-        if self.revision < since {
-            // The store has lost data. The next round reads all keys.
-            (self.revision, self.entries) = Default::default();
-        } else if is_full {
-            self.entries.clear();
+        let entries = found.kvs.iter().map(|it| it.view());
+        let entries = Vec::from_iter(entries.map(|it| (it.key.slice(self.prefix.len()..), it)));
+        let last = entries.last().filter(|_| found.more);
+        Ok(Page {
+            next: last.map(|(name, _)| [&name[..], b"\0"].concat()),
+            revision: found.header.map_or(0, |it| it.revision),
+            entries,
+        })
+    }
+}
+
+impl Copier {
+    /// Returns whether the source has lost data.
+    async fn copy_changes(&mut self) -> Result<bool> {
+        let mut page = self.source.page(&[], self.revision).await?;
+        let (since, revision) = (self.revision, page.revision);
+        while since.is_some() {
+            self.copy_all(&page.entries).await?;
+            let Some(next) = page.next.take() else { break };
+            page = self.source.page(&next, since).await?;
         }
-        for found in found.kvs.iter().map(|it| it.view()) {
-            if let Some(generation) = generation(&found.value) {
-                // Copies, so that an entry does not keep the whole response in memory.
-                let [name, value] =
-                    [&found.key[self.prefix.len()..], &found.value].map(Bytes::copy_from_slice);
-                let (lease, revision) = (found.lease, found.mod_revision);
-                let entry = Entry {
-                    value,
-                    generation,
-                    lease,
-                    revision,
-                };
-                self.entries.insert(name, entry);
-            }
-        }
-        Ok(())
+        self.revision = Some(revision);
+        Ok(since.is_some_and(|since| revision < since))
     }
 
-    /// Copies the keys that are newer here. Returns whether there are more of them.
-    async fn copy_to(&mut self, target: &mut Self) -> Result<bool> {
-        let mut copies = Vec::new();
-        for (name, entry) in &self.entries {
-            let known = target.entries.get(name);
-            if copies.len() < COPIES_MAX && known.is_none_or(|it| it.generation < entry.generation)
-            {
-                copies.push(self.copy(name.clone(), entry, target));
-            }
+    /// Compares one page, if a sweep is due. Returns whether it has copied keys, and has further pages.
+    async fn sweep(&mut self) -> Result<bool> {
+        let (start, due) = &self.sweep;
+        if Instant::now() < *due {
+            return Ok(false);
         }
-        let copied = try_join_all(copies).await?;
-        let has_more = copied.len() == COPIES_MAX;
-        for (name, is_copied) in copied {
-            // The next read finds a key that the target has got, from this process or another one.
-            target.entries.remove(&name);
-            if !is_copied {
-                self.entries.remove(&name);
-            }
-        }
+        let (mut page, known) =
+            tokio::try_join!(self.source.page(start, None), self.target.page(start, None))?;
+        // The target's page can end earlier. `copy` looks the keys after it up.
+        let known = known.entries.into_iter();
+        let known: HashMap<_, _> = known
+            .map(|(name, it)| (name, generation(&it.value)))
+            .collect();
+        page.entries
+            .retain(|(name, it)| generation(&it.value) > known.get(name).copied().flatten());
+        let has_more = self.copy_all(&page.entries).await? && page.next.is_some();
+        self.sweep = match page.next {
+            Some(next) => (next, Instant::now()),
+            None => (Vec::new(), Instant::now() + SWEEP_PAUSE),
+        };
         Ok(has_more)
     }
 
-    /// Copies one key, unless it is about to expire, or has changed in the target. In these cases, it
-    /// is considered again after the next full read.
-    async fn copy(&self, name: Bytes, entry: &Entry, target: &Self) -> Result<(Bytes, bool)> {
+    /// Returns whether the target has got any of the keys.
+    async fn copy_all(&self, entries: &[(Bytes, KeyValueView)]) -> Result<bool> {
+        let mut has_copied = false;
+        for entries in entries.chunks(COPIES_MAX) {
+            let mut copies = Vec::new();
+            for (name, entry) in entries {
+                copies.push(self.copy(name, entry));
+            }
+            has_copied |= try_join_all(copies).await?.contains(&true);
+        }
+        Ok(has_copied)
+    }
+
+    /// Copies one key, unless the target has its generation, or it is about to expire. If the key changes
+    /// in the target meanwhile, the next sweep compares it again.
+    async fn copy(&self, name: &[u8], entry: &KeyValueView) -> Result<bool> {
+        let (target, key) = (&self.target.kv, self.target.key(name));
+        let old = target.range(request::get(key.clone())).await?;
+        let old = old.kvs.first().map(|it| it.view());
+        if generation(&entry.value) <= old.as_ref().and_then(|it| generation(&it.value)) {
+            return Ok(false);
+        }
         let (id, keys) = (entry.lease, false);
-        let remaining = self
-            .kv
-            .lease_time_to_live(LeaseTimeToLiveRequest { id, keys });
+        let remaining = (self.source.kv).lease_time_to_live(LeaseTimeToLiveRequest { id, keys });
         let ttl = remaining.await?.ttl;
         if ttl < COPIED_TTL_SECS_MIN {
-            return Ok((name, false));
+            return Ok(false);
         }
-        let (key, old) = (
-            [target.prefix.as_bytes(), &name].concat(),
-            target.entries.get(&name),
-        );
-        let lease = target.kv.lease_grant(request::grant(ttl)).await?.id;
+        let lease = target.lease_grant(request::grant(ttl)).await?.id;
         let put = PutRequest {
             lease,
             ..request::put(key.clone(), entry.value.clone())
         };
-        let written = target.kv.txn(TxnRequest {
-            compare: vec![request::modified_at(key, old.map_or(0, |it| it.revision))],
+        let revision = old.as_ref().map_or(0, |it| it.mod_revision);
+        let written = target.txn(TxnRequest {
+            compare: vec![request::modified_at(key, revision)],
             success: vec![put.op()],
             failure: Vec::new(),
         });
@@ -174,9 +208,9 @@ impl Side {
             Ok(_) | Err(_) => Some(lease),
         };
         if let Some(lease) = unused {
-            let _expires_otherwise = target.kv.lease_revoke(lease).await;
+            let _expires_otherwise = target.lease_revoke(lease).await;
         }
-        Ok((name, written?.succeeded))
+        Ok(written?.succeeded)
     }
 }
 
