@@ -9,8 +9,9 @@ use catena_app::{
         table,
     },
 };
+use catena_client::Kv;
 
-use crate::{Health, Row, Status, snapshot::Snapshot};
+use crate::{Health, Row, Status, joined::Joined, mirror::write, snapshot::Snapshot};
 
 const NO_REGIONS: &str =
     "there are no regions: publish their document, and start `catena run region`";
@@ -25,12 +26,17 @@ pub(crate) fn command() -> Command {
             .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON")))
         .subcommand(change("drain", "Move the clients and the writes of a region to others; --endpoints is the global store"))
         .subcommand(change("restore", "Give a drained region its clients again; --endpoints is the global store"))
+        .subcommand(Command::new("overwrite").about("Let the mirror replace the keys that a region had before it joined; --endpoints is its store")
+            .arg(Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Make the change; without this flag, it is only shown")))
 }
 
 pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {
     let (command, flags) = flags
         .subcommand()
-        .context("expected ls, drain or restore")?;
+        .context("expected ls, drain, restore or overwrite")?;
+    if command == "overwrite" {
+        return overwrite(&*app.kv(), app.namespace(), flags.get_flag("yes")).await;
+    }
     let snapshot = || async { Snapshot::read(&*app.kv(), app.namespace()).await };
     // The store of a region is asked first, because it answers without a quorum.
     let local = Status::read(app).await?;
@@ -79,6 +85,25 @@ pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {
         false => "nothing was changed: add --yes to make this change",
     };
     Ok(format!("{}{outcome}", preview(&snapshot, &next)))
+}
+
+pub(crate) async fn overwrite(
+    local: &dyn Kv,
+    namespace: &str,
+    is_confirmed: bool,
+) -> Result<String> {
+    let joined = Joined::read(local, namespace).await?;
+    let mut joined = joined.filter(|it| !it.waiting.is_empty()).context(
+        "the mirror does not wait in this store: set --endpoints to the store of the region that `catena ctl region ls` names",
+    )?;
+    let prefixes = Vec::from_iter(joined.waiting.iter().map(String::as_str)).join(", ");
+    let text = format!("the writer's keys replace all keys of this store below {prefixes}\n");
+    if !is_confirmed {
+        return Ok(text + "nothing was changed: save a snapshot, and add --yes to make this change");
+    }
+    joined.accept_waiting();
+    write(local, Vec::new(), vec![joined.put(namespace)]).await?;
+    Ok(text + "done")
 }
 
 fn status_of(snapshot: Snapshot) -> Status {

@@ -16,6 +16,7 @@ mod ctl;
 mod decide;
 #[cfg(feature = "dns")]
 mod dns;
+mod joined;
 mod logins;
 mod mirror;
 mod module;

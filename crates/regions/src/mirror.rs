@@ -7,6 +7,13 @@
 //! A region that becomes the writer pulls once more before it pushes, and so does a writer whose store
 //! has lost its data. A push succeeds only while the region holds the lease, so changes cannot loop.
 //! A key or a prefix that cannot be copied is left out and reported; the others are still copied.
+//!
+//! A region does not pull in two cases, in which it would lose keys that exist nowhere else:
+//!
+//! | case | until |
+//! |---|---|
+//! | a prefix is new to the region, and it has other keys there | an operator lets the mirror replace them |
+//! | the copy is older than the region's keys, because the global store was restored | the writer has pushed its keys |
 
 use std::sync::Arc;
 
@@ -17,9 +24,11 @@ use catena_client::{
     pb::{Compare, RequestOp, TxnRequest},
     request::{self, Operation},
 };
+use catena_util::now_ms;
 
 use crate::{
-    replica::{Batches, Replica},
+    joined::Joined,
+    replica::{Batches, Change, Replica},
     snapshot::{Head, Snapshot, encode, key},
 };
 
@@ -71,15 +80,32 @@ impl Mirror {
         self.refused = None;
         let has_data = self.has_data().await?;
         let is_source = has_data && snapshot.head.source == self.region;
-        if !is_source {
-            self.pull(snapshot, leads).await?;
+        let head = &snapshot.head;
+        let stored = Joined::read(&*self.local, &self.namespace).await?;
+        let mut joined = stored.clone().unwrap_or_default();
+        // The source has these keys itself, and 0.3.0 has pulled them without a record.
+        if is_source || (has_data && stored.is_none()) {
+            joined.prefixes.extend(head.prefixes.iter().cloned());
+        }
+        let is_outdated = has_data && (1..joined.version).contains(&head.version);
+        ensure!(
+            !is_outdated || snapshot.is_writer(&self.region),
+            "the copy in the global store is older than the keys of this region: waiting for the writer to replace it"
+        );
+        joined.version = joined.version.max(head.version);
+        match is_source || is_outdated {
+            true => self.record(&joined, stored.as_ref(), leads).await?,
+            false => {
+                self.pull(snapshot, &mut joined, stored.as_ref(), leads)
+                    .await?
+            }
         }
         if !has_data {
             let mark = request::put(key(&self.namespace, "mirrored"), "").op();
             write(&*self.local, vec![leads.clone()], vec![mark]).await?;
         }
         match (snapshot.is_writer(&self.region), is_source) {
-            (true, true) => self.push(snapshot).await,
+            (true, true) => self.push(snapshot, joined.version).await,
             // A step of its own, so that the operator can correct a plan with which each push fails.
             (true, false) => {
                 let head = Head {
@@ -100,6 +126,28 @@ impl Mirror {
         Ok(!self.local.range(mark).await?.kvs.is_empty())
     }
 
+    async fn record(
+        &self,
+        joined: &Joined,
+        stored: Option<&Joined>,
+        leads: &Compare,
+    ) -> Result<()> {
+        if stored != Some(joined) {
+            let put = joined.put(&self.namespace);
+            write(&*self.local, vec![leads.clone()], vec![put]).await?;
+        }
+        Ok(())
+    }
+
+    /// A key of this region that a first pull would change or delete. The plan may be in several regions.
+    fn first_own_key(&self, batches: &[Vec<Change>], joined: &Joined) -> Option<String> {
+        let plan = format!("/v1/{}/region/", self.namespace);
+        let keys = batches.iter().flatten().map(|(key, _)| key);
+        let own = keys.filter(|key| self.own.entries.contains_key(*key) && !joined.covers(key));
+        let mut own = own.map(|key| key.escape_ascii().to_string());
+        own.find(|key| !(key.starts_with("/config") && key.contains(&plan)))
+    }
+
     async fn refresh(&mut self, snapshot: &Snapshot, prefixes: &[String]) -> Result<()> {
         let version = (snapshot.revisions.head, prefixes.to_vec());
         if self.copy_version != version {
@@ -113,9 +161,30 @@ impl Mirror {
         read.context("cannot read the mirrored prefixes in the store of this region")
     }
 
-    async fn pull(&mut self, snapshot: &Snapshot, leads: &Compare) -> Result<()> {
+    async fn pull(
+        &mut self,
+        snapshot: &Snapshot,
+        joined: &mut Joined,
+        stored: Option<&Joined>,
+        leads: &Compare,
+    ) -> Result<()> {
         self.refresh(snapshot, &snapshot.head.prefixes).await?;
-        let mut batches = Batches(self.own.batches_from(&self.copy).into());
+        let mut batches = self.own.batches_from(&self.copy);
+        let own_key = self.first_own_key(&batches, joined);
+        let new = snapshot
+            .head
+            .prefixes
+            .iter()
+            .filter(|it| !joined.prefixes.contains(*it));
+        joined.waiting = new.cloned().collect();
+        if own_key.is_none() {
+            joined.accept_waiting();
+        }
+        self.record(joined, stored, leads).await?;
+        for batch in &mut batches {
+            batch.retain(|(key, _)| joined.covers(key));
+        }
+        let mut batches = Batches(batches.into_iter().filter(|it| !it.is_empty()).collect());
         while let Some(batch) = batches.0.pop_front() {
             let operations = self.own.operations(&batch);
             match write(&*self.local, vec![leads.clone()], operations).await {
@@ -126,10 +195,18 @@ impl Mirror {
                 Err(error) => self.refused = self.refused.take().or(batches.split(batch, error)?),
             }
         }
-        Ok(())
+        match own_key {
+            Some(key) => bail!(
+                "this region has keys of its own, such as {key:.200}: to replace them with those of {}, run \
+                 `catena ctl region overwrite` in its store",
+                snapshot.head.source
+            ),
+            None => Ok(()),
+        }
     }
 
-    async fn push(&mut self, snapshot: &Snapshot) -> Result<()> {
+    /// `version` is the latest that this region has seen.
+    async fn push(&mut self, snapshot: &Snapshot, version: i64) -> Result<()> {
         let mut prefixes = snapshot.state.plan.mirrored(&self.namespace);
         self.refresh(snapshot, &prefixes).await?;
         ensure!(
@@ -141,10 +218,12 @@ impl Mirror {
         let is_left_out =
             |it: &String| self.own.left_out.contains_key(it) || self.copy.left_out.contains_key(it);
         prefixes.retain(|it| is_known(it) || !is_left_out(it));
-        let complete = Head {
+        let mut complete = Head {
             source: self.region.clone(),
             prefixes,
+            version: snapshot.head.version,
         };
+        // It keeps the version, so that other regions leave an outdated copy alone until it is complete.
         let mut partial = complete.clone();
         partial.prefixes.retain(is_known);
         let mut revision = snapshot.revisions.head;
@@ -158,6 +237,9 @@ impl Mirror {
                 Ok(written) => revision = written,
                 Err(error) => self.refused = self.refused.take().or(batches.split(batch, error)?),
             }
+        }
+        if revision != snapshot.revisions.head || complete.version < version.max(1) {
+            complete.version = now_ms().max(version.saturating_add(1));
         }
         if snapshot.head != complete {
             // The copies of prefixes that are no longer mirrored.

@@ -10,6 +10,7 @@
 //! | global | `logins/revoked/{id}`, `logins/sessions/{id}` | the copy of a revocation or a session, with a lease |
 //! | local | `status` | [`Status`](super::Status) |
 //! | local | `mirrored` | nothing: it shows that this store has not lost its data |
+//! | local | `joined` | [`Joined`](crate::joined::Joined) |
 //! | local | `problems/{text}` | nothing, with a lease: a gateway has this problem |
 //! | local | `leader/…` | the election among the processes of the region |
 //!
@@ -79,6 +80,8 @@ pub(crate) struct Head {
     pub(crate) source: String,
     /// The prefixes that are complete.
     pub(crate) prefixes: Vec<String>,
+    /// Grows with each change of the copy, also in a new global store. It is 0 if 0.3.0 has written the copy.
+    pub(crate) version: i64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -10,7 +10,12 @@ use catena_client::{
 use catena_server::{Engine, Member, Runtime, ServerConfig, Url};
 use tempfile::TempDir;
 
-use crate::{logins::Logins, snapshot::key};
+use crate::{
+    ctl,
+    logins::Logins,
+    mirror::Mirror,
+    snapshot::{Snapshot, key},
+};
 
 struct Store {
     kv: Arc<dyn Kv>,
@@ -90,4 +95,110 @@ async fn logins_are_exchanged_in_pages() {
     assert_eq!(copies().await, 1040);
     assert_eq!(local.get(SESSION).await.as_deref(), Some(newer));
     assert_eq!(global.get(&copy).await.as_deref(), Some(newer));
+}
+
+const ACCOUNT: &str = "/auth/v1/default/accounts/ann";
+
+/// The regions `eu` and `us`, and the global store.
+struct Regions {
+    stores: [Store; 2],
+    global: Store,
+}
+
+const EU: usize = 0;
+const US: usize = 1;
+
+impl Regions {
+    async fn start() -> Self {
+        let (eu, us, global) = tokio::join!(Store::start(), Store::start(), Store::start());
+        let stores = [eu, us];
+        Self { stores, global }
+    }
+
+    async fn set_writer(&self, region: usize) {
+        let writer = format!(r#"{{"region":"{}","gateway":""}}"#, ["eu", "us"][region]);
+        (self.global)
+            .put(&key("default", "shared/writer"), &writer, 0)
+            .await;
+    }
+
+    /// Runs enough rounds for a region to take over and to push.
+    async fn mirror(&self, region: usize) -> anyhow::Result<()> {
+        let (local, global) = (self.stores[region].kv.clone(), self.global.kv.clone());
+        let mut mirror = Mirror::new(["eu", "us"][region], "default", local, global);
+        for _ in 0..3 {
+            let snapshot = Snapshot::read(&*self.global.kv, "default").await?;
+            mirror
+                .round(&snapshot, &request::modified_at("absent", 0))
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn account(&self, region: usize) -> String {
+        self.stores[region].get(ACCOUNT).await.unwrap_or_default()
+    }
+}
+
+#[tokio::test]
+async fn own_keys_of_a_region_are_replaced_only_after_a_command() {
+    let regions = Regions::start().await;
+    let eu = &regions.stores[EU];
+    eu.put(ACCOUNT, "precious", 0).await;
+    // The document was published in the empty region.
+    regions.mirror(EU).await.unwrap();
+    regions.set_writer(US).await;
+    regions.mirror(US).await.unwrap();
+    let refusal = regions.mirror(EU).await.unwrap_err().to_string();
+    assert!(
+        refusal.contains(ACCOUNT) && refusal.contains("region overwrite"),
+        "{refusal}"
+    );
+    ctl::overwrite(&*eu.kv, "default", false).await.unwrap();
+    // As the writer, it does not replace the keys of the others either.
+    regions.set_writer(EU).await;
+    regions.mirror(EU).await.unwrap_err();
+    assert_eq!(regions.account(EU).await, "precious");
+
+    ctl::overwrite(&*eu.kv, "default", true).await.unwrap();
+    regions.mirror(EU).await.unwrap();
+    assert_eq!(regions.account(EU).await, "");
+    ctl::overwrite(&*eu.kv, "default", true).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn a_restored_global_store_replaces_no_newer_keys() {
+    let regions = Regions::start().await;
+    let change = async |writer: usize, value: &str| {
+        regions.set_writer(writer).await;
+        regions.mirror(writer).await.unwrap();
+        regions.stores[writer].put(ACCOUNT, value, 0).await;
+        regions.mirror(writer).await.unwrap();
+        regions.mirror(1 - writer).await.unwrap();
+        assert_eq!(regions.account(1 - writer).await, value);
+    };
+    change(EU, "old").await;
+    let backup = regions
+        .global
+        .kv
+        .range(request::get_prefix("/"))
+        .await
+        .unwrap();
+    change(US, "new").await;
+    for saved in backup.kvs.iter().map(|it| it.view()) {
+        let put = request::put(saved.key, saved.value);
+        regions.global.kv.put(put).await.unwrap();
+    }
+
+    // The lease of the writer in the backup expires, and the present writer gets the next one.
+    regions.mirror(US).await.unwrap_err();
+    regions.set_writer(US).await;
+    regions.mirror(US).await.unwrap();
+    regions.mirror(EU).await.unwrap();
+    assert_eq!(
+        [regions.account(EU).await, regions.account(US).await],
+        ["new"; 2]
+    );
+    let copy = key("default", &format!("mirror/{ACCOUNT}"));
+    assert_eq!(regions.global.get(&copy).await.as_deref(), Some("new"));
 }
