@@ -20,7 +20,7 @@ pub(super) const GLOBAL: &str = "http://10.77.0.1:2479,http://10.77.0.2:2479,htt
 pub(super) const ROUTES: &str = "gateway:
   routes:
     - {path: /orders, methods: [POST], url: 'http://127.0.0.1:9000/v1', single-writer: true}
-    - {path: /orders, url: 'http://127.0.0.1:9000/v1'}";
+    - {path: /orders, methods: [GET], url: 'http://127.0.0.1:9000/v1'}";
 
 const LOG_LINES: usize = 25;
 

@@ -235,3 +235,17 @@ fn single_writer_route_has_a_short_timeout() {
     let error = serde_json::from_value::<RoutingSettings>(route).unwrap_err();
     assert!(error.to_string().contains("at most 10s"), "{error}");
 }
+
+#[test]
+fn route_that_bypasses_a_single_writer_gets_a_warning() {
+    let settings = settings(json!([
+        {"path": "/a", "service": "book", "single-writer": true},
+        {"path": "/b", "service": "book", "methods": ["GET"]},
+        {"path": "/c", "service": "book", "single-writer": false},
+        {"path": "/d", "service": "other"},
+        {"path": "/e", "services": ["other", "book"]},
+        {"path": "/f", "service": "book", "grpc": "a.B/C", "methods": ["POST"]},
+    ]));
+    let keys = Vec::from_iter(settings.warnings().into_iter().map(|(key, _)| key));
+    assert_eq!(keys, ["4.single-writer", "5.single-writer"]);
+}

@@ -47,7 +47,14 @@ impl<'de> Visitor<'de> for RoutesVisitor {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<RoutingSettings, A::Error> {
-        let routes = Vec::<RouteSettings>::deserialize(SeqAccessDeserializer::new(items))?;
+        let mut routes = Vec::<RouteSettings>::deserialize(SeqAccessDeserializer::new(items))?;
+        let protected = Vec::from_iter(routes.iter().filter(|it| it.is_single_writer).cloned());
+        for route in &mut routes {
+            if protected.iter().any(|other| route.bypasses(other)) {
+                let message = "all regions would pass writes on to a service that has a single writer: set `single-writer` to true, or to false if that is intended, or set `methods: [GET]`";
+                route.check.warn("single-writer", message);
+            }
+        }
         let checked = CheckedRules::new(routes, |route| {
             let conditions = Conditions {
                 methods: Vec::new(),

@@ -37,10 +37,22 @@ pub struct RouteSettings {
     pub(in crate::routing) body_bytes_max: Option<u64>,
     /// Whether only the writing region serves the route. It then has a `timeout`.
     pub(in crate::routing) is_single_writer: bool,
+    /// Whether the settings say `single-writer: false`.
+    allows_all_writers: bool,
     pub(super) check: RuleCheck,
 }
 
 impl RouteSettings {
+    /// Whether this route passes writes on to the target of a route with a single writer, in all regions.
+    pub(super) fn bypasses(&self, other: &Self) -> bool {
+        let methods = &self.conditions.methods;
+        other.is_single_writer
+            && !self.is_single_writer
+            && !self.allows_all_writers
+            && (methods.is_empty() || methods.iter().any(|it| !it.is_safe()))
+            && self.target.overlaps(&other.target)
+    }
+
     /// The route that passes the same requests on to the gateways of another region, unchanged.
     pub(in crate::routing) fn to_gateways(&self, gateways: Servers) -> Self {
         Self {
@@ -105,14 +117,13 @@ struct Fields {
     decompress_requests: Option<bool>,
     compress_responses: Option<bool>,
     default_language: Option<bool>,
-    #[serde(default)]
-    single_writer: bool,
+    single_writer: Option<bool>,
 }
 
 impl Fields {
     fn timeout<E: Error>(&self) -> Result<Option<Duration>, E> {
         match self.timeout.as_ref().map(|Parsed(timeout)| *timeout) {
-            timeout if !self.single_writer => Ok(timeout),
+            timeout if self.single_writer != Some(true) => Ok(timeout),
             Some(timeout) if timeout > single_writer::TIMEOUT_MAX => Err(invalid(&format!(
                 "a `timeout` of at most {:?} together with `single-writer`",
                 single_writer::TIMEOUT_MAX
@@ -241,7 +252,8 @@ impl<'de> Deserialize<'de> for RouteSettings {
             base_path: base_path.unwrap_or_default(),
             forwarding,
             timeout,
-            is_single_writer: fields.single_writer,
+            is_single_writer: fields.single_writer == Some(true),
+            allows_all_writers: fields.single_writer == Some(false),
             body_bytes_max: fields.body_bytes_max.map(NonZeroU64::get),
         })
     }

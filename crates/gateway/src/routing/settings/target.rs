@@ -31,6 +31,26 @@ pub(in crate::routing) enum Target {
     Annotated(ServiceName),
 }
 
+impl Target {
+    /// Whether both have a service or a server in common.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        if let (Self::Url(own), Self::Url(other)) = (self, other) {
+            return own.urls.iter().any(|url| other.urls.contains(url));
+        }
+        let names = other.service_names();
+        self.service_names().iter().any(|name| names.contains(name))
+    }
+
+    fn service_names(&self) -> Vec<&str> {
+        match self {
+            Self::Services(services) => services.iter().map(|it| it.name.as_str()).collect(),
+            Self::Url(_) => Vec::new(),
+            Self::Grpc(method) => vec![method.service.as_str()],
+            Self::Annotated(service) => vec![service.as_str()],
+        }
+    }
+}
+
 /// A service, with its weight and the selection of its instances.
 #[derive(Clone, Debug)]
 pub(in crate::routing) struct WeightedService {
