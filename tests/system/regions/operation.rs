@@ -262,5 +262,16 @@ async fn drain_moves_clients_and_writes(world: &World) -> Result<()> {
     )
     .await?;
     run_all(next, &["etcdctl put /shop/b 3"]).await?;
-    has_keys(writer, "/shop/b 3").await
+    has_keys(writer, "/shop/b 3").await?;
+
+    // A hurried operator drains the writer, and deletes its key. The next one still waits for the lease.
+    let drain = format!("ctl region drain r{next} --yes");
+    for line in [&*drain, "etcdctl del /regions/v1/default/shared/writer"] {
+        until(GLOBAL, line, |_| true).await?;
+    }
+    poll("another region writes", async || {
+        write(&address(writer)).await.filter(|it| *it != next)
+    })
+    .await?;
+    world.traffic.handovers().map(drop)
 }

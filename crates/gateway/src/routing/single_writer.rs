@@ -94,6 +94,7 @@ impl SingleWriter {
             region,
             revision: 0,
             quiet_until: Instant::now(),
+            others_until: Instant::now(),
         };
         self.holder.store(Arc::new(Holder::Nobody));
         context.spawn(follower.run(self.holder.clone()));
@@ -170,6 +171,9 @@ struct Follower {
     revision: i64,
     /// After the store has lost data, the gateway admits nothing until a lost lease has expired.
     quiet_until: Instant,
+    /// The end of the last lease of another region. Its gateways rely on that time, even if somebody
+    /// deletes the writer's key.
+    others_until: Instant,
 }
 
 impl Follower {
@@ -209,13 +213,18 @@ impl Follower {
             return Ok(Holder::Nobody);
         };
         let writer: Writer = serde_json::from_slice(&found.value)?;
+        let (id, asked) = (found.lease, Instant::now());
+        let lease = self
+            .store
+            .lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false });
+        let until = expiry(asked, lease.await?.ttl);
         if writer.region == self.region {
-            let (id, asked) = (found.lease, Instant::now());
-            let lease = self
-                .store
-                .lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false });
-            return Ok(Holder::Local(expiry(asked, lease.await?.ttl)));
+            return Ok(match asked < self.others_until {
+                true => Holder::Nobody,
+                false => Holder::Local(until),
+            });
         }
+        self.others_until = self.others_until.max(until);
         let (url, _path) = BaseUrl::split(&writer.gateway).ok_or("its gateway is not a URL")?;
         let gateways = Servers {
             urls: vec![url],
