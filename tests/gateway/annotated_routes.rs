@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use catena_api::example::user_service_server::UserServiceServer;
 use catena_app::Service;
-use catena_gateway::annotated_routes;
+use catena_gateway::{LiveFeatureSettings, annotated_routes};
 use framework::wait_until;
 use serde_json::{Value, json};
 
@@ -116,6 +117,37 @@ async fn annotated_methods_are_served_unless_a_route_is_configured() {
     assert_eq!(configured.reason(), "UNKNOWN_METHOD");
     let greeting = client.call("POST", "/v1/people/7:greet", Some("{}")).await;
     assert_eq!(greeting.json()["data"], "Alice");
+}
+
+#[tokio::test]
+async fn the_rule_for_a_grpc_method_protects_its_rest_paths() {
+    let gateway = FullGateway::with_authentication().await;
+    let routes = json!([
+        {"path": "/watch", "service": "other", "grpc": "example.Other/Watch"},
+        {"path": "/open", "service": "other", "grpc": "example.Other/Watch"},
+        {"path": "/v1/other", "service": "other", "grpc": "annotated"},
+    ]);
+    let sets = json!({"other": BASE64_STANDARD.encode(descriptors(ROUTES))});
+    gateway.features().apply(&LiveFeatureSettings {
+        routes: serde_json::from_value(routes).unwrap(),
+        descriptor_sets: serde_json::from_value(sets).unwrap(),
+        ..LiveFeatureSettings::default()
+    });
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
+    let anonymous = client.call("GET", "/open", None).await;
+    assert_eq!(anonymous.reason(), "TOKEN_MISSING");
+    let (user, admin) = (
+        gateway.log_in("ann", &[]).await,
+        gateway.log_in("bob", &["admin"]).await,
+    );
+    for path in ["/watch", "/open", "/v1/other"] {
+        let headers = [("authorization", user.as_str())];
+        let refused = client.call_with("GET", path, &headers, "").await;
+        assert_eq!(refused.reason(), "SCOPE_MISSING", "{path}");
+        let headers = [("authorization", admin.as_str())];
+        let passed = client.call_with("GET", path, &headers, "").await;
+        assert!(passed.body.contains("NO_INSTANCE"), "{passed:?}");
+    }
 }
 
 #[tokio::test]

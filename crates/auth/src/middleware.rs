@@ -45,6 +45,21 @@ impl Authenticator {
             common: Arc::new(common),
         }
     }
+
+    /// Applies the rule for a gRPC method, `/package.Service/Method`, to a request that calls the method
+    /// under another path.
+    #[doc(hidden)]
+    pub async fn check_grpc_method(&self, path: &str, request: &mut Request<Body>) -> Result<()> {
+        let requirement = self.with_settings(|it| Requirement::of_grpc_method(path, it));
+        if !requirement.needs_token {
+            return Ok(());
+        }
+        if let Some(identity) = request.extensions().get::<Identity>() {
+            return requirement.check(identity);
+        }
+        let token = SentToken::of(request)?.text;
+        requirement.check(&self.verify(token).await?)
+    }
 }
 
 async fn protect(

@@ -21,8 +21,8 @@ use catena_registry::channel::Channel;
 use http::{HeaderMap, HeaderValue, Request, header};
 
 use super::{
-    AnnotatedMatch, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, schema::methods::Methods,
-    transcoded_service::TranscodedService,
+    AnnotatedMatch, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, binding::Binding,
+    schema::methods::Methods, transcoded_service::TranscodedService,
 };
 
 /// Calls gRPC methods with JSON. Clones share the cached methods.
@@ -62,7 +62,7 @@ impl Transcoder {
         &self,
         target: &GrpcMethod,
         parameters: &[(String, String)],
-        request: Request<Body>,
+        mut request: Request<Body>,
     ) -> Result<Response> {
         pass_on_authorization(request.headers());
         let GrpcMethod { service, method } = target;
@@ -78,11 +78,16 @@ impl Transcoder {
             );
             Error::of(&UNKNOWN_METHOD).with_source(cause)
         })?;
+        self.check_access(binding, &mut request).await?;
         upstream.call(binding, parameters, request).await
     }
 
     /// Calls the method of a service whose annotation `google.api.http` matches the request.
-    pub async fn call_annotated(&self, service: &str, request: Request<Body>) -> Result<Response> {
+    pub async fn call_annotated(
+        &self,
+        service: &str,
+        mut request: Request<Body>,
+    ) -> Result<Response> {
         pass_on_authorization(request.headers());
         let upstream = self.upstream(service)?;
         let (http_method, path) = (request.method(), request.uri().path());
@@ -102,7 +107,17 @@ impl Transcoder {
         if let Some(context) = RequestContext::current() {
             context.set_route(route.label.clone());
         }
+        self.check_access(&route.binding, &mut request).await?;
         upstream.call(&route.binding, &parameters, request).await
+    }
+
+    /// The middleware has applied the access rules for the path of the request, but not for the method.
+    async fn check_access(&self, binding: &Binding, request: &mut Request<Body>) -> Result<()> {
+        let Some(authenticator) = self.shared.app.authenticator() else {
+            return Ok(());
+        };
+        let path = binding.path.path();
+        authenticator.check_grpc_method(path, request).await
     }
 
     /// Responds to a request for a path that a built-in service has declared.

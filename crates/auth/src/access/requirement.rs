@@ -54,6 +54,16 @@ impl Requirement {
         Ok(requirement)
     }
 
+    /// What the rule in the settings for a gRPC method demands. A catch-all is no rule for the method.
+    pub(crate) fn of_grpc_method(path: &str, settings: Option<&AuthSettings>) -> Self {
+        let mut requirement = Self::default();
+        let rule = settings.and_then(|it| it.access.find_specific(&Method::POST, path));
+        if let Some(Access::Token { scopes }) = rule {
+            requirement.add(scopes);
+        }
+        requirement
+    }
+
     /// Requires a token with one of these scopes, or any token if the list is empty.
     fn add(&mut self, scopes: &[String]) {
         self.needs_token = true;
