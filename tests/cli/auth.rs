@@ -1,11 +1,11 @@
-//! The commands of `catena ctl auth` that need no store, and warnings about the file of `--auth`.
+//! The commands of `catena ctl auth` that need no store, and the checks of the file of `--auth`.
 
 use std::{fs, path::Path, process::Output};
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use tempfile::TempDir;
 
-use crate::{RunningProgram, catena, output, stderr, stdout};
+use crate::{catena, output, stderr, stdout};
 
 /// Runs `catena ctl auth` with arguments that spaces separate.
 fn auth(dir: &Path, args: &str) -> Output {
@@ -61,13 +61,16 @@ fn public_settings_cannot_sign() {
 }
 
 #[test]
-fn access_rules_that_cannot_work_are_named_in_the_log() {
+fn a_file_with_access_rules_that_cannot_work_is_refused() {
     let dir = settings("  access: [{ path: /a, methods: [DELTE] }]\naccess: [{ path: /b }]\n");
     let args =
         "run gateway --gateway-listen 127.0.0.1:0 --endpoints http://127.0.0.1:1 --auth a.yaml";
-    let mut gateway = RunningProgram::start(catena().args(args.split(' ')).current_dir(dir.path()));
-    let line = gateway.wait_for("a method is unknown");
-    assert!(line.contains("auth.access.0.methods"), "{line}");
-    let line = gateway.wait_for("no effect at the top level");
-    assert!(line.contains("access"), "{line}");
+    let refused = output(catena().args(args.split(' ')).current_dir(dir.path()));
+    assert!(!refused.status.success());
+    for cause in [
+        "auth.access.0.methods: a method is unknown",
+        "access: this key has no effect at the top level",
+    ] {
+        assert!(stderr(&refused).contains(cause), "{refused:?}");
+    }
 }

@@ -1,6 +1,10 @@
 //! Reads the settings for authentication, from a file or from the store.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use catena_auth::{Access, AccessRules, AuthSettings, Authenticator};
 use catena_client::Kv;
@@ -110,9 +114,8 @@ impl App {
                 .source
                 .config_options(self.auth_documents(instance), keys);
             let config = Config::open(options).await?;
-            if let AuthSource::File(_) = authentication.source {
-                // Fails if the file has no such table.
-                let _valid: AuthSettings = config.get(TABLE)?;
+            if let AuthSource::File(path) = &authentication.source {
+                check_file(path, &config)?;
             }
             let settings: WatchedValue<Option<AuthSettings>> = config.watch(TABLE)?;
             let top_level: WatchedValue<TopLevel> = config.watch("")?;
@@ -138,6 +141,24 @@ impl App {
             .with_optional_store();
         store.last_good = settings.cache_file_for(APPLICATION);
         store
+    }
+}
+
+/// Fails if the file lacks the table, or has a rule that would protect nothing. A file has no publication
+/// that could refuse it.
+fn check_file(path: &Path, config: &Config) -> Result<(), StartError> {
+    let (settings, top_level): (AuthSettings, TopLevel) = (config.get(TABLE)?, config.get("")?);
+    let rules = settings.warnings().into_iter();
+    let rules = rules.map(|(key, message)| format!("{TABLE}.{key}: {message}"));
+    let misplaced = top_level.keys().filter(|key| is_misplaced(key));
+    let problems = Vec::from_iter(rules.chain(misplaced.map(|key| format!("{key}: {MISPLACED}"))));
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(StartError::Setting(format!(
+            "--auth {}: {}",
+            path.display(),
+            problems.join("; ")
+        ))),
     }
 }
 
@@ -191,7 +212,7 @@ pub(crate) fn is_misplaced(key: &str) -> bool {
     key != TABLE && names.any(|name| first.eq_ignore_ascii_case(name))
 }
 
-/// The process keeps running, because it must start with the settings that an earlier release accepted.
+/// The process keeps running, because it must start with the documents that an earlier release accepted.
 fn warn_of(key: &str, warning: &str) {
     tracing::warn!(key, warning, "a setting for authentication cannot work");
 }
