@@ -5,7 +5,7 @@ use std::{fs, net::TcpListener};
 use anyhow::{Result, ensure};
 use catena_app::{App, Settings};
 use catena_client::request;
-use framework::{Target, free_port, http_get};
+use framework::{Target, free_port, http_get, programs::envoy};
 
 use super::fixture::{
     Connection, Python, app, member, patient_client, publish, register, start_control_plane,
@@ -170,6 +170,16 @@ pub(super) async fn wrong_identities_are_refused(chain: &mut Chain) -> Result<()
     chain.ctl("mesh revoke bank").await?;
     let revoked = bank.spawn(&["--ttl=1s"])?;
     revoked.wait_for_output("the token is revoked").await?;
+
+    // Callers could pass by Envoy.
+    let open = TcpListener::bind("0.0.0.0:0")?;
+    let flags = [
+        format!("--url=http://127.0.0.1:{}", open.local_addr()?.port()),
+        format!("--sidecar=127.0.0.1:{}", free_port()),
+        format!("--envoy={}", envoy()?.display()),
+    ];
+    let error = register(chain, "cart", &[]).await?.run(&flags)?.err()?;
+    ensure!(error.contains("listens on all addresses"), "{error}");
 
     // The store alone does not give away the authority.
     let kv = App::new(Settings::new("reader").endpoints([chain.store.endpoints()]))?.kv();

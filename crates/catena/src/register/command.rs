@@ -12,7 +12,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::options::{Options, Settings};
+use super::{
+    bypass,
+    options::{Options, Settings},
+};
 use crate::{
     remote_store::{PERMISSION_DENIED, RemoteStore},
     shutdown::StopRequests,
@@ -28,6 +31,7 @@ enum End {
     Signal,
     CommandExited,
     EnvoyExited,
+    Bypass,
 }
 
 /// Runs until a signal arrives or the command exits.
@@ -69,6 +73,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
         _request = signals.next() => End::Signal,
         () = exited(program.as_mut()) => End::CommandExited,
         () = failed(sidecar.as_mut()) => End::EnvoyExited,
+        () = bypassed(&settings) => End::Bypass,
     };
     let shutdown = async {
         if let (Some(registration), End::Signal) = (&registration, end) {
@@ -85,7 +90,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
         }
         match end {
             End::Signal | End::CommandExited => code,
-            End::EnvoyExited => Ok(ExitCode::FAILURE),
+            End::EnvoyExited | End::Bypass => Ok(ExitCode::FAILURE),
         }
     };
     tokio::select! {
@@ -159,6 +164,19 @@ async fn failed(sidecar: Option<&mut Sidecar>) {
         None => pending().await,
     };
     tracing::error!(%error, "stopping, because no calls can pass");
+}
+
+/// Completes when callers can reach the program without passing Envoy.
+async fn bypassed(settings: &Settings) {
+    let Some(port) = settings.mesh.as_ref().and_then(|mesh| mesh.private_port) else {
+        return pending().await;
+    };
+    bypass::wait_until_open(port).await;
+    tracing::error!(
+        port,
+        "stopping, because the program listens on all addresses, so callers can bypass the mesh: \
+         let it listen on 127.0.0.1, or add --allow-bypass if a firewall closes its port"
+    );
 }
 
 /// Marks the instance as draining, and waits for `delay` so that callers notice. An instance that

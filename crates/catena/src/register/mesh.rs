@@ -36,6 +36,10 @@ pub(super) struct MeshFlags {
     /// Port on 127.0.0.1 for Envoy's admin interface and metrics [default: a free port]
     #[arg(long, env = "CATENA_ENVOY_ADMIN_PORT", value_name = "PORT")]
     envoy_admin_port: Option<String>,
+
+    /// Accept a program behind Envoy that listens on all addresses, because a firewall closes its port
+    #[arg(long)]
+    allow_bypass: bool,
 }
 
 pub(super) struct MeshSettings {
@@ -43,6 +47,8 @@ pub(super) struct MeshSettings {
     pub(super) envoy: Option<EnvoyOptions>,
     /// Where callers reach the program.
     pub(super) endpoint: Endpoint,
+    /// The port of the program, if other machines must not reach it.
+    pub(super) private_port: Option<u16>,
 }
 
 impl MeshFlags {
@@ -60,6 +66,10 @@ impl MeshFlags {
         if let (Some((flag, _)), None) = (given_flag, sidecar.flatten()) {
             bail!("{flag} has no effect without Envoy: set --sidecar IP:PORT");
         }
+        ensure!(
+            !self.allow_bypass || sidecar.flatten().is_some(),
+            "--allow-bypass has no effect without Envoy: set --sidecar IP:PORT"
+        );
         let (token_file, listen) = match (given(self.mesh_token.as_deref()), sidecar) {
             (None, None) => return Ok(None),
             (Some(file), Some(listen)) => (PathBuf::from(file), listen),
@@ -70,6 +80,7 @@ impl MeshFlags {
                 token_file,
                 envoy: None,
                 endpoint: url.clone(),
+                private_port: None,
             }));
         };
         let program = given(self.envoy.as_deref()).unwrap_or("envoy");
@@ -98,6 +109,7 @@ impl MeshFlags {
         Ok(Some(MeshSettings {
             token_file,
             envoy: Some(envoy),
+            private_port: (!self.allow_bypass).then_some(url.port),
             endpoint: Endpoint {
                 scheme: url.scheme.secure(),
                 host,

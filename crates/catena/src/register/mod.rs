@@ -13,7 +13,9 @@
 //! | `command` | the order of start and shutdown |
 //! | `health` | the checks of the program |
 //! | `mesh` | the flags for Envoy and the mesh |
+//! | `bypass` | finds a program that accepts calls past Envoy |
 
+mod bypass;
 mod command;
 mod health;
 mod mesh;
