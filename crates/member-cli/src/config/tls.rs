@@ -13,6 +13,7 @@ use super::{
     syntax::ValueKind,
     values::FlagValues,
 };
+use crate::server::open_ports::is_reachable;
 
 /// Keys of the configuration file that have no flag.
 pub(super) static FILE_ONLY_KEYS: [Flag; 2] = [
@@ -149,6 +150,9 @@ impl TlsFlags {
                 ));
             }
         }
+        self.peer.check_authorities(self.urls.listen_peer.iter())?;
+        let clients = self.urls.listen_client.iter();
+        (self.client).check_authorities(clients.chain(&self.urls.listen_client_http))?;
         if !self.urls.listen_metrics.is_empty() && !self.client.has_certificate() {
             return Err("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url".to_owned());
         }
@@ -244,6 +248,22 @@ impl TlsFlags {
 }
 
 impl Side {
+    /// Without a file, the authorities of the system are trusted, and anyone can get a certificate from them.
+    fn check_authorities<'a>(&self, mut urls: impl Iterator<Item = &'a Url>) -> Result<(), String> {
+        let settings = &self.settings;
+        let trusts_anyone = settings.verifies_clients
+            && settings.authorities.is_none()
+            && settings.allowed_common_names.is_empty()
+            && settings.allowed_hosts.is_empty();
+        match trusts_anyone && urls.any(is_reachable) {
+            true => Err(format!(
+                "the {} port would accept any certificate of a public authority: name the trusted authorities in --{}",
+                self.flags.side, self.flags.authorities
+            )),
+            false => Ok(()),
+        }
+    }
+
     fn read(
         values: &FlagValues,
         flags: &'static FlagNames,

@@ -25,6 +25,7 @@ fn flags_that_cannot_work_are_refused() {
         ("--peer-cert-allowed-cn=a", "--peer-cert-allowed-cn needs --peer-trusted-ca-file"),
         ("--client-crl-file=a", "--client-crl-file needs --trusted-ca-file"),
         ("--peer-auto-tls --peer-client-cert-auth", "members cannot verify the certificates of --peer-auto-tls"),
+        ("--listen-client-urls=https://0.0.0.0:1 --advertise-client-urls=https://a:1 --cert-file=a --key-file=a --client-cert-auth", "name the trusted authorities in --trusted-ca-file"),
         ("--auto-tls --self-signed-cert-validity=0", "must be between 1 and"),
         ("--cipher-suites=X", "unexpected TLS cipher suite \"X\""),
         ("--cipher-suites=TLS_RSA_WITH_RC4_128_SHA --tls-max-version=TLS1.2", "none of the cipher suites is supported"),
