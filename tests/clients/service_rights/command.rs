@@ -121,6 +121,11 @@ pub(super) async fn second_run_changes_only_what_differs(target: Target) -> Resu
     store.grant("shop --to=gateway~default")?;
     ensure!(access(&gateway, registration).await? == "rw");
     ensure!(access(&gateway, "/jobs/v1/default/1").await? == "rw");
+    let key = "-----BEGIN PRIVATE KEY-----";
+    let put = "config put auth old.txt - --force";
+    store.ctl(put, key)?.ok()?;
+    let warning = store.ctl("grant reader --auth-documents", "secret")?.stderr;
+    ensure!(warning.contains("can sign tokens"), "{warning}");
     store.grant("edge --gateway")?;
     let edge = store.client("edge~default")?;
     ensure!(access(&edge, "/auth/v1/default/accounts/ann").await? == "rw");

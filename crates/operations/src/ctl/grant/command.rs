@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use catena_app::module::parse;
-use catena_client::Remote;
+use catena_client::{Kv, Remote, request};
 use catena_registry::{Layout, ServiceName};
 
 use super::{
@@ -116,12 +116,30 @@ pub(in crate::ctl) async fn run(store: &Remote, namespace: &str, command: Comman
         users.grant_role(user, &role).await?;
         crate::print(&format!("role {role}: granted to user {user}"));
     }
+    if command.auth_documents && has_private_key(store, namespace).await? {
+        crate::print_to_stderr(format_args!(
+            "warning: {user} can sign tokens, because a version of the documents of {AUTH_APPLICATION} has an unsealed \
+             private key: replace that key, and publish only the output of `catena ctl auth public`"
+        ));
+    }
     if users.is_authentication_disabled().await {
         crate::print_to_stderr(
             "warning: the store does not check rights until you run `catena etcdctl auth enable`",
         );
     }
     Ok(())
+}
+
+async fn has_private_key(store: &Remote, namespace: &str) -> Result<bool> {
+    for root in ["config", "config-history"] {
+        let prefix = format!("/{root}/v1/{namespace}/{AUTH_APPLICATION}/");
+        let found = store.range(request::get_prefix(prefix)).await?.kvs;
+        let mut values = found.iter().map(|it| it.value());
+        if values.any(|it| String::from_utf8_lossy(&it).contains("PRIVATE KEY-----")) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Gives the role exactly these rights. Rights that it has already are not written again, because
