@@ -26,8 +26,6 @@ mod replica;
 mod snapshot;
 mod status;
 #[cfg(test)]
-mod store_tests;
-#[cfg(test)]
 mod tests;
 mod view;
 

@@ -5,7 +5,7 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{
+use crate::{
     Status, ctl,
     observer::{Observer, PROBE_INTERVAL},
     plan::Plan,
