@@ -200,6 +200,23 @@ impl Trust {
         )
     }
 
+    /// Verifies a server as OpenSSL does for `psql` and `mysql`, and its name if one is given. The recipes
+    /// in their manuals make certificates of version 1 that have the host only as their common name.
+    #[doc(hidden)]
+    pub fn verify_database_server(
+        &self,
+        chain: &[CertificateDer<'_>],
+        name: Option<&ServerName<'_>>,
+    ) -> Result<(), Error> {
+        let (certificate, intermediates) =
+            chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+        let (now, usage) = (UnixTime::now(), KeyUsage::server_auth());
+        end_entity::verify(certificate, intermediates, &self.roots, now, usage)?;
+        name.map_or(Ok(()), |name| {
+            verify_name(&end_entity::normalized(certificate), name)
+        })
+    }
+
     /// Whether a certificate that `webpki` has refused is trusted itself, and valid at this time.
     /// `webpki` reports these errors only after it has checked the time.
     fn is_exact(&self, certificate: &CertificateDer<'_>, refusal: &Error) -> bool {
@@ -251,11 +268,18 @@ fn has_unusual_extension(certificate: &CertificateDer<'_>, refusal: &Error) -> b
         && end_entity::normalized(certificate)[..] != certificate[..]
 }
 
-/// Checks the name in an exact certificate. As in OpenSSL, the common name counts if the certificate
-/// has no alternative names.
+/// Checks the name in a certificate. As in OpenSSL, the common name counts if the certificate has no
+/// alternative names, and `*.example.com` matches one label.
 fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
     let common_name = Fields::parse(certificate).and_then(|fields| fields.common_name());
-    let is_name = |found: String| found.eq_ignore_ascii_case(&name.to_str());
+    let host = name.to_str();
+    let domain = host
+        .split_once('.')
+        .filter(|_| matches!(name, ServerName::DnsName(_)));
+    let is_name = |found: String| match (found.strip_prefix("*."), domain) {
+        (Some(found), Some((_, domain))) => found.eq_ignore_ascii_case(domain),
+        _ => found.eq_ignore_ascii_case(&host),
+    };
     match verify_server_name(&ParsedCertificate::try_from(certificate)?, name) {
         Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
             presented,

@@ -13,11 +13,10 @@
 //! | What do the parameters of a URL mean? | `url.rs`, then `target.rs` |
 //! | How is a connection opened? | `tunnel.rs`, with `mysql.rs` and `postgres.rs` |
 //! | How does a request get a connection? | `acquire.rs` |
-//! | Which certificates are accepted? | `tls.rs`, `certificate.rs` |
+//! | Which certificates are accepted? | `tls.rs` |
 //! | Which settings of a server are replaced or checked? | `settings.rs` |
 
 mod acquire;
-mod certificate;
 mod mysql;
 mod open;
 mod postgres;

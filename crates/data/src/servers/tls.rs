@@ -9,13 +9,9 @@ use std::{
 use catena_tls::{Stream, Trust, handshake_failure, parse_identity, unverified_client_config};
 use tokio_rustls::{
     TlsConnector,
-    rustls::{
-        ClientConfig,
-        pki_types::{CertificateDer, ServerName, pem::PemObject},
-    },
+    rustls::{ClientConfig, pki_types::ServerName},
 };
 
-use super::certificate;
 use crate::OpenError;
 
 /// The values of `ssl-mode`, from the weakest to the strongest.
@@ -107,7 +103,7 @@ impl Tls {
             // The handshake has proved that the server has the key of the first certificate.
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
             let name = (self.mode == Mode::VerifyFull).then_some(&name);
-            let verified = certificate::verify(chain, &authorities, name);
+            let verified = authorities.verify_database_server(chain, name);
             verified.map_err(|error| failure(&io::Error::other(error)))?;
         }
         Ok(Box::new(stream))
@@ -124,15 +120,13 @@ impl Tls {
         Ok(config.with_client_cert_resolver(identity))
     }
 
-    fn read_authorities(&self) -> io::Result<Option<Vec<CertificateDer<'static>>>> {
+    fn read_authorities(&self) -> io::Result<Option<Trust>> {
         let Some(file) = &self.authorities else {
             return Ok(None);
         };
         let pem = read("ssl-ca", file)?;
-        Trust::parse(&pem).map_err(|error| unusable("ssl-ca", error))?;
-        Ok(Some(
-            CertificateDer::pem_slice_iter(&pem).flatten().collect(),
-        ))
+        let trust = Trust::parse(&pem).map_err(|error| unusable("ssl-ca", error))?;
+        Ok(Some(trust))
     }
 }
 
