@@ -12,14 +12,14 @@
 //! The last row lets a process run without any store. A store that has no quorum yet is different:
 //! its other members are starting, each possibly with a new database of its own.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use catena_client::{Error as StoreError, Kv, Session};
+use catena_client::{Error as StoreError, Session};
 use catena_middleware::{
     deadline,
     error::{Error, Result},
 };
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -29,7 +29,8 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::{
     DatabaseKeys,
     claim::{Answer, Claimant},
-    record::{Record, Verdict},
+    copies::CopyCheck,
+    record::{Record, Verdict, token_of},
 };
 use crate::{Database, OpenError, error::unavailable, pools::STATEMENT_LIMIT};
 
@@ -45,15 +46,38 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Whether an instance serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
+    /// With the reason why the queue has not told its identity. Messages can wait in the outbox, so the
+    /// instance is ready, but it does not use the queue.
+    Unidentified(String),
     /// The first attempt to claim has not ended.
     Pending,
     /// The store gives no verdict, and there is no earlier one to rely on.
     Unconfirmed,
-    /// The claims for the same file at another location may be left from a crash.
+    /// The claims for the same database at another location may be left from a crash.
     Undecided,
     Serving,
     /// With the message for the operator.
     Refused(String),
+}
+
+impl State {
+    fn readiness(&self) -> Result<(), String> {
+        match self {
+            Self::Serving | Self::Unidentified(_) => Ok(()),
+            Self::Pending | Self::Unconfirmed => Err(
+                "waiting for the store to confirm that all instances use this database".to_owned(),
+            ),
+            Self::Undecided => Err(
+                "waiting until the claims for this database at another location have expired"
+                    .to_owned(),
+            ),
+            Self::Refused(message) => Err(message.clone()),
+        }
+    }
+
+    fn has_no_answer(&self) -> bool {
+        matches!(self, Self::Unidentified(_) | Self::Pending)
+    }
 }
 
 /// Tells whether an instance may serve. Clones share the state.
@@ -68,17 +92,7 @@ impl Admission {
 
     /// The result for a readiness check.
     pub fn check(&self) -> Result<(), String> {
-        match &*self.0.borrow() {
-            State::Serving => Ok(()),
-            State::Pending | State::Unconfirmed => Err(
-                "waiting for the store to confirm that all instances use this database".to_owned(),
-            ),
-            State::Undecided => Err(
-                "waiting until the claims for this database at another location have expired"
-                    .to_owned(),
-            ),
-            State::Refused(message) => Err(message.clone()),
-        }
+        self.0.borrow().readiness()
     }
 
     /// Completes when the result of [`check`](Self::check) may have changed.
@@ -91,20 +105,24 @@ impl Admission {
     /// Fails if the instance must not serve. A request that arrives just after the start waits for
     /// the store's first answer.
     pub async fn admit(&self) -> Result<()> {
-        if *self.0.borrow() == State::Pending {
+        if self.0.borrow().has_no_answer() {
             let limit = deadline::outbound_timeout(STATEMENT_LIMIT)?;
             let mut state = self.0.clone();
-            let decided = state.wait_for(|state| *state != State::Pending);
+            let decided = state.wait_for(|state| !state.has_no_answer());
             let _checked_below = timeout(limit, decided).await.is_ok();
         }
-        self.check()
-            .map_err(|problem| unavailable().with_message(problem))
+        let admitted = match &*self.0.borrow() {
+            State::Unidentified(cause) => Err(cause.clone()),
+            state => state.readiness(),
+        };
+        admitted.map_err(|problem| unavailable().with_message(problem))
     }
 }
 
 /// Holds the claim of an instance. If the guard is dropped, the claim expires.
 #[derive(Debug)]
 pub struct IdentityGuard {
+    token: Option<String>,
     admission: Admission,
     release: CancellationToken,
     task: AbortOnDropHandle<()>,
@@ -122,32 +140,11 @@ impl IdentityGuard {
         let patient = database.patient();
         let record = Record::load(&patient, &keys.namespace, &keys.service).boxed();
         let record = record.await.map_err(load_error)?;
-        let claimant = Claimant::new(keys, &record, is_embedded);
-        Ok(Self::spawn(claimant, Some(database.clone()), record, flag))
-    }
-
-    /// Like [`start`](Self::start), for a queue in Kafka. All Kafka clusters have the same identity.
-    pub fn for_kafka(
-        kv: Arc<dyn Kv>,
-        namespace: &str,
-        service: &'static str,
-        flag: &'static str,
-    ) -> Self {
-        let (record, keys) = (
-            Record::named("kafka"),
-            DatabaseKeys::new(kv, namespace, service),
-        );
-        let claimant = Claimant::new(keys, &record, false);
-        Self::spawn(claimant, None, record, flag)
-    }
-
-    fn spawn(
-        claimant: Claimant,
-        database: Option<Database>,
-        record: Record,
-        flag: &'static str,
-    ) -> Self {
-        let (state, receiver) = watch::channel(State::Pending);
+        let mut claimant = Claimant::new(keys, &record, is_embedded);
+        claimant.copies = CopyCheck::new(database);
+        let (state, database) = (watch::Sender::new(State::Pending), Some(database.clone()));
+        let admission = Admission(state.subscribe());
+        let token = (!record.is_in_memory).then(|| token_of(&record.identity).to_owned());
         let task = ClaimTask {
             claimant,
             database,
@@ -157,11 +154,57 @@ impl IdentityGuard {
             session: None,
         };
         let release = CancellationToken::new();
-        Self {
-            admission: Admission(receiver),
+        Ok(Self {
+            token,
+            admission,
             task: AbortOnDropHandle::new(tokio::spawn(task.run(release.clone()))),
             release,
+        })
+    }
+
+    /// Like [`start`](Self::start), for a queue in Kafka. `cluster_id` is called until it succeeds.
+    pub fn for_kafka(
+        keys: DatabaseKeys,
+        flag: &'static str,
+        cluster_id: impl Fn() -> BoxFuture<'static, Result<String>> + Send + 'static,
+    ) -> Self {
+        let waiting = State::Unidentified("Kafka has not answered yet".to_owned());
+        let (state, receiver) = watch::channel(waiting);
+        let release = CancellationToken::new();
+        let released = release.clone();
+        let task = async move {
+            let record = loop {
+                let asked = cluster_id();
+                match released.run_until_cancelled(asked).await {
+                    Some(Ok(id)) => break Record::of_kafka(&id),
+                    Some(Err(error)) => {
+                        state.send_replace(State::Unidentified(error.message().to_owned()));
+                    }
+                    None => return,
+                }
+                released.run_until_cancelled(sleep(RETRY_PAUSE)).await;
+            };
+            let task = ClaimTask {
+                claimant: Claimant::new(keys, &record, false),
+                database: None,
+                record,
+                flag,
+                state,
+                session: None,
+            };
+            task.run(released).await;
+        };
+        Self {
+            token: None,
+            admission: Admission(receiver),
+            task: AbortOnDropHandle::new(tokio::spawn(task)),
+            release,
         }
+    }
+
+    /// The random token of the database, unless it ends with this process.
+    pub fn token(&self) -> Option<&str> {
+        self.token.as_deref()
     }
 
     /// Tells whether the instance may serve.
@@ -212,6 +255,7 @@ impl ClaimTask {
                 }
                 Ok(Answer::Undecided) if *self.state.borrow() == State::Serving => {}
                 Ok(Answer::Undecided) => drop(self.state.send_replace(State::Undecided)),
+                Ok(Answer::Copy) => self.set_refused(&self.copy_refusal()),
                 Ok(Answer::Refused) => self.refuse().await,
                 Err(error) => self.continue_without_verdict(&error),
             }
@@ -228,7 +272,7 @@ impl ClaimTask {
             tracing::info!(service, "no instance uses another database any more");
         }
         if let Some(session) = &self.session {
-            session.lost().await;
+            self.claimant.hold(session).await;
         }
         self.session = None;
     }
@@ -240,10 +284,23 @@ impl ClaimTask {
             self.state.send_replace(State::Unconfirmed);
         }
         self.save(Verdict::Refused).await;
-        let refused = State::Refused(message.clone());
+        self.set_refused(&message);
+    }
+
+    fn set_refused(&self, message: &str) {
+        let refused = State::Refused(message.to_owned());
         if self.state.send_replace(refused.clone()) != refused {
             tracing::error!(service = self.claimant.keys.service, "{message}");
         }
+    }
+
+    fn copy_refusal(&self) -> String {
+        let (service, flag) = (&self.claimant.keys.service, self.flag);
+        format!(
+            "the writes of other instances of the service {service} do not arrive in this database, so it \
+             is a copy: restart this instance with the same {flag} as theirs. To use this database \
+             instead, stop all instances, bring it up to date, and start them with it"
+        )
     }
 
     fn refusal(&self) -> String {
@@ -260,6 +317,10 @@ impl ClaimTask {
                 "this database has the data of {service} in the namespace {other}: set {flag} to \
                  another database"
             ),
+            None if self.database.is_none() => format!(
+                "the services of {service} use another queue than this Kafka cluster, or have used \
+                 it: restart this instance with the same {flag} as theirs"
+            ),
             None => format!(
                 "other instances of the service {service} use another database, or have used it: \
                  restart this instance with the same {flag} as theirs. Several machines need \
@@ -274,7 +335,7 @@ impl ClaimTask {
 
     fn continue_without_verdict(&self, error: &StoreError) {
         let state = self.state.borrow().clone();
-        if !matches!(state, State::Pending | State::Unconfirmed) {
+        if !state.has_no_answer() && state != State::Unconfirmed {
             return;
         }
         let is_serving = match self.record.verdict {
@@ -282,7 +343,7 @@ impl ClaimTask {
             Some(verdict) => verdict == Verdict::Confirmed,
             None => matches!(error, StoreError::Unreachable(_)),
         };
-        if state == State::Pending {
+        if state.has_no_answer() {
             tracing::warn!(
                 %error,
                 service = self.claimant.keys.service,

@@ -8,6 +8,11 @@ use catena_client::{
     request::{self, Operation},
 };
 
+use super::record::token_of;
+
+/// How many replaced databases the store remembers. A queue that has missed more needs an operator.
+const EARLIER_TOKENS_MAX: usize = 8;
+
 /// The keys of one service.
 #[derive(Clone)]
 pub struct DatabaseKeys {
@@ -45,6 +50,13 @@ pub(super) struct Entry {
     pub(super) mod_revision: i64,
 }
 
+impl Entry {
+    /// The part of the key after the identity.
+    pub(super) fn name(&self) -> &str {
+        self.key.rsplit('/').next().unwrap_or_default()
+    }
+}
+
 impl DatabaseKeys {
     /// `service` is the name of a service, or `NAME.queue` for its queue.
     pub fn new(kv: Arc<dyn Kv>, namespace: &str, service: &str) -> Self {
@@ -70,12 +82,22 @@ impl DatabaseKeys {
         }
     }
 
+    /// Whether an operator has replaced the database with this token by the present one.
+    pub async fn has_replaced(&self, token: &str) -> Result<bool> {
+        let remembered = self.read().await?.remembered;
+        Ok(remembered.is_some_and(|it| it.value.split_whitespace().any(|it| it == token)))
+    }
+
     fn prefix(&self) -> String {
         format!("/databases/v1/{}/{}/", self.namespace, self.service)
     }
 
     pub(super) fn claim_key(&self, identity: &str, lease: i64) -> String {
         format!("{}{identity}/{lease:x}", self.prefix())
+    }
+
+    pub(super) fn question_key(&self, identity: &str, number: i64) -> String {
+        format!("{}{identity}/?{number}", self.prefix())
     }
 
     pub(super) fn remembered_key(&self, identity: &str) -> String {
@@ -89,7 +111,7 @@ impl DatabaseKeys {
             let pair = pair.view();
             let key = String::from_utf8_lossy(&pair.key).into_owned();
             Some(Entry {
-                identity: key.strip_prefix(&prefix)?.split('/').next()?.to_owned(),
+                identity: key.strip_prefix(&prefix)?.rsplit_once('/')?.0.to_owned(),
                 value: String::from_utf8_lossy(&pair.value).into_owned(),
                 lease: pair.lease,
                 mod_revision: pair.mod_revision,
@@ -125,7 +147,18 @@ impl DatabaseKeys {
             .as_ref()
             .filter(|it| Some(&it.key) != key.as_ref());
         let forget = replaced.map(|it| request::delete(it.key.clone()).op());
-        let writes = [forget, key.map(|key| request::put(key, "").op()), claim];
+        // The value has the tokens of earlier databases, the latest first.
+        let entry = snapshot.remembered.as_ref();
+        let last = replaced.map(|it| token_of(&it.identity));
+        let last = last.filter(|token| Some(*token) != identity.map(token_of));
+        let earlier = entry.into_iter().flat_map(|it| it.value.split_whitespace());
+        let earlier = last.into_iter().chain(earlier).take(EARLIER_TOKENS_MAX);
+        let earlier = Vec::from_iter(earlier).join(" ");
+        let writes = [
+            forget,
+            key.map(|key| request::put(key, earlier).op()),
+            claim,
+        ];
         let txn = TxnRequest {
             compare: vec![is_unchanged],
             success: writes.into_iter().flatten().collect(),

@@ -20,6 +20,9 @@ const CREATE: &str = "CREATE TABLE IF NOT EXISTS catena_identity (
 
 const INSERT: &str = "INSERT INTO catena_identity VALUES (1, ?, '')";
 
+/// The identity that earlier releases claim for every Kafka cluster.
+pub(super) const ANY_KAFKA: &str = "kafka";
+
 row! { struct Stored { token: String, verdict: String } }
 
 /// The store's answer to a claim.
@@ -67,6 +70,12 @@ impl Record {
             verdict: None,
             other_namespace: None,
         }
+    }
+
+    /// The record of a Kafka cluster. Its id is in base64, but `-` would end the token.
+    pub(super) fn of_kafka(cluster_id: &str) -> Self {
+        let id = cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', ".");
+        Self::named(&format!("{ANY_KAFKA}/{id}"))
     }
 
     /// Reads the record of a database, or creates it.
@@ -179,6 +188,10 @@ fn file_location(database: &Database) -> Option<String> {
         return None;
     };
     let inode = fs::metadata(writer.path()).ok()?.ino();
-    let machine = fs::read_to_string(BOOT_ID).unwrap_or_default();
-    Some(format!("-{}-{inode}", machine.trim()))
+    Some(format!("-{}-{inode}", boot_id()))
+}
+
+pub(super) fn boot_id() -> String {
+    let id = fs::read_to_string(BOOT_ID).unwrap_or_default();
+    id.trim().to_owned()
 }
