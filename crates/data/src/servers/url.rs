@@ -85,12 +85,16 @@ impl ServerUrl {
         } else if known == POSTGRES && name.starts_with("options[") && name.ends_with(']') {
             self.url.query_pairs_mut().append_pair(name, &value);
         } else {
+            let is_refused = asks_for_tls(name, &value);
             let name = if self.is_ambiguous { "…" } else { name };
             let all = [known.own, known.of_sqlx].map(|list| list.split(' ').map(first_spelling));
             let all = Vec::from_iter(all.into_iter().flatten()).join(", ");
-            self.report(format!(
-                "the URL has the unknown parameter {name:?}; the parameters are {all}"
-            ))?;
+            let problem =
+                format!("the URL has the unknown parameter {name:?}; the parameters are {all}");
+            match is_refused {
+                true => return Err(OpenError::configuration(problem)),
+                false => self.report(problem)?,
+            }
         }
         Ok(())
     }
@@ -123,6 +127,13 @@ impl ServerUrl {
         }
         Ok(())
     }
+}
+
+/// Whether a parameter of another driver, such as `sslMode=REQUIRED` or `tls=true`, demands TLS.
+fn asks_for_tls(name: &str, value: &str) -> bool {
+    let [name, value] = [name, value].map(str::to_ascii_lowercase);
+    (name.contains("ssl") || name.contains("tls"))
+        && (value == "true" || value.contains("require") || value.contains("verify"))
 }
 
 fn find(list: &'static str, name: &str) -> Option<&'static str> {
@@ -171,6 +182,22 @@ mod tests {
         let parsed = ServerUrl::parse(url, POSTGRES, UnusedParameters::Warn).unwrap();
         let kept = "options%5Bsearch_path%5D=a+b&host=%2Frun&password=a%2Bb";
         assert_eq!(parsed.url.query(), Some(kept));
+    }
+
+    #[test]
+    fn a_demand_for_tls_is_never_dropped() {
+        for (query, is_refused) in [
+            ("sslMode=REQUIRED", true),
+            ("tls=true", true),
+            ("useSSL=false", false),
+        ] {
+            let parsed = ServerUrl::parse(
+                &format!("mysql://h/d?{query}"),
+                MYSQL,
+                UnusedParameters::Warn,
+            );
+            assert_eq!(parsed.is_err(), is_refused, "{query}");
+        }
     }
 
     #[test]
