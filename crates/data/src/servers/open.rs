@@ -96,10 +96,14 @@ pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Po
     first.close().await?;
     let server = Arc::new(server);
     let shared = server.clone();
+    let (is_proxy, is_mariadb) = (server.is_sharding_proxy, version.contains("MariaDB"));
     let prepared = MySqlPoolOptions::new().after_connect(move |connection, _| {
         let server = shared.clone();
         async move {
-            settings::set_mysql(connection, server.is_sharding_proxy).await?;
+            settings::set_mysql(connection, is_proxy).await?;
+            if !is_proxy {
+                settings::follow_read_only(connection, is_mariadb).await?;
+            }
             let Some(token) = server.token.get() else {
                 return Ok(());
             };
@@ -108,6 +112,18 @@ pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Po
         }
         .boxed()
     });
+    // This statement takes the place of the pool's ping.
+    let prepared = prepared
+        .test_before_acquire(is_proxy)
+        .before_acquire(move |connection, _| {
+            async move {
+                if !is_proxy {
+                    settings::follow_read_only(connection, is_mariadb).await?;
+                }
+                Ok(true)
+            }
+            .boxed()
+        });
     // The pool closes idle connections before the server does. It looks for them at this interval.
     let prepared = prepared.idle_timeout(IDLE_LIMIT * 2 / 5);
     Ok(Pools::MySql(

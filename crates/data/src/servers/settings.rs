@@ -41,6 +41,25 @@ pub(super) async fn set_mysql(
     raw_sql(limit).execute(connection).await.map(drop)
 }
 
+/// Makes the session read-only while the server is. `read_only` does not stop an account with all
+/// privileges, which would go on writing to a primary that has been replaced.
+pub(super) async fn follow_read_only(
+    connection: &mut MySqlConnection,
+    is_mariadb: bool,
+) -> sqlx::Result<()> {
+    let name = match is_mariadb {
+        true => "tx_read_only",
+        false => "transaction_read_only",
+    };
+    let sql = format!(
+        "SET SESSION {name} = (@@GLOBAL.{name} OR CONCAT(@@GLOBAL.read_only) NOT IN ('0', 'OFF'))"
+    );
+    raw_sql(AssertSqlSafe(sql))
+        .execute(connection)
+        .await
+        .map(drop)
+}
+
 pub(super) async fn set_postgres(connection: &mut PgConnection) -> sqlx::Result<()> {
     let [statement, lock, idle] =
         [STATEMENT_LIMIT, LOCK_LIMIT, IDLE_LIMIT].map(|limit| limit.as_millis());

@@ -233,6 +233,11 @@ async fn parameters_without_effect_are_refused_except_in_the_user_service(
 async fn a_read_only_server_is_reported(backend: &Backend) -> Result<()> {
     let server = DatabaseServer::start(backend.server().await?.kind()).await?;
     let url = server.create_database()?;
+    if server.kind() != DatabaseKind::Postgres {
+        // The server lets such an account write while it is read-only.
+        let user = url.split(['/', ':']).nth(3).unwrap_or_default();
+        server.execute(&format!("GRANT ALL ON *.* TO {user}"))?;
+    }
     connect(&url, &ITEMS).await?;
     server.execute(match server.kind() {
         DatabaseKind::Postgres => "ALTER ROLE ALL SET default_transaction_read_only = on",
