@@ -50,7 +50,8 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    pub(crate) fn configuration(text: impl Into<String>) -> Self {
+    #[doc(hidden)]
+    pub fn configuration(text: impl Into<String>) -> Self {
         sqlx::Error::Configuration(text.into().into()).into()
     }
 

@@ -1,6 +1,6 @@
 //! [`SqlTable`]: users in SQLite, MySQL, MariaDB or PostgreSQL.
 
-use catena_data::{Access, Database, FromRow, Tables, is_duplicate, values};
+use catena_data::{Access, Database, FromRow, OpenError, Tables, is_duplicate, values};
 use catena_middleware::error::{Error, Result};
 
 use super::{
@@ -23,6 +23,18 @@ pub(super) const TABLES: Tables = Tables::per_dialect(
 pub(super) struct SqlTable<'a>(pub(super) &'a Database);
 
 impl SqlTable<'_> {
+    /// Refuses the table of another program, whose rows the service would show and delete.
+    pub(super) async fn check_owner(&self) -> Result<(), OpenError> {
+        let (database, select) = (self.0.patient(), "SELECT email_key FROM users WHERE id = 0");
+        match database.query(select, values![]).await {
+            Err(error) if error.code() == 500 => Err(OpenError::configuration(
+                "the table `users` has no column `email_key`, so it belongs to another program: use another database",
+            )),
+            // An outage says nothing about the table.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
     pub(super) async fn insert(&self, user: ValidatedUser) -> Result<User> {
         let values = values![&user.name, &user.email, email_key(&user.email), user.age];
         let mut session = self.0.acquire(Access::Write).await?;
@@ -116,6 +128,21 @@ mod tests {
         earlier.close().await;
         let store = UserStore::open(&url, 0).await.unwrap();
         assert_eq!(store.get(7).await.unwrap().name, "Li");
+    }
+
+    #[tokio::test]
+    async fn the_table_of_another_program_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let url = format!("sqlite:{}", dir.path().join("blog.db").display());
+        let blog = sqlx::SqlitePool::connect(&format!("{url}?mode=rwc"))
+            .await
+            .unwrap();
+        let create =
+            "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT, email TEXT, age INTEGER)";
+        sqlx::raw_sql(create).execute(&blog).await.unwrap();
+        blog.close().await;
+        let error = UserStore::open(&url, 0).await.err().unwrap().to_string();
+        assert!(error.contains("another program"), "{error}");
     }
 
     #[tokio::test]

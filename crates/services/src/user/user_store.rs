@@ -82,6 +82,9 @@ impl UserStore {
     /// a user has an age.
     pub async fn open(url: &str, age_min: u8) -> Result<Self, OpenError> {
         let database = Database::open(url, &TABLES).await?;
+        if database.store().is_none() {
+            SqlTable(&database).check_owner().await?;
+        }
         Ok(Self::new(database, Admission::always(), age_min))
     }
 
