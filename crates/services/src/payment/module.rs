@@ -103,6 +103,8 @@ impl Module for PaymentModule {
                 Schedule::Signal(provider::SIGNAL),
                 Box::new(provider),
             );
+        } else {
+            messaging.once("look for charges of a provider", provider::warn_if_needed);
         }
         messaging.consume(PAYMENT_COMMANDS, Charges::new(url.is_some()))?;
         let balances = Balances {

@@ -11,6 +11,7 @@ use catena_data::{Database, FromRow, Transaction, now_ms, values};
 use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
 use catena_telemetry::trace::Tracer;
+use futures_util::future::BoxFuture;
 use http::{Request, StatusCode, header};
 use serde_json::json;
 
@@ -37,6 +38,21 @@ pub(super) fn check_token(token: &str) -> Result<String, String> {
         true => Ok(token.to_owned()),
         false => Err("expected ASCII text without spaces".to_owned()),
     }
+}
+
+/// For an instance without a provider, whose database has been used with one.
+pub(super) fn warn_if_needed(database: Database) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let last = Charge::select("FROM charges ORDER BY order_id DESC LIMIT 1");
+        let last = Charge::first(&database.query(&last, values![]).await?)?;
+        if last.is_some_and(|charge| charge.is_external) {
+            tracing::warn!(
+                "--payment-provider is not set, but the last order was charged by a provider: new orders are \
+                 paid from balances, and refunds of earlier ones wait for that flag"
+            );
+        }
+        Ok(())
+    })
 }
 
 pub(super) struct Provider {
