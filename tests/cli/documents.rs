@@ -146,6 +146,34 @@ fn a_typo_does_not_replace_the_name_of_a_service() {
     system.assert_refused("mesh m.yaml", &typo, "shop would be removed");
 }
 
+/// C1
+#[test]
+fn rules_are_not_lost_by_an_empty_file_a_deletion_or_an_old_canary() {
+    let system = System::start();
+    system.publish("mesh vars.yaml", "mesh: {}\ncaller: report");
+    system.publish("mesh m.yaml", &DENY_ADMIN.replace("\"*\"", "\"${caller}\""));
+    system.assert_refused("mesh m.yaml", "\n", "is empty");
+    let refusal = stderr(&system.run("ctl config rm mesh vars.yaml"));
+    assert!(refusal.contains("is still needed"), "{refusal}");
+    fs::write(system.dir.path().join("canary"), "mesh: {}").unwrap();
+    let refusal = stderr(&system.run("ctl config gray put mesh m.yaml few canary --percent=10%"));
+    assert!(refusal.contains("dry-run"), "{refusal}");
+    assert!(!system.admits_admin());
+
+    let timeout = |time| format!("gateway: {{request-timeout: {time}}}");
+    system.publish("gateway g.yaml", &timeout("21s"));
+    fs::write(system.dir.path().join("canary"), timeout("22s")).unwrap();
+    let set_rule = "ctl config gray put gateway g.yaml few canary --id=nobody";
+    let promote = "ctl config gray promote gateway g.yaml few";
+    system.succeed(set_rule);
+    let warning = system.publish("gateway g.yaml", &timeout("23s"));
+    assert!(warning.contains("gray rule few"), "{warning}");
+    let refusal = stderr(&system.run(promote));
+    assert!(refusal.contains("would undo"), "{refusal}");
+    system.succeed(set_rule);
+    system.succeed(promote);
+}
+
 #[test]
 fn names_that_match_nothing_and_doubtful_units_get_warnings() {
     let system = System::start();
@@ -188,6 +216,11 @@ fn names_that_match_nothing_and_doubtful_units_get_warnings() {
             "publish it in the application mesh",
         ),
         ("order", "order: {ttl: 5s}", "reads no documents"),
+        (
+            "--namespace=defualt gateway",
+            "log-level: debug",
+            "did you mean default?",
+        ),
         ("gatway", "log-level: debug", "did you mean gateway?"),
     ] {
         let target = format!("{application} d.yaml");

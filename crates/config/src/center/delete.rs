@@ -34,6 +34,7 @@ impl ConfigCenter {
             if !expects(expected)(&stored) {
                 return Err(conflict(name, &stored));
             }
+            self.check_deletion(name).await?;
             let gray_rules = request::delete_prefix(name.prefix(KeyKind::Gray));
             let txn = TxnRequest {
                 compare: vec![

@@ -71,6 +71,22 @@ impl ConfigCenter {
         }))
     }
 
+    /// The names of the gray rules that were set before a revision, as far as they can be read.
+    pub(super) async fn gray_rules_before(
+        &self,
+        name: &DocumentName,
+        revision: i64,
+    ) -> Vec<String> {
+        let prefix = name.prefix(KeyKind::Gray);
+        let Ok(mut response) = self.kv.range(request::get_prefix(prefix.clone())).await else {
+            return Vec::new();
+        };
+        response.kvs.retain(|kv| kv.view().mod_revision < revision);
+        parse_by_name(&response, prefix.len(), |_| Some(()))
+            .into_keys()
+            .collect()
+    }
+
     /// A gray rule of a document; `None` if it does not exist.
     pub async fn gray_rule(&self, name: &DocumentName, rule: &str) -> Result<Option<GrayRule>> {
         let response = self.kv.range(request::get(name.gray_key(rule)?)).await?;
@@ -92,6 +108,18 @@ impl ConfigCenter {
         let kv = kv.ok_or_else(|| rule_not_found(name, rule))?;
         let gray: GrayRule = serde_json::from_slice(&kv.value)
             .map_err(|_may_quote_content| rule_not_found(name, rule))?;
+        if expected == ExpectedVersion::Any && self.has_parser(name) {
+            let (stored, _) = self.read(name).await?;
+            if stored
+                .content
+                .is_some_and(|it| it.mod_revision > kv.mod_revision)
+            {
+                let message = format!(
+                    "has changed since the rule {rule} was set, and the promotion would undo that: set the rule again"
+                );
+                return Err(Error::explained("", message));
+            }
+        }
         let change = Change {
             author: author.to_owned(),
             comment: format!("promote {rule}"),

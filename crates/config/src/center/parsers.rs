@@ -3,7 +3,7 @@
 //! The check is a dry run of such a process: it starts with the stored documents, and then receives
 //! the new one. So other invalid documents have no influence, exactly as in a real process.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use catena_client::{
@@ -23,6 +23,7 @@ use crate::{
     documents::{Document, DocumentId, DocumentSet, KeyKind},
     seal::Unsealer,
     sources::{Scope, Source, read_published},
+    tree,
 };
 
 /// How the processes of an application read their configuration.
@@ -121,9 +122,34 @@ impl ConfigCenter {
             center: self,
             name,
             tree: tree.unwrap_or_default(),
+            is_blank: content.trim_ascii().is_empty(),
+            is_gray,
             effects,
         };
         Ok((draft, conditions))
+    }
+
+    /// Whether an application with a parser uses this document.
+    pub(super) fn has_parser(&self, name: &DocumentName) -> bool {
+        self.parsers.iter().any(|parser| parser.reads(name))
+    }
+
+    /// Refuses to delete a document that others need. Processes would keep them all until their next
+    /// start, and would then start without the others too.
+    pub(super) async fn check_deletion(&self, name: &DocumentName) -> Result<()> {
+        let deleted = format!("{}/{}", name.app().app(), name.doc());
+        for parser in self.parsers.iter().filter(|parser| parser.reads(name)) {
+            let scope = Scope::new(name.app().ns(), &parser.application, None)?;
+            let (before, _) = self.read_others(scope, &mut Vec::new()).await?;
+            let mut after = before.clone();
+            after.retain(|document| *document.id.name != deleted);
+            let (before, after) = (parser.faults(before), parser.faults(after));
+            if let Some(fault) = after.difference(&before).next() {
+                let message = format!("is still needed: without it, {fault}");
+                return Err(Error::explained("", message));
+            }
+        }
+        Ok(())
     }
 
     /// Reads the documents of a scope, and adds the conditions that they are unchanged. The weakest
@@ -166,6 +192,40 @@ fn unchanged_since(prefix: String, revision: i64) -> Compare {
 }
 
 impl AppParser {
+    fn reads(&self, name: &DocumentName) -> bool {
+        [SHARED, &self.application].contains(&name.app().app())
+    }
+
+    /// The documents that a process would reject, and the values of its table that it may not find.
+    fn faults(&self, documents: Vec<Document>) -> BTreeSet<String> {
+        let Ok((applier, _watched)) = self.start(documents, Fallbacks::default()) else {
+            return BTreeSet::new();
+        };
+        let rejected = applier.report().into_iter();
+        let rejected = rejected.filter(|(_, state)| matches!(state.outcome, Outcome::Rejected(_)));
+        let mut faults =
+            BTreeSet::from_iter(rejected.map(|((_, name), _)| format!("{name} is invalid")));
+        let (snapshot, table) = (applier.current().load_full(), &self.application);
+        let mut values = vec![(table.clone(), &snapshot.tree[table])];
+        while let Some((path, value)) = values.pop() {
+            match value {
+                Value::Object(map) => {
+                    values.extend(map.iter().map(|(key, it)| (tree::join(&path, key), it)))
+                }
+                Value::Array(list) => values.extend(
+                    (0..)
+                        .zip(list)
+                        .map(|(index, it)| (format!("{path}.{index}"), it)),
+                ),
+                Value::String(text) if text.contains(tree::UNKNOWN) => {
+                    faults.insert(format!("the placeholder in {path} has no value"));
+                }
+                _ => {}
+            }
+        }
+        faults
+    }
+
     /// The stored documents, merged.
     pub(super) async fn merged(&self, center: &ConfigCenter, ns: &str) -> Option<Value> {
         let scope = Scope::new(ns, &self.application, None).ok()?;

@@ -31,6 +31,10 @@ pub struct Draft<'a> {
     pub name: &'a DocumentName,
     /// Its own values; null unless it is a map.
     pub tree: Value,
+    /// Whether it has only white space.
+    pub is_blank: bool,
+    /// Whether it is for some instances only.
+    pub is_gray: bool,
     /// One entry for each application that has a parser, and would use the document.
     pub effects: Vec<Effect>,
 }
@@ -115,6 +119,12 @@ impl ConfigCenter {
         let mut warnings: Vec<_> = of_parsers.cloned().collect();
         if let Some(reviewer) = &self.reviewer {
             warnings.extend(reviewer.warnings(&draft).await);
+        }
+        if change.is_none() && !draft.effects.is_empty() {
+            let revision = stored.content.as_ref().map_or(0, |it| it.mod_revision);
+            warnings.extend(self.gray_rules_before(name, revision).await.iter().map(|rule| {
+                format!("the instances of the gray rule {rule} keep its older content: abort or renew the rule")
+            }));
         }
         warnings.sort();
         warnings.dedup();

@@ -8,7 +8,7 @@ use catena_config::{Reader, Result};
 use catena_registry::ServiceName;
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
-use super::{Condition, PathRegex, header_spellings};
+use super::{Condition, PathRegex, header_spellings, path::PROBES};
 
 /// Stands for all services.
 const ALL: &str = "*";
@@ -88,8 +88,24 @@ impl Rules {
         let table: Option<Table> = documents.get("mesh")?;
         let rules = Self(table.unwrap_or_default().rules);
         match rules.check() {
-            Ok(()) => Ok(rules),
+            Ok(()) => {
+                rules.warn_about_probes(documents);
+                Ok(rules)
+            }
             Err((path, problem)) => Err(documents.invalid(&format!("mesh.rules.{path}"), problem)),
+        }
+    }
+
+    fn warn_about_probes(&self, documents: &Reader<'_>) {
+        for (service, entry) in &self.0 {
+            let mut paths = entry
+                .deny
+                .iter()
+                .flat_map(|rule| rule.paths.iter().flatten());
+            if paths.any(|path| PROBES.contains(&path.as_str())) {
+                let message = "rules do not apply to the paths of health checks: remove that path";
+                documents.warn(&format!("mesh.rules.{service}.deny"), message);
+            }
         }
     }
 

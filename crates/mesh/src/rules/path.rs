@@ -17,7 +17,7 @@ use catena_middleware::path::Segment;
 use regex::Regex;
 
 /// The paths of health checks. Rules do not apply to them, or callers would eject healthy instances.
-const PROBES: [&str; 4] = [
+pub(super) const PROBES: [&str; 4] = [
     "/healthz",
     "/readyz",
     "/grpc.health.v1.Health/Check",

@@ -1,6 +1,6 @@
 //! Documents in an application that nobody follows, or that the service of their settings does not.
 
-use catena_config::{Error, SHARED};
+use catena_config::{AppName, Error, SHARED};
 use futures_util::future::join;
 use serde_json::Value;
 
@@ -54,6 +54,8 @@ pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
     };
     if has_any(&draft.tree[AUTH.0], &AUTH.1) && !is_read(AUTH.0) {
         warnings.push(elsewhere(AUTH.0));
+    } else if has_any(&draft.tree[AUTH.0], &AUTH.1) {
+        warnings.extend(gateways_without_auth_documents(lookup).await);
     }
     for module in modules.iter().copied() {
         let (name, own) = (module.name(), module.registered_name());
@@ -78,7 +80,34 @@ pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
     if warnings.is_empty() && draft.effects.is_empty() {
         warnings.extend(similar_application(lookup, application).await);
     }
+    warnings.extend(similar_namespace(lookup).await);
     warnings
+}
+
+/// Access rules in the store do nothing for a gateway that reads its own from a file.
+async fn gateways_without_auth_documents(lookup: &Lookup<'_>) -> Option<String> {
+    let listeners = async |application| {
+        let name = AppName::new(lookup.namespace(), application).ok()?;
+        lookup.draft.center.listeners(&name).await.ok()
+    };
+    let (followers, gateways) = (listeners(AUTH.0).await?, listeners("gateway").await?);
+    // The ids cannot be compared: a process follows these documents under that of its first service.
+    (followers.len() < gateways.len()).then(|| {
+        "auth: some gateways do not follow these rules: start them with --auth store, or add the rules to their file".to_owned()
+    })
+}
+
+/// A namespace in which nothing follows documents, with a name like that of one in use.
+async fn similar_namespace(lookup: &Lookup<'_>) -> Option<String> {
+    let (own, used) = (
+        lookup.namespace(),
+        lookup
+            .names_below("/config-listener/v1/".to_owned())
+            .await?,
+    );
+    let near = nearest(own, &used).filter(|_| !used.contains(own))?;
+    let problem = format!("no service follows documents in the namespace {own}");
+    Some(with_suggestion(problem, Some(near)))
 }
 
 /// The top-level keys of a document that lacks the table of its service.

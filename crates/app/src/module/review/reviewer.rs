@@ -44,6 +44,22 @@ impl Review {
     }
 }
 
+/// Why a document cannot be meant as it is, whatever it changes in a table.
+fn unusable(draft: &Draft<'_>, effect: &Effect) -> Option<&'static str> {
+    let table = &effect.application;
+    if effect.before[table] == effect.after[table] {
+        None
+    } else if draft.is_blank {
+        Some("is empty, and would remove its settings: if that is intended, delete the document")
+    } else if draft.is_gray && table == catena_mesh::APPLICATION {
+        Some(
+            "cannot be a gray rule, because all members of the mesh share their rules: use `dry-run`",
+        )
+    } else {
+        None
+    }
+}
+
 impl Reviewer for Review {
     fn main_name(&self, application: &str) -> Option<&'static str> {
         application::main_name(&self.modules, application)
@@ -54,6 +70,9 @@ impl Reviewer for Review {
             let lookup = self.lookup(draft);
             for effect in &draft.effects {
                 let names = self.names(effect);
+                if let Some(reason) = unusable(draft, effect) {
+                    return Some((String::new(), reason.to_owned()));
+                }
                 if let Some(refusal) = overrides::refusal(effect, names.is_critical) {
                     return Some(refusal);
                 }

@@ -1,4 +1,4 @@
-//! Values that are valid, but were probably meant in another unit.
+//! Values that are valid, but were probably meant in another unit or sense.
 
 use serde_json::Value;
 
@@ -22,6 +22,9 @@ fn check(path: &str, value: &Value, warnings: &mut Vec<String>) {
     let mut below = |key: &dyn std::fmt::Display, it| check(&format!("{path}.{key}"), it, warnings);
     let text = match value {
         Value::Object(map) => return map.iter().for_each(|(key, it)| below(key, it)),
+        Value::Array(list) if list.is_empty() && path.ends_with(".scopes") => {
+            return warnings.push(format!("{path}: an empty list admits every valid token"));
+        }
         Value::Array(list) => return (0..).zip(list).for_each(|(index, it)| below(&index, it)),
         Value::String(text) => text.trim().to_owned(),
         other => other.to_string(),

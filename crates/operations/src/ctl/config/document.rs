@@ -75,6 +75,9 @@ pub(in crate::ctl) enum Command {
         /// directly into the store
         #[arg(long, value_name = "VERSION")]
         expect: Option<u64>,
+        /// Delete even if other documents of a built-in service need this one
+        #[arg(long)]
+        force: bool,
     },
     /// List the versions of a document, newest first
     History {
@@ -225,10 +228,17 @@ pub(in crate::ctl) async fn run(
             let meta = force.center(center).publish(&name, change, expect).await?;
             verdict::report(center, &name, &meta).await
         }
-        Command::Rm { name, expect } => {
+        Command::Rm {
+            name,
+            expect,
+            force,
+        } => {
             let name = name.document(center, namespace).await?;
             let expect = expect.map_or(ExpectedVersion::Any, ExpectedVersion::Version);
-            center.delete(&name, expect).await?;
+            ForceArg { force }
+                .center(center)
+                .delete(&name, expect)
+                .await?;
             crate::print(&format!("{name}: deleted; its history is kept"));
             Ok(())
         }
