@@ -20,8 +20,9 @@ use catena_client::{
 
 use super::{
     DatabaseKeys,
-    copies::{CopyCheck, Finding},
+    copies::CopyCheck,
     keys::{Entry, Snapshot},
+    other_store::OtherStore,
     record::{ANY_KAFKA, Record, token_of},
 };
 
@@ -35,7 +36,17 @@ pub(super) enum Answer {
     Undecided,
     /// Other instances use the original of this database on a server.
     Copy,
+    /// Instances with another store use this database.
+    OtherStore,
     Refused,
+}
+
+/// The state of a check that waits for signs of other instances.
+#[derive(Clone, Copy)]
+pub(super) enum Finding {
+    Clear,
+    Unknown,
+    Conflict,
 }
 
 /// Claims one database for one service.
@@ -43,6 +54,8 @@ pub(super) struct Claimant {
     pub(super) keys: DatabaseKeys,
     /// For a database on a server.
     pub(super) copies: Option<CopyCheck>,
+    /// For a database with an outbox, until this instance serves and may hold the lease itself.
+    pub(super) other_store: Option<OtherStore>,
     identity: String,
     is_in_memory: bool,
     /// Whether the store is a member in this process.
@@ -58,6 +71,7 @@ impl Claimant {
         Self {
             keys,
             copies: None,
+            other_store: None,
             identity: record.identity.clone(),
             is_in_memory: record.is_in_memory,
             is_embedded,
@@ -75,9 +89,19 @@ impl Claimant {
                 return Ok(answer);
             }
             match self.check_copies(&snapshot).await? {
-                Finding::Original => {}
+                Finding::Clear => {}
                 Finding::Unknown => return Ok(Answer::Undecided),
-                Finding::Copy => return Ok(Answer::Copy),
+                Finding::Conflict => return Ok(Answer::Copy),
+            }
+            if let Some(other_store) = &mut self.other_store
+                && snapshot.remembered.is_none()
+                && snapshot.claims.is_empty()
+            {
+                match other_store.step().await {
+                    Finding::Clear => {}
+                    Finding::Unknown => return Ok(Answer::Undecided),
+                    Finding::Conflict => return Ok(Answer::OtherStore),
+                }
             }
             let options = SessionOptions {
                 ttl_secs: CLAIM_TTL.as_secs().cast_signed(),
@@ -137,7 +161,7 @@ impl Claimant {
             None => false,
         };
         let Some(copies) = &mut self.copies else {
-            return Ok(Finding::Original);
+            return Ok(Finding::Clear);
         };
         let claimed = (self.identity.as_str(), snapshot);
         copies.step(&self.keys, claimed, was_renewed).await

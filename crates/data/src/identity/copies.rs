@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     DatabaseKeys,
-    claim::CLAIM_TTL,
+    claim::{CLAIM_TTL, Finding},
     keys::{Entry, Snapshot},
     record::boot_id,
 };
@@ -46,15 +46,6 @@ struct Question {
     revision: i64,
     /// Whether an instance at another address has run since then. Its claim may also be left from a crash.
     was_heard: bool,
-}
-
-/// The state of a [`CopyCheck`].
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Finding {
-    /// No instance uses another address, or the database at that address is this one.
-    Original,
-    Unknown,
-    Copy,
 }
 
 impl CopyCheck {
@@ -90,7 +81,7 @@ impl CopyCheck {
     ) -> catena_client::Result<Finding> {
         let is_alone = self.claim_elsewhere(snapshot).is_none();
         if is_alone && self.question.is_none() {
-            return Ok(Finding::Original);
+            return Ok(Finding::Clear);
         }
         let revision = snapshot.remembered.as_ref().map_or(0, |it| it.mod_revision);
         let question = self.question.get_or_insert_with(|| Question {
@@ -102,7 +93,7 @@ impl CopyCheck {
         question.was_heard |= was_renewed || question.revision != revision;
         if (is_alone && !question.was_heard) || is_answered(&self.database, question.number).await {
             self.question = None;
-            return Ok(Finding::Original);
+            return Ok(Finding::Clear);
         }
         let key = keys.question_key(identity, question.number);
         if snapshot.claims.iter().all(|it| it.key != key) {
@@ -113,7 +104,7 @@ impl CopyCheck {
         }
         let is_copy = question.was_heard && question.asked.elapsed() > ANSWER_TIME;
         Ok(match is_copy {
-            true => Finding::Copy,
+            true => Finding::Conflict,
             false => Finding::Unknown,
         })
     }

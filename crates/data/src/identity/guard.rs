@@ -30,6 +30,7 @@ use super::{
     DatabaseKeys,
     claim::{Answer, Claimant},
     copies::CopyCheck,
+    other_store::OtherStore,
     record::{Record, Verdict, token_of},
 };
 use crate::{Database, OpenError, error::unavailable, pools::STATEMENT_LIMIT};
@@ -142,6 +143,7 @@ impl IdentityGuard {
         let record = record.await.map_err(load_error)?;
         let mut claimant = Claimant::new(keys, &record, is_embedded);
         claimant.copies = CopyCheck::new(database);
+        claimant.other_store = OtherStore::new(database, &claimant.keys.service);
         let (state, database) = (watch::Sender::new(State::Pending), Some(database.clone()));
         let admission = Admission(state.subscribe());
         let token = (!record.is_in_memory).then(|| token_of(&record.identity).to_owned());
@@ -246,6 +248,9 @@ impl ClaimTask {
 
     async fn keep_claimed(&mut self) {
         loop {
+            if *self.state.borrow() == State::Serving {
+                self.claimant.other_store = None;
+            }
             let claim = self.claimant.claim(self.record.needs_command());
             let claimed = timeout(CLAIM_TIMEOUT, claim).await;
             match claimed.unwrap_or(Err(StoreError::Deadline)) {
@@ -256,6 +261,7 @@ impl ClaimTask {
                 Ok(Answer::Undecided) if *self.state.borrow() == State::Serving => {}
                 Ok(Answer::Undecided) => drop(self.state.send_replace(State::Undecided)),
                 Ok(Answer::Copy) => self.set_refused(&self.copy_refusal()),
+                Ok(Answer::OtherStore) => self.set_refused(&self.other_store_refusal()),
                 Ok(Answer::Refused) => self.refuse().await,
                 Err(error) => self.continue_without_verdict(&error),
             }
@@ -300,6 +306,14 @@ impl ClaimTask {
             "the writes of other instances of the service {service} do not arrive in this database, so it \
              is a copy: restart this instance with the same {flag} as theirs. To use this database \
              instead, stop all instances, bring it up to date, and start them with it"
+        )
+    }
+
+    fn other_store_refusal(&self) -> String {
+        let (service, flag) = (&self.claimant.keys.service, self.flag);
+        format!(
+            "instances of the service {service} use this database with another store, so it belongs to \
+             another environment: set {flag} to another database, or stop them and restart this instance"
         )
     }
 

@@ -18,12 +18,14 @@
 //! accept these keys.
 //!
 //! `claim.rs` decides whether a claim is accepted. `guard.rs` decides whether an instance serves, also
-//! while the store is down. `copies.rs` finds copies of databases on servers.
+//! while the store is down. `copies.rs` finds copies of databases on servers, and `other_store.rs`
+//! finds instances that use the database with another store.
 
 mod claim;
 mod copies;
 mod guard;
 mod keys;
+mod other_store;
 mod record;
 
 pub use guard::{Admission, IdentityGuard};

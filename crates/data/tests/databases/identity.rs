@@ -1,8 +1,11 @@
 //! A database belongs to one namespace, and an instance stays with its database.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
-use catena_data::{Database, DatabaseKeys, IdentityGuard, is_transient, values};
+use catena_data::{Database, DatabaseKeys, IdentityGuard, Lease, is_transient, values};
 use framework::{Cluster, Setup, Target, case, wait_until};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     Backend, Case, TIMEOUT,
@@ -11,6 +14,7 @@ use crate::{
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_database_has_one_owner),
+    case!(a_database_in_use_is_refused_with_another_store),
     case!(a_copy_on_a_server_does_not_serve_beside_its_original),
 ];
 
@@ -97,9 +101,36 @@ async fn a_copy_on_a_server_does_not_serve_beside_its_original(backend: &Backend
     // It does not take over by itself in a rolling restart, but after all instances have stopped.
     first.release().await;
     renamed.release().await;
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(second.admission().check().is_err());
     let moved = start(&copy_url).await?;
     until_serving(&moved).await?;
     Ok(())
+}
+
+async fn a_database_in_use_is_refused_with_another_store(backend: &Backend) -> Result<()> {
+    let store = Cluster::start(Setup::new(Target::InProcess, 1)).await?;
+    let kv = store.members[0].embedded().context("it is embedded")?;
+    let database = backend.open(&ITEMS).await?;
+    let start = async || {
+        let keys = DatabaseKeys::new(kv.clone(), "default", "test");
+        IdentityGuard::start(&database, keys, false, "--database").await
+    };
+    // The relay of the other environment.
+    let stop = CancellationToken::new();
+    let (mut lease, relay) = Lease::new(database.clone(), Duration::from_secs(10), stop.clone());
+    let relay = tokio::spawn(relay);
+    lease.held().await;
+    let guard = start().await?;
+    let refusal = async || {
+        let problem = guard.admission().check().expect_err("it serves");
+        problem.contains("with another store").then_some(())
+    };
+    wait_until("the database is refused", TIMEOUT, refusal).await?;
+
+    stop.cancel();
+    relay.await?;
+    let restarted = start().await?;
+    let check = async || restarted.admission().check().ok();
+    wait_until("the restarted instance serves", TIMEOUT, check).await
 }
