@@ -8,7 +8,7 @@ use std::{
 
 use catena_auth::{Access, AccessRules, AuthSettings, Authenticator};
 use catena_client::Kv;
-use catena_config::{Config, ConfigOptions, Keyring, StoreOptions, WatchedValue};
+use catena_config::{Config, ConfigOptions, Keyring, Reader, StoreOptions, WatchedValue};
 use serde::de::IgnoredAny;
 use tokio::sync::OnceCell;
 
@@ -114,11 +114,14 @@ impl App {
                 .source
                 .config_options(self.auth_documents(instance), keys);
             let config = Config::open(options).await?;
-            if let AuthSource::File(path) = &authentication.source {
-                check_file(path, &config)?;
-            }
+            let top_level: WatchedValue<TopLevel> = match &authentication.source {
+                AuthSource::File(path) => {
+                    let path = path.clone();
+                    config.watch_with(Arc::new(move |reader| check_file(&path, reader)))?
+                }
+                AuthSource::Store => config.watch("")?,
+            };
             let settings: WatchedValue<Option<AuthSettings>> = config.watch(TABLE)?;
-            let top_level: WatchedValue<TopLevel> = config.watch("")?;
             // The program accepts these settings, so they may be cached for the next start.
             config.confirm();
             self.close_on_stop(&config);
@@ -144,21 +147,17 @@ impl App {
     }
 }
 
-/// Fails if the file lacks the table, or has a rule that would protect nothing. A file has no publication
-/// that could refuse it.
-fn check_file(path: &Path, config: &Config) -> Result<(), StartError> {
-    let (settings, top_level): (AuthSettings, TopLevel) = (config.get(TABLE)?, config.get("")?);
+/// Fails if the file lacks the table, or has a rule that would protect nothing: at the start, and after
+/// each edit. A file has no publication that could refuse it.
+fn check_file(path: &Path, reader: &Reader<'_>) -> catena_config::Result<TopLevel> {
+    let (settings, top_level): (AuthSettings, TopLevel) = (reader.get(TABLE)?, reader.get("")?);
     let rules = settings.warnings().into_iter();
     let rules = rules.map(|(key, message)| format!("{TABLE}.{key}: {message}"));
     let misplaced = top_level.keys().filter(|key| is_misplaced(key));
     let problems = Vec::from_iter(rules.chain(misplaced.map(|key| format!("{key}: {MISPLACED}"))));
     match problems.is_empty() {
-        true => Ok(()),
-        false => Err(StartError::Setting(format!(
-            "--auth {}: {}",
-            path.display(),
-            problems.join("; ")
-        ))),
+        true => Ok(top_level),
+        false => Err(reader.invalid(&format!("--auth {}", path.display()), problems.join("; "))),
     }
 }
 
@@ -261,6 +260,35 @@ mod tests {
         closed.expect("the configuration is closed");
         drop(app);
         member.stop().await;
+    }
+
+    #[tokio::test]
+    async fn an_edit_that_would_drop_a_rule_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("auth.yaml");
+        let write = |method: &str| {
+            let settings = AuthSettings::template("test").unwrap();
+            let rule = format!("  access: [{{path: /a, methods: [{method}], scopes: [a]}}]");
+            std::fs::write(&path, format!("{settings}\n{rule}\n")).unwrap();
+        };
+        write("GET");
+        let options = ConfigOptions {
+            files: vec![path.clone()],
+            ..ConfigOptions::default()
+        };
+        let config = Config::open(options).await.unwrap();
+        let parser = Arc::new(|reader: &Reader<'_>| check_file(Path::new("auth.yaml"), reader));
+        let _checked = config.watch_with(parser).unwrap();
+        write("GTE");
+        let is_rejected = |status: &catena_config::Status| {
+            let mut states = status.report.values();
+            states.any(|state| matches!(state.outcome, catena_config::Outcome::Rejected(_)))
+        };
+        let mut status = config.status();
+        let rejected = tokio::time::timeout(Duration::from_secs(60), status.wait_for(is_rejected));
+        drop(rejected.await.unwrap().unwrap());
+        let method: String = config.get("auth.access.0.methods.0").unwrap();
+        assert_eq!(method, "GET");
     }
 
     #[test]
