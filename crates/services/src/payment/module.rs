@@ -85,10 +85,21 @@ impl Module for PaymentModule {
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let messaging = chain::open(context, &TABLES, &DATABASE, "--payment-database", "").await?;
         let (database, settings) = (messaging.database().clone(), &context.settings);
+        if settings.get(&PROVIDER).is_none() {
+            let unknown =
+                |error| StartError::Setting(format!("cannot read the last charge: {error}"));
+            if provider::was_used(&database).await.map_err(unknown)? {
+                return Err(StartError::Setting(
+                    "the last order was charged by a provider: set --payment-provider to its URL, or to \
+                     `none` to pay new orders from balances"
+                        .to_owned(),
+                ));
+            }
+        }
         if settings.get(&EXAMPLES) {
             messaging.once("create the example balance", balances::create_example);
         }
-        let url = settings.get(&PROVIDER);
+        let url = settings.get(&PROVIDER).filter(|url| url != provider::NONE);
         if let Some(url) = &url {
             let provider = Provider::new(
                 database.clone(),
@@ -103,8 +114,6 @@ impl Module for PaymentModule {
                 Schedule::Signal(provider::SIGNAL),
                 Box::new(provider),
             );
-        } else {
-            messaging.once("look for charges of a provider", provider::warn_if_needed);
         }
         messaging.consume(PAYMENT_COMMANDS, Charges::new(url.is_some()))?;
         let balances = Balances {

@@ -7,11 +7,10 @@
 //! A final refusal ends a charge. If an earlier attempt had an unknown result, that attempt may have
 //! charged the user, so it is refunded. The audit reports each refund that the provider refuses.
 
-use catena_data::{Database, FromRow, Transaction, now_ms, values};
+use catena_data::{Access, Database, FromRow, Transaction, now_ms, values};
 use catena_middleware::{Error, Result, web_client::WebClient};
 use catena_queue::{Job, Progress};
 use catena_telemetry::trace::Tracer;
-use futures_util::future::BoxFuture;
 use http::{Request, StatusCode, header};
 use serde_json::json;
 
@@ -26,8 +25,11 @@ use crate::chain::{
 
 pub(super) const SIGNAL: &str = "charges";
 
+/// The value of `--payment-provider` that changes from a provider to balances.
+pub(super) const NONE: &str = "none";
+
 pub(super) fn check_url(url: &str) -> Result<String, String> {
-    match url.is_empty() || web_url(url)?.query().is_none() {
+    match url.is_empty() || url == NONE || web_url(url)?.query().is_none() {
         true => Ok(url.to_owned()),
         false => Err("expected a URL without a query".to_owned()),
     }
@@ -40,19 +42,13 @@ pub(super) fn check_token(token: &str) -> Result<String, String> {
     }
 }
 
-/// For an instance without a provider, whose database has been used with one.
-pub(super) fn warn_if_needed(database: Database) -> BoxFuture<'static, Result<()>> {
-    Box::pin(async move {
-        let last = Charge::select("FROM charges ORDER BY order_id DESC LIMIT 1");
-        let last = Charge::first(&database.query(&last, values![]).await?)?;
-        if last.is_some_and(|charge| charge.is_external) {
-            tracing::warn!(
-                "--payment-provider is not set, but the last order was charged by a provider: new orders are \
-                 paid from balances, and refunds of earlier ones wait for that flag"
-            );
-        }
-        Ok(())
-    })
+/// Whether the newest charge went to a provider. It does not wait for the admission of the database.
+pub(super) async fn was_used(database: &Database) -> Result<bool> {
+    let last = Charge::select("FROM charges ORDER BY order_id DESC LIMIT 1");
+    let database = database.patient();
+    let mut session = database.acquire(Access::Read).await?;
+    let last = Charge::first(&session.query(&last, values![]).await?)?;
+    Ok(last.is_some_and(|charge| charge.is_external))
 }
 
 pub(super) struct Provider {
