@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use catena_app::data::{DatabaseKeys, Replacement};
-use catena_client::Kv;
+use catena_client::{Kv, request};
 use tokio::time::{Instant, sleep};
 
 /// How long the command waits for the claims of other instances. After a crash, they last 10 s.
@@ -39,8 +39,30 @@ fn identity(text: &str) -> Result<String, &'static str> {
     key_part(&text.replacen("kafka/", "kafka", 1)).map(|_| text.to_owned())
 }
 
+/// Refuses a name without a database that is similar to one with a database, such as `payment`.
+async fn check_name(kv: &dyn Kv, namespace: &str, service: &str) -> Result<()> {
+    let prefix = format!("/databases/v1/{namespace}/");
+    // The user may have the rights for one service only.
+    let found = kv
+        .range(request::get_prefix(prefix.clone()))
+        .await
+        .unwrap_or_default();
+    let names = found.kvs.iter().filter_map(|found| {
+        let key = String::from_utf8_lossy(&found.key()[prefix.len()..]).into_owned();
+        Some(key.split_once('/')?.0.to_owned())
+    });
+    let names = Vec::from_iter(names);
+    match catena_text::nearest(service, "catena-", &names) {
+        Some(near) if names.iter().all(|name| name != service) => {
+            bail!("the store knows no database of {service}: did you mean {near}?")
+        }
+        _ => Ok(()),
+    }
+}
+
 pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> Result<()> {
     let Command::Use { service, identity } = command;
+    check_name(&*kv, namespace, &service).await?;
     let keys = DatabaseKeys::new(kv, namespace, &service);
     let end = Instant::now() + CLAIMS_TIMEOUT;
     let previous = loop {
