@@ -131,19 +131,25 @@ fn a_typo_does_not_replace_the_name_of_a_service() {
     let policy = |root, name| format!("{root}: {{policies: {{{name}: {{min: 1, max: 1}}}}}}");
     let target = "scaler s.yaml";
     assert_eq!(system.publish(target, &policy("scaler", "user")), "");
-    for (root, name) in [
-        ("scaler", "users"),
-        ("scaler", "accounts"),
-        ("scaling", "user"),
-    ] {
-        system.assert_refused(target, &policy(root, name), "user would be removed");
+    for name in ["users", "accounts"] {
+        system.assert_refused(target, &policy("scaler", name), "user would be removed");
     }
+    system.assert_refused(target, &policy("scaling", "user"), "instead of scaler");
     system.publish(target, &policy("scaler", "chat"));
     system.publish(target, "scaler: {policies: {}}");
 
     system.publish("mesh m.yaml", DENY_ADMIN);
     let typo = DENY_ADMIN.replace("shop", "shpo");
     system.assert_refused("mesh m.yaml", &typo, "shop would be removed");
+
+    let limit =
+        |path| format!("gateway: {{policies: {{paths: [{{path: {path}, limits: [9/s]}}]}}}}");
+    system.publish("gateway g.yaml", &limit("/users/*"));
+    system.assert_refused(
+        "gateway g.yaml",
+        &limit("/usres/*"),
+        "/users/* would be removed",
+    );
 }
 
 /// C1

@@ -13,7 +13,9 @@ use serde_json::Value;
 use super::{KnownNames, Lookup};
 
 /// The most names of each kind that are checked in a document. Each is compared with all known ones.
-const NAMES_MAX: usize = 1000;
+const NAMES_MAX: usize = 500;
+
+const ADVICE: &str = "correct the name, or publish the removal separately first";
 
 /// Where a table names services and routes.
 ///
@@ -93,8 +95,7 @@ pub(super) async fn refusal(
         let mut removed =
             Vec::from_iter(removed.filter(|it| count(&after, *it) < count(&before, *it)));
         let mut added = Vec::from_iter(after.iter().filter(|it| count(&before, *it.1) == 0));
-        let new_key = new_top_level_key(effect).filter(|_| names.is_critical);
-        if removed.is_empty() || (added.is_empty() && new_key.is_none()) {
+        if removed.is_empty() || added.is_empty() {
             continue;
         }
         if known.is_none() {
@@ -107,26 +108,42 @@ pub(super) async fn refusal(
         removed.retain(|name| known.services.contains(*name) || !has_registry);
         added.retain(|(_, name)| !known.services.contains(**name));
         let any = removed.first().copied().filter(|_| names.is_critical);
-        let advice = "correct the name, or publish the removal separately first";
         for (path, name) in added {
             if let Some(lost) = nearest(name, removed.iter().copied()).or(any) {
                 let problem = format!("no service is named {name}, and {lost} would be removed");
-                return Some((path.clone(), format!("{problem}: {advice}")));
+                return Some((path.clone(), format!("{problem}: {ADVICE}")));
             }
         }
-        if let Some((key, lost)) = new_key.zip(any) {
-            let problem = format!("only the key {table} is read, so {lost} would be removed");
-            return Some((key.clone(), format!("{problem}: {advice}")));
-        }
     }
-    None
+    replaced_path(lookup, effect, names).await
 }
 
-/// A top-level key that a change adds, and that the service does not read.
-fn new_top_level_key(effect: &Effect) -> Option<&String> {
-    let mut keys = effect.after.as_object()?.keys();
-    let is_read = |key: &str| [&effect.application, "log-level", "upstreams"].contains(&key);
-    keys.find(|key| effect.before.get(key).is_none() && !is_read(key))
+/// Refuses a change that replaces the path of a known route by a similar one that matches none.
+async fn replaced_path(
+    lookup: &Lookup<'_>,
+    effect: &Effect,
+    names: Names,
+) -> Option<(String, String)> {
+    let table = &*effect.application;
+    let [before, after] =
+        [&effect.before, &effect.after].map(|tree| find(tree, table, names.routes));
+    let has = |all: &BTreeMap<_, &str>, route: &str| all.values().any(|it| *it == route);
+    let removed = Vec::from_iter(before.values().filter(|it| !has(&after, it)));
+    let added = after.iter().filter(|(_, it)| !has(&before, it));
+    let suspects = Vec::from_iter(added.filter_map(|(path, route)| {
+        let is_typo = |old: &&&&str| overlap(route, old, is_near) && !overlap(route, old, str::eq);
+        Some((path, *route, **removed.iter().find(is_typo)?))
+    }));
+    if suspects.is_empty() {
+        return None;
+    }
+    let (known, _) = lookup.known(table).await;
+    let is_known = |route: &str| known.routes.iter().any(|it| overlap(route, it, str::eq));
+    let mut suspects = suspects.into_iter();
+    let (path, route, lost) =
+        suspects.find(|(_, route, lost)| is_known(lost) && !is_known(route))?;
+    let problem = format!("no known route matches {route}, and {lost} would be removed");
+    Some((path.clone(), format!("{problem}: {ADVICE}")))
 }
 
 /// The names in the document that match nothing.
@@ -151,18 +168,13 @@ pub(super) async fn warnings(lookup: &Lookup<'_>, effect: &Effect, names: Names)
 }
 
 fn check_route(path: &str, route: &str, known: &KnownNames) -> Option<String> {
-    let own = pattern(route)?;
     let find = |is_same: fn(&str, &str) -> bool| {
-        let overlaps = |it: PathPattern| overlap(own.segments(), it.segments(), is_same);
-        known
-            .routes
-            .iter()
-            .find(|it| pattern(it).is_some_and(overlaps))
+        known.routes.iter().find(|it| overlap(route, it, is_same))
     };
-    if find(|own, known| own == known).is_some() {
+    if pattern(route).is_none() || find(str::eq).is_some() {
         return None;
     }
-    let near = find(|own, known| nearest(own, [known]).is_some()).map(String::as_str);
+    let near = find(is_near).map(String::as_str);
     let problem = format!("{path}: no known route matches {route}");
     (near.is_some() || known.has_all_routes).then(|| with_suggestion(problem, near))
 }
@@ -180,8 +192,16 @@ fn pattern(route: &str) -> Option<PathPattern> {
     PathPattern::parse(&format!("/{path}"))
 }
 
-/// Whether some path matches both patterns.
-fn overlap(first: &[Segment], second: &[Segment], is_same: fn(&str, &str) -> bool) -> bool {
+fn is_near(own: &str, known: &str) -> bool {
+    nearest(own, [known]).is_some()
+}
+
+/// Whether some path matches both routes.
+fn overlap(first: &str, second: &str, is_same: fn(&str, &str) -> bool) -> bool {
+    let Some((first, second)) = pattern(first).zip(pattern(second)) else {
+        return false;
+    };
+    let (first, second) = (first.segments(), second.segments());
     for index in 0.. {
         match (first.get(index), second.get(index)) {
             (Some(Segment::Rest(_)), _) | (_, Some(Segment::Rest(_))) | (None, None) => break,

@@ -45,16 +45,27 @@ impl Review {
 }
 
 /// Why a document cannot be meant as it is, whatever it changes in a table.
-fn unusable(draft: &Draft<'_>, effect: &Effect) -> Option<&'static str> {
+fn unusable(draft: &Draft<'_>, effect: &Effect) -> Option<String> {
     let table = &effect.application;
+    let is_new = |key: &&String| effect.before.get(key).is_none() && *key != "log-level";
+    let keys = draft
+        .tree
+        .as_object()
+        .filter(|keys| !keys.contains_key(table));
+    let other_key = keys.and_then(|keys| keys.keys().find(is_new));
     if effect.before[table] == effect.after[table] {
         None
     } else if draft.is_blank {
-        Some("is empty, and would remove its settings: if that is intended, delete the document")
+        Some(format!(
+            "is empty, and would remove settings of {table}: if that is intended, delete the document"
+        ))
+    } else if let Some(key) = other_key {
+        Some(format!(
+            "has the key {key} instead of {table}, and would remove settings of {table}: correct the key or \
+             choose another file, or delete the document first"
+        ))
     } else if draft.is_gray && table == catena_mesh::APPLICATION {
-        Some(
-            "cannot be a gray rule, because all members of the mesh share their rules: use `dry-run`",
-        )
+        Some("cannot be a gray rule, because all members of the mesh share their rules: use `dry-run`".to_owned())
     } else {
         None
     }
@@ -71,7 +82,7 @@ impl Reviewer for Review {
             for effect in &draft.effects {
                 let names = self.names(effect);
                 if let Some(reason) = unusable(draft, effect) {
-                    return Some((String::new(), reason.to_owned()));
+                    return Some((String::new(), reason));
                 }
                 if let Some(refusal) = overrides::refusal(effect, names.is_critical) {
                     return Some(refusal);

@@ -25,6 +25,9 @@ fn check(path: &str, value: &Value, warnings: &mut Vec<String>) {
         Value::Array(list) if list.is_empty() && path.ends_with(".scopes") => {
             return warnings.push(format!("{path}: an empty list admits every valid token"));
         }
+        Value::Array(list) if list.is_empty() && path.ends_with(".methods") => {
+            return warnings.push(format!("{path}: an empty list means all methods"));
+        }
         Value::Array(list) => return (0..).zip(list).for_each(|(index, it)| below(&index, it)),
         Value::String(text) => text.trim().to_owned(),
         other => other.to_string(),
