@@ -1,12 +1,12 @@
 //! Starts and stops a member with its sockets.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use catena_client::{Kv, pb};
 use catena_raft::{
     Config, ExpectedMember, Node, Remedy, StopCause, identity, transport::Transport,
 };
-use catena_runtime::{BoxFuture, Runtime, Task, watch};
+use catena_runtime::{BoxFuture, NetError, Runtime, Task, watch};
 
 use super::{
     StartError, StopReason, bootstrap,
@@ -20,13 +20,15 @@ use crate::{
     MemberOptions,
     config::ServerConfig,
     connection, corruption, level,
-    metrics::{MetricsObserver, ServerMetrics},
+    metrics::{MetricsObserver, ServerMetrics, peer_gauges},
     reclaim,
     server::{Server, StartStage},
     v3rpc::cluster,
 };
 
 type StatusReader = Box<dyn Fn() -> Option<(pb::StatusResponse, Vec<pb::Member>)> + Send + Sync>;
+type GaugeReader =
+    Box<dyn Fn(u64, Duration) -> BoxFuture<'static, Result<String, NetError>> + Send + Sync>;
 
 /// A running member. [`Member::stop`] shuts it down cleanly. Dropping it stops it at once, as if
 /// the process were killed.
@@ -83,7 +85,9 @@ impl Member {
         metrics
             .set_member_id(node.member_id())
             .map_err(StartError::metrics)?;
+        metrics.add_certificates(&options.tls);
         let server = Arc::new(Server::new(config, options, member_runtime, node, metrics));
+        peer_gauges::register_handler(&server);
         if let Err(error) = corruption::initial_check(&server, &server.options.recovery).await {
             server.node.shutdown().await;
             consensus.stop().await;
@@ -161,6 +165,14 @@ impl Member {
             let members = members.present.values().cloned().map(cluster::to_proto);
             Some((server.status(), members.collect()))
         })
+    }
+
+    /// A function that returns the gauges of the member with an id, in Prometheus's format. It asks
+    /// other members on their peer ports, within a time limit.
+    #[doc(hidden)]
+    pub fn gauge_reader(&self) -> GaugeReader {
+        let server = Arc::downgrade(&self.server);
+        Box::new(move |id, limit| Box::pin(peer_gauges::read(server.clone(), id, limit)))
     }
 
     /// Whether this member considers itself the leader.

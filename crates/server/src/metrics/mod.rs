@@ -7,6 +7,7 @@ mod disk;
 mod gauge_guard;
 mod mvcc;
 mod observer;
+pub(crate) mod peer_gauges;
 mod peers;
 mod pending_proposal;
 mod rpc;

@@ -1,6 +1,6 @@
 //! All metrics of a member.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use catena_raft::MemberError;
 use catena_store::Member;
@@ -14,6 +14,7 @@ use catena_telemetry::metrics::{
 
 use super::{DiskMetrics, GaugeGuard, MvccMetrics, PeerMetrics, RpcMetrics, state::StateMetrics};
 use crate::{
+    MemberTls,
     config::{DEFAULT_QUOTA_BYTES, ServerConfig},
     server::ETCD_VERSION,
 };
@@ -170,6 +171,22 @@ impl ServerMetrics {
         )?;
         id.with_label_values(&[format!("{member_id:x}")]).set(1);
         Ok(())
+    }
+
+    /// Adds the expiry of the member's certificates, if it has any.
+    pub(crate) fn add_certificates(&self, tls: &MemberTls) {
+        let sides = [tls.client.settings(), tls.peer.settings()].into_iter();
+        let identities = sides.flat_map(|it| it.identity.iter().chain(&it.client_identity));
+        let files = BTreeSet::from_iter(identities.map(|it| it.certificate.clone()));
+        self.registry.add_writer(move |text| {
+            let first = files.iter().filter_map(|it| catena_tls::expiry(it)).min();
+            write_samples(
+                text,
+                "catena_server_certificate_expiry_timestamp_seconds",
+                "When the first certificate of the member expires, in seconds since 1970.",
+                first.map(|time| ([], time)),
+            );
+        });
     }
 
     /// Measures a defragmentation until the returned guards are dropped.

@@ -1,0 +1,76 @@
+//! The peer call that returns the gauges of a member.
+//!
+//! The services in a member's process check the other members with it. They cannot use the client
+//! ports: the process may have no certificate or password that those ports accept.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use catena_raft::{CUSTOM_METHOD_MIN, Handler};
+use catena_runtime::{BoxFuture, NetError};
+
+use crate::server::Server;
+
+/// Peer method that answers an empty request with text in Prometheus's format.
+const GAUGES: u32 = CUSTOM_METHOD_MIN + 20;
+
+/// How the refusal of a release without this method begins.
+const UNKNOWN_METHOD: &str = "unknown method";
+
+/// The gauges of a member. They are empty if it answers, but is too old for this call.
+pub(crate) async fn read(
+    server: Weak<Server>,
+    id: u64,
+    limit: Duration,
+) -> Result<String, NetError> {
+    let server = server.upgrade().ok_or_else(stopped)?;
+    if id == server.node.member_id() {
+        return own(server).await;
+    }
+    match server
+        .node
+        .call_member(id, GAUGES, Bytes::new(), limit)
+        .await
+    {
+        Ok(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
+        Err(NetError::Refused(text)) if text.starts_with(UNKNOWN_METHOD) => Ok(String::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Answers the calls of other members from now on.
+pub(crate) fn register_handler(server: &Arc<Server>) {
+    let handler = GaugesHandler(Arc::downgrade(server));
+    server.node.register_handler(GAUGES, Arc::new(handler));
+}
+
+struct GaugesHandler(Weak<Server>);
+
+impl Handler for GaugesHandler {
+    fn call(&self, _from: u64, _body: Bytes) -> BoxFuture<'_, Result<Bytes, NetError>> {
+        Box::pin(async { Ok(own(self.0.upgrade().ok_or_else(stopped)?).await?.into()) })
+    }
+}
+
+/// Some gauges read files, so they are not rendered on the threads of consensus.
+async fn own(server: Arc<Server>) -> Result<String, NetError> {
+    let measured = server.clone();
+    let text = server.run_blocking("gauges", move || measured.render_metrics());
+    let text = text.await.map_err(|_| stopped())?;
+    let text = text.map_err(|error| NetError::Refused(error.to_string()))?;
+    let mut is_gauge = false;
+    let lines = text.split_inclusive('\n').filter(|line| {
+        if line.starts_with('#') {
+            is_gauge = line.starts_with("# TYPE ") && line.ends_with(" gauge\n");
+        }
+        is_gauge
+    });
+    Ok(lines.collect())
+}
+
+fn stopped() -> NetError {
+    NetError::Refused("the member has stopped".to_owned())
+}
