@@ -27,6 +27,7 @@ impl ResourceGauges {
     pub(crate) fn add_directory(&self, service: &str, directory: &Path) {
         // The directory of a file without a path is empty.
         let directory = Path::new(".").join(directory);
+        let directory = directory.canonicalize().unwrap_or(directory);
         self.0
             .lock()
             .directories
@@ -42,14 +43,22 @@ impl ResourceGauges {
         }
         for (service, directory) in &resources.directories {
             if let Ok(disk) = rustix::fs::statvfs(directory) {
-                let (labels, block) = ([("service", &**service)], disk.f_frsize);
-                free.push((labels, disk.f_bavail.saturating_mul(block)));
-                sizes.push((labels, disk.f_blocks.saturating_mul(block)));
+                let path = directory.to_str().unwrap_or_default();
+                let labels = [("service", &**service), ("directory", path)];
+                free.push((labels, disk.f_bavail.saturating_mul(disk.f_frsize)));
+                sizes.push((labels, disk.f_blocks.saturating_mul(disk.f_frsize)));
             }
         }
+        let help =
+            "When the first certificate in a service's chain expires, in seconds since 1970.";
+        write_samples(
+            text,
+            "catena_certificate_expiry_timestamp_seconds",
+            help,
+            expiries,
+        );
         #[rustfmt::skip]
         let gauges = [
-            ("catena_certificate_expiry_timestamp_seconds", "When the first certificate in a service's chain expires, in seconds since 1970.", expiries),
             ("catena_disk_free_bytes", "Free space on the disk with a service's data.", free),
             ("catena_disk_size_bytes", "Size of the disk with a service's data.", sizes),
         ];

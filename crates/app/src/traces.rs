@@ -35,6 +35,7 @@ impl App {
                     .version
                     .clone()
                     .unwrap_or_default(),
+                machine: inner.settings.host.clone().unwrap_or_else(host_name),
                 metrics: self.metrics(),
             };
             let exporter = Exporter::start(&inner.settings.traces, process);
@@ -42,4 +43,10 @@ impl App {
         }
         Ok(())
     }
+}
+
+/// The name of this machine; empty on systems other than Linux.
+fn host_name() -> String {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    name.unwrap_or_default().trim().to_owned()
 }

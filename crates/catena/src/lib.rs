@@ -13,6 +13,7 @@
 //! | `register` | `catena register`: keeps a program in another language registered |
 //! | `new` | `catena new`: creates the package of a service |
 //! | `doctor` | `catena doctor`: checks what `catena run` would start |
+//! | `status` | `catena status`: the health of a running system |
 //! | `demo`, `man` | tools |
 //!
 //! The commands `server`, `restore` and `rebuild` are in [`catena_member_cli`]. The commands
@@ -30,6 +31,7 @@ mod modules;
 mod new;
 mod register;
 mod run;
+mod status;
 mod up;
 mod variables;
 mod version;
@@ -108,6 +110,11 @@ enum Command {
     /// store, and clock skew. For each problem it prints what to do. Exits with code 1 if a service
     /// could not run.
     Doctor(run::RunOptions),
+    /// Show the health of a running system
+    ///
+    /// Checks the members and the quorum of the store, services, disks, certificates, queue lag and
+    /// open incidents, within 5 seconds. Exits with code 1 if a check has failed or is unknown.
+    Status(status::Options),
     /// Read and write keys, and manage members, with etcdctl's commands and flags
     Etcdctl(Box<etcdctl::Etcdctl>),
     /// Print shell completions; for bash: `source <(catena completions bash)`
@@ -197,6 +204,10 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
             ctl::run(options)
         }
         Command::Doctor(options) => doctor::run(&options),
+        Command::Status(options) => {
+            variables::warn_about_typos("status");
+            status::run(&options)
+        }
         Command::Completions { shell } => {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Catena::command(), "catena", &mut text);

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// How long a page waits for one of its parts. It shows the other parts in any case.
-const PART_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(3);
 
 const QUERY_KEY_PAUSE: Duration = Duration::from_secs(5);
 

@@ -50,6 +50,8 @@ pub struct Process {
     pub namespace: String,
     /// The version of the program, or empty.
     pub version: String,
+    /// The address or the name of the machine, or empty.
+    pub machine: String,
     /// The metrics of the process.
     pub metrics: Arc<metrics::Registry>,
 }
@@ -215,6 +217,13 @@ impl Export {
         }
         self.take_spans();
         self.queues.clear();
+        if reports.take().is_some() {
+            let last = Report {
+                is_last: true,
+                ..next_report(&self.process, started)
+            };
+            let _not_repeated = collector.report(&last).await;
+        }
         while self.senders.join_next().await.is_some() {}
     }
 
@@ -236,22 +245,7 @@ async fn send_reports(process: Arc<Process>, collector: Arc<Collector>, started:
     let mut interval = REPORT_INTERVAL;
     loop {
         sleep(interval).await;
-        let instances = process
-            .recorder
-            .origins()
-            .into_iter()
-            .map(|origin| Instance {
-                service: origin.service().to_owned(),
-                id: origin.instance().to_owned(),
-                version: process.version.clone(),
-                started_ms: started.as_millis() as i64,
-            });
-        let report = Report {
-            instances: instances.filter(|it| !it.id.is_empty()).collect(),
-            series: report::series(process.recorder.take_figures()),
-            metrics: report::metrics(&process.metrics.render().unwrap_or_default()),
-        };
-        match collector.report(&report).await {
+        match collector.report(&next_report(&process, started)).await {
             Ok(receipt) => {
                 let (min, max) = REPORT_INTERVAL_MS;
                 interval = Duration::from_millis(receipt.interval_ms.clamp(min, max));
@@ -261,5 +255,25 @@ async fn send_reports(process: Arc<Process>, collector: Arc<Collector>, started:
                 "cannot send a report to the collector"
             ),
         }
+    }
+}
+
+fn next_report(process: &Process, started: Duration) -> Report {
+    let instances = process
+        .recorder
+        .origins()
+        .into_iter()
+        .map(|origin| Instance {
+            service: origin.service().to_owned(),
+            id: origin.instance().to_owned(),
+            version: process.version.clone(),
+            started_ms: started.as_millis() as i64,
+        });
+    Report {
+        instances: instances.filter(|it| !it.id.is_empty()).collect(),
+        series: report::series(process.recorder.take_figures()),
+        metrics: report::metrics(&process.metrics.render().unwrap_or_default()),
+        machine: process.machine.clone(),
+        is_last: false,
     }
 }

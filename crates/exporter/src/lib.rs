@@ -22,5 +22,5 @@ mod skywalking;
 pub use catena_telemetry::trace::Kind;
 pub use collector::{COLLECTOR, CollectorClient, KEY_HEADER, REPORTS_ATTRIBUTE, ingest_key_name};
 pub use exporter::{Exporter, Process};
-pub use report::{Figures, Instance, Metric, Receipt, Report, Series, SeriesKey};
+pub use report::{Figures, Instance, Metric, Receipt, Report, Series, SeriesKey, metrics};
 pub use settings::{TraceSettings, check_url};

@@ -21,6 +21,10 @@ pub struct Report {
     pub series: Vec<Series>,
     /// The current values of the process's gauges, and its CPU time.
     pub metrics: Vec<Metric>,
+    /// The address or the name of its machine; empty if it is unknown.
+    pub machine: String,
+    /// Whether the process shuts down in order.
+    pub is_last: bool,
 }
 
 /// The collector's answer to a report.
@@ -179,7 +183,7 @@ pub(crate) fn series(all: Vec<trace::Figures>) -> Vec<Series> {
 }
 
 /// The gauges and the CPU time in a text in Prometheus's format.
-pub(crate) fn metrics(text: &str) -> Vec<Metric> {
+pub fn metrics(text: &str) -> Vec<Metric> {
     let mut is_wanted = false;
     let samples = text.lines().filter(|line| {
         if let Some(declared) = line.strip_prefix("# TYPE ") {

@@ -4,15 +4,16 @@
 //! ```text
 //!   processes ── spans (OTLP) ──► traces ─────────────────────┐
 //!             └─ reports ───────► history ─┬─► topology ──────┼─► Client: `catena ctl`, the console
-//!                                          └─► alerts ────────┘
+//!   members, registry ─────────► health ───┴─► alerts ────────┘
 //! ```
 //!
-//! The collector is a built-in service ([`CollectorModule`]). Its data is in one SQLite file, and
-//! never in the replicated store. Its queries are JSON over HTTP, below `/v1/`.
+//! The collector is a built-in service ([`CollectorModule`]). Spans and figures are in one SQLite
+//! file; only incidents and silences are in the replicated store. Its queries are JSON over HTTP, below `/v1/`.
 
 mod access;
 pub mod alerts;
 mod client;
+pub mod health;
 mod history;
 mod module;
 pub mod topology;

@@ -1,6 +1,6 @@
 //! The collector as a part of the `catena` program.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use catena_app::{
     Access, App, RunningService, Service, StartError,
@@ -17,19 +17,25 @@ use crate::{
     Client,
     access::{ingest_key, protect, query_key},
     alerts::{self, Alerts, Objectives, Protocol, Receiver},
+    health::roster::Roster,
     history::{self, History},
     topology, traces,
 };
 
 #[rustfmt::skip]
-pub(crate) const DATABASE: TypedKey<String> = Key::new("database", "URL", "SQLite file for spans, figures and alerts").default("sqlite:traces.db").parse(sqlite_url).typed();
+pub(crate) const DATABASE: TypedKey<String> = Key::new("database", "URL", "SQLite file for spans and figures").default("sqlite:traces.db").parse(sqlite_url).typed();
 #[rustfmt::skip]
 const RESOLUTION: TypedKey<Duration> = Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. The windows of alerts are multiples of it, so only tests should change it")
     .parse(|text| parse::duration_between(text, "100ms", "1m")).typed();
 #[rustfmt::skip]
 const WEBHOOK: TypedKey<Option<String>> = Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(without_path).typed();
 #[rustfmt::skip]
-const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URL", "Alertmanager that gets alerts and silences, such as http://127.0.0.1:9093").parse(check_url).typed();
+const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URLS", "Alertmanagers that each get all alerts and silences, separated by commas, such as http://127.0.0.1:9093").parse(check_urls).typed();
+
+fn check_urls(text: &str) -> Result<String, String> {
+    let urls: Result<Vec<_>, _> = catena_text::list(text).map(check_url).collect();
+    Ok(urls?.join(","))
+}
 
 fn sqlite_url(url: &str) -> Result<String, String> {
     let is_file = url.starts_with("sqlite:") && sqlite_file(url).is_some();
@@ -75,15 +81,21 @@ impl Module for CollectorModule {
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
+        let history = History::new(settings.get(&RESOLUTION));
         let spans = match open(settings, &traces::TABLES).await {
             Ok(database) => database,
-            Err(error) => return traces::without_file(context, error).await,
+            Err(error) => {
+                Box::pin(start_alerts(context, &history, None)).await?;
+                return traces::without_file(context, error).await;
+            }
         };
         let database = open(settings, &history::TABLES).await?;
-        let history = History::new(settings.get(&RESOLUTION));
         context.spawn(history::keep(history.clone(), database.clone()));
         context.after_shutdown(async move { database.close().await });
-        let alerts = Box::pin(start_alerts(context, &history)).await?;
+        let database = open(settings, &alerts::TABLES).await?;
+        let closed = database.clone();
+        context.after_shutdown(async move { closed.close().await });
+        let alerts = Box::pin(start_alerts(context, &history, Some(database))).await?;
         let ingest = history::ingest_routes(&history);
         let queries = topology::routes(&history).merge(alerts::routes(&alerts));
         let routes =
@@ -146,23 +158,29 @@ impl Module for CollectorModule {
     }
 }
 
-/// Starts the evaluation and the delivery of alerts.
-async fn start_alerts(context: &Context<'_>, history: &History) -> Result<Alerts, StartError> {
-    let database = open(&context.settings, &alerts::TABLES).await?;
-    let alerts = Alerts::new(history.clone(), database.clone());
-    context.after_shutdown(async move { database.close().await });
-    context.spawn(alerts.clone().evaluate(context.app().clone()));
-    for (setting, protocol) in [
-        (WEBHOOK, Protocol::Webhook),
-        (ALERTMANAGER, Protocol::Alertmanager),
-    ] {
-        if let Some(url) = context.settings.get(&setting) {
-            let name = setting.key.name;
-            let receiver = Receiver::new(protocol, &url);
-            let unusable =
-                |cause| StartError::Setting(format!("cannot use --collector-{name}: {cause}"));
-            context.spawn(receiver.map_err(unusable)?.deliver(alerts.clone()));
-        }
+/// Starts the evaluation and the delivery of alerts, which also work without the collector's file.
+async fn start_alerts(
+    context: &Context<'_>,
+    history: &History,
+    database: Option<Database>,
+) -> Result<Arc<Alerts>, StartError> {
+    let (app, settings) = (context.app(), &context.settings);
+    let alerts = Arc::new(Alerts::open(app, history.clone(), database).await);
+    let stopped = alerts.clone();
+    context.after_shutdown(async move { stopped.stop().await });
+    context.spawn(alerts.clone().evaluate(app.clone()));
+    context.spawn(Roster::new(app).keep());
+    let (webhook, managers) = (settings.get(&WEBHOOK), settings.get(&ALERTMANAGER));
+    let webhook = webhook
+        .as_deref()
+        .map(|url| (WEBHOOK.key.name, Protocol::Webhook, url));
+    let managers = catena_text::list(managers.as_deref().unwrap_or_default());
+    let managers = managers.map(|url| (ALERTMANAGER.key.name, Protocol::Alertmanager, url));
+    for (name, protocol, url) in webhook.into_iter().chain(managers) {
+        let unusable =
+            |cause| StartError::Setting(format!("cannot use --collector-{name}: {cause}"));
+        let receiver = Receiver::new(protocol, url).map_err(unusable)?;
+        context.spawn(receiver.deliver(alerts.clone()));
     }
     Ok(alerts)
 }

@@ -168,7 +168,7 @@ async fn lost_quorum_is_reported(f: &mut Fixture<'_>) -> Result<()> {
     let healthy_args = healthy_args(f, &dir);
     let output = catena()?.run(&healthy_args)?.ok()?;
     ensure!(
-        output.contains("all 3 members that answer serve linearizable reads"),
+        output.contains("serves linearizable reads; 3 of 3 members answer"),
         "{output}"
     );
     for index in 0..2 {
@@ -182,7 +182,7 @@ async fn lost_quorum_is_reported(f: &mut Fixture<'_>) -> Result<()> {
     let found = find_check(&output, "quorum");
     let lost = found.is_some_and(|(line, remedy)| {
         line.starts_with("FAIL")
-            && line.contains("none of the 1 members")
+            && line.contains("1 of 3 members answer")
             && remedy.contains("a majority of the members must run")
     });
     ensure!(lost, "{output}");

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use catena_app::module::{Finding, ModuleSettings, Severity};
 
-use super::{access, machine, queue, quota, rights, store};
+use super::{access, machine, queue, rights, store};
 use crate::run::{
     self, RunOptions,
     settings::{RunSettings, StoreSettings},
@@ -49,14 +49,9 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
     findings.extend(dirs.iter().map(|dir| machine::disk(dir, has_member)));
     // An embedded store does not run yet.
     if let StoreSettings::Remote(store) = &settings.store {
-        let found = store::check(store).await;
-        // One dead member does not keep the others from answering.
-        let answers = found
-            .last()
-            .is_some_and(|found| found.severity != Severity::Failure);
+        let (found, is_usable) = store::check(store).await;
         findings.extend(found);
-        if answers {
-            findings.extend(quota::check(store).await);
+        if is_usable {
             findings.extend(access::of_remote(store).await);
             let are_named = !options.services_or_file.is_empty();
             findings.extend(rights::check(store, &settings, are_named).await);

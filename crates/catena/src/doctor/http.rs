@@ -15,34 +15,21 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The response to a health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct HealthResponse {
-    pub(super) status: u16,
+pub(crate) struct HealthResponse {
+    pub(crate) status: u16,
     /// The server's time from the `Date` header, in seconds since 1970.
-    pub(super) date: Option<u64>,
-    pub(super) body: String,
-}
-
-impl HealthResponse {
-    /// Whether a member of etcd reports that a majority has confirmed a linearizable read.
-    pub(super) fn is_healthy(&self) -> bool {
-        self.status == 200 && self.body.contains(r#""health":"true""#)
-    }
-
-    /// Whether a member of etcd reports that the store has exceeded its quota. It then does not
-    /// check whether there is a quorum.
-    pub(super) fn is_full(&self) -> bool {
-        self.body.contains("ALARM NOSPACE")
-    }
+    pub(crate) date: Option<u64>,
+    pub(crate) body: String,
 }
 
 /// The URL of an endpoint without its user. `None` for a Unix socket.
-pub(super) fn member_url(endpoint: &str) -> Option<MemberUrl> {
+pub(crate) fn member_url(endpoint: &str) -> Option<MemberUrl> {
     let url: MemberUrl = without_user(endpoint).parse().ok()?;
     matches!(url.socket, Url::Http { .. }).then_some(url)
 }
 
 /// Reads the files for requests with TLS.
-pub(super) fn tls_options(files: &TlsFiles) -> Result<WebOptions> {
+fn tls_options(files: &TlsFiles) -> Result<WebOptions> {
     // Metrics are requested every second, and the system has many certificates.
     static SYSTEM: LazyLock<Option<Trust>> = LazyLock::new(|| Trust::system().ok());
     let identity = || read_identity(Path::new(&files.cert), Path::new(&files.key));
@@ -57,7 +44,7 @@ pub(super) fn tls_options(files: &TlsFiles) -> Result<WebOptions> {
 }
 
 /// Sends a GET request on a connection of its own. The files are used only for `https`.
-pub(super) async fn get(url: String, files: &TlsFiles) -> Result<HealthResponse> {
+pub(crate) async fn get(url: String, files: &TlsFiles) -> Result<HealthResponse> {
     let url = Uri::try_from(url)?;
     let mut options = match url.scheme_str() {
         Some("https") => tls_options(files)?,
@@ -94,6 +81,6 @@ mod tests {
         let url = format!("http://127.0.0.1:{port}/health");
         let response = get(url, &TlsFiles::default()).await.unwrap();
         assert_eq!((response.status, response.date), (200, Some(7)));
-        assert!(response.is_healthy());
+        assert_eq!(response.body, r#"{"health":"true"}"#);
     }
 }

@@ -7,12 +7,10 @@
 
 mod access;
 mod command;
-mod http;
+pub(crate) mod http;
 mod machine;
 mod queue;
-mod quota;
 mod rights;
 mod store;
 
 pub(crate) use command::run;
-pub(crate) use quota::{disk_space, size_and_quota};

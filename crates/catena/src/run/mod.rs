@@ -18,7 +18,7 @@ pub(crate) mod routes;
 pub(crate) mod settings;
 mod store;
 mod store_auth;
-mod store_size;
+mod store_health;
 
 pub(crate) use command::{EXAMPLES, NOT_READY, main, read_values, serve};
 pub(crate) use process::Process;

@@ -10,7 +10,7 @@ use catena_app::{
 use catena_telemetry::log::LevelControl;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{settings::RunSettings, store::Store, store_auth, store_size};
+use super::{settings::RunSettings, store::Store, store_auth, store_health};
 use crate::modules;
 
 /// Interval between checks whether the store answers.
@@ -24,7 +24,7 @@ pub(crate) struct Process {
     pub(crate) urls: Vec<(&'static dyn Module, String)>,
     pub(super) store_watcher: Option<AbortOnDropHandle<()>>,
     _store_auth: Option<AbortOnDropHandle<()>>,
-    _store_size: Option<AbortOnDropHandle<()>>,
+    _store_health: Option<AbortOnDropHandle<()>>,
 }
 
 impl Process {
@@ -47,8 +47,10 @@ impl Process {
             AbortOnDropHandle::new(tokio::spawn(watcher))
         };
         let enable_auth = |port| AbortOnDropHandle::new(tokio::spawn(store_auth::enable(port)));
-        let has_collector = settings.services.iter().any(|it| it.name() == "collector");
-        let store_size = has_collector.then(|| store_size::start(&store, app.metrics()));
+        let has = |name: &str| settings.services.iter().any(|it| it.name() == name);
+        let metrics = has("collector").then(|| app.metrics());
+        let store_health = (metrics.is_some() || has("console"))
+            .then(|| store_health::start(&store, metrics.as_deref()));
         let mut process = Self {
             store,
             services: Host::new(
@@ -61,7 +63,7 @@ impl Process {
             urls: Vec::new(),
             store_watcher: (!is_embedded).then(watch),
             _store_auth: settings.own_port.map(enable_auth),
-            _store_size: store_size,
+            _store_health: store_health,
         };
         for module in settings.services {
             match process.services.start(module).await {

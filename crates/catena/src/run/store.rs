@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Result, anyhow, ensure};
-use catena_client::Kv;
+use catena_client::{Kv, Remote};
 use catena_console::StatusSource;
 use catena_server::{Member, ServerConfig, StopReason};
 use futures_util::FutureExt;
@@ -20,8 +20,8 @@ pub(crate) enum Store {
         tls: Box<TlsFlags>,
         wal_dir: Option<PathBuf>,
     },
-    /// A store in other processes.
-    Remote(RemoteStore),
+    /// A store in other processes, and its client.
+    Remote(RemoteStore, Box<Remote>),
 }
 
 impl Store {
@@ -62,7 +62,7 @@ impl Store {
             StoreSettings::Remote(store) => {
                 let kv = store.connect()?;
                 catena_console::set_store(StatusSource::Remote(kv.clone()));
-                Ok((Self::Remote(store), Arc::new(kv)))
+                Ok((Self::Remote(store, Box::new(kv.clone())), Arc::new(kv)))
             }
         }
     }
@@ -90,7 +90,7 @@ impl Store {
                 urls.join(",")
             }
             Self::Embedded { config, .. } => config.advertise_client.join(","),
-            Self::Remote(store) => store.to_string(),
+            Self::Remote(store, _) => store.to_string(),
         }
     }
 
@@ -108,7 +108,7 @@ impl Store {
     pub(crate) async fn ready(&self) {
         match self {
             Self::Embedded { member, .. } => member.ready().await,
-            Self::Remote(_) => {}
+            Self::Remote(..) => {}
         }
     }
 
@@ -143,7 +143,7 @@ impl Store {
     pub(crate) async fn stop(self) {
         match self {
             Self::Embedded { member, .. } => member.stop().await,
-            Self::Remote(_) => {}
+            Self::Remote(..) => {}
         }
     }
 }

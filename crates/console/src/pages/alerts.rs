@@ -99,6 +99,9 @@ fn kind_name(kind: AlertKind) -> &'static str {
         AlertKind::Outbox => t("outbox", "发件箱"),
         AlertKind::Lag => t("lag", "消费积压"),
         AlertKind::Certificate => t("certificate", "证书"),
+        AlertKind::Member => t("member does not work", "成员故障"),
+        AlertKind::Quorum => t("no quorum", "失去多数派"),
+        AlertKind::Service => t("no instance", "没有可用实例"),
     }
 }
 
@@ -122,7 +125,7 @@ fn level(kind: AlertKind, value: f64, limit: f64) -> String {
         AlertKind::StoreQuota | AlertKind::Disk | AlertKind::QueueBudget => bytes,
         AlertKind::Latency | AlertKind::LatencyForecast => millis,
         AlertKind::Lag => seconds,
-        AlertKind::Errors | AlertKind::Outbox => |value| format!("{value:.0}"),
+        _ => |value| format!("{value:.0}"),
     };
     format!("{} / {}", format(value), format(limit))
 }
@@ -137,7 +140,9 @@ fn signal(alert: &Alert) -> Markup {
             Signal::Forecast { value, limit, seconds_left } => {
                 (level(alert.kind, value, limit)) (t("; time left: ", "；剩余时间：")) (seconds(seconds_left))
             }
+            Signal::Check => (alert.detail),
         }
+        @if alert.resolved_ms.is_none() && !alert.advice.is_empty() { br; (alert.advice) }
     }
 }
 

@@ -1,10 +1,11 @@
-//! The overview: the topology, the store, open alerts and the last changes.
+//! The overview: the health checks, the topology, the store, open alerts and the last changes.
 
-use std::time::Duration;
+use std::{future::ready, time::Duration};
 
 use catena_middleware::Result;
 use catena_observe::{
     alerts::Incident,
+    health::{self, Check, State},
     topology::{NodeKind, Topology},
 };
 use maud::{Markup, html};
@@ -12,12 +13,12 @@ use maud::{Markup, html};
 use super::{Page, alerts, changes::entries_table, regions};
 use crate::{
     changes::log,
-    console::{Console, part},
+    console::{Console, PART_TIMEOUT, part},
     params::Params,
     sources::store::Cluster,
     view::{
-        Paging, Tone, badge, bytes, figure_cells, figure_titles, graph, notice, percent, problem,
-        t, table, try_card,
+        Paging, Tone, badge, bytes, card, figure_cells, figure_titles, graph, notice, percent,
+        problem, t, table, try_card,
     },
 };
 
@@ -29,7 +30,14 @@ const LAST_CHANGES: usize = 5;
 
 pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let minutes: u32 = params.optional("minutes")?.unwrap_or(1).max(1);
-    let (topology, cluster, mut incidents, changes, regions) = tokio::join!(
+    let store = ready(health::own_store().checks(catena_util::now_ms()));
+    let (checks, topology, cluster, mut incidents, changes, regions) = tokio::join!(
+        Box::pin(health::list(
+            &console.app,
+            &console.collector,
+            store,
+            PART_TIMEOUT
+        )),
         part(console.collector.topology(PERIOD * minutes)),
         part(console.store.cluster()),
         part(console.collector.incidents()),
@@ -48,6 +56,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
                 p.problem { a href="alerts" { (alerts::headline(alert)) } }
             }
         }
+        div #health { (health_card(&checks)) }
         (regions)
         section.card {
             div.row {
@@ -77,6 +86,44 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         }
     };
     Ok(Page::new(t("Overview", "概览"), content))
+}
+
+/// The problems, and the other checks on request. Open incidents have their own place on the page.
+fn health_card(checks: &[Check]) -> Markup {
+    let mut checks = health::summary(checks);
+    checks.retain(|it| it.name != "incident");
+    let (good, bad): (Vec<_>, Vec<_>) = checks.into_iter().partition(|it| it.state == State::Ok);
+    let content = html! {
+        @if !bad.is_empty() { (checks_table(&bad)) }
+        details #passed-checks {
+            summary { (t("Checks that pass", "通过的检查")) }
+            (checks_table(&good))
+        }
+    };
+    card(t("Health", "健康状况"), &content)
+}
+
+fn checks_table(checks: &[Check]) -> Markup {
+    let rows = html! {
+        @for check in checks {
+            tr {
+                td {
+                    @match check.state {
+                        State::Ok => (badge(Tone::Good, t("ok", "正常"))),
+                        State::Warning => (badge(Tone::Warning, t("warning", "警告"))),
+                        State::Unknown => (badge(Tone::Warning, t("unknown", "未知"))),
+                        State::Failure => (badge(Tone::Bad, t("failure", "故障"))),
+                    }
+                }
+                td { (check.name) " " (check.subject) }
+                td { (check.detail) div.muted { (check.advice) } }
+            }
+        }
+    };
+    table(
+        &[t("State", "状态"), t("Check", "检查"), t("Result", "结果")],
+        &rows,
+    )
 }
 
 fn totals(

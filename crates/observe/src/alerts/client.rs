@@ -18,6 +18,11 @@ impl Client {
         self.get(&format!("/v1/incidents/{id}")).await
     }
 
+    /// Resolves an incident whose subjects were removed on purpose.
+    pub async fn close_incident(&self, id: u64) -> Result<Incident> {
+        self.post(&format!("/v1/incidents/{id}/close"), &()).await
+    }
+
     /// The objectives of the services that have had requests or messages.
     pub async fn objectives(&self) -> Result<Vec<ObjectiveStatus>> {
         self.get("/v1/objectives").await

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::{
     AlertKind, Incident, NewSilence, ObjectiveStatus, Silence,
-    text::{cause_lines, time},
+    text::{advice_lines, cause_lines, time},
 };
 use crate::Client;
 
@@ -23,6 +23,7 @@ pub(crate) fn command() -> Command {
         .arg(switch("json", "Print JSON").global(true))
         .subcommand(Command::new("ls").visible_alias("list").about("List the open and the last resolved incidents; the default"))
         .subcommand(Command::new("show").about("Print the alerts of an incident, and its causes with evidence").arg(id("The incident").required(true)))
+        .subcommand(Command::new("close").about("Resolve an incident whose service, process or disk was removed on purpose").arg(id("The incident").required(true)))
         .subcommand(Command::new("objectives").about("List the objectives with their burn rates"))
         .subcommand(Command::new("silences").about("List the silences"))
         .subcommand(Command::new("silence").about("Stop the delivery of matching alerts for some time")
@@ -42,6 +43,12 @@ pub(crate) async fn run_command(client: &Client, flags: &ArgMatches) -> Result<S
     let id = || flags.get_one("id").copied().unwrap_or(0);
     match command {
         "show" => print(flags, &client.incident(id()).await?, details),
+        "close" => print(flags, &client.close_incident(id()).await?, |it| {
+            format!(
+                "closed incident {}; a fault that goes on opens a new one",
+                it.id
+            )
+        }),
         "objectives" => print(flags, &*client.objectives().await?, objective_table),
         "silences" => print(flags, &*client.silences().await?, silence_table),
         "silence" => print(flags, &client.silence(&new_silence(flags)).await?, |it| {
@@ -121,6 +128,7 @@ fn details(incident: &Incident) -> String {
     lines.push("alerts:".to_owned());
     let alerts = incident.alerts.iter();
     lines.extend(alerts.map(|it| format!("  {:8}  {it}", state(it.resolved_ms, it.is_silenced))));
+    lines.extend(advice_lines(&incident.alerts));
     lines.push("likely causes:".to_owned());
     let causes = cause_lines(&incident.causes);
     lines.extend(causes.iter().map(|line| format!("  {line}")));

@@ -1,51 +1,121 @@
-//! [`Alerts`]: runs the detector in the collector that gets the reports.
+//! [`Alerts`]: runs the detector, and shares its incidents with the other collectors.
+//!
+//! Every collector runs the health checks, so none loses time when it takes over.
+//!
+//! | the collector | keeps incidents and notifies |
+//! |---|---|
+//! | holds the [`Lease`] | yes |
+//! | sees another holder | no |
+//! | cannot use the store | yes, because it may be the last one alive |
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use catena_app::App;
 use catena_config::{AppName, ConfigCenter, SHARED};
-use catena_data::{Database, millis, now_ms};
-use catena_middleware::{Error, Result};
+use catena_data::{Database, now_ms};
+use catena_middleware::{Error, Result, reasons};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
     task::spawn_blocking,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
-    Incident, ObjectiveStatus, Objectives,
+    AlertKind, Incident, ObjectiveStatus, Objectives,
     detect::detector::Detector,
     diagnose::causes::Publication,
-    storage::{INCIDENTS, Storage},
+    file::File,
+    lease::Lease,
+    record::Record,
+    replica::{Replica, STORE_TIMEOUT},
+    silences::Silences,
 };
-use crate::history::History;
+use crate::{
+    KEY_ROOT,
+    health::{Check, own_store, roster::Roster, services},
+    history::History,
+};
 
-/// The shortest time between two evaluations, and the shortest lease.
-const INTERVAL_MIN: Duration = Duration::from_millis(250);
-const LEASE_MIN: Duration = Duration::from_secs(4);
+/// The shortest and the longest pause between two evaluations.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// The most services whose documents are read for a ranking, and the time for that.
+/// A collector acts alone after it has not been able to use the store for longer than an election takes.
+const ALONE_AFTER: Duration = Duration::from_secs(5);
+
+/// After a change of the collector in use, two collectors get reports for at most this long.
+const HANDOVER_MAX: Duration = Duration::from_secs(60);
+
+/// The most services whose documents are read for a ranking, and the time for that or for a shutdown.
 const APPLICATIONS_MAX: usize = 100;
-const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The alerts of a collector. Clones share their state.
-#[derive(Clone)]
+/// The alerts of a collector.
 pub(crate) struct Alerts {
-    pub(super) storage: Storage,
+    pub(super) record: Replica<Record>,
+    silences: Replica<Silences>,
+    lease: Lease,
+    roster: Roster,
     history: History,
+    is_active: AtomicBool,
+    objectives: Mutex<Arc<Objectives>>,
+    pub(super) statuses: Mutex<Vec<ObjectiveStatus>>,
+}
 
-    objectives: Arc<Mutex<Arc<Objectives>>>,
-    pub(super) statuses: Arc<Mutex<Vec<ObjectiveStatus>>>,
+/// A condition that is logged once if it lasts.
+#[derive(Default)]
+struct Lasting {
+    since: Option<Instant>,
+    is_logged: bool,
+}
+
+impl Lasting {
+    /// Returns whether the condition has held for `limit`, and calls `log` when that begins.
+    fn update(&mut self, holds: bool, limit: Duration, log: impl FnOnce()) -> bool {
+        self.since = holds.then(|| self.since.unwrap_or_else(Instant::now));
+        let lasts = self.since.is_some_and(|since| since.elapsed() >= limit);
+        if !std::mem::replace(&mut self.is_logged, lasts) && lasts {
+            log();
+        }
+        lasts
+    }
+}
+
+/// What [`Alerts::evaluate`] remembers about its role.
+#[derive(Default)]
+struct Conditions {
+    without_store: Lasting,
+    unshared: Lasting,
+    unused_reports: Lasting,
 }
 
 impl Alerts {
-    pub(crate) fn new(history: History, database: Database) -> Self {
+    /// `database` is `None` if the collector's file cannot be opened.
+    pub(crate) async fn open(app: &App, history: History, database: Option<Database>) -> Self {
+        let key = |name: &str| format!("/{KEY_ROOT}/v1/{}/alerts/{name}", app.namespace());
+        let file = File(database);
+        // 0.3.0 has kept these three documents only in the file.
+        let record = Record {
+            incidents: file.read("incidents").await.unwrap_or_default(),
+            webhook: file.read("webhook").await.unwrap_or_default(),
+        };
+        let silences: Silences = file.read("silences").await.unwrap_or_default();
         Self {
-            storage: Storage::new(database),
+            record: Replica::open(app.kv(), key("incidents"), file.clone(), record).await,
+            silences: Replica::open(app.kv(), key("silences"), file, silences).await,
+            lease: Lease::new(app.kv(), key("lease")),
+            roster: Roster::new(app),
             history,
-            objectives: Arc::default(),
-            statuses: Arc::default(),
+            is_active: AtomicBool::new(false),
+            objectives: Mutex::default(),
+            statuses: Mutex::default(),
         }
     }
 
@@ -53,57 +123,166 @@ impl Alerts {
         *self.objectives.lock() = Arc::new(objectives);
     }
 
-    /// The time between two evaluations.
+    /// The time between two deliveries.
     pub(super) fn interval(&self) -> Duration {
-        self.history.resolution().max(INTERVAL_MIN)
+        self.history.resolution().max(PAUSE_MIN)
     }
 
-    /// Evaluates once for each bucket. Never returns.
-    pub(crate) async fn evaluate(self, app: App) {
-        let (mut detector, mut is_failing) = (None, false);
-        loop {
-            sleep(self.interval()).await;
-            let result = Box::pin(self.step(&app, &mut detector)).await;
-            if let (Err(error), false) = (&result, is_failing) {
-                tracing::warn!(?error, "cannot keep incidents in the collector's file");
-            }
-            is_failing = result.is_err();
-        }
+    /// Whether this collector keeps the incidents and sends notifications.
+    pub(super) fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Relaxed)
     }
 
-    async fn step(&self, app: &App, slot: &mut Option<Box<Detector>>) -> Result<()> {
-        let lease_ms = millis(LEASE_MIN.max(4 * self.interval()));
-        let has_reports = !self.history.processes(now_ms()).is_empty();
-        if !has_reports || !self.storage.claim(lease_ms).await? {
-            // The next detector starts afresh, and so takes no gap in the figures for a recovery.
-            *slot = None;
-            return Ok(());
-        }
-        let stored: Vec<Incident> = self.storage.read(INCIDENTS).await?;
-        let objectives = self.objectives.lock().clone();
-        let new = || Box::new(Detector::new(self.history.clone(), now_ms()));
-        let (mut detector, statuses) = (slot.take().unwrap_or_else(new), self.statuses.clone());
-        let observed = spawn_blocking(move || {
-            detector.observe(&objectives, now_ms());
-            *statuses.lock() = detector.statuses();
-            detector
+    /// The silences that have not ended.
+    pub(super) fn silences(&self) -> Silences {
+        let mut silences = self.silences.get();
+        silences.expire(now_ms());
+        silences
+    }
+
+    /// The incidents in the order of their ids, with their silenced alerts marked.
+    pub(super) fn incidents(&self) -> Vec<Incident> {
+        let mut incidents = self.record.get().incidents;
+        self.silences().mark(&mut incidents);
+        incidents
+    }
+
+    /// If the store does not take the change now, it gets it with a later evaluation.
+    pub(super) async fn change_silences<T>(
+        &self,
+        change: impl FnOnce(&mut Silences) -> Result<T>,
+    ) -> Result<T> {
+        let _outdated_otherwise = self.silences.sync().await;
+        let result = self.silences.change(|silences| {
+            silences.expire(now_ms());
+            change(silences)
         });
-        let mut detector = observed.await.map_err(Error::internal)?;
-        let publications = match detector.will_rank(&stored) {
+        let _repeated_later = self.silences.sync().await;
+        result
+    }
+
+    /// Resolves an incident, and stops expecting its lost services.
+    pub(super) async fn close(&self, incident: &Incident) -> Result<()> {
+        let lost = incident.alerts.iter();
+        for alert in lost.filter(|it| it.is_firing() && it.kind == AlertKind::Service) {
+            let forgotten = self.roster.forget(&alert.service).await;
+            forgotten.map_err(|error| Error::of(&reasons::UNAVAILABLE).with_source(error))?;
+        }
+        self.record.change(|record| {
+            let now = now_ms();
+            for own in record
+                .incidents
+                .iter_mut()
+                .filter(|it| it.id == incident.id)
+            {
+                own.resolved_ms.get_or_insert(now);
+                for alert in &mut own.alerts {
+                    alert.resolved_ms.get_or_insert(now);
+                }
+            }
+        });
+        let _repeated_later = self.record.sync().await;
+        Ok(())
+    }
+
+    /// Hands over to another collector.
+    pub(crate) async fn stop(&self) {
+        let stop = async {
+            let _lost_otherwise = self.record.sync().await;
+            self.lease.release().await;
+        };
+        let _expires_otherwise = timeout(SHORT_TIMEOUT, stop).await;
+    }
+
+    /// Evaluates several times in each bucket. Never returns.
+    pub(crate) async fn evaluate(self: Arc<Self>, app: App) {
+        let (mut detector, mut conditions) = (None, Conditions::default());
+        loop {
+            // Read before the checks, so that they are not older than the closing of an incident.
+            let incidents = self.record.get().incidents;
+            let (mut checks, ()) = tokio::join!(
+                services::checks(&self.roster, STORE_TIMEOUT),
+                self.coordinate(&mut conditions)
+            );
+            checks.extend(own_store().checks(now_ms()));
+            let new = || Box::new(Detector::new(self.history.clone(), now_ms()));
+            let step = self.step(&app, detector.take().unwrap_or_else(new), checks, incidents);
+            let result = Box::pin(step).await;
+            detector = result
+                .inspect_err(|error| tracing::error!(?error, "cannot evaluate alerts"))
+                .ok();
+            sleep((self.history.resolution() / 5).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        }
+    }
+
+    /// Exchanges incidents and silences with the store, and decides the role of this collector.
+    async fn coordinate(&self, conditions: &mut Conditions) {
+        let has_reports = !self.history.processes(now_ms()).is_empty();
+        let (claim, record, silences) = tokio::join!(
+            timeout(STORE_TIMEOUT, self.lease.claim(has_reports)),
+            self.record.sync(),
+            self.silences.sync(),
+        );
+        let holds_lease = claim.ok().and_then(|it| it.ok());
+        let is_alone = conditions
+            .without_store
+            .update(holds_lease.is_none(), ALONE_AFTER, || {
+                tracing::warn!("cannot use the store, so this collector sends alerts on its own");
+            });
+        let is_active = holds_lease.unwrap_or(is_alone || self.is_active());
+        self.is_active.store(is_active, Ordering::Relaxed);
+        let error = record.and(silences).err().filter(|_| holds_lease.is_some());
+        conditions
+            .unshared
+            .update(error.is_some(), ALONE_AFTER, || {
+                tracing::warn!(?error, "cannot keep incidents and silences in the store");
+            });
+        conditions.unused_reports.update(has_reports && !is_active, HANDOVER_MAX, || {
+            tracing::warn!(
+                "another collector also gets reports, so those that arrive here raise no alerts: all \
+                 services must reach all collectors"
+            );
+        });
+    }
+
+    async fn step(
+        &self,
+        app: &App,
+        mut detector: Box<Detector>,
+        checks: Vec<Check>,
+        before: Vec<Incident>,
+    ) -> Result<Box<Detector>> {
+        let objectives = self.objectives.lock().clone();
+        let observed = spawn_blocking(move || {
+            detector.observe(&objectives, checks, now_ms());
+            (detector.statuses(), detector)
+        });
+        let (statuses, mut detector) = observed.await.map_err(Error::internal)?;
+        *self.statuses.lock() = statuses;
+        if !self.is_active() {
+            detector.stand_by();
+            return Ok(detector);
+        }
+        let publications = match detector.will_rank(&before) {
             true => publications(app, detector.fleet.services()).await,
             false => Vec::new(),
         };
-        let mut incidents = stored.clone();
+        let mut incidents = before.clone();
         let updated = spawn_blocking(move || {
             detector.update(&mut incidents, &publications);
             (detector, incidents)
         });
         let (detector, incidents) = updated.await.map_err(Error::internal)?;
-        *slot = Some(detector);
-        if incidents != stored {
-            self.storage.write(INCIDENTS, &incidents).await?;
-        }
-        Ok(())
+        self.record.change(|record| {
+            // Otherwise, the next evaluation begins with the other change.
+            if record.incidents == before {
+                record
+                    .webhook
+                    .retain(|id, _| incidents.iter().any(|it| it.id == *id));
+                record.incidents = incidents;
+            }
+        });
+        Ok(detector)
     }
 }
 
@@ -116,7 +295,7 @@ async fn publications(app: &App, mut services: Vec<String>) -> Vec<Publication> 
         // The documents of `catena-order` belong to the application `order`.
         let application = service.strip_prefix("catena-").unwrap_or(&service);
         let name = AppName::new(app.namespace(), application).ok()?;
-        let read = timeout(STORE_TIMEOUT, center.documents(&name)).await;
+        let read = timeout(SHORT_TIMEOUT, center.documents(&name)).await;
         let documents = read.ok()?.ok()?.0.into_iter();
         let publications = documents.map(|(document, meta)| Publication {
             service: service.clone(),

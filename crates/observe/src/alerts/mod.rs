@@ -1,11 +1,12 @@
 //! Early warning: objectives, forecasts, incidents and their likely causes.
 //!
 //! ```text
-//!   history ──► detect ── findings ──► detector ── incidents ──► storage ─┬─► routes ──► Client
-//!      └──────► diagnose ── causes ───────┘                               └─► delivery
+//!   history ─┬─► detect ── findings ──► detector ── incidents ──► replica ─┬─► routes ──► Client
+//!   health ──┘   diagnose ── causes ───────┘                               └─► delivery
 //! ```
 //!
-//! Only burn rates and forecasts raise alerts. Anomalies never do; they only [`rank`] the causes.
+//! Only burn rates, forecasts and failed health checks raise alerts. Anomalies never do; they only
+//! [`rank`] the causes.
 //! All windows are multiples of the collector's resolution.
 
 mod client;
@@ -14,20 +15,28 @@ mod delivery;
 mod detect;
 mod diagnose;
 mod evaluator;
+mod file;
+mod lease;
 mod model;
+mod record;
+mod replica;
 mod routes;
 mod silences;
-mod storage;
 mod text;
 
 pub(crate) use ctl::{command, run_command};
 pub(crate) use delivery::{Protocol, Receiver};
-pub(crate) use detect::objectives::Objectives;
+pub(crate) use detect::{
+    finding::{AlertKey, STORE},
+    objectives::Objectives,
+    trend::REACHED,
+};
 pub use diagnose::rank;
 pub(crate) use evaluator::Alerts;
+pub(crate) use file::TABLES;
 pub use model::{
     Alert, AlertKind, Cause, CauseKind, Evidence, Incident, NewSilence, ObjectiveStatus, Signal,
     Silence,
 };
 pub(crate) use routes::routes;
-pub(crate) use storage::TABLES;
+pub(crate) use text::{span, time};

@@ -28,14 +28,14 @@ impl Incident {
     }
 }
 
-/// An objective that burns its budget too fast, or a limit that will be reached soon.
+/// An objective that burns its budget too fast, a limit that will be reached soon, or a failed check.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alert {
     /// What is wrong.
     pub kind: AlertKind,
-    /// The service; `store` or `queue` for their limits.
+    /// The service; `store` or `queue` for their members and limits.
     pub service: String,
-    /// The route or topic, or empty for the whole service.
+    /// The route, topic, member or machine, or empty for the whole service.
     pub route: String,
     /// When it has begun.
     pub started_ms: i64,
@@ -48,6 +48,12 @@ pub struct Alert {
     /// Up to 30 values for a sparkline, the oldest first: the share of bad events, or the value that
     /// approaches its limit.
     pub series: Vec<f64>,
+    /// For [`Signal::Check`]: what the check has found.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub detail: String,
+    /// What to do, if a health check knows it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub advice: String,
 }
 
 /// What an alert is about.
@@ -72,6 +78,12 @@ pub enum AlertKind {
     Lag,
     /// A certificate expires. Values are seconds since 1970.
     Certificate,
+    /// A member of the store does not work.
+    Member,
+    /// The store has no quorum.
+    Quorum,
+    /// A service has lost all instances.
+    Service,
 }
 
 /// The figures that have raised an alert.
@@ -98,6 +110,8 @@ pub enum Signal {
         /// The time until the limit is reached; 0 if it is.
         seconds_left: f64,
     },
+    /// A health check fails.
+    Check,
 }
 
 /// A likely cause of an incident.

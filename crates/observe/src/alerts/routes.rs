@@ -1,63 +1,75 @@
 //! The routes for incidents, objectives and silences.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, sync::Arc};
 
 use axum::{
     Json, Router,
     extract::{Path, State},
-    routing::{delete, get},
+    routing::{delete, get, post},
 };
 use catena_data::now_ms;
 use catena_middleware::{Error, Result, reasons};
 
 use super::{Alerts, Incident, NewSilence, ObjectiveStatus, Silence, silences::Silences};
 
-pub(crate) fn routes(alerts: &Alerts) -> Router {
+pub(crate) fn routes(alerts: &Arc<Alerts>) -> Router {
     Router::new()
         .route("/v1/incidents", get(incidents))
         .route("/v1/incidents/{id}", get(incident))
+        .route("/v1/incidents/{id}/close", post(close))
         .route("/v1/objectives", get(objectives))
         .route("/v1/silences", get(silences).post(silence))
         .route("/v1/silences/{id}", delete(unsilence))
         .with_state(alerts.clone())
 }
 
-async fn incidents(State(alerts): State<Alerts>) -> Result<Json<Vec<Incident>>> {
-    let mut incidents = alerts.storage.incidents().await?;
+async fn incidents(State(alerts): State<Arc<Alerts>>) -> Json<Vec<Incident>> {
+    let mut incidents = alerts.incidents();
     incidents.sort_by_key(|it| (it.resolved_ms.is_some(), Reverse(it.id)));
-    Ok(Json(incidents))
+    Json(incidents)
 }
 
-async fn incident(State(alerts): State<Alerts>, Path(id): Path<u64>) -> Result<Json<Incident>> {
-    find(&alerts, id).await.map(Json)
+async fn incident(
+    State(alerts): State<Arc<Alerts>>,
+    Path(id): Path<u64>,
+) -> Result<Json<Incident>> {
+    find(&alerts, id).map(Json)
 }
 
-async fn find(alerts: &Alerts, id: u64) -> Result<Incident> {
-    let mut incidents = alerts.storage.incidents().await?.into_iter();
+async fn close(State(alerts): State<Arc<Alerts>>, Path(id): Path<u64>) -> Result<Json<Incident>> {
+    alerts.close(&find(&alerts, id)?).await?;
+    find(&alerts, id).map(Json)
+}
+
+fn find(alerts: &Alerts, id: u64) -> Result<Incident> {
+    let mut incidents = alerts.incidents().into_iter();
     let missing = || Error::of(&reasons::NOT_FOUND).with_message(format!("no incident {id}"));
     incidents.find(|it| it.id == id).ok_or_else(missing)
 }
 
-async fn objectives(State(alerts): State<Alerts>) -> Json<Vec<ObjectiveStatus>> {
+async fn objectives(State(alerts): State<Arc<Alerts>>) -> Json<Vec<ObjectiveStatus>> {
     Json(alerts.statuses.lock().clone())
 }
 
-async fn silences(State(alerts): State<Alerts>) -> Result<Json<Vec<Silence>>> {
-    Ok(Json(alerts.storage.silences().await?.all))
+async fn silences(State(alerts): State<Arc<Alerts>>) -> Json<Vec<Silence>> {
+    Json(alerts.silences().all)
 }
 
 async fn silence(
-    State(alerts): State<Alerts>,
+    State(alerts): State<Arc<Alerts>>,
     Json(new): Json<NewSilence>,
 ) -> Result<Json<Silence>> {
     if let Some(id) = new.incident {
-        find(&alerts, id).await?;
+        find(&alerts, id)?;
     }
     let add = |silences: &mut Silences| silences.add(new, now_ms());
-    alerts.storage.change_silences(add).await.map(Json)
+    alerts.change_silences(add).await.map(Json)
 }
 
-async fn unsilence(State(alerts): State<Alerts>, Path(id): Path<u64>) -> Result<Json<Silence>> {
+async fn unsilence(
+    State(alerts): State<Arc<Alerts>>,
+    Path(id): Path<u64>,
+) -> Result<Json<Silence>> {
     let remove = |silences: &mut Silences| silences.remove(id);
-    alerts.storage.change_silences(remove).await.map(Json)
+    alerts.change_silences(remove).await.map(Json)
 }

@@ -1,6 +1,7 @@
 //! Alerts, causes and evidence in English.
 
 use std::{
+    collections::BTreeSet,
     fmt::{self, Display, Formatter},
     time::Duration,
 };
@@ -11,7 +12,7 @@ use super::{Alert, AlertKind, Cause, CauseKind, Evidence, Signal, detect::findin
 
 impl AlertKind {
     /// All kinds.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 12] = [
         Self::Errors,
         Self::Latency,
         Self::LatencyForecast,
@@ -21,6 +22,9 @@ impl AlertKind {
         Self::Outbox,
         Self::Lag,
         Self::Certificate,
+        Self::Member,
+        Self::Quorum,
+        Self::Service,
     ];
 
     /// The name in JSON, in labels and in flags.
@@ -35,6 +39,9 @@ impl AlertKind {
             Self::Outbox => "outbox",
             Self::Lag => "lag",
             Self::Certificate => "certificate",
+            Self::Member => "member",
+            Self::Quorum => "quorum",
+            Self::Service => "service",
         }
     }
 }
@@ -44,6 +51,7 @@ impl Display for Alert {
         let subject = format!("{} {}", self.service, self.route);
         write!(f, "{}: ", subject.trim_end())?;
         match self.signal {
+            Signal::Check => f.write_str(&self.detail),
             Signal::Burn {
                 rate, bad_ratio, ..
             } => {
@@ -139,6 +147,9 @@ fn usage(kind: AlertKind, value: f64, limit: f64) -> String {
         AlertKind::Errors | AlertKind::Latency | AlertKind::LatencyForecast => {
             format!("latency {value:.0} ms rises towards its objective of {limit:.0} ms")
         }
+        AlertKind::Member | AlertKind::Quorum | AlertKind::Service => {
+            format!("{value:.0} of {limit:.0}")
+        }
     }
 }
 
@@ -146,7 +157,7 @@ fn percent(share: f64) -> String {
     format!("{:.1}%", share * 100.0)
 }
 
-fn span(seconds: f64) -> String {
+pub(crate) fn span(seconds: f64) -> String {
     match seconds {
         ..120.0 => format!("{seconds:.0} s"),
         ..7200.0 => format!("{:.0} min", seconds / 60.0),
@@ -161,7 +172,7 @@ pub(super) fn exact_time(time_ms: i64) -> String {
 }
 
 /// A time in RFC 3339, with whole seconds.
-pub(super) fn time(time_ms: i64) -> String {
+pub(crate) fn time(time_ms: i64) -> String {
     let exact = exact_time(time_ms);
     format!("{}Z", exact.split('.').next().unwrap_or_default())
 }
@@ -174,4 +185,13 @@ pub(super) fn cause_lines(causes: &[Cause]) -> Vec<String> {
         line.trim_end_matches([':', ' ']).to_owned()
     };
     (1..).zip(causes).map(line).collect()
+}
+
+/// One line for each different advice of the alerts that fire.
+pub(super) fn advice_lines(alerts: &[Alert]) -> Vec<String> {
+    let firing = alerts
+        .iter()
+        .filter(|it| it.is_firing() && !it.advice.is_empty());
+    let lines = BTreeSet::from_iter(firing.map(|it| format!("what to do: {}", it.advice)));
+    lines.into_iter().collect()
 }

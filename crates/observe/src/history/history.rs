@@ -36,6 +36,12 @@ pub struct ProcessReport {
     pub instances: Vec<Instance>,
     /// Its gauges, and its CPU time.
     pub metrics: Vec<Metric>,
+    /// The address or the name of its machine; empty if it is unknown.
+    #[serde(default)]
+    pub machine: String,
+    /// Whether it has shut down in order.
+    #[serde(default)]
+    pub has_stopped: bool,
 }
 
 /// The figures of the last hours. Clones share them.
@@ -115,6 +121,8 @@ impl History {
                 received_ms: now_ms,
                 instances: report.instances,
                 metrics: report.metrics,
+                machine: report.machine,
+                has_stopped: report.is_last,
             };
             state.processes.insert(name, Arc::new(process));
         }
@@ -198,6 +206,13 @@ impl History {
 
     /// The last reports of the processes that still send reports.
     pub(crate) fn processes(&self, now_ms: i64) -> Vec<Arc<ProcessReport>> {
+        let mut processes = self.recent_reports(now_ms);
+        processes.retain(|it| !it.has_stopped);
+        processes
+    }
+
+    /// Like [`processes`](Self::processes), and also those that have just shut down.
+    pub(crate) fn recent_reports(&self, now_ms: i64) -> Vec<Arc<ProcessReport>> {
         let oldest = now_ms - (5 * millis(self.report_interval())).max(3000);
         let state = self.state.lock();
         let processes = state.processes.values();

@@ -1,115 +1,131 @@
 //! Sends alerts and silences to Alertmanager's API v2.
 //!
 //! Alertmanager resolves an alert that is not repeated. A silenced alert is therefore still sent,
-//! after a copy of its silence.
+//! after a copy of its silence. The copies are compared with Alertmanager's list before each delivery,
+//! so they are right again after an error, and after a restart of either side.
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::collections::BTreeMap;
 
 use catena_data::now_ms;
-use http::Method;
-use serde::{Deserialize, Serialize};
+use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::receiver::{Failure, Receiver};
+use super::receiver::{Failure, Receiver, accepted};
 use crate::alerts::{
-    Alert, Incident, Silence,
-    storage::Storage,
-    text::{cause_lines, exact_time},
+    Alert, Alerts, Incident, Silence,
+    silences::Silences,
+    text::{advice_lines, cause_lines, exact_time},
 };
 
-const DOCUMENT: &str = "alertmanager";
-
-/// How often firing alerts are repeated, and how long they stay valid without a collector. These
-/// times belong to Alertmanager, so they do not follow the resolution.
+/// How often alerts are repeated, and how long they stay valid without a collector. These times belong
+/// to Alertmanager, so they do not follow the resolution.
 const REPEAT_MS: i64 = 30_000;
 const VALID_MS: i64 = 15 * 60_000;
 
-/// What Alertmanager knows.
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct Sent {
+/// What this collector has sent to one Alertmanager.
+#[derive(Debug, Default)]
+pub(super) struct Sent {
     at_ms: i64,
-    /// The incident and the position of each firing alert.
-    firing: Vec<(u64, usize)>,
-    /// The latest end of a resolved alert.
-    resolved_ms: i64,
-    /// Alertmanager's id for each silence.
-    silences: BTreeMap<u64, String>,
+    /// The incident, the position and the end of each alert.
+    alerts: Vec<(u64, usize, Option<i64>)>,
+    /// Alertmanager's id for each silence. Behind a load balancer, its list can lack a new copy.
+    copies: BTreeMap<(u64, i64), String>,
 }
 
-pub(super) async fn update(receiver: &Receiver, storage: &Storage) -> Result<(), Failure> {
-    let mut sent: Sent = storage.read(DOCUMENT).await?;
-    let copied = copy_silences(receiver, storage, &mut sent).await;
-    let (incidents, now) = (storage.incidents().await?, now_ms());
-    let (mut alerts, mut firing, mut resolved_ms) = (Vec::new(), Vec::new(), sent.resolved_ms);
+pub(super) async fn update(
+    receiver: &Receiver,
+    alerts: &Alerts,
+    sent: &mut Sent,
+) -> Result<(), Failure> {
+    let (silences, mut incidents) = (alerts.silences(), alerts.record.get().incidents);
+    silences.mark(&mut incidents);
+    let copied = copy_silences(receiver, &silences, sent).await;
+    let (mut bodies, mut names, now) = (Vec::new(), Vec::new(), now_ms());
     for incident in &incidents {
         for (at, alert) in incident.alerts.iter().enumerate() {
-            match alert.resolved_ms {
-                Some(end_ms) if end_ms <= sent.resolved_ms => continue,
-                Some(end_ms) => resolved_ms = resolved_ms.max(end_ms),
-                None if alert.is_silenced && copied.is_err() => continue,
-                None => firing.push((incident.id, at)),
+            let fires_again = |it: &Alert| it.is_firing() && it.key() == alert.key();
+            let is_wanted = match alert.resolved_ms {
+                Some(end_ms) => end_ms > now - VALID_MS && !incident.alerts.iter().any(fires_again),
+                None => !alert.is_silenced || copied.is_ok(),
+            };
+            if is_wanted {
+                names.push((incident.id, at, alert.resolved_ms));
+                bodies.push(postable(incident, alert, now));
             }
-            alerts.push(postable(incident, alert, now));
         }
     }
-    let has_changed = firing != sent.firing || resolved_ms != sent.resolved_ms;
-    if !alerts.is_empty() && (has_changed || !(0..REPEAT_MS).contains(&(now - sent.at_ms))) {
-        receiver.post("/api/v2/alerts", &alerts.into()).await?;
-        (sent.at_ms, sent.firing, sent.resolved_ms) = (now, firing, resolved_ms);
-        storage.write(DOCUMENT, &sent).await?;
+    let is_due = names != sent.alerts || !(0..REPEAT_MS).contains(&(now - sent.at_ms));
+    if is_due && !bodies.is_empty() {
+        receiver.post("/api/v2/alerts", &bodies.into()).await?;
+        (sent.at_ms, sent.alerts) = (now, names);
     }
     copied
 }
 
+/// Deletes the copies of removed silences, and creates the missing copies. Silences that people or
+/// other systems have created stay.
 async fn copy_silences(
     receiver: &Receiver,
-    storage: &Storage,
+    silences: &Silences,
     sent: &mut Sent,
 ) -> Result<(), Failure> {
-    let silences = storage.silences().await?.all;
-    for silence in &silences {
-        if let Entry::Vacant(entry) = sent.silences.entry(silence.id) {
-            entry.insert(copy_silence(receiver, silence).await?);
-            storage.write(DOCUMENT, sent).await?;
-        }
+    sent.copies.retain(|(_, ends_ms), _| *ends_ms > now_ms());
+    if silences.all.is_empty() && silences.removed.is_empty() {
+        return Ok(());
     }
-    for (id, copy) in sent.silences.clone() {
-        if silences.iter().all(|silence| silence.id != id) {
-            // Any answer will do: Alertmanager refuses to delete a silence that it has forgotten.
+    let path = "/api/v2/silences?filter=source%3Dcatena";
+    let listed = accepted(receiver.send(Method::GET, path, String::new()).await?)?;
+    let listed: Vec<Value> = serde_json::from_slice(&listed)
+        .map_err(|error| Failure(format!("cannot read the list of silences: {error}")))?;
+    let mut result = Ok(());
+    for &identity in &silences.removed {
+        let mut copies = copies_of(identity, &listed);
+        if copies.is_empty() {
+            copies.extend(sent.copies.get(&identity).cloned());
+        }
+        for copy in copies {
             let path = format!("/api/v2/silence/{copy}");
-            receiver.send(Method::DELETE, &path, String::new()).await?;
-            sent.silences.remove(&id);
-            storage.write(DOCUMENT, sent).await?;
+            let response = receiver.send(Method::DELETE, &path, String::new()).await?;
+            // Some versions answer 500 for a silence that they do not have. If the copy is still
+            // there, the next list has it.
+            let status = response.status();
+            let is_unknown =
+                [StatusCode::NOT_FOUND, StatusCode::INTERNAL_SERVER_ERROR].contains(&status);
+            if status.is_success() || is_unknown {
+                sent.copies.remove(&identity);
+            }
+            result = result.and(accepted(response).map(drop));
         }
     }
-    Ok(())
+    for silence in &silences.all {
+        if copies_of(silence.identity(), &listed).is_empty() {
+            let answer = receiver
+                .post("/api/v2/silences", &postable_silence(silence))
+                .await?;
+            let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
+            let copy = answer["silenceID"].as_str();
+            sent.copies
+                .extend(copy.map(|copy| (silence.identity(), copy.to_owned())));
+        }
+    }
+    result
 }
 
-/// Returns Alertmanager's id. A collector that was killed may have made the copy already, and a second
-/// copy would keep the alerts silenced after the first one is deleted.
-async fn copy_silence(receiver: &Receiver, silence: &Silence) -> Result<String, Failure> {
-    let body = postable_silence(silence);
-    let path = "/api/v2/silences?filter=source%3Dcatena";
-    let all = receiver.send(Method::GET, path, String::new()).await;
-    let all: Vec<Value> = all
-        .ok()
-        .and_then(|it| serde_json::from_slice(it.body()).ok())
-        .unwrap_or_default();
+/// Alertmanager's ids of the copies of a silence that have not expired. Clustered Alertmanagers can
+/// have several.
+fn copies_of((id, ends_ms): (u64, i64), listed: &[Value]) -> Vec<String> {
+    let (comment, end) = (format!("Catena silence {id}."), exact_time(ends_ms));
     // Alertmanager writes fractions of a second in its own way.
-    let end = |it: &Value| Some(it["endsAt"].as_str()?.split('.').next()?.to_owned());
-    let is_copy = |it: &&Value| {
+    let end = end.split('.').next().unwrap_or_default();
+    let begins = |text: &Value, start: &str| text.as_str().is_some_and(|it| it.starts_with(start));
+    let copies = listed.iter().filter(|it| {
         it["status"]["state"] != "expired"
-            && it["comment"] == body["comment"]
-            && end(it) == end(&body)
-    };
-    let id = match all.iter().find(is_copy) {
-        Some(copy) => copy["id"].clone(),
-        None => {
-            let answer = receiver.post("/api/v2/silences", &body).await?;
-            serde_json::from_slice::<Value>(&answer).unwrap_or_default()["silenceID"].take()
-        }
-    };
-    Ok(id.as_str().unwrap_or_default().to_owned())
+            && begins(&it["comment"], &comment)
+            && begins(&it["endsAt"], end)
+    });
+    copies
+        .filter_map(|it| Some(it["id"].as_str()?.to_owned()))
+        .collect()
 }
 
 fn postable(incident: &Incident, alert: &Alert, now_ms: i64) -> Value {
@@ -122,11 +138,15 @@ fn postable(incident: &Incident, alert: &Alert, now_ms: i64) -> Value {
     if !alert.route.is_empty() {
         labels["route"] = alert.route.clone().into();
     }
+    let description = [
+        advice_lines(std::slice::from_ref(alert)),
+        cause_lines(&incident.causes),
+    ];
     json!({
         "labels": labels,
         "annotations": {
             "summary": alert.to_string(),
-            "description": cause_lines(&incident.causes).join("\n"),
+            "description": description.concat().join("\n"),
         },
         "startsAt": exact_time(alert.started_ms),
         "endsAt": exact_time(alert.resolved_ms.unwrap_or(now_ms + VALID_MS)),

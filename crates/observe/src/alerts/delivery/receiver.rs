@@ -1,10 +1,10 @@
 //! [`Receiver`]: a URL that gets alerts.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use catena_data::now_ms;
 use catena_middleware::{Error, web_client::WebClient};
+use catena_util::secrets::without_path;
 use http::{Method, Request, Response, header};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -50,35 +50,34 @@ impl Receiver {
         })
     }
 
-    /// Delivers while this collector has the lease. Never returns.
-    pub(crate) async fn deliver(self, alerts: Alerts) {
-        let mut pause = 1;
+    /// Delivers while this collector is active. Never returns.
+    pub(crate) async fn deliver(self, alerts: Arc<Alerts>) {
+        let (mut pause, mut sent) = (1, alertmanager::Sent::default());
         loop {
             sleep(alerts.interval() * pause).await;
-            let result = Box::pin(self.update(&alerts)).await;
+            let result = match self.protocol {
+                _ if !alerts.is_active() => Ok(()),
+                Protocol::Webhook => Box::pin(webhook::update(&self, &alerts)).await,
+                Protocol::Alertmanager => {
+                    Box::pin(alertmanager::update(&self, &alerts, &mut sent)).await
+                }
+            };
             if let (Err(Failure(cause)), 1) = (&result, pause) {
-                let receiver = self.protocol;
-                tracing::warn!(?receiver, cause, "cannot deliver alerts; trying again");
+                let (receiver, host) = (self.protocol, without_path(&self.url));
+                tracing::warn!(
+                    ?receiver,
+                    host,
+                    cause,
+                    "cannot deliver alerts; trying again"
+                );
             }
             pause = result.map_or((2 * pause).min(PAUSE_MAX), |()| 1);
         }
     }
 
-    async fn update(&self, alerts: &Alerts) -> Result<(), Failure> {
-        match self.protocol {
-            _ if !alerts.storage.holds_lease_at(now_ms()).await? => Ok(()),
-            Protocol::Webhook => webhook::update(self, &alerts.storage).await,
-            Protocol::Alertmanager => alertmanager::update(self, &alerts.storage).await,
-        }
-    }
-
     /// Sends JSON to a path below the URL, and returns the body of a successful response.
     pub(super) async fn post(&self, path: &str, body: &Value) -> Result<Bytes, Failure> {
-        let response = self.send(Method::POST, path, body.to_string()).await?;
-        match response.status() {
-            status if status.is_success() => Ok(response.into_body()),
-            status => Err(Failure(format!("the receiver answered {status}"))),
-        }
+        accepted(self.send(Method::POST, path, body.to_string()).await?)
     }
 
     pub(super) async fn send(
@@ -97,5 +96,13 @@ impl Receiver {
         let response = timeout(TIMEOUT, self.client.send(request)).await;
         let response = response.unwrap_or_else(|_| Err("no answer in time".to_owned()));
         response.map_err(Failure)
+    }
+}
+
+/// The body of a successful response.
+pub(super) fn accepted(response: Response<Bytes>) -> Result<Bytes, Failure> {
+    match response.status() {
+        status if status.is_success() => Ok(response.into_body()),
+        status => Err(Failure(format!("the receiver answered {status}"))),
     }
 }

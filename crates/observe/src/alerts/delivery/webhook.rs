@@ -1,34 +1,22 @@
 //! Notifies a webhook when an incident opens, gets another first cause, or is resolved.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::receiver::{Failure, Receiver};
-use crate::alerts::{Incident, storage::Storage, text::cause_lines};
-
-const DOCUMENT: &str = "webhook";
+use crate::alerts::{
+    Alerts, Incident,
+    record::Sent,
+    text::{advice_lines, cause_lines},
+};
 
 /// The most notifications of an open incident, so that two close causes do not flood the receiver.
 const FIRING_MAX: usize = 3;
 
-/// What the webhook knows about an incident.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Sent {
-    /// The first cause of each notification.
-    causes: Vec<String>,
-    is_resolved: bool,
-}
-
-pub(super) async fn update(receiver: &Receiver, storage: &Storage) -> Result<(), Failure> {
-    let incidents = storage.incidents().await?;
-    let mut sent: BTreeMap<u64, Sent> = storage.read(DOCUMENT).await?;
-    sent.retain(|id, _| incidents.iter().any(|it| it.id == *id));
+pub(super) async fn update(receiver: &Receiver, alerts: &Alerts) -> Result<(), Failure> {
+    let (incidents, mut sent) = (alerts.incidents(), alerts.record.get().webhook);
     let mut result = Ok(());
     for incident in &incidents {
-        let known = sent.entry(incident.id).or_default();
-        let Some(next) = next(incident, known) else {
+        let Some(next) = next(incident, &sent.remove(&incident.id).unwrap_or_default()) else {
             continue;
         };
         let status = if next.is_resolved {
@@ -38,13 +26,16 @@ pub(super) async fn update(receiver: &Receiver, storage: &Storage) -> Result<(),
         };
         let mut lines = vec![format!("Incident {} is {status}", incident.id)];
         lines.extend(incident.alerts.iter().map(ToString::to_string));
+        lines.extend(advice_lines(&incident.alerts));
         lines.extend(cause_lines(&incident.causes));
         let body = json!({ "status": status, "text": lines.join("\n"), "incident": incident });
         // A notification that the receiver refuses must not hold up the others.
         match receiver.post("", &body).await {
             Ok(_) => {
-                *known = next;
-                storage.write(DOCUMENT, &sent).await?;
+                alerts
+                    .record
+                    .change(|it| it.webhook.insert(incident.id, next));
+                let _repeated_later = alerts.record.sync().await;
             }
             Err(failure) => result = Err(failure),
         }

@@ -137,6 +137,7 @@ impl Budgets {
             let (objective, [errors, latency]) = (budget.objective, &budget.ledgers);
             match (alert.kind, alert.signal) {
                 (AlertKind::Errors, _) => errors.holds(clock, objective.success),
+                (_, Signal::Check) => false,
                 (_, Signal::Burn { .. }) => latency.holds(clock, objective.fast),
                 (_, Signal::Forecast { limit, .. }) => (budget.levels(clock, 1))
                     .is_some_and(|levels| levels.iter().all(|level| *level >= 0.8 * limit)),

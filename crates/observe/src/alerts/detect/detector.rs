@@ -1,6 +1,6 @@
 //! [`Detector`]: decides from figures and time which incidents are open. It does no I/O.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use catena_data::millis;
 
@@ -8,6 +8,7 @@ use super::{
     backlogs::Backlogs,
     budgets::Budgets,
     clock::{Clock, LONG, SHORT},
+    failures::Failures,
     finding::{AlertKey, Finding},
     limits::Limits,
     objectives::Objectives,
@@ -18,15 +19,20 @@ use crate::alerts::{
     diagnose::causes::{Diagnosis, Publication},
     diagnose::fleet::Fleet,
 };
-use crate::history::History;
+use crate::{
+    ProcessReport,
+    health::{Check, processes::resources},
+    history::History,
+};
 
 /// The most open and resolved incidents, and the most alerts in one.
 const OPEN_MAX: usize = 100;
 const RESOLVED_MAX: usize = 50;
 const ALERTS_MAX: usize = 50;
 
-/// An alert ends after its condition has not held for this many buckets.
+/// An alert ends after its condition has not held for this many buckets. An outage has a clear end.
 const QUIET: i64 = SHORT;
+const OUTAGE_QUIET: i64 = 3;
 
 /// Causes are ranked again every `RANKING_STEP` buckets, until the newest alert of an incident is
 /// `RANKING_TIME` buckets old. Later figures show the recovery rather than the fault.
@@ -40,7 +46,10 @@ pub(crate) struct Detector {
     budgets: Budgets,
     limits: Limits,
     backlogs: Backlogs,
+    failures: Failures,
     pub(crate) fleet: Fleet,
+    /// The number of the bucket in which figures and limits were last measured, and their findings.
+    measured: (i64, Vec<Finding>),
     /// The end of the last bucket that was added, and the state of the history at that time.
     added_ms: i64,
     restorations: Option<u64>,
@@ -61,7 +70,9 @@ impl Detector {
             budgets: Budgets::default(),
             limits: Limits::default(),
             backlogs: Backlogs::default(),
+            failures: Failures::default(),
             fleet: Fleet::default(),
+            measured: (0, Vec::new()),
             added_ms: now_ms,
             restorations: None,
             trimmed_ms: 0,
@@ -71,9 +82,53 @@ impl Detector {
         }
     }
 
-    /// Reads the new figures, and checks all conditions.
-    pub(crate) fn observe(&mut self, objectives: &Objectives, now_ms: i64) {
+    /// Checks all conditions; those of figures and limits once in each bucket. `checks` are the health
+    /// checks that do not follow from reports.
+    pub(crate) fn observe(&mut self, objectives: &Objectives, mut checks: Vec<Check>, now_ms: i64) {
         self.clock.now_ms = now_ms.max(self.clock.now_ms);
+        let (clock, reports) = (self.clock, self.history.recent_reports(now_ms));
+        let (stopped, running): (Vec<_>, Vec<_>) =
+            reports.into_iter().partition(|it| it.has_stopped);
+        let of = |all: &[Arc<ProcessReport>]| resources(all.iter().map(|it| &**it), now_ms);
+        checks.extend(of(&running));
+        // The detector's clock stands still after the system's was set back. Outages must not wait for it.
+        let wall = Clock { now_ms, ..clock };
+        self.failures.sample(checks, of(&stopped), wall);
+        let bucket = now_ms / clock.bucket_ms;
+        if self.measured.0 != bucket {
+            match running.is_empty() {
+                true => self.forget_figures(now_ms),
+                false => self.add_figures(objectives, &running, now_ms),
+            }
+            self.limits.sample(&running, self.failures.usages(), clock);
+            let all = [
+                self.budgets.findings(clock),
+                self.limits.findings(clock),
+                self.backlogs.findings(clock),
+            ];
+            self.measured = (bucket, all.concat());
+        }
+        self.findings.clear();
+        for finding in &self.measured.1 {
+            let mut finding = finding.clone();
+            finding.alert.started_ms = clock.now_ms;
+            self.findings.entry(finding.alert.key()).or_insert(finding);
+        }
+        self.failures.add_to(&mut self.findings, wall);
+    }
+
+    /// Without reports, the detector starts afresh, and so takes no gap in the figures for a recovery.
+    fn forget_figures(&mut self, now_ms: i64) {
+        (self.budgets, self.backlogs, self.fleet) = Default::default();
+        (self.started_ms, self.added_ms, self.restorations) = (now_ms, now_ms, None);
+    }
+
+    fn add_figures(
+        &mut self,
+        objectives: &Objectives,
+        processes: &[Arc<ProcessReport>],
+        now_ms: i64,
+    ) {
         let (clock, restorations) = (self.clock, Some(self.history.restorations()));
         if self.restorations != restorations || self.budgets.objectives != *objectives {
             (self.budgets, self.restorations) = (Budgets::new(objectives.clone()), restorations);
@@ -92,15 +147,13 @@ impl Detector {
             self.budgets.trim(clock);
             self.trimmed_ms = now_ms;
         }
-        let processes = self.history.processes(now_ms);
-        self.fleet.sample(&processes, clock);
-        self.limits.sample(&processes, clock);
-        self.backlogs.sample(&processes, clock);
-        let gauges = [self.limits.findings(clock), self.backlogs.findings(clock)];
-        self.findings.clear();
-        for finding in (self.budgets.findings(clock).into_iter()).chain(gauges.concat()) {
-            self.findings.entry(finding.alert.key()).or_insert(finding);
-        }
+        self.fleet.sample(processes, clock);
+        self.backlogs.sample(processes, clock);
+    }
+
+    /// Takes the place of [`update`](Self::update) while another collector keeps the incidents.
+    pub(crate) fn stand_by(&mut self) {
+        self.held_ms.clear();
     }
 
     pub(crate) fn statuses(&self) -> Vec<ObjectiveStatus> {
@@ -180,9 +233,13 @@ impl Detector {
         let (key, clock) = (alert.key(), self.clock);
         let finding = self.findings.get(&key);
         if let Some(finding) = finding {
-            (alert.signal, alert.series) = (finding.alert.signal, finding.alert.series.clone());
+            *alert = Alert {
+                started_ms: alert.started_ms,
+                ..finding.alert.clone()
+            };
         }
         let holds = finding.is_some()
+            || self.failures.holds(alert)
             || match alert.kind {
                 AlertKind::Errors | AlertKind::Latency | AlertKind::LatencyForecast => {
                     self.started_ms > clock.ago(2 * SHORT) || self.budgets.holds(alert, clock)
@@ -190,15 +247,32 @@ impl Detector {
                 AlertKind::Lag => {
                     self.started_ms > clock.ago(SHORT) || self.backlogs.holds(alert, clock)
                 }
-                _ => self.limits.holds(alert, self.started_ms > clock.ago(LONG)),
+                AlertKind::Member | AlertKind::Quorum | AlertKind::Service => false,
+                _ => self.limit_holds(alert),
             };
+        let quiet = if alert.kind.is_outage() {
+            OUTAGE_QUIET
+        } else {
+            QUIET
+        };
         let held_ms = self.held_ms.entry(key.clone()).or_insert(clock.now_ms);
         if holds {
             *held_ms = clock.now_ms;
-        } else if *held_ms <= clock.ago(QUIET) {
+        } else if *held_ms <= clock.ago(quiet) {
             alert.resolved_ms = Some(clock.now_ms);
             self.held_ms.remove(&key);
         }
+    }
+
+    /// A missing value is no recovery, unless its subject was removed on purpose.
+    fn limit_holds(&self, alert: &Alert) -> bool {
+        let is_new = self.started_ms > self.clock.ago(LONG);
+        self.limits.holds(alert, is_new).unwrap_or_else(|| {
+            // These alerts of 0.3.0 name no machine, so new ones take their place.
+            let is_replaced = matches!(alert.kind, AlertKind::Disk | AlertKind::Certificate)
+                && alert.route.is_empty();
+            !is_replaced && !self.failures.is_removed(alert)
+        })
     }
 }
 
@@ -222,12 +296,28 @@ fn add(incidents: &mut Vec<Incident>, alert: &Alert, causes: Vec<Cause>) {
     }
 }
 
-/// Alerts are related if they share a service or their first cause. Disks and certificates alert
-/// for days, so they would collect unrelated alerts; they only join their own kind.
+/// Alerts are related if they share a service or their first cause, with two exceptions:
+///
+/// - An outage or a full disk must notify even if an earlier incident is open or silenced, so it only
+///   joins alerts that begin at the same time.
+/// - Members, disks and certificates can alert for days, so they would collect unrelated alerts.
 fn is_related(incident: &Incident, alert: &Alert, causes: &[Cause]) -> bool {
-    let is_lasting = |it: &Alert| matches!(it.kind, AlertKind::Disk | AlertKind::Certificate);
-    if is_lasting(alert) || incident.alerts.iter().any(is_lasting) {
-        return incident.alerts.iter().any(|it| it.kind == alert.kind);
+    let has =
+        |is_wanted: &dyn Fn(AlertKind) -> bool| incident.alerts.iter().any(|it| is_wanted(it.kind));
+    let is_simultaneous = incident.opened_ms == alert.started_ms;
+    match alert.kind {
+        kind if kind.is_outage() => return is_simultaneous && has(&AlertKind::is_outage),
+        AlertKind::Disk => return is_simultaneous && has(&|it| it == AlertKind::Disk),
+        AlertKind::Certificate => return has(&|it| it == AlertKind::Certificate),
+        _ => {}
+    }
+    if has(&|it| {
+        matches!(
+            it,
+            AlertKind::Member | AlertKind::Disk | AlertKind::Certificate
+        )
+    }) {
+        return false;
     }
     let first = |causes: &[Cause]| causes.first().map(|it| it.name.clone());
     let names = [Some(alert.service.clone()), first(causes)];

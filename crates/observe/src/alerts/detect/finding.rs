@@ -35,6 +35,8 @@ impl Finding {
             is_silenced: false,
             signal,
             series,
+            detail: String::new(),
+            advice: String::new(),
         };
         Self {
             alert,
@@ -54,5 +56,12 @@ impl Alert {
 
     pub(crate) fn is_firing(&self) -> bool {
         self.resolved_ms.is_none()
+    }
+}
+
+impl AlertKind {
+    /// Whether it is about a part that is missing, and not about figures.
+    pub(crate) fn is_outage(self) -> bool {
+        matches!(self, Self::Member | Self::Quorum | Self::Service)
     }
 }

@@ -1,13 +1,16 @@
-//! [`Limits`]: forecasts from the gauges that processes report.
+//! [`Limits`]: forecasts from health checks, and from the gauges that processes report.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use catena_data::QUEUE;
 use catena_exporter::Metric;
 
 use super::{
     clock::{Clock, LONG, SHORT},
-    finding::{AlertKey, Finding, STORE},
+    finding::{AlertKey, Finding},
     trend::{Trend, WINDOWS},
 };
 use crate::ProcessReport;
@@ -25,46 +28,52 @@ const FORECAST_FROM: f64 = 0.6;
 
 /// The alert, the gauge, and the gauge of its limit, which has the same labels.
 #[rustfmt::skip]
-const PAIRS: [(AlertKind, &str, &str); 5] = [
-    (AlertKind::StoreQuota, "catena_store_size_bytes", "catena_store_quota_bytes"),
-    (AlertKind::Disk, STORE_DISK, "catena_store_disk_size_bytes"),
-    (AlertKind::Disk, "catena_disk_free_bytes", "catena_disk_size_bytes"),
+const PAIRS: [(AlertKind, &str, &str); 2] = [
     (AlertKind::QueueBudget, "catena_queue_size_bytes", "catena_queue_budget_bytes"),
     (AlertKind::Outbox, "catena_outbox_messages", "catena_outbox_messages_max"),
 ];
 
-const STORE_DISK: &str = "catena_store_disk_used_bytes";
-const CERTIFICATE: &str = "catena_certificate_expiry_timestamp_seconds";
-
 /// The values and the limit of each gauge.
 #[derive(Default)]
-pub(super) struct Limits(BTreeMap<AlertKey, (Trend, f64)>);
+pub(super) struct Limits {
+    gauges: BTreeMap<AlertKey, (Trend, f64)>,
+    /// The gauges in the last sample.
+    current: BTreeSet<AlertKey>,
+}
 
 impl Limits {
-    /// Of the instances of a service, the one closest to its limit counts.
-    pub(super) fn sample(&mut self, processes: &[Arc<ProcessReport>], clock: Clock) {
-        let mut worst = BTreeMap::<AlertKey, (f64, f64)>::new();
+    /// Of several values for one alert, the one closest to its limit counts.
+    pub(super) fn sample(
+        &mut self,
+        processes: &[Arc<ProcessReport>],
+        checked: impl Iterator<Item = (AlertKey, (f64, f64))>,
+        clock: Clock,
+    ) {
+        let mut worst = BTreeMap::from_iter(checked);
         for process in processes {
             let readings = process.metrics.iter();
-            for (key, new) in readings.filter_map(|it| reading(it, process, clock)) {
+            for (key, new) in readings.filter_map(|it| reading(it, process)) {
                 let known = worst.entry(key).or_insert(new);
                 if new.1 - new.0 < known.1 - known.0 {
                     *known = new;
                 }
             }
         }
-        self.0.retain(|_, it| it.0.is_newer_than(clock, SHORT));
+        self.gauges.retain(|_, it| it.0.is_newer_than(clock, SHORT));
+        self.current.clear();
         for (key, (value, limit)) in worst {
-            if self.0.len() < GAUGES_MAX || self.0.contains_key(&key) {
-                let gauge = self.0.entry(key).or_default();
+            if self.gauges.len() < GAUGES_MAX || self.gauges.contains_key(&key) {
+                let gauge = self.gauges.entry(key.clone()).or_default();
                 gauge.0.add(clock, value);
                 gauge.1 = limit;
+                self.current.insert(key);
             }
         }
     }
 
     pub(super) fn findings(&self, clock: Clock) -> Vec<Finding> {
-        let findings = self.0.iter().filter_map(|(key, (trend, limit))| {
+        let findings = self.current.iter().filter_map(|key| {
+            let (trend, limit) = self.gauges.get(key)?;
             let ((kind, service, route), value, limit) = (key, trend.value(), *limit);
             let (signal, series) = match kind {
                 AlertKind::Certificate if limit - value > clock.seconds(CERTIFICATE_NOTICE) => None,
@@ -85,41 +94,24 @@ impl Limits {
     }
 
     /// An alert goes on until its value falls, if the limit is near, or if this collector is too
-    /// new to see a trend.
-    pub(super) fn holds(&self, alert: &Alert, is_new: bool) -> bool {
-        match (self.0.get(&alert.key()), alert.signal) {
-            (Some((trend, current)), Signal::Forecast { value, limit, .. }) => {
-                let is_same = *current <= limit && trend.value() >= value;
-                is_same && (is_new || value >= 0.8 * limit)
-            }
-            _ => is_new,
-        }
+    /// new to see a trend. `None` if there is no current value.
+    pub(super) fn holds(&self, alert: &Alert, is_new: bool) -> Option<bool> {
+        let (trend, current) = self.gauges.get(self.current.get(&alert.key())?)?;
+        let Signal::Forecast { value, limit, .. } = alert.signal else {
+            return Some(false);
+        };
+        let is_same = *current <= limit && trend.value() >= value;
+        Some(is_same && (is_new || value >= 0.8 * limit))
     }
 }
 
 /// The value and the limit that a metric stands for.
-fn reading(
-    metric: &Metric,
-    process: &ProcessReport,
-    clock: Clock,
-) -> Option<(AlertKey, (f64, f64))> {
-    let (kind, value, limit) = if metric.name == CERTIFICATE {
-        let now = clock.now_ms as f64 / 1000.0;
-        (AlertKind::Certificate, now, metric.value)
-    } else {
-        let (kind, _, limit) = PAIRS.iter().find(|it| it.1 == metric.name)?;
-        let is_limit = |it: &&Metric| it.name == *limit && it.labels == metric.labels;
-        let limit = process.metrics.iter().find(is_limit)?.value;
-        match kind {
-            AlertKind::Disk if metric.name != STORE_DISK => (*kind, limit - metric.value, limit),
-            _ => (*kind, metric.value, limit),
-        }
-    };
+fn reading(metric: &Metric, process: &ProcessReport) -> Option<(AlertKey, (f64, f64))> {
+    let (kind, _, limit) = PAIRS.iter().find(|it| it.1 == metric.name)?;
     let service = match kind {
-        AlertKind::StoreQuota => STORE,
-        AlertKind::Disk if metric.name == STORE_DISK => STORE,
         AlertKind::QueueBudget => QUEUE,
         _ => metric.labels.get("service")?,
     };
-    (limit > 0.0).then(|| ((kind, service.to_owned(), String::new()), (value, limit)))
+    let key = (*kind, service.to_owned(), String::new());
+    Some((key, (metric.value, process.limit(metric, limit)?)))
 }

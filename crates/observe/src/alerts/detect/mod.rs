@@ -4,6 +4,7 @@ mod backlogs;
 mod budgets;
 pub(super) mod clock;
 pub(super) mod detector;
+mod failures;
 pub(super) mod finding;
 mod ledger;
 mod limits;
@@ -12,4 +13,4 @@ pub(super) mod objectives;
 mod simulation;
 #[cfg(test)]
 mod tests;
-mod trend;
+pub(super) mod trend;

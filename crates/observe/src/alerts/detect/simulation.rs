@@ -14,6 +14,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use super::{detector::Detector, objectives::Objectives};
 use crate::{
     alerts::{Incident, diagnose::causes::Publication},
+    health::Check,
     history::History,
 };
 
@@ -34,7 +35,11 @@ pub(super) struct Simulation {
     pub(super) stall_ms: f64,
     /// How long all messages wait because `mailer` is paused, or because the queue is the `fault`.
     pub(super) wait_ms: f64,
+    /// The gauges of `gateway`.
     pub(super) gauges: Vec<Metric>,
+    /// Whether the reports of `gateway` say that it shuts down.
+    pub(super) is_stopping: bool,
+    pub(super) checks: Vec<Check>,
     pub(super) publications: Vec<Publication>,
     pub(super) incidents: Vec<Incident>,
     pub(super) now_ms: i64,
@@ -77,6 +82,8 @@ impl Simulation {
             stall_ms: 0.0,
             wait_ms: 0.0,
             gauges: Vec::new(),
+            is_stopping: false,
+            checks: Vec::new(),
             publications: Vec::new(),
             incidents: Vec::new(),
             now_ms,
@@ -123,6 +130,8 @@ impl Simulation {
         for (instance, metrics) in processes {
             if instance.service != self.dead {
                 let report = Report {
+                    is_last: self.is_stopping && instance.service == "gateway",
+                    machine: "a".to_owned(),
                     instances: vec![instance],
                     series: std::mem::take(&mut self.series),
                     metrics,
@@ -130,7 +139,8 @@ impl Simulation {
                 self.history.add(report, self.now_ms - 1);
             }
         }
-        self.detector.observe(&Objectives::default(), self.now_ms);
+        self.detector
+            .observe(&Objectives::default(), self.checks.clone(), self.now_ms);
         (self.detector).update(&mut self.incidents, &self.publications);
     }
 

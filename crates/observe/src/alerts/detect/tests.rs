@@ -6,13 +6,57 @@ use super::{
     clock::LONGEST,
     simulation::{Simulation, gauge, instance},
 };
-use crate::alerts::{AlertKind, Evidence, Signal, diagnose::causes::Publication};
+use crate::{
+    alerts::{AlertKind, Evidence, Signal, diagnose::causes::Publication},
+    health::{Answer, Check, Contact, MemberState, Quorum, State, StoreState},
+};
 
 fn warm(seed: u64) -> Simulation {
     let mut system = Simulation::new(seed);
     system.run(120);
     assert_eq!(system.incidents, []);
     system
+}
+
+/// The checks of a store with the members m1, m2 and so on. `None` is a member that does not answer.
+fn store(quorum: Quorum, answers: &[Option<Answer>]) -> Vec<Check> {
+    let member = |(number, answer): (u8, &Option<Answer>)| MemberState {
+        name: Some(format!("m{number}")),
+        address: String::new(),
+        is_learner: false,
+        contact: answer
+            .clone()
+            .map_or(Contact::Fails(String::new()), Contact::Answers),
+    };
+    let state = StoreState {
+        quorum,
+        members: (1..).zip(answers).map(member).collect(),
+        ..StoreState::default()
+    };
+    state.checks(0)
+}
+
+/// A member that uses these thousandths of its quota and of its disk.
+fn using(quota: f64, disk: f64) -> Option<Answer> {
+    Some(Answer {
+        quota: Some((quota, 1e3)),
+        disk: Some((disk, 1e3)),
+        ..Answer::default()
+    })
+}
+
+/// The firing alerts of each open incident.
+fn firing(system: &Simulation) -> Vec<String> {
+    let open = system
+        .incidents
+        .iter()
+        .filter(|it| it.resolved_ms.is_none());
+    let texts = open.map(|incident| {
+        let firing = incident.alerts.iter().filter(|it| it.is_firing());
+        let names = firing.map(|it| format!("{} {}", it.kind.name(), it.route));
+        Vec::from_iter(names).join(",").trim_end().to_owned()
+    });
+    texts.collect()
 }
 
 /// Steps until an incident opens, and returns the kind and the signal of its first alert.
@@ -56,9 +100,8 @@ fn healthy_load_raises_no_alert_in_three_times_the_longest_window() {
         }
         // A store that compacts at half of its quota, and a disk that gets one large file.
         let (shop, free) = ([("service", "shop")], if bucket < 500 { 35.0 } else { 9.0 });
+        system.checks = store(Quorum::Confirmed, &[using((bucket % 520) as f64, 0.0)]);
         system.gauges = vec![
-            gauge("catena_store_size_bytes", &[], (bucket % 520) as f64),
-            gauge("catena_store_quota_bytes", &[], 1000.0),
             gauge("catena_disk_free_bytes", &shop, free),
             gauge("catena_disk_size_bytes", &shop, 100.0),
         ];
@@ -151,10 +194,8 @@ fn change_just_before_a_fault_is_its_cause() {
 fn growing_gauges_alert_before_their_limits() {
     #[rustfmt::skip]
     let cases = [
-        (AlertKind::StoreQuota, "catena_store_size_bytes", "catena_store_quota_bytes", 30.0),
         (AlertKind::QueueBudget, "catena_queue_size_bytes", "catena_queue_budget_bytes", 2.0),
         (AlertKind::Outbox, "catena_outbox_messages", "catena_outbox_messages_max", 10.0),
-        (AlertKind::Disk, "catena_store_disk_used_bytes", "catena_store_disk_size_bytes", 5.0),
         (AlertKind::Disk, "catena_disk_free_bytes", "catena_disk_size_bytes", -5.0),
     ];
     for (expected, name, limit, growth) in cases {
@@ -165,6 +206,16 @@ fn growing_gauges_alert_before_their_limits() {
         });
         let is_early = matches!(signal, Signal::Forecast { value: ..800.0, .. });
         assert!(kind == expected && is_early, "{name}: {kind:?} {signal:?}");
+    }
+    for (expected, quota, disk) in [
+        (AlertKind::StoreQuota, 30.0, 0.0),
+        (AlertKind::Disk, 0.0, 5.0),
+    ] {
+        let (kind, signal) = first_alert(&mut warm(6), |system, step| {
+            system.checks = store(Quorum::Confirmed, &[using(step * quota, step * disk)]);
+        });
+        let is_early = matches!(signal, Signal::Forecast { value: ..800.0, .. });
+        assert!(kind == expected && is_early, "{kind:?} {signal:?}");
     }
 }
 
@@ -212,5 +263,85 @@ fn incident_outlasts_pauses_and_failovers_and_ends_after_the_fault() {
         assert_eq!(system.incidents.len(), 1, "{cause}");
         assert!(system.incidents[0].resolved_ms.is_some(), "{cause}");
         assert_eq!(system.incidents[0].causes[0].to_string(), cause);
+    }
+}
+
+#[test]
+fn restart_raises_no_alert_and_each_further_outage_opens_an_incident() {
+    let (mut system, good) = (warm(12), using(0.0, 0.0));
+    let healthy = store(
+        Quorum::Confirmed,
+        &[good.clone(), good.clone(), good.clone()],
+    );
+    let one_dead = store(Quorum::Confirmed, &[good.clone(), good.clone(), None]);
+    let two_dead = store(Quorum::Lost, &[good, None, None]);
+    let steps: [(&Vec<Check>, usize, &[&str]); 5] = [
+        (&one_dead, 2, &[]),
+        (&healthy, 1, &[]),
+        (&one_dead, 3, &["member m3"]),
+        (&two_dead, 3, &["member m3", "member m2,quorum"]),
+        (&healthy, 3, &[]),
+    ];
+    for (checks, buckets, expected) in steps {
+        system.checks.clone_from(checks);
+        system.run(buckets);
+        assert_eq!(firing(&system), expected);
+    }
+}
+
+#[test]
+fn full_disk_of_a_dead_member_alerts_until_the_member_is_removed() {
+    let (mut system, good) = (warm(13), using(0.0, 0.0));
+    system.checks = store(Quorum::Confirmed, &[good.clone(), using(0.0, 999.0)]);
+    system.run(1);
+    system.checks = store(Quorum::Confirmed, &[good.clone(), None]);
+    system.run(400);
+    assert_eq!(firing(&system), ["disk m2", "member m2"]);
+    system.checks = store(Quorum::Confirmed, &[good]);
+    system.run(31);
+    assert_eq!(firing(&system), [""; 0]);
+}
+
+#[test]
+fn missing_gauges_resolve_only_the_certificate_of_a_process_that_has_shut_down() {
+    for (is_stopping, remaining) in [(false, 3), (true, 2)] {
+        let (mut system, labels) = (warm(14), [("service", "gateway")]);
+        let expiry = (system.now_ms / 1000 + 86_400) as f64;
+        system.gauges = vec![
+            gauge("catena_disk_free_bytes", &labels, 0.0),
+            gauge("catena_disk_size_bytes", &labels, 100.0),
+            gauge("catena_outbox_messages", &labels, 100.0),
+            gauge("catena_outbox_messages_max", &labels, 100.0),
+            gauge(
+                "catena_certificate_expiry_timestamp_seconds",
+                &labels,
+                expiry,
+            ),
+        ];
+        system.run(1);
+        system.is_stopping = is_stopping;
+        system.run(1);
+        system.dead = "gateway";
+        system.run(400);
+        assert_eq!(
+            firing(&system),
+            ["disk a", "outbox", "certificate a"][..remaining]
+        );
+    }
+}
+
+#[test]
+fn nothing_is_resolved_without_a_quorum_or_without_the_registry() {
+    let service = |name, state| Check::of_alert(AlertKind::Service, (name, ""), "").with(state, "");
+    for blind in [store(Quorum::Lost, &[]), vec![service("", State::Unknown)]] {
+        let mut system = warm(15);
+        system.checks = vec![service("shop", State::Failure)];
+        system.run(3);
+        system.checks = blind;
+        system.run(100);
+        assert_eq!(firing(&system)[0], "service");
+        system.checks = vec![service("shop", State::Ok)];
+        system.run(3);
+        assert_eq!(firing(&system), [""; 0]);
     }
 }

@@ -17,7 +17,7 @@ const PARTS: i64 = 4;
 const HORIZON: f64 = 6.0;
 
 /// The share of a limit from which it counts as reached, because large writes already fail.
-const REACHED: f64 = 0.98;
+pub(crate) const REACHED: f64 = 0.98;
 
 /// The smallest rise between neighbours, if all rise.
 pub(super) fn steady_rise(levels: &[f64]) -> Option<f64> {

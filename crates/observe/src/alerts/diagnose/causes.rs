@@ -88,22 +88,26 @@ impl Diagnosis<'_> {
                 let kind = alert.kind;
                 vec![Evidence::Limit { kind, value, limit }]
             }
-            Signal::Burn { .. } => Vec::new(),
+            Signal::Burn { .. } | Signal::Check => Vec::new(),
         };
         let mut causes = match alert.kind {
             AlertKind::Errors => self.ranked(service, Measure::Errors),
             AlertKind::Latency | AlertKind::LatencyForecast => self.of_latency(service),
             AlertKind::Lag => return self.of_backlog(finding),
-            AlertKind::StoreQuota | AlertKind::Disk if service == STORE => {
+            AlertKind::StoreQuota
+            | AlertKind::Disk
+            | AlertKind::Certificate
+            | AlertKind::Member
+            | AlertKind::Quorum
+                if service == STORE =>
+            {
                 vec![cause(CauseKind::Store, STORE, 1.0, limit)]
             }
             // A consumer that lags fills the queue, so the queue scores less.
             AlertKind::QueueBudget | AlertKind::Outbox => {
                 vec![cause(CauseKind::Queue, QUEUE, BACKLOG_SCORE / 2.0, limit)]
             }
-            AlertKind::StoreQuota | AlertKind::Disk | AlertKind::Certificate => {
-                vec![cause(CauseKind::Service, service, 1.0, limit)]
-            }
+            _ => vec![cause(CauseKind::Service, service, 1.0, limit)],
         };
         if causes.is_empty() {
             causes.push(cause(CauseKind::Service, service, 0.01, Vec::new()));

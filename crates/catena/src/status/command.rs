@@ -1,0 +1,137 @@
+//! The command itself: prints the health checks of a running system.
+
+use std::{path::Path, process::ExitCode, sync::Arc, time::Duration};
+
+use anyhow::{Context, Result};
+use catena_app::{
+    App, Settings,
+    module::{parse, table},
+};
+use catena_client::Remote;
+use catena_observe::{
+    Client,
+    health::{self, Check, State},
+};
+use catena_text::{printable, trim};
+use catena_util::now_ms;
+
+use super::RemoteProbe;
+use crate::remote_store::{RemoteStore, TlsFiles};
+
+/// The time for all checks, so that the command ends within 5 s.
+const TIME_LIMIT: Duration = Duration::from_secs(4);
+
+/// After this time, a read goes to the next member, so that one that hangs does not use up the limit.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
+const DEFAULT_NAMESPACE: &str = "default";
+
+/// Arguments of `catena status`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Options {
+    /// Print all checks as JSON
+    #[arg(long)]
+    json: bool,
+
+    /// Client URLs of the store, separated by commas
+    #[arg(long, env = "CATENA_ENDPOINTS", hide_env_values = true, value_name = "URLS", default_value = DEFAULT_ENDPOINT)]
+    endpoints: String,
+
+    #[command(flatten)]
+    tls: TlsFiles,
+
+    /// Namespace in the store
+    #[arg(long, env = "CATENA_NAMESPACE", value_name = "NAME", default_value = DEFAULT_NAMESPACE)]
+    namespace: String,
+
+    /// Certificate authority of a collector with TLS, in PEM format [default: those of the system]
+    #[arg(long, env = "CATENA_SERVICES_CA", value_name = "FILE")]
+    services_ca: Option<String>,
+}
+
+/// Prints the checks. The exit code is 1 if one has failed or is unknown.
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
+    let checks = check(options).await?;
+    let state = checks
+        .iter()
+        .map(|it| it.state)
+        .max()
+        .unwrap_or(State::Unknown);
+    crate::print(&match options.json {
+        true => format!(
+            "{:#}",
+            serde_json::json!({ "state": state, "checks": checks })
+        ),
+        false => render(&health::summary(&checks)),
+    });
+    Ok(match state {
+        State::Ok | State::Warning => ExitCode::SUCCESS,
+        State::Unknown | State::Failure => ExitCode::FAILURE,
+    })
+}
+
+async fn check(options: &Options) -> Result<Vec<Check>> {
+    let namespace = given_or(&options.namespace, DEFAULT_NAMESPACE);
+    parse::namespace(namespace).map_err(anyhow::Error::msg)?;
+    let endpoints = given_or(&options.endpoints, DEFAULT_ENDPOINT);
+    let store = RemoteStore::new(endpoints, options.tls.clone())?;
+    let limits = catena_client::Options {
+        connect_timeout: CONNECT_TIMEOUT,
+        ..Default::default()
+    };
+    let client = store
+        .tls
+        .apply(Remote::builder(&store.endpoints).options(limits))?;
+    let client = client
+        .connect()
+        .with_context(|| format!("--endpoints {store}"))?;
+    let authority = trim(options.services_ca.as_deref().unwrap_or_default());
+    let settings = Settings::new("catena")
+        .namespace(namespace)
+        .services_ca(authority);
+    let app = App::with_store(Arc::new(client.clone()), settings)?;
+    let of_store = async {
+        let mut checks = RemoteProbe::new(store, client)
+            .read(TIME_LIMIT)
+            .await
+            .checks(now_ms());
+        let file = options.tls.cert.as_str();
+        let expiry = catena_tls::expiry(Path::new(file));
+        checks.extend(expiry.map(|end| Check::certificate((file, ""), end as f64, now_ms())));
+        checks
+    };
+    Ok(health::list(&app, &Client::new(&app), of_store, TIME_LIMIT).await)
+}
+
+/// Variables without a value count as not set.
+fn given_or<'a>(text: &'a str, default: &'a str) -> &'a str {
+    Some(trim(text))
+        .filter(|it| !it.is_empty())
+        .unwrap_or(default)
+}
+
+/// A table, and below it each different advice.
+fn render(checks: &[Check]) -> String {
+    let row = |check: &Check| {
+        let state = match check.state {
+            State::Ok => "ok",
+            State::Warning => "warn",
+            State::Unknown => "UNKNOWN",
+            State::Failure => "FAIL",
+        };
+        [state, check.name, &check.subject, &check.detail].map(str::to_owned)
+    };
+    let mut text = table(&Vec::from_iter(checks.iter().map(row)));
+    for (at, check) in checks
+        .iter()
+        .enumerate()
+        .filter(|it| !it.1.advice.is_empty())
+    {
+        if checks[..at].iter().all(|it| it.advice != check.advice) {
+            text += &format!("\n{}: {}", check.name, printable(&check.advice));
+        }
+    }
+    text.trim_end().to_owned()
+}

@@ -1,0 +1,44 @@
+//! What the probes of an embedded and of a remote store have in common.
+
+use catena_api::errors;
+use catena_client::{Kv, pb, request};
+use catena_observe::health::{Contact, MemberState, Quorum};
+use tokio::time::{Instant, timeout_at};
+
+/// Makes a linearizable read. If the user may not read, or the member is a learner, `has_leader` decides.
+pub(super) async fn read_quorum(kv: &dyn Kv, has_leader: bool, deadline: Instant) -> Quorum {
+    match timeout_at(deadline, kv.range(request::get("\0"))).await {
+        Ok(Ok(_)) => Quorum::Confirmed,
+        Ok(Err(error)) if error.is(errors::USER_EMPTY) || error.is(errors::AUTH_FAILED) => {
+            Quorum::Refused(error.to_string())
+        }
+        Ok(Err(error))
+            if has_leader
+                && (error.is(errors::PERMISSION_DENIED)
+                    || error.is(errors::NOT_SUPPORTED_FOR_LEARNER)) =>
+        {
+            Quorum::Confirmed
+        }
+        _ => Quorum::Lost,
+    }
+}
+
+/// Without an `address`, the member is shown with its peer URL.
+pub(super) fn member_state(
+    member: &pb::Member,
+    address: Option<&str>,
+    contact: Contact,
+) -> MemberState {
+    let name = match member.name.as_str() {
+        // A member gets its name when it first starts.
+        "" => format!("{:x}", member.id),
+        name => name.to_owned(),
+    };
+    let address = address.or(member.peer_urls.first().map(String::as_str));
+    MemberState {
+        name: Some(name),
+        address: address.unwrap_or_default().to_owned(),
+        is_learner: member.is_learner,
+        contact,
+    }
+}

@@ -1,0 +1,111 @@
+//! [`Failures`]: the health checks that have failed for some time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    clock::Clock,
+    finding::{AlertKey, Finding, STORE},
+    limits::GAUGES_MAX,
+};
+use crate::{
+    alerts::{Alert, AlertKind, Signal},
+    health::{Check, State},
+};
+
+/// A check alerts after it has failed for this many buckets, so that a restart raises no alert. The
+/// shortest time is for elections, which do not follow the resolution.
+const PATIENCE: i64 = 2;
+const PATIENCE_MS_MIN: i64 = 5000;
+
+#[derive(Default)]
+pub(super) struct Failures {
+    checks: BTreeMap<AlertKey, Check>,
+    /// Since when each failing check has failed.
+    since_ms: BTreeMap<AlertKey, i64>,
+    /// The expiring certificates of processes that have shut down in order.
+    retired: BTreeSet<AlertKey>,
+}
+
+impl Failures {
+    /// Replaces the checks. `of_stopped` are those of processes that have just shut down in order.
+    pub(super) fn sample(&mut self, checks: Vec<Check>, of_stopped: Vec<Check>, clock: Clock) {
+        let keyed = |check: Check| Some((check.alert.clone()?, check));
+        self.checks = checks.into_iter().filter_map(keyed).collect();
+        // A full disk stays full without its process, but a certificate is no longer served.
+        for (key, check) in of_stopped.into_iter().filter_map(keyed) {
+            let is_expiring = key.0 == AlertKind::Certificate && check.state != State::Ok;
+            if is_expiring && self.retired.len() < GAUGES_MAX {
+                self.retired.insert(key);
+            }
+        }
+        self.retired.retain(|key| !self.checks.contains_key(key));
+        let failing = self.checks.keys().filter(|key| self.is_failing(key));
+        let since = |key: &AlertKey| {
+            self.since_ms
+                .get(key)
+                .map_or(clock.now_ms, |it| clock.now_ms.min(*it))
+        };
+        self.since_ms = failing.map(|key| (key.clone(), since(key))).collect();
+    }
+
+    /// An unknown quorum counts as a failure, because the collector then knows nothing.
+    fn is_failing(&self, key: &AlertKey) -> bool {
+        self.checks.get(key).is_some_and(|check| match check.state {
+            State::Failure => true,
+            State::Unknown => key.0 == AlertKind::Quorum,
+            State::Ok | State::Warning => false,
+        })
+    }
+
+    /// The values and limits of the checks that have them.
+    pub(super) fn usages(&self) -> impl Iterator<Item = (AlertKey, (f64, f64))> {
+        let checks = self.checks.iter();
+        checks.filter_map(|(key, check)| Some((key.clone(), check.usage?)))
+    }
+
+    /// Adds the lasting failures to the findings, and the advice of checks to all findings.
+    pub(super) fn add_to(&self, findings: &mut BTreeMap<AlertKey, Finding>, clock: Clock) {
+        let latest_ms = clock.ago(PATIENCE).min(clock.now_ms - PATIENCE_MS_MIN);
+        for (key, check) in &self.checks {
+            if let Some(&onset_ms) = self.since_ms.get(key).filter(|it| **it <= latest_ms) {
+                findings.entry(key.clone()).or_insert_with(|| {
+                    let place = (&*key.1, &*key.2);
+                    let mut finding = Finding::new(clock, key.0, place, Signal::Check, Vec::new());
+                    finding.alert.detail.clone_from(&check.detail);
+                    Finding {
+                        onset_ms,
+                        ..finding
+                    }
+                });
+            }
+            if let Some(finding) = findings.get_mut(key) {
+                finding.alert.advice.clone_from(&check.advice);
+            }
+        }
+    }
+
+    /// Whether an alert must go on, because its check fails, or because its subject cannot be seen:
+    /// without a quorum, without the registry, or while its service has no instance.
+    pub(super) fn holds(&self, alert: &Alert) -> bool {
+        let key = |kind: AlertKind, service: &str| (kind, service.to_owned(), String::new());
+        let is_unknown = |key: &AlertKey| {
+            self.checks
+                .get(key)
+                .is_some_and(|it| it.state == State::Unknown)
+        };
+        self.is_failing(&alert.key())
+            || is_unknown(&alert.key())
+            || self.is_failing(&key(AlertKind::Quorum, STORE))
+            || is_unknown(&key(AlertKind::Service, ""))
+            || self.is_failing(&key(AlertKind::Service, &alert.service))
+    }
+
+    /// Whether the subject of an alert without data was removed on purpose.
+    pub(super) fn is_removed(&self, alert: &Alert) -> bool {
+        let member = (AlertKind::Member, STORE.to_owned(), alert.route.clone());
+        match alert.service == STORE && !alert.route.is_empty() {
+            true => !self.checks.contains_key(&member),
+            false => self.retired.contains(&alert.key()),
+        }
+    }
+}

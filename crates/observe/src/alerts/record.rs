@@ -1,0 +1,143 @@
+//! [`Record`]: the incidents, and what the webhook knows about them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Alert, Incident, replica::Shared};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    /// In the order of their ids.
+    pub(super) incidents: Vec<Incident>,
+    pub(super) webhook: BTreeMap<u64, Sent>,
+}
+
+/// What the webhook knows about an incident.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Sent {
+    /// The first cause of each notification.
+    pub(super) causes: Vec<String>,
+    pub(super) is_resolved: bool,
+}
+
+impl Shared for Record {
+    /// Without the figures of alerts, which change in every bucket.
+    fn outline(&self) -> String {
+        let incidents = self.incidents.iter().map(|it| {
+            let alerts = Vec::from_iter(it.alerts.iter().map(|it| (it.started_ms, it.resolved_ms)));
+            let causes = Vec::from_iter(it.causes.iter().map(|it| (&it.name, it.kind)));
+            (it.id, it.resolved_ms, alerts, causes)
+        });
+        serde_json::to_string(&(Vec::from_iter(incidents), &self.webhook)).unwrap_or_default()
+    }
+
+    /// Collectors on both sides of a partition give their next incidents the same id. These become one
+    /// incident, so that receivers get the end of each id that they know.
+    fn merge(&mut self, other: &Self) {
+        for incident in &other.incidents {
+            match self
+                .incidents
+                .binary_search_by_key(&incident.id, |it| it.id)
+            {
+                Ok(at) => merge_incident(&mut self.incidents[at], incident),
+                Err(at) => self.incidents.insert(at, incident.clone()),
+            }
+        }
+        for incident in &self.incidents {
+            if let Some(theirs) = other.webhook.get(&incident.id) {
+                let own = self.webhook.entry(incident.id).or_default();
+                own.is_resolved |= theirs.is_resolved;
+                for cause in &theirs.causes {
+                    if !own.causes.contains(cause) {
+                        own.causes.push(cause.clone());
+                    }
+                }
+            }
+            if let Some(own) = self.webhook.get_mut(&incident.id) {
+                own.is_resolved &= incident.resolved_ms.is_some();
+            }
+        }
+    }
+
+    fn reduce(&mut self) {
+        let alerts = self.incidents.iter_mut().flat_map(|it| &mut it.alerts);
+        alerts.for_each(|alert| alert.series.clear());
+    }
+}
+
+fn merge_incident(own: &mut Incident, other: &Incident) {
+    for alert in &other.alerts {
+        let is_same = |it: &&mut Alert| {
+            let both_fire = it.is_firing() && alert.is_firing();
+            it.key() == alert.key() && (it.started_ms == alert.started_ms || both_fire)
+        };
+        match own.alerts.iter_mut().find(is_same) {
+            Some(same) => same.resolved_ms = same.resolved_ms.or(alert.resolved_ms),
+            None => own.alerts.push(alert.clone()),
+        }
+    }
+    own.resolved_ms = match own.alerts.iter().any(Alert::is_firing) {
+        true => None,
+        false => own.alerts.iter().filter_map(|it| it.resolved_ms).max(),
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::alerts::{
+        AlertKind, Signal,
+        detect::{clock::Clock, finding::Finding},
+    };
+
+    /// Incident 1 about a member, of which the webhook knows.
+    fn record(member: &str, resolved_ms: Option<i64>) -> Record {
+        let clock = Clock {
+            now_ms: 1,
+            bucket_ms: 1,
+        };
+        let finding = Finding::new(
+            clock,
+            AlertKind::Member,
+            ("store", member),
+            Signal::Check,
+            Vec::new(),
+        );
+        let incident = Incident {
+            id: 1,
+            resolved_ms,
+            alerts: vec![Alert {
+                resolved_ms,
+                ..finding.alert
+            }],
+            ..Incident::default()
+        };
+        let sent = Sent {
+            causes: vec!["store".to_owned()],
+            is_resolved: resolved_ms.is_some(),
+        };
+        Record {
+            incidents: vec![incident],
+            webhook: [(1, sent)].into(),
+        }
+    }
+
+    #[test]
+    fn outdated_copy_does_not_reopen_an_incident() {
+        for (own, other) in [(Some(5), None), (None, Some(5))] {
+            let mut merged = record("m1", own);
+            merged.merge(&record("m1", other));
+            assert_eq!(merged, record("m1", Some(5)));
+        }
+    }
+
+    #[test]
+    fn alert_from_the_other_side_of_a_partition_keeps_its_incident_open() {
+        let mut merged = record("m1", Some(5));
+        merged.merge(&record("m2", None));
+        let incident = &merged.incidents[0];
+        assert_eq!((incident.alerts.len(), incident.resolved_ms), (2, None));
+        assert!(!merged.webhook[&1].is_resolved);
+    }
+}

@@ -1,0 +1,127 @@
+//! [`Check`]: the state of one subject, and what to do about it.
+
+use serde::Serialize;
+
+use crate::alerts::{AlertKey, AlertKind, REACHED, STORE, span, time};
+
+/// The share of a disk from which it gets a warning.
+const DISK_WARNING: f64 = 0.9;
+
+/// How long before its expiry a certificate gets a warning.
+const CERTIFICATE_WARNING_SECONDS: f64 = 14.0 * 86_400.0;
+
+/// The result of a check, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    /// There is nothing to do.
+    Ok,
+    /// It works, but needs attention.
+    Warning,
+    /// It cannot be checked.
+    Unknown,
+    /// It does not work.
+    Failure,
+}
+
+/// The state of one subject.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Check {
+    /// What is checked, such as `member` or `disk`.
+    #[serde(rename = "check")]
+    pub name: &'static str,
+    /// The member, service or place; empty for all of them.
+    pub subject: String,
+    /// The result.
+    pub state: State,
+    /// What the check has found.
+    pub detail: String,
+    /// What to do; empty if the state is [`State::Ok`].
+    pub advice: String,
+    /// The alert that a lasting failure raises.
+    #[serde(skip)]
+    pub(crate) alert: Option<AlertKey>,
+    /// A value and its limit, in the unit of the alert, for forecasts.
+    #[serde(skip)]
+    pub(crate) usage: Option<(f64, f64)>,
+}
+
+impl Check {
+    /// A check that has passed, and that raises no alert.
+    pub(crate) fn new(name: &'static str, subject: &str, detail: impl Into<String>) -> Self {
+        Self {
+            name,
+            subject: subject.to_owned(),
+            state: State::Ok,
+            detail: detail.into(),
+            advice: String::new(),
+            alert: None,
+            usage: None,
+        }
+    }
+
+    /// A check that has passed, and whose failure raises an alert about a place of a service.
+    pub(crate) fn of_alert(
+        kind: AlertKind,
+        (service, place): (&str, &str),
+        detail: impl Into<String>,
+    ) -> Self {
+        let subject = match service {
+            STORE if !place.is_empty() => place.to_owned(),
+            _ => format!("{service} {place}"),
+        };
+        Self {
+            alert: Some((kind, service.to_owned(), place.to_owned())),
+            ..Self::new(kind.name(), subject.trim_end(), detail)
+        }
+    }
+
+    /// Sets the state. The advice is kept only if there is something to do.
+    pub(crate) fn with(mut self, state: State, advice: impl Into<String>) -> Self {
+        if state != State::Ok {
+            (self.state, self.advice) = (state, advice.into());
+        }
+        self
+    }
+
+    /// Checks the used bytes of a disk.
+    pub(crate) fn disk(place: (&str, &str), (used, size): (f64, f64)) -> Self {
+        let state = match used / size {
+            REACHED.. => State::Failure,
+            DISK_WARNING.. => State::Warning,
+            _ => State::Ok,
+        };
+        let (percent, free) = (100.0 * used / size, (size - used) / f64::from(1 << 20));
+        let detail = format!("{percent:.0} % of the disk is used, {free:.0} MiB are free");
+        let check = Self {
+            usage: Some((used, size)),
+            ..Self::of_alert(AlertKind::Disk, place, detail)
+        };
+        check.with(state, "delete files on this disk, or enlarge it")
+    }
+
+    /// Checks the end of a certificate, in seconds since 1970.
+    pub fn certificate(place: (&str, &str), expiry: f64, now_ms: i64) -> Self {
+        let (now, end) = (now_ms as f64 / 1000.0, time((expiry * 1e3) as i64));
+        let (state, detail) = match expiry - now {
+            ..=0.0 => (State::Failure, format!("has expired at {end}")),
+            left => {
+                let is_soon = left <= CERTIFICATE_WARNING_SECONDS;
+                let state = if is_soon { State::Warning } else { State::Ok };
+                (state, format!("expires in {}, at {end}", span(left)))
+            }
+        };
+        let check = Self {
+            usage: Some((now, expiry)),
+            ..Self::of_alert(AlertKind::Certificate, place, detail)
+        };
+        let advice =
+            "replace it; `catena cluster renew` renews the certificates of `catena cluster init`";
+        check.with(state, advice)
+    }
+
+    /// The distance to the limit; 0 if there is none.
+    pub(crate) fn room(&self) -> f64 {
+        self.usage.map_or(0.0, |(value, limit)| limit - value)
+    }
+}

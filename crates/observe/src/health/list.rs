@@ -1,0 +1,118 @@
+//! The whole list, as people see it.
+
+use std::time::Duration;
+
+use catena_app::App;
+use catena_data::now_ms;
+use catena_exporter::COLLECTOR;
+use tokio::{
+    time::{Instant, timeout_at},
+    try_join,
+};
+
+use super::{Check, State, processes, roster::Roster, services};
+use crate::{Client, alerts::Incident};
+
+/// The order of the checks. Other checks come before the incidents.
+#[rustfmt::skip]
+const ORDER: [&str; 9] = ["quorum", "member", "endpoint", "quota", "service", "disk", "certificate", "lag", "collector"];
+const INCIDENT: &str = "incident";
+
+/// The most services without a problem that a summary lists.
+const SERVICES_SHOWN: usize = 12;
+
+/// All checks and the open incidents, within `limit`. `store` has the checks of the store.
+pub async fn list(
+    app: &App,
+    collector: &Client,
+    store: impl Future<Output = Vec<Check>>,
+    limit: Duration,
+) -> Vec<Check> {
+    let deadline = Instant::now() + limit;
+    let others = async {
+        let mut checks = services::checks(&Roster::new(app), limit * 2 / 3).await;
+        if checks
+            .iter()
+            .any(|it| it.subject == COLLECTOR || it.state == State::Unknown)
+        {
+            checks.extend(of_collector(collector, deadline).await);
+        } else {
+            let detail = "none runs: there are no alerts, and no checks of lost services or of their disks and queues";
+            let advice = "start `catena run collector` on several machines";
+            checks.push(Check::new("collector", "", detail).with(State::Warning, advice));
+        }
+        checks
+    };
+    let (mut checks, others) = tokio::join!(store, others);
+    checks.extend(others);
+    checks.sort_by_key(|check| {
+        let at = ORDER.iter().position(|name| *name == check.name);
+        (check.name == INCIDENT, at.unwrap_or(ORDER.len()))
+    });
+    checks
+}
+
+async fn of_collector(collector: &Client, deadline: Instant) -> Vec<Check> {
+    let read = async { try_join!(collector.processes(), collector.incidents()) };
+    let error = match timeout_at(deadline, read).await {
+        Ok(Ok((processes, incidents))) => {
+            let mut checks = processes::resources(&processes, now_ms());
+            checks.extend(processes::lags(&processes, &incidents));
+            checks.extend(open_incidents(&incidents));
+            return checks;
+        }
+        Ok(Err(error)) => error.causes().unwrap_or_else(|| error.message().to_owned()),
+        Err(_elapsed) => "no answer".to_owned(),
+    };
+    let detail = format!("cannot read incidents, or the disks and queues of services: {error}");
+    let advice =
+        "a collector must run, and the store needs a quorum to name it; for TLS, set --services-ca";
+    vec![Check::new("collector", "", detail).with(State::Unknown, advice)]
+}
+
+fn open_incidents(incidents: &[Incident]) -> Vec<Check> {
+    let check = |incident: &Incident| {
+        let mut firing = incident.alerts.iter().filter(|it| it.is_firing());
+        let (id, mut detail) = (incident.id, firing.next()?.to_string());
+        if let more @ 1.. = firing.count() {
+            detail += &format!(" (and {more} more)");
+        }
+        let (state, detail) = match incident.is_silenced() {
+            true => (State::Warning, format!("silenced: {detail}")),
+            false => (State::Failure, detail),
+        };
+        let advice = "`catena ctl alerts show ID` has its alerts and likely causes";
+        Some(Check::new(INCIDENT, &id.to_string(), detail).with(state, advice))
+    };
+    let open = Vec::from_iter(incidents.iter().filter_map(check));
+    match open.is_empty() {
+        true => vec![Check::new(INCIDENT, "", "none is open")],
+        false => open,
+    }
+}
+
+/// Shortens a [`list`] to one screen. All members and problems stay. Of the other checks with one name,
+/// the check closest to its limit stands for all.
+pub fn summary(checks: &[Check]) -> Vec<Check> {
+    let mut shown = Vec::new();
+    for group in checks.chunk_by(|a, b| a.name == b.name) {
+        let room = match group[0].name {
+            "member" => {
+                shown.extend_from_slice(group);
+                continue;
+            }
+            "service" => SERVICES_SHOWN,
+            _ => 1,
+        };
+        let (mut good, bad): (Vec<_>, Vec<_>) =
+            group.iter().cloned().partition(|it| it.state == State::Ok);
+        good.sort_by(|a, b| a.room().total_cmp(&b.room()));
+        let hidden = good.len().saturating_sub(room);
+        good.truncate(room);
+        if let (Some(last), 1..) = (good.last_mut(), hidden) {
+            last.detail += &format!(" ({hidden} more are ok)");
+        }
+        shown.extend(bad.into_iter().chain(good));
+    }
+    shown
+}

@@ -1,0 +1,26 @@
+//! The health of a system, as one list of [`Check`]s. `catena status`, `catena doctor`, the console and
+//! the alerts present this list.
+//!
+//! A check does not depend on the part that it checks:
+//!
+//! | source | checks | needs |
+//! |---|---|---|
+//! | `store` | quorum; members with their disks, quota and certificates | any member, and no quorum |
+//! | `services` | the instances of each service | a quorum |
+//! | `processes` | disks, certificates and queue lag of services | a collector |
+//!
+//! To add a check, create it with `Check::of_alert` in one of the sources. It then appears in all
+//! places, and raises its alert when it has failed for two buckets.
+
+mod check;
+mod list;
+pub(crate) mod processes;
+pub(crate) mod roster;
+pub(crate) mod services;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use check::{Check, State};
+pub use list::{list, summary};
+pub use store::{Answer, Contact, MemberState, Quorum, StoreState, own_store, set_own_store};

@@ -1,0 +1,89 @@
+//! The checks that follow from the reports of processes: disks, certificates and queue lag.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use catena_exporter::Metric;
+
+use super::{Check, State};
+use crate::{
+    ProcessReport,
+    alerts::{Alert, AlertKind, Incident},
+};
+
+/// The disks and certificates of services. Of several processes with the same one, the report closest
+/// to the limit counts.
+pub(crate) fn resources<'a>(
+    processes: impl IntoIterator<Item = &'a ProcessReport>,
+    now_ms: i64,
+) -> Vec<Check> {
+    let mut checks = Vec::new();
+    for process in processes {
+        let metrics = process.metrics.iter();
+        checks.extend(metrics.filter_map(|metric| resource(metric, process, now_ms)));
+    }
+    checks.sort_by(|a, b| a.alert.cmp(&b.alert).then(a.room().total_cmp(&b.room())));
+    checks.dedup_by(|a, b| a.alert == b.alert);
+    checks
+}
+
+fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Check> {
+    let service = metric.labels.get("service")?.as_str();
+    // Processes of 0.3.0 do not name their machine.
+    let machine = match process.instances.first() {
+        Some(instance) if process.machine.is_empty() => instance.id.as_str(),
+        _ => process.machine.as_str(),
+    };
+    match &*metric.name {
+        "catena_certificate_expiry_timestamp_seconds" => {
+            Some(Check::certificate((service, machine), metric.value, now_ms))
+        }
+        "catena_disk_free_bytes" => {
+            let size = process.limit(metric, "catena_disk_size_bytes")?;
+            let directory = metric.labels.get("directory");
+            let place =
+                directory.map_or_else(|| machine.to_owned(), |it| format!("{machine}:{it}"));
+            Some(Check::disk((service, &place), (size - metric.value, size)))
+        }
+        _ => None,
+    }
+}
+
+/// The messages that wait for each consumer, the most first. Only the detector knows their age, so
+/// its alerts decide the state.
+pub(super) fn lags(processes: &[ProcessReport], incidents: &[Incident]) -> Vec<Check> {
+    let mut lags = BTreeMap::<(&str, &str), u64>::new();
+    let metrics = processes.iter().flat_map(|process| &process.metrics);
+    for metric in metrics.filter(|it| it.name == "catena_queue_lag") {
+        let label = |name: &str| metric.labels.get(name).map_or("", String::as_str);
+        let lag = lags.entry((label("group"), label("topic"))).or_default();
+        *lag = (*lag).max(metric.value as u64);
+    }
+    let mut lags = Vec::from_iter(lags);
+    lags.sort_by_key(|it| Reverse(it.1));
+    let check = |((group, topic), lag): ((&str, &str), u64)| {
+        let is_late = |it: &Alert| {
+            it.is_firing() && it.kind == AlertKind::Lag && it.service == group && it.route == topic
+        };
+        let is_late = incidents.iter().flat_map(|it| &it.alerts).any(is_late);
+        let state = if is_late { State::Warning } else { State::Ok };
+        Check::new(
+            "lag",
+            &format!("{group} {topic}"),
+            format!("{lag} messages wait"),
+        )
+        .with(
+            state,
+            "read the log of the consumer, or start more instances",
+        )
+    };
+    lags.into_iter().map(check).collect()
+}
+
+impl ProcessReport {
+    /// The positive value of the gauge `name` that has the same labels as `metric`.
+    pub(crate) fn limit(&self, metric: &Metric, name: &str) -> Option<f64> {
+        let is_limit = |it: &&Metric| it.name == name && it.labels == metric.labels;
+        let limit = self.metrics.iter().find(is_limit)?.value;
+        (limit > 0.0).then_some(limit)
+    }
+}

@@ -1,0 +1,288 @@
+//! [`StoreState`]: what the members of the store have answered, and the checks that follow from it.
+
+use std::sync::Arc;
+
+use catena_exporter::Metric;
+use parking_lot::Mutex;
+
+use super::{Check, State};
+use crate::alerts::{AlertKind, REACHED, STORE};
+
+/// The share of the quota above which a store gets a warning. Members that compact by themselves
+/// stay below it.
+const QUOTA_WARNING: f64 = 0.7;
+
+const START_MEMBER: &str = "start the member there, or make that address reachable; if its machine is lost, remove it with \
+    `etcdctl member remove`";
+const CORRECT_ENDPOINT: &str = "start the member there, open its port in the firewall, or correct --endpoints, and for TLS --cacert, \
+    --cert and --key; `catena up` and `catena dev` start a store on this machine";
+const START_STORE: &str =
+    "start the store, or correct --endpoints, and for TLS --cacert, --cert and --key";
+const RESTORE_QUORUM: &str = "a majority of the members must run and reach each other: start the others, or check the network. If the \
+    majority is lost for good, restore a snapshot";
+const LOG_IN: &str = "the store requires a valid login: write the endpoints as https://USER:PASSWORD@HOST:PORT in CATENA_ENDPOINTS";
+const COMPACT: &str = "a full store refuses writes: start the members with --auto-compaction-retention 1h, or run `etcdctl compaction \
+    REVISION`; then run `etcdctl defrag --cluster`. If the live data needs the space, raise --quota-backend-bytes";
+const DISARM: &str = "delete keys, then run `etcdctl compaction REVISION`, `etcdctl defrag --cluster` and `etcdctl alarm disarm`; or \
+    start all members with a higher --quota-backend-bytes, then run `etcdctl alarm disarm`";
+
+static OWN_STORE: Mutex<Option<Arc<StoreState>>> = Mutex::new(None);
+
+/// Tells the collector and the console of this process what its store has last answered.
+pub fn set_own_store(state: StoreState) {
+    *OWN_STORE.lock() = Some(Arc::new(state));
+}
+
+/// The last state from [`set_own_store`].
+pub fn own_store() -> Arc<StoreState> {
+    OWN_STORE.lock().clone().unwrap_or_default()
+}
+
+/// The store, as one process sees it.
+#[derive(Clone, Debug, Default)]
+pub struct StoreState {
+    /// The result of a linearizable read.
+    pub quorum: Quorum,
+    /// The members; the endpoints, if no member has listed the members.
+    pub members: Vec<MemberState>,
+    /// The endpoints that do not answer and belong to no member, each with its error.
+    pub stray_endpoints: Vec<(String, String)>,
+}
+
+/// The result of a linearizable read, from the least to the most conclusive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Quorum {
+    /// No read has ended yet.
+    #[default]
+    Unknown,
+    /// It has failed.
+    Lost,
+    /// The store has refused the login, with this error.
+    Refused(String),
+    /// A majority has confirmed it.
+    Confirmed,
+}
+
+/// A member of the store.
+#[derive(Clone, Debug)]
+pub struct MemberState {
+    /// Its name; `None` for an endpoint whose member is unknown.
+    pub name: Option<String>,
+    /// Its URL.
+    pub address: String,
+    /// Whether it does not vote.
+    pub is_learner: bool,
+    /// Whether it answers.
+    pub contact: Contact,
+}
+
+/// The result of asking a member.
+#[derive(Clone, Debug)]
+pub enum Contact {
+    /// It has answered.
+    Answers(Answer),
+    /// It has not answered; with the error.
+    Fails(String),
+    /// It cannot be asked, for this reason.
+    Impossible(&'static str),
+}
+
+/// What a member says about itself. Some values are missing with etcd, or without a login.
+#[derive(Clone, Debug, Default)]
+pub struct Answer {
+    /// Its id.
+    pub id: Option<u64>,
+    /// Whether it knows a leader.
+    pub has_leader: Option<bool>,
+    /// Whether it leads.
+    pub is_leader: bool,
+    /// Whether the store has the alarm NOSPACE.
+    pub is_full: bool,
+    /// Whether the member has the alarm CORRUPT.
+    pub is_corrupt: bool,
+    /// The size and the quota of its data, in bytes.
+    pub quota: Option<(f64, f64)>,
+    /// The used and the whole space of its disk, in bytes.
+    pub disk: Option<(f64, f64)>,
+    /// The end of its first certificate, in seconds since 1970.
+    pub expiry: Option<f64>,
+}
+
+impl Answer {
+    /// Reads the metrics of a member, in Prometheus's format.
+    pub fn from_metrics(text: &str) -> Self {
+        let all = catena_exporter::metrics(text);
+        let value = |name: &str| all.iter().find(|it| it.name == name).map(|it| it.value);
+        let set = |name: &'static str| {
+            all.iter()
+                .filter(move |it| it.name == name && it.value > 0.0)
+        };
+        let id_in = |it: &Metric, label: &str| u64::from_str_radix(it.labels.get(label)?, 16).ok();
+        let id = set("etcd_server_id").find_map(|it| id_in(it, "server_id"));
+        let alarms = |kind: &'static str| {
+            let is_kind =
+                move |it: &&Metric| it.labels.get("alarm_type").is_some_and(|it| it == kind);
+            set("etcd_debugging_server_alarms").filter(is_kind)
+        };
+        let limit = |name: &str| value(name).filter(|limit| *limit > 0.0);
+        let disk =
+            value("catena_server_disk_free_bytes").zip(limit("catena_server_disk_size_bytes"));
+        Self {
+            id,
+            has_leader: value("etcd_server_has_leader").map(|it| it > 0.0),
+            is_leader: set("etcd_server_is_leader").next().is_some(),
+            is_full: alarms("NOSPACE").next().is_some(),
+            is_corrupt: alarms("CORRUPT").any(|it| id_in(it, "server_id") == id),
+            quota: value("etcd_mvcc_db_total_size_in_bytes")
+                .zip(limit("etcd_server_quota_backend_bytes")),
+            disk: disk.map(|(free, size)| (size - free, size)),
+            expiry: value("catena_server_certificate_expiry_timestamp_seconds"),
+        }
+    }
+}
+
+impl MemberState {
+    fn title(&self) -> &str {
+        self.name.as_ref().unwrap_or(&self.address)
+    }
+
+    fn answer(&self) -> Option<&Answer> {
+        match &self.contact {
+            Contact::Answers(answer) => Some(answer),
+            _ => None,
+        }
+    }
+
+    fn check(&self, has_quorum: bool) -> Check {
+        let address = &self.address;
+        let check =
+            |detail: String| Check::of_alert(AlertKind::Member, (STORE, self.title()), detail);
+        let ask_directly =
+            "add an address of this member that this machine can reach to --endpoints";
+        match &self.contact {
+            Contact::Fails(error) if self.name.is_none() => {
+                check(format!("does not answer: {error}")).with(State::Failure, CORRECT_ENDPOINT)
+            }
+            Contact::Fails(error) => check(format!("does not answer at {address}: {error}"))
+                .with(State::Failure, START_MEMBER),
+            Contact::Impossible(reason) => check(format!("cannot be asked at {address}: {reason}"))
+                .with(State::Unknown, ask_directly),
+            Contact::Answers(answer) if answer.is_corrupt => {
+                check(format!("has the alarm CORRUPT at {address}"))
+                    .with(State::Failure, "run `catena rebuild` on its machine")
+            }
+            Contact::Answers(answer) if answer.has_leader == Some(false) => {
+                let state = if has_quorum {
+                    State::Failure
+                } else {
+                    State::Warning
+                };
+                check(format!("answers at {address}, but has no leader")).with(
+                    state,
+                    "check that it reaches the peer ports of the other members",
+                )
+            }
+            Contact::Answers(answer) if answer.is_leader => check(format!("leader at {address}")),
+            Contact::Answers(_) if self.is_learner => check(format!("learner at {address}")),
+            Contact::Answers(_) => check(format!("answers at {address}")),
+        }
+    }
+}
+
+impl StoreState {
+    /// The checks of the quorum, of each member, and of their limits.
+    pub fn checks(&self, now_ms: i64) -> Vec<Check> {
+        let has_quorum = self.quorum == Quorum::Confirmed;
+        let mut checks = vec![self.check_quorum()];
+        checks.extend(self.members.iter().map(|it| it.check(has_quorum)));
+        for (endpoint, error) in &self.stray_endpoints {
+            let check = Check::new("endpoint", endpoint, format!("does not answer: {error}"));
+            let advice = "no member has this URL: correct it, or remove it from --endpoints";
+            checks.push(check.with(State::Warning, advice));
+        }
+        checks.extend(self.check_quota());
+        let places = self
+            .members
+            .iter()
+            .filter_map(|it| Some(((STORE, it.title()), it.answer()?)));
+        for (place, answer) in places {
+            checks.extend(answer.disk.map(|usage| Check::disk(place, usage)));
+            checks.extend(
+                answer
+                    .expiry
+                    .map(|end| Check::certificate(place, end, now_ms)),
+            );
+        }
+        checks
+    }
+
+    /// The size and the quota of the member that has the least room.
+    pub fn fullest_quota(&self) -> Option<(f64, f64)> {
+        self.fullest(|it| it.quota)
+    }
+
+    /// The used and the whole space of the disk that has the least room.
+    pub fn fullest_disk(&self) -> Option<(f64, f64)> {
+        self.fullest(|it| it.disk)
+    }
+
+    fn fullest(&self, usage: fn(&Answer) -> Option<(f64, f64)>) -> Option<(f64, f64)> {
+        let all = self.answers().filter_map(usage);
+        all.min_by(|a, b| (a.1 - a.0).total_cmp(&(b.1 - b.0)))
+    }
+
+    fn answers(&self) -> impl Iterator<Item = &Answer> {
+        self.members.iter().filter_map(MemberState::answer)
+    }
+
+    fn check_quorum(&self) -> Check {
+        let check = |detail: String| Check::of_alert(AlertKind::Quorum, (STORE, ""), detail);
+        let silent = self.members.iter().filter(|it| it.answer().is_none());
+        let silent = Vec::from_iter(silent.map(MemberState::title));
+        let all = self.members.len();
+        let are_listed = self.members.iter().all(|it| it.name.is_some());
+        let noun = if are_listed { "members" } else { "endpoints" };
+        let mut count = format!("{} of {all} {noun} answer", all - silent.len());
+        if !silent.is_empty() {
+            count += &format!(" (not {})", silent.join(", "));
+        }
+        match &self.quorum {
+            Quorum::Confirmed => check(format!("the store serves linearizable reads; {count}")),
+            Quorum::Lost if silent.len() == all => {
+                check("no member of the store answers".to_owned()).with(State::Failure, START_STORE)
+            }
+            Quorum::Lost => {
+                check(format!("no quorum; {count}")).with(State::Failure, RESTORE_QUORUM)
+            }
+            Quorum::Refused(error) => {
+                check(format!("the store refuses a read: {error}")).with(State::Unknown, LOG_IN)
+            }
+            Quorum::Unknown => check("the members have not been asked yet".to_owned())
+                .with(State::Unknown, "try again in a few seconds"),
+        }
+    }
+
+    fn check_quota(&self) -> Option<Check> {
+        let usage = self.fullest_quota();
+        let (state, detail, advice) = if self.answers().any(|it| it.is_full) {
+            let detail = "the store has exceeded its quota and refuses writes (alarm NOSPACE)";
+            (State::Failure, detail.to_owned(), DISARM)
+        } else {
+            let (size, quota) = usage?;
+            let state = match size / quota {
+                REACHED.. => State::Failure,
+                QUOTA_WARNING.. => State::Warning,
+                _ => State::Ok,
+            };
+            let (percent, mib) = (100.0 * size / quota, quota / f64::from(1 << 20));
+            let detail = format!("the store uses {percent:.0} % of its quota of {mib:.0} MiB");
+            (state, detail, COMPACT)
+        };
+        let check = Check {
+            name: "quota",
+            usage,
+            ..Check::of_alert(AlertKind::StoreQuota, (STORE, ""), detail)
+        };
+        Some(check.with(state, advice))
+    }
+}
