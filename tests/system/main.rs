@@ -35,6 +35,7 @@ const CASES: &[&[Case]] = &[
     observe::traces::CASES,
     observe::trace_peers::CASES,
     observe::alerts::CASES,
+    observe::health::CASES,
     orders::commands::CASES,
     orders::authentication::CASES,
     orders::upgrade::CASES,

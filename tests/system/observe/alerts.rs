@@ -23,10 +23,10 @@ const OBJECTIVES: &str = "collector:\n  objectives:\n    - latency: 200s\n";
 
 /// The notifications that a webhook has accepted. It refuses the first one.
 #[derive(Clone, Default)]
-struct Webhook(Arc<Mutex<Vec<Value>>>);
+pub(super) struct Webhook(Arc<Mutex<Vec<Value>>>);
 
 impl Webhook {
-    async fn start() -> Result<(Self, String)> {
+    pub(super) async fn start() -> Result<(Self, String)> {
         let (webhook, listener) = (Self::default(), TcpListener::bind("127.0.0.1:0").await?);
         let (url, all) = (
             format!("http://{}/", listener.local_addr()?),
@@ -45,11 +45,20 @@ impl Webhook {
         Ok((webhook, url))
     }
 
+    /// The incidents of the notifications with this status whose text contains `part`.
+    pub(super) fn about(&self, status: &str, part: &str) -> Vec<Value> {
+        let all = self.0.lock();
+        let has_part = |it: &&Value| it["text"].as_str().is_some_and(|text| text.contains(part));
+        let all = all
+            .iter()
+            .filter(|it| it["status"] == status)
+            .filter(has_part);
+        all.map(|it| it["incident"].clone()).collect()
+    }
+
     /// The incidents of the notifications with this status that blame the inventory service.
     fn incidents(&self, status: &str) -> Vec<Value> {
-        let all = self.0.lock();
-        let all = all.iter().filter(|it| it["status"] == status);
-        let all = all.map(|it| it["incident"].clone());
+        let all = self.about(status, "").into_iter();
         all.filter(|it| it["causes"][0]["name"] == "catena-inventory")
             .collect()
     }

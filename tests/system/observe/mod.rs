@@ -1,6 +1,7 @@
 //! Traces, topology, metrics and alerts, also with the programs of other projects.
 
 pub(crate) mod alerts;
+pub(crate) mod health;
 pub(crate) mod monitoring;
 pub(crate) mod skywalking;
 pub(crate) mod trace_peers;
