@@ -1,5 +1,8 @@
-//! Simple tokens: random letters, a dot, and the time of expiry in seconds since the Unix epoch.
-//! etcd's tokens have the same form, with a log index as the number.
+//! Simple tokens: random letters, `.+`, and the time of expiry in seconds since the Unix epoch.
+//!
+//! In etcd's tokens, the number after the dot is a log index, and etcd waits for that index before
+//! it checks a token. The plus sign makes etcd refuse a token at once, so its client logs in again
+//! after a move to etcd. All releases of Catena read the number with or without the sign.
 
 use catena_store::TokenId;
 use rand::{Rng, distr::Alphabetic};
@@ -13,7 +16,7 @@ const LETTERS: usize = 45;
 pub(super) fn generate(expires_at: u64) -> (String, TokenId) {
     let letters = rand::rng().sample_iter(Alphabetic).take(LETTERS);
     let token = format!(
-        "{}.{expires_at}",
+        "{}.+{expires_at}",
         letters.map(char::from).collect::<String>()
     );
     let digest = digest(token.as_bytes());
