@@ -25,8 +25,8 @@ pub use client::{
     http_request_with, message, prefix_end, verify_acknowledged,
 };
 pub use members::{
-    Authority, Cluster, CpuQuota, Member, Pair, Placement, Security, Setup, Target, catena_binary,
-    free_port, free_port_range,
+    Authority, Cluster, CpuQuota, Member, Migration, Pair, Placement, Security, Setup, Target,
+    catena_binary, free_port, free_port_range,
 };
 pub use programs::{RunningTool, Tool, ToolOutput, cargo, root};
 pub use suite::{Case, Pool, Suite, is_extended, skip, with_time_limit};

@@ -11,10 +11,11 @@ use std::{fs, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use framework::{
-    Cluster, Member, Setup, Suite, Target, Tool, free_port, http_get,
-    programs::{KUBERNETES_VERSION, kubernetes},
+    Cluster, Member, Migration, RunningTool, Setup, Suite, Target, Tool, free_port, http_get,
+    programs::{KUBERNETES_VERSION, Release, kubernetes},
     wait_until,
 };
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 /// Time limit of one step, on a busy machine.
@@ -25,37 +26,105 @@ const TOKEN: &str = "test-token";
 fn main() -> ExitCode {
     let mut suite = Suite::from_args();
     suite.add("api_server_outlives_the_leader".to_owned(), || {
-        let mut cluster = Cluster::prepare(Setup::new(Target::Catena, 3))?;
-        let result = Runtime::new()?.block_on(api_server_outlives_the_leader(&mut cluster));
-        result.inspect_err(|_| cluster.print_logs())
+        run(Target::Catena, api_server_outlives_the_leader)
+    });
+    suite.add("api_server_outlives_a_migration".to_owned(), || {
+        run(Target::Etcd(Release::V37), api_server_outlives_a_migration)
     });
     suite.run()
 }
 
-async fn api_server_outlives_the_leader(cluster: &mut Cluster) -> Result<()> {
-    let (programs, dir) = (kubernetes()?, tempfile::tempdir()?);
-    let pki = dir.path().display().to_string();
-    create_certificates(&Tool::new(programs.join("kubeadm")), &pki)?;
-    let initial_cluster = https(&cluster.initial_cluster());
-    let metrics = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
-    for (member, metrics) in cluster.members.iter_mut().zip(&metrics) {
-        add_kubeadm_flags(member, &pki, &initial_cluster, metrics);
-        member.start()?;
-    }
-    let port = free_port();
-    let flags = api_server_flags(&pki, &https(&cluster.endpoints()), port)?;
-    let api_server = Tool::new(programs.join("kube-apiserver")).spawn(&flags)?;
-    let curl = Tool::new("curl".into())
-        .leading_arg("--no-buffer")
-        .default_flag("--noproxy", "*")
-        .default_flag("--cacert", &format!("{pki}/ca.crt"))
-        .default_flag("--oauth2-bearer", TOKEN);
-    let url = format!("https://127.0.0.1:{port}/api/v1/namespaces/default/configmaps");
-    let created = create_config_map(&curl, &url, "before").await;
-    created.with_context(|| api_server.output())?;
-    let watch = curl.spawn(&[format!("{url}?watch=true")])?;
-    watch.wait_for_output(r#""name":"before""#).await?;
+fn run(
+    target: Target,
+    case: impl AsyncFnOnce(&mut Cluster, &ApiServer) -> Result<()>,
+) -> Result<()> {
+    let mut cluster = Cluster::prepare(Setup::new(target, 3))?;
+    let result = Runtime::new()?.block_on(async {
+        let api = ApiServer::start(&mut cluster).await?;
+        case(&mut cluster, &api).await
+    });
+    result.inspect_err(|_| cluster.print_logs())
+}
 
+/// A kube-apiserver, and a watch of its config maps.
+struct ApiServer {
+    curl: Tool,
+    url: String,
+    watch: RunningTool,
+    /// The address of each member's metrics.
+    metrics: [String; 3],
+    _process: RunningTool,
+    pki: TempDir,
+}
+
+impl ApiServer {
+    /// Starts the members and the server, and creates the config map `before`.
+    async fn start(cluster: &mut Cluster) -> Result<Self> {
+        let (programs, dir) = (kubernetes()?, tempfile::tempdir()?);
+        let pki = dir.path().display().to_string();
+        create_certificates(&Tool::new(programs.join("kubeadm")), &pki)?;
+        let initial_cluster = https(&cluster.initial_cluster());
+        let metrics = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+        for (member, metrics) in cluster.members.iter_mut().zip(&metrics) {
+            add_kubeadm_flags(member, &pki, &initial_cluster, metrics);
+            member.start()?;
+        }
+        let port = free_port();
+        let flags = api_server_flags(&pki, &https(&cluster.endpoints()), port)?;
+        let process = Tool::new(programs.join("kube-apiserver")).spawn(&flags)?;
+        let curl = Tool::new("curl".into())
+            .leading_arg("--no-buffer")
+            .default_flag("--noproxy", "*")
+            .default_flag("--cacert", &format!("{pki}/ca.crt"))
+            .default_flag("--oauth2-bearer", TOKEN);
+        let url = format!("https://127.0.0.1:{port}/api/v1/namespaces/default/configmaps");
+        let created = create_config_map(&curl, &url, "before").await;
+        created.with_context(|| process.output())?;
+        let watch = curl.spawn(&[format!("{url}?watch=true")])?;
+        watch.wait_for_output(r#""name":"before""#).await?;
+        Ok(Self {
+            curl,
+            url,
+            watch,
+            metrics,
+            _process: process,
+            pki: dir,
+        })
+    }
+
+    /// Creates a config map. Checks that the watch reports it, and that `before` still exists.
+    async fn check(&self, name: &str) -> Result<()> {
+        create_config_map(&self.curl, &self.url, name).await?;
+        self.watch
+            .wait_for_output(&format!(r#""name":"{name}""#))
+            .await?;
+        let list = self.curl.run(&[&self.url])?.ok()?;
+        ensure!(list.contains("before") && list.contains(name), "{list}");
+        Ok(())
+    }
+}
+
+/// M7.
+async fn api_server_outlives_a_migration(cluster: &mut Cluster, api: &ApiServer) -> Result<()> {
+    let pki = api.pki.path().display();
+    let tls = [
+        format!("--cacert={pki}/etcd/ca.crt"),
+        format!("--cert={pki}/etcd/healthcheck-client.crt"),
+        format!("--key={pki}/etcd/healthcheck-client.key"),
+    ];
+    for (etcd, name) in [
+        (None, "moved"),
+        (Some(Release::V37.programs()?), "returned"),
+    ] {
+        let migration = Migration::new(cluster, etcd.as_ref(), &tls, |it| https(&it.endpoint()))?;
+        migration.run(cluster).await?;
+        api.check(name).await?;
+    }
+    Ok(())
+}
+
+async fn api_server_outlives_the_leader(cluster: &mut Cluster, api: &ApiServer) -> Result<()> {
+    let metrics = &api.metrics;
     let leader = wait_until("a leader", STEP_TIMEOUT, async || {
         for (index, address) in metrics.iter().enumerate() {
             let metrics = http_get(address, "/metrics").await.ok()?.body;
@@ -67,10 +136,7 @@ async fn api_server_outlives_the_leader(cluster: &mut Cluster) -> Result<()> {
     })
     .await?;
     cluster.members[leader].kill()?;
-    create_config_map(&curl, &url, "after").await?;
-    watch.wait_for_output(r#""name":"after""#).await?;
-    let list = curl.run(&[&url])?.ok()?;
-    ensure!(list.contains("before") && list.contains("after"), "{list}");
+    api.check("after").await?;
 
     cluster.members[leader].start()?;
     // The readiness probe of kubeadm.

@@ -15,8 +15,8 @@
 //! | `doctor` | `catena doctor`: checks what `catena run` would start |
 //! | `demo`, `man` | tools |
 //!
-//! The commands `server`, `restore` and `rebuild` are in [`catena_member_cli`]. The commands
-//! `cluster` and `ctl` are in [`catena_operations`].
+//! The commands `server`, `restore`, `rebuild` and `migrate` are in [`catena_member_cli`]. The
+//! commands `cluster` and `ctl` are in [`catena_operations`].
 //!
 //! This crate is a library only so that the parsing of settings can be fuzzed (`tests/fuzz`), and
 //! so that a test can add a service.
@@ -43,7 +43,9 @@ use catena_app::{
 use catena_etcdctl::{self as etcdctl, print, print_to_stderr};
 #[doc(hidden)]
 pub use catena_member_cli::fuzzing;
-use catena_member_cli::{config, notify, rebuild, remote_store, server, shutdown, snapshot};
+use catena_member_cli::{
+    config, migrate, notify, rebuild, remote_store, server, shutdown, snapshot,
+};
 use catena_operations::{cluster, ctl};
 use clap::{CommandFactory, Parser, Subcommand};
 
@@ -125,6 +127,12 @@ enum Command {
     /// cluster, adds it again, clears its alarm CORRUPT, and moves its files aside. Then start the
     /// member with the same flags as before. After a failure, the same command continues the work.
     Rebuild(rebuild::RebuildOptions),
+    /// Move a running cluster from etcd to Catena, or back, without losing a write
+    ///
+    /// Run it on the machine of each member. When it runs on all machines, it stops the writes,
+    /// copies the data, compares the hashes, and has you replace the member by a new one on the same
+    /// addresses. After a failure, the same command continues the move, or cancels it with --cancel.
+    Migrate(migrate::MigrateOptions),
     /// Print the version
     Version,
 }
@@ -206,6 +214,7 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
         Command::Man(options) => man::main(&options),
         Command::Restore(options) => snapshot::main(&options),
         Command::Rebuild(options) => rebuild::run(&options),
+        Command::Migrate(options) => migrate::run(&options),
         Command::Version => {
             print(&format!("catena {}", version::with_build()));
             Ok(ExitCode::SUCCESS)

@@ -1,12 +1,13 @@
 //! Internal: the command line of a store member, and the tools for its data directory.
 //!
-//! [`config`] reads etcd's flags, and [`server`] runs a member with them. [`snapshot`] and
-//! [`rebuild`] create its data directory. The other commands of the `catena` program also use
-//! [`files`], [`shutdown`], [`notify`] and [`remote_store`].
+//! [`config`] reads etcd's flags, and [`server`] runs a member with them. [`snapshot`],
+//! [`rebuild`] and [`migrate`] create its data directory. The other commands of the `catena` program
+//! also use [`files`], [`shutdown`], [`notify`] and [`remote_store`].
 
 pub mod config;
 pub mod files;
 pub mod fuzzing;
+pub mod migrate;
 pub mod notify;
 pub mod rebuild;
 pub mod remote_store;

@@ -168,7 +168,7 @@ async fn list(store: &Remote) -> Result<pb::MemberListResponse> {
 }
 
 /// The store's refusal of the credentials, if that is the cause of the error.
-pub(super) fn refusal_of_credentials(error: &anyhow::Error) -> Option<&Error> {
+pub(crate) fn refusal_of_credentials(error: &anyhow::Error) -> Option<&Error> {
     let refusals = [
         errors::USER_EMPTY,
         errors::USER_NOT_FOUND,

@@ -13,5 +13,6 @@ mod cluster;
 mod command;
 mod directory;
 
+pub(crate) use cluster::refusal_of_credentials;
 pub(crate) use command::{CREDENTIALS_ADVICE, command_line};
 pub use command::{RebuildOptions, run};

@@ -143,7 +143,7 @@ fn run(etcdutl: Etcdutl) -> Result<()> {
         }
         Command::Hashkv { path, rev } => hashkv::print(&path, rev, etcdutl.timeout, format?)?,
         Command::Migrate { .. } => bail!(
-            "migrate is not supported: a newer Catena opens the data directory of an older one as it is; to move to etcd, run `etcdctl snapshot save` and restore the file with etcd's own etcdutl"
+            "migrate is not supported: a newer Catena opens the data directory of an older one as it is; to move to etcd, run `catena migrate --etcdutl`"
         ),
         Command::Snapshot(SnapshotCommand::Status { file }) => status::print(&file, format?)?,
         Command::Snapshot(SnapshotCommand::Restore(options)) => restore_file(&options)?,
@@ -175,7 +175,7 @@ fn log_to_console() -> Result<()> {
     Ok(())
 }
 
-pub(super) fn open_file(path: &Path) -> Result<Arc<dyn File>> {
+pub(crate) fn open_file(path: &Path) -> Result<Arc<dyn File>> {
     let disk = Runtime::system().disk;
     let file = Disk::open(disk.as_ref(), path, OpenMode::Read);
     file.with_context(|| format!("cannot open {}", path.display()))

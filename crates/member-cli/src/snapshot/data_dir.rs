@@ -20,7 +20,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Opens the engine in a data directory. If another process uses it, waits up to `timeout`; zero
 /// means no limit.
-pub(super) fn open_engine(data_dir: &Path, timeout: Duration) -> Result<Arc<dyn Backend>> {
+pub(crate) fn open_engine(data_dir: &Path, timeout: Duration) -> Result<Arc<dyn Backend>> {
     let disk = Runtime::system().disk;
     let dir = data_dir.join("member").join("snap");
     let Some(engine) = Engine::of_directory(disk.as_ref(), &dir)? else {

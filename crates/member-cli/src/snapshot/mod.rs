@@ -8,5 +8,7 @@ mod output;
 mod restore;
 mod status;
 
+pub(crate) use command::open_file;
 pub use command::{etcdutl, main};
+pub(crate) use data_dir::open_engine;
 pub use restore::RestoreOptions;

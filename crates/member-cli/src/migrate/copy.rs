@@ -1,0 +1,101 @@
+//! Restores a snapshot of the member for Catena or for etcd.
+
+use std::{fs, path::Path, process::Stdio, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use catena_raft::{id, restore::Restore};
+use catena_runtime::Runtime;
+use catena_store::{
+    Options, Store,
+    backend::Engine,
+    bbolt::{DigestCheck, Reader},
+};
+use tokio::{process::Command, task::spawn_blocking};
+
+use super::{
+    directory::Directory,
+    member::Member,
+    plan::{Contents, Peer, Plan},
+};
+use crate::snapshot::{open_engine, open_file};
+
+/// Creates [`Directory::copy`]: with `etcdutl` for etcd, otherwise for Catena.
+pub(super) async fn create(
+    member: &Member,
+    plan: &Plan,
+    directory: &Directory,
+    etcdutl: Option<&Path>,
+) -> Result<()> {
+    let (snapshot, copy) = (directory.snapshot(), directory.copy());
+    directory.clean()?;
+    member.save_snapshot(&snapshot).await?;
+    let restored = match etcdutl {
+        Some(etcdutl) => restore_for_etcd(etcdutl, plan, &snapshot, &copy).await,
+        None => restore_for_catena(plan, &snapshot, &copy).await,
+    };
+    restored.with_context(|| format!("cannot restore the snapshot in {}", copy.display()))?;
+    fs::remove_file(&snapshot).with_context(|| format!("cannot remove {}", snapshot.display()))
+}
+
+/// Fails unless Catena's copy has the revision and the hash of the old member.
+pub(super) async fn compare(directory: &Directory, expected: &Contents) -> Result<()> {
+    let copy = directory.copy();
+    let hashed = spawn_blocking(move || {
+        let store = Store::open(open_engine(&copy, Duration::ZERO)?, Options::default())?;
+        let hashed = store.reader().hash_kv(0)?;
+        anyhow::Ok((hashed.revision, hashed.hash))
+    });
+    let (revision, hash) = hashed.await?.context("cannot hash the copy")?;
+    ensure!(
+        (revision, hash) == (expected.revision, expected.hash),
+        "the copy has revision {revision} and hash {hash}, but the member has {expected}"
+    );
+    Ok(())
+}
+
+/// The cluster keeps its id, because clients may end their watches when that id changes.
+async fn restore_for_catena(plan: &Plan, snapshot: &Path, copy: &Path) -> Result<()> {
+    let file = open_file(snapshot)?;
+    let file = spawn_blocking(move || Reader::open(file, DigestCheck::Required)).await??;
+    let member = |peer: &Peer| catena_store::Member {
+        id: id::member_id(&peer.peer_urls, &plan.token(), None),
+        name: peer.name.clone(),
+        peer_urls: peer.peer_urls.clone(),
+        ..Default::default()
+    };
+    let target = Restore {
+        data_dir: copy.to_owned(),
+        wal_dir: None,
+        engine: Engine::default(),
+        cluster_id: plan.cluster_id,
+        member_id: member(&plan.own()).id,
+        members: plan.members.iter().map(member).collect(),
+        revision_bump: 0,
+    };
+    Ok(catena_raft::restore::restore(&Runtime::system(), target, file).await?)
+}
+
+async fn restore_for_etcd(etcdutl: &Path, plan: &Plan, snapshot: &Path, copy: &Path) -> Result<()> {
+    let (own, program) = (plan.own(), etcdutl.display());
+    let mut command = Command::new(etcdutl);
+    command
+        .args(["snapshot", "restore"])
+        .arg(snapshot)
+        .arg("--data-dir")
+        .arg(copy)
+        .arg(format!("--name={}", own.name))
+        .arg(format!("--initial-cluster={}", plan.initial_cluster()))
+        .arg(format!("--initial-cluster-token={}", plan.token()))
+        .args(["--initial-advertise-peer-urls", &own.peer_urls.join(",")])
+        .stdin(Stdio::null())
+        .kill_on_drop(true);
+    let output = command.output().await;
+    let output = output.with_context(|| format!("cannot run {program}"))?;
+    let log = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{program} failed: {}", log.trim());
+    ensure!(
+        copy.join("member/snap/db").exists(),
+        "{program} is not etcd's own etcdutl"
+    );
+    Ok(())
+}

@@ -1,0 +1,256 @@
+//! [`Member`]: the requests to the member on this machine, which is first the old and then the new one.
+
+use std::{collections::BTreeSet, io::Write, path::Path, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use catena_api::{
+    errors,
+    etcd::etcdserverpb::{
+        self as pb, alarm_request::AlarmAction, auth_client::AuthClient,
+        cluster_client::ClusterClient, maintenance_client::MaintenanceClient,
+    },
+};
+use catena_client::{Error, Kv, Options, Remote, Retry};
+use catena_util::private;
+use tokio::time::timeout;
+
+use super::{
+    marks::Mark,
+    plan::{Auth, Contents, Plan, checksum},
+};
+use crate::remote_store::RemoteStore;
+
+/// Time limit of a small request. A member without a quorum gives up after 7 seconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Time limit of a hash or a snapshot, for which the member reads all its data.
+const READ_ALL_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// The id of the lease with which the first machine shows that it is ready. The others follow it.
+const FIRST_LEASE: i64 = 0x4a7e_0000_0000_0000;
+
+/// For so many seconds, a command that was killed still seems to be ready.
+const LEASE_TTL_SECS: i64 = 10;
+
+/// The member at `--endpoints`.
+pub(super) struct Member {
+    store: Remote,
+}
+
+/// What a member knows without a quorum.
+pub(super) struct Status {
+    pub(super) member_id: u64,
+    pub(super) version: String,
+    pub(super) has_leader: bool,
+    pub(super) marks: BTreeSet<Mark>,
+    /// The alarms that are not marks.
+    alarms: Vec<String>,
+}
+
+impl Status {
+    /// Fails if the cluster has an alarm of its own, which the copy would inherit.
+    pub(super) fn check_alarms(&self) -> Result<()> {
+        ensure!(
+            self.alarms.is_empty(),
+            "the cluster has an alarm ({}): remove its cause, and clear it",
+            self.alarms.join(", ")
+        );
+        Ok(())
+    }
+
+    /// The checksum of the copy that a machine has announced.
+    pub(super) fn copy_of(&self, wanted: u8) -> Option<u32> {
+        self.marks.iter().find_map(|mark| match *mark {
+            Mark::Copied { machine, checksum } if machine == wanted => Some(checksum),
+            _ => None,
+        })
+    }
+}
+
+impl Member {
+    pub(super) fn connect(store: &RemoteStore) -> Result<Self> {
+        ensure!(
+            store.endpoints.len() == 1,
+            "--endpoints must have one URL, that of the member on this machine"
+        );
+        let options = Options {
+            request_timeout: READ_ALL_TIMEOUT,
+            ..Options::default()
+        };
+        let builder = Remote::builder(&store.endpoints).options(options);
+        let remote = store.tls.apply(builder)?.connect();
+        let store = remote.with_context(|| format!("--endpoints {store}"))?;
+        Ok(Self { store })
+    }
+
+    pub(super) async fn status(&self) -> Result<Status> {
+        let request = pb::StatusRequest {};
+        let call = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                MaintenanceClient::new(channel).status(request).await
+            });
+        let status = limited(call).await.context("cannot ask the member")?;
+        let texts = || status.errors.iter().map(|text| text.trim());
+        let is_alarm = |text: &&str| text.contains("alarm:") && Mark::from_text(text).is_none();
+        Ok(Status {
+            member_id: status.header.as_ref().map_or(0, |header| header.member_id),
+            version: status.version.clone(),
+            has_leader: status.leader != 0,
+            marks: texts().filter_map(Mark::from_text).collect(),
+            alarms: texts().filter(is_alarm).map(str::to_owned).collect(),
+        })
+    }
+
+    pub(super) async fn plan(&self) -> Result<Plan> {
+        let request = pb::MemberListRequest { linearizable: true };
+        let call = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                ClusterClient::new(channel).member_list(request).await
+            });
+        let list = limited(call).await;
+        Plan::new(list.context("cannot list the members, all of which must run")?)
+    }
+
+    pub(super) async fn auth(&self) -> Result<Auth> {
+        let request = pb::AuthStatusRequest {};
+        let call = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                AuthClient::new(channel).auth_status(request).await
+            });
+        let status = limited(call).await;
+        let status = status.context("cannot read the status of authentication")?;
+        Ok(Auth {
+            is_enabled: status.enabled,
+            revision: status.auth_revision,
+        })
+    }
+
+    /// Needs a quorum.
+    pub(super) async fn contents(&self) -> Result<Contents> {
+        // This request is linearizable, so the next two find the member up to date.
+        let auth = self.auth().await?;
+        let request = pb::HashKvRequest { revision: 0 };
+        let call = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                MaintenanceClient::new(channel).hash_kv(request).await
+            });
+        let hashed = call.await.context("cannot get the hash of the keys")?;
+        let listed = limited(self.store.leases()).await;
+        let listed = listed.context("cannot list the leases")?.leases;
+        let ids = listed.iter().map(|lease| lease.id);
+        let ids: BTreeSet<i64> = ids.filter(|id| id & !0xff != FIRST_LEASE).collect();
+        let bytes: Vec<u8> = ids.iter().flat_map(|id| id.to_be_bytes()).collect();
+        Ok(Contents {
+            revision: hashed.header.unwrap_or_default().revision,
+            hash: hashed.hash,
+            leases: ids.len(),
+            lease_checksum: checksum(&bytes),
+            auth,
+        })
+    }
+
+    /// Saves a snapshot. The file is not synced, since it is deleted after the restore.
+    pub(super) async fn save_snapshot(&self, path: &Path) -> Result<()> {
+        let cannot_write = || format!("cannot write {}", path.display());
+        let mut file = private::create_file(path).with_context(cannot_write)?;
+        let request = pb::SnapshotRequest {};
+        let call = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                MaintenanceClient::new(channel).snapshot(request).await
+            });
+        let mut parts = call.await.context("cannot get a snapshot")?;
+        loop {
+            let part = parts.message().await.map_err(Error::from);
+            let Some(part) = part.context("cannot get a snapshot")? else {
+                return Ok(());
+            };
+            file.write_all(&part.blob).with_context(cannot_write)?;
+        }
+    }
+
+    pub(super) async fn raise(&self, mark: Mark) -> Result<()> {
+        self.alarm(AlarmAction::Activate, mark.id()).await.map(drop)
+    }
+
+    pub(super) async fn clear(&self, mark: Mark) -> Result<()> {
+        let cleared = self.alarm(AlarmAction::Deactivate, mark.id()).await;
+        cleared.map(drop)
+    }
+
+    /// The marks, confirmed by a quorum.
+    pub(super) async fn marks(&self) -> Result<BTreeSet<Mark>> {
+        let alarms = self.alarm(AlarmAction::Get, 0).await?;
+        let ids = alarms.iter().map(|alarm| alarm.member_id);
+        Ok(ids.filter_map(Mark::from_id).collect())
+    }
+
+    async fn alarm(&self, action: AlarmAction, member_id: u64) -> Result<Vec<pb::AlarmMember>> {
+        let request = pb::AlarmRequest {
+            action: action.into(),
+            member_id,
+            alarm: pb::AlarmType::Corrupt.into(),
+        };
+        let call = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                MaintenanceClient::new(channel).alarm(request).await
+            });
+        let answer = limited(call).await;
+        Ok(answer.context("cannot access the alarms")?.alarms)
+    }
+
+    /// Whether the machine holds its lease. A lease changes neither keys nor the revision.
+    pub(super) async fn is_ready(&self, machine: u8) -> Result<bool> {
+        let (id, keys) = (lease_of(machine), false);
+        let request = pb::LeaseTimeToLiveRequest { id, keys };
+        let lease = limited(self.store.lease_time_to_live(request)).await;
+        Ok(lease.context("cannot read a lease")?.ttl > 0)
+    }
+
+    /// Grants or renews the lease of the machine.
+    pub(super) async fn announce(&self, machine: u8) -> Result<()> {
+        let (id, ttl) = (lease_of(machine), LEASE_TTL_SECS);
+        if self.is_ready(machine).await? {
+            let renewed = limited(self.store.lease_renew(id)).await;
+            return renewed.map(drop).context("cannot renew a lease");
+        }
+        match limited(self.store.lease_grant(pb::LeaseGrantRequest { id, ttl })).await {
+            // The lease is about to expire, or another machine has stopped the writes.
+            Err(error) if error.is(errors::LEASE_EXISTS) || error.is(errors::CORRUPT) => Ok(()),
+            granted => granted.map(drop).context("cannot grant a lease"),
+        }
+    }
+
+    /// Revokes the lease of the machine, which would otherwise expire.
+    pub(super) async fn leave(&self, machine: u8) {
+        let _expires = limited(self.store.lease_revoke(lease_of(machine))).await;
+    }
+}
+
+fn lease_of(machine: u8) -> i64 {
+    FIRST_LEASE + i64::from(machine)
+}
+
+async fn limited<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let answer = timeout(REQUEST_TIMEOUT, request).await;
+    answer.unwrap_or(Err(Error::Deadline))
+}
+
+/// Turns the failures of a member that is down or has no quorum into `None`.
+pub(super) fn if_available<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error)
+            if error
+                .downcast_ref::<Error>()
+                .is_some_and(Error::is_transient) =>
+        {
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,34 @@
+//! `catena migrate`: moves a running cluster from etcd to Catena, or back, on the same addresses.
+//!
+//! The command runs once on each machine, and talks only to the member on that machine. The
+//! commands coordinate through the store, with a two-phase commit:
+//!
+//! | step | on each machine | continues when |
+//! |---|---|---|
+//! | rehearse | copies the data while the cluster accepts writes, and deletes the copy | |
+//! | meet | holds a lease | all machines hold their leases |
+//! | freeze | raises its mark `Frozen`, so the cluster refuses writes | its member has all marks `Frozen` |
+//! | copy | restores a snapshot, compares the hash, raises its mark `Copied` | all marks `Copied` have the same checksum |
+//! | switch | stops the old member, starts the new one | the new member answers |
+//! | release | compares the data again, clears its mark `Frozen` in the new cluster | no mark is left |
+//!
+//! A mark is an alarm CORRUPT (`marks`). Two rules prevent the loss of writes:
+//!
+//! 1. Every snapshot has all marks `Frozen`, and each machine clears only its own. So the new cluster
+//!    accepts no write before all machines have released it.
+//! 2. The marks of the old cluster are cleared only by a machine that has first given up its copy
+//!    (`cancel`). That machine never releases the new cluster. So at most one cluster accepts writes.
+//!
+//! Each machine records its progress in a file (`directory`), so a command that was killed can
+//! continue or cancel.
+
+mod cancel;
+mod command;
+mod copy;
+mod directory;
+mod marks;
+mod member;
+mod plan;
+mod steps;
+
+pub use command::{MigrateOptions, run};

@@ -1,0 +1,347 @@
+//! [`Move`]: the steps of a move on one machine.
+
+use std::{
+    process::{Child, Command},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    MigrateOptions, cancel, copy,
+    directory::{Directory, Phase},
+    marks::Mark,
+    member::{Member, Status, if_available},
+    plan::{Contents, Plan},
+};
+use crate::{print, shutdown::StopRequests};
+
+/// Pause between two questions to the member while writes are stopped.
+pub(super) const POLL_PAUSE: Duration = Duration::from_millis(25);
+
+/// Pause between two looks for the other machines, which may take minutes to arrive.
+const MEET_PAUSE: Duration = Duration::from_millis(250);
+
+/// After this time without a leader, the other machines are taken to have switched. An election is
+/// shorter.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(5);
+
+const CANCELLED_ELSEWHERE: &str = "another machine has cancelled the move";
+
+const AUTH_CHANGED: &str = "users or roles have changed during the move";
+
+const UNFINISHED: &str =
+    "the move is not complete: run the same command again, or add --cancel to it";
+
+/// A move, as one machine sees it.
+pub(super) struct Move<'a> {
+    pub(super) options: &'a MigrateOptions,
+    pub(super) member: &'a Member,
+    pub(super) directory: &'a Directory,
+    pub(super) plan: Plan,
+}
+
+impl Move<'_> {
+    /// Makes a trial copy, which finds missing rights, programs and disk space before writes stop.
+    pub(super) async fn rehearse(&self) -> Result<()> {
+        let (own, all) = (self.plan.own().name, self.plan.names(|_| true));
+        print(&format!("making a trial copy of {own}, one of {all}"));
+        let start = Instant::now();
+        let copied = self.create_copy().await;
+        let took = start.elapsed();
+        self.directory.clean()?;
+        copied?;
+        print(&format!("the trial copy took {took:.1?}"));
+        ensure!(
+            took < self.options.copy_timeout,
+            "the copy takes longer than --copy-timeout allows"
+        );
+        Ok(())
+    }
+
+    /// All steps after the rehearsal.
+    pub(super) async fn begin(&self) -> Result<()> {
+        self.directory.save(&self.plan, Phase::Started)?;
+        self.switch_after(async {
+            self.meet().await?;
+            self.in_time(async {
+                self.freeze().await?;
+                let contents = self.copy().await?;
+                self.agree(contents).await
+            })
+            .await
+        })
+        .await
+    }
+
+    /// All steps after the copy.
+    pub(super) async fn continue_with(&self, contents: Contents) -> Result<()> {
+        self.switch_after(self.in_time(self.agree(contents))).await
+    }
+
+    /// Runs the preparation, and then the switch. If the preparation fails or is interrupted, no
+    /// member has been stopped, and the move is cancelled.
+    async fn switch_after(&self, prepare: impl Future<Output = Result<Contents>>) -> Result<()> {
+        let mut requests = StopRequests::listen_with_hangup()?;
+        let prepared = tokio::select! {
+            prepared = prepare => prepared,
+            _ = requests.next() => Err(anyhow!("interrupted")),
+        };
+        let contents = match prepared {
+            Ok(contents) => contents,
+            Err(error) => return Err(self.withdraw(error).await),
+        };
+        let switched = async {
+            self.switch(&contents).await?;
+            self.finish(contents).await
+        };
+        tokio::select! {
+            switched = switched => switched,
+            _ = requests.next() => bail!(UNFINISHED),
+        }
+    }
+
+    /// Cancels the move because of an error. Returns the error, with the state of the cluster.
+    async fn withdraw(&self, cause: anyhow::Error) -> anyhow::Error {
+        match cancel::withdraw(self.member, self.directory, &self.plan).await {
+            Ok(()) => cause.context(cancel::CANCELLED),
+            Err(error) => anyhow!(
+                "{cause:#}; writes may still be stopped ({error:#}): run the same command with --cancel"
+            ),
+        }
+    }
+
+    async fn in_time(&self, steps: impl Future<Output = Result<Contents>>) -> Result<Contents> {
+        let copied = timeout(self.options.copy_timeout, steps).await;
+        copied.map_err(|_| anyhow!("not all copies were complete within --copy-timeout"))?
+    }
+
+    /// Waits until the command runs on all machines.
+    async fn meet(&self) -> Result<()> {
+        let mut waiting = Waiting::new("`catena migrate` on the machines of");
+        while self.member.status().await?.marks.is_empty() {
+            self.member.announce(self.plan.machine).await?;
+            let mut missing = Vec::new();
+            for machine in self.plan.machines() {
+                if !self.member.is_ready(machine).await? {
+                    missing.push(machine);
+                }
+            }
+            if waiting.is_over(self.plan.names(|machine| missing.contains(&machine))) {
+                break;
+            }
+            sleep(MEET_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    async fn freeze(&self) -> Result<()> {
+        self.member.raise(self.plan.frozen()).await?;
+        print("writes are stopped");
+        loop {
+            let status = self.member.status().await?;
+            self.check_frozen(&status)?;
+            let mut machines = self.plan.machines();
+            if machines.all(|machine| status.marks.contains(&Mark::Frozen { machine })) {
+                return Ok(());
+            }
+            sleep(POLL_PAUSE).await;
+        }
+    }
+
+    fn check_frozen(&self, status: &Status) -> Result<()> {
+        let is_frozen = status.marks.contains(&self.plan.frozen());
+        ensure!(is_frozen, CANCELLED_ELSEWHERE);
+        status.check_alarms()
+    }
+
+    async fn create_copy(&self) -> Result<()> {
+        let etcdutl = self.options.etcdutl.as_deref();
+        copy::create(self.member, &self.plan, self.directory, etcdutl).await
+    }
+
+    async fn copy(&self) -> Result<Contents> {
+        // The alarm does not stop changes of users, roles and members.
+        let auth = self.member.auth().await?;
+        let (contents, ()) = tokio::try_join!(self.member.contents(), self.create_copy())?;
+        // etcdutl 3.5 cannot hash a directory, so etcd's copy is compared only after its start.
+        if self.options.etcdutl.is_none() {
+            copy::compare(self.directory, &contents).await?;
+        }
+        ensure!(self.member.auth().await? == auth, AUTH_CHANGED);
+        ensure!(
+            self.member.plan().await? == self.plan,
+            "the members have changed during the move"
+        );
+        self.directory.check_absent()?;
+        self.directory.save(&self.plan, Phase::Copied(contents))?;
+        self.directory.install()?;
+        self.check_frozen(&self.member.status().await?)?;
+        let (machine, checksum) = (self.plan.machine, self.plan.checksum(&contents));
+        self.member
+            .raise(Mark::Copied { machine, checksum })
+            .await?;
+        print(&format!("copied {contents}"));
+        Ok(contents)
+    }
+
+    /// Waits until all machines have equal copies. The others may stop their members before this
+    /// member has learnt of the last copy, so the loss of the quorum ends the wait too.
+    async fn agree(&self, contents: Contents) -> Result<Contents> {
+        let checksum = self.plan.checksum(&contents);
+        let mut waiting = Waiting::new("the copies of");
+        let mut last_led = Instant::now();
+        while last_led.elapsed() < LEADERLESS_TIMEOUT {
+            if let Some(status) = if_available(self.member.status().await)? {
+                if !self.plan.is_old(status.member_id) {
+                    break;
+                }
+                self.check_frozen(&status)?;
+                let differs = |machine| status.copy_of(machine).is_some_and(|it| it != checksum);
+                let others = self.plan.names(differs);
+                ensure!(others.is_empty(), "the data differs from that of {others}");
+                if waiting.is_over(self.plan.names(|machine| status.copy_of(machine).is_none())) {
+                    break;
+                }
+                if status.has_leader {
+                    last_led = Instant::now();
+                }
+            }
+            sleep(POLL_PAUSE).await;
+        }
+        Ok(contents)
+    }
+
+    /// Runs `--switch` or asks the operator, and waits until the new member answers.
+    async fn switch(&self, contents: &Contents) -> Result<()> {
+        let mut child = self.start_switch()?;
+        loop {
+            match if_available(self.member.status().await).context(UNFINISHED)? {
+                Some(status) if !self.plan.is_old(status.member_id) => return Ok(()),
+                Some(status) => {
+                    let auth = if_available(self.member.auth().await)?;
+                    let checked = match auth.is_some_and(|auth| auth != contents.auth) {
+                        true => Err(anyhow!(AUTH_CHANGED)),
+                        false => self.check_frozen(&status),
+                    };
+                    // The data directory stays, because the new member may be about to start.
+                    if let Err(error) = checked {
+                        self.directory.save(&self.plan, Phase::Cancelled)?;
+                        bail!("{error}: run the same command with --cancel");
+                    }
+                }
+                None => {}
+            }
+            let exit = child.as_mut().map(Child::try_wait).transpose()?.flatten();
+            if let Some(exit) = exit.filter(|exit| !exit.success()) {
+                bail!("the command of --switch failed ({exit}); {UNFINISHED}");
+            }
+            sleep(POLL_PAUSE).await;
+        }
+    }
+
+    fn start_switch(&self) -> Result<Option<Child>> {
+        let data = &self.directory.data;
+        // A member that starts without its directory would create an empty cluster.
+        ensure!(
+            data.exists(),
+            "{} is missing: run the same command with --cancel",
+            data.display()
+        );
+        let Some(command) = &self.options.switch else {
+            let (old, new) = match self.options.etcdutl {
+                Some(_) => ("Catena", "etcd"),
+                None => ("etcd", "Catena"),
+            };
+            let data = data.display();
+            print(&format!(
+                "switch now: kill {old} on this machine, and start {new} with --data-dir {data}"
+            ));
+            return Ok(None);
+        };
+        print("running the command of --switch, and waiting for the new member");
+        let child = Command::new("sh").args(["-c", command]).spawn();
+        Ok(Some(child.context("cannot run sh").context(UNFINISHED)?))
+    }
+
+    /// Compares the data of the new member, and releases it.
+    pub(super) async fn finish(&self, contents: Contents) -> Result<()> {
+        let (found, id) = loop {
+            let asked = async {
+                let found = self.member.contents().await?;
+                anyhow::Ok((found, self.member.status().await?.member_id))
+            };
+            if let Some(answer) = if_available(asked.await).context(UNFINISHED)? {
+                break answer;
+            }
+            print("waiting for a majority of the new members");
+            sleep(POLL_PAUSE).await;
+        };
+        ensure!(
+            !self.plan.is_old(id),
+            "the old member runs again; {UNFINISHED}"
+        );
+        ensure!(
+            found == contents,
+            "the new member has {found}, but the old one had {contents}: check its --data-dir and \
+             run the same command again, or add --cancel to it"
+        );
+        print("the new member has the same data");
+        self.directory
+            .save(&self.plan, Phase::Released(contents, id))?;
+        self.release(&contents, id).await
+    }
+
+    /// Clears this machine's mark in the new cluster, and waits until the others have done so.
+    pub(super) async fn release(&self, contents: &Contents, id: u64) -> Result<()> {
+        // The snapshots differ in their marks `Copied`. Clearing all makes the members equal.
+        let checksum = self.plan.checksum(contents);
+        let copies = self.plan.machines();
+        let copies = copies.map(|machine| Mark::Copied { machine, checksum });
+        for mark in copies.chain([self.plan.frozen()]) {
+            // This is never sent to an old member that has been started again.
+            self.new_status(id).await?;
+            self.member.clear(mark).await.context(UNFINISHED)?;
+        }
+        let mut waiting = Waiting::new("`catena migrate` to accept");
+        loop {
+            let marks = self.new_status(id).await?.marks;
+            let is_frozen = |machine| marks.contains(&Mark::Frozen { machine });
+            if waiting.is_over(self.plan.names(is_frozen)) {
+                break;
+            }
+            sleep(POLL_PAUSE).await;
+        }
+        print("the move is complete, and the cluster accepts writes");
+        self.member.leave(self.plan.machine).await;
+        Ok(())
+    }
+
+    async fn new_status(&self, id: u64) -> Result<Status> {
+        let status = self.member.status().await.context(UNFINISHED)?;
+        ensure!(status.member_id == id, "the new member was replaced");
+        Ok(status)
+    }
+}
+
+/// Prints the members that a step waits for, whenever they change.
+struct Waiting {
+    subject: &'static str,
+    names: String,
+}
+
+impl Waiting {
+    fn new(subject: &'static str) -> Self {
+        let names = String::new();
+        Self { subject, names }
+    }
+
+    fn is_over(&mut self, names: String) -> bool {
+        if !names.is_empty() && names != self.names {
+            print(&format!("waiting for {} {names}", self.subject));
+        }
+        self.names = names;
+        self.names.is_empty()
+    }
+}

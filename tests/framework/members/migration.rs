@@ -1,0 +1,116 @@
+//! [`Migration`]: `catena migrate` on the machine of each member, and the operator who switches.
+
+use std::{os::unix::fs::symlink, path::PathBuf, time::Duration};
+
+use anyhow::{Context, Result, bail};
+
+use super::{Cluster, Member, catena_binary};
+use crate::{RunningTool, Tool, programs::Programs, wait_until};
+
+/// Time limit of one step, for gigabytes on a busy machine.
+const STEP_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// A move of a cluster that was set up with [`Target::Etcd`](super::Target::Etcd).
+#[derive(Debug)]
+pub struct Migration {
+    commands: Vec<Tool>,
+    data_dirs: Vec<PathBuf>,
+    program: PathBuf,
+}
+
+impl Migration {
+    /// A move to Catena, or back to `etcd`. `endpoint` returns the value of `--endpoints`.
+    pub fn new(
+        cluster: &Cluster,
+        etcd: Option<&Programs>,
+        tls_flags: &[String],
+        endpoint: impl Fn(&Member) -> String,
+    ) -> Result<Self> {
+        let mut tool = Tool::new(catena_binary()).leading_arg("migrate");
+        for flag in tls_flags {
+            tool = tool.leading_arg(flag);
+        }
+        let (name, program) = match etcd {
+            Some(etcd) => {
+                let etcdutl = etcd
+                    .etcdutl
+                    .as_ref()
+                    .context("the release has no etcdutl")?;
+                tool = tool.default_flag("--etcdutl", &etcdutl.display().to_string());
+                ("back", etcd.etcd.clone())
+            }
+            None => {
+                let link = cluster.members[0].data_dir().with_file_name("etcd");
+                symlink(catena_binary(), &link)?;
+                ("catena", link)
+            }
+        };
+        let (mut commands, mut data_dirs) = (Vec::new(), Vec::new());
+        for member in &cluster.members {
+            let data_dir = member.data_dir().with_file_name(name);
+            let command = tool.clone().env("CATENA_ENDPOINTS", &endpoint(member));
+            let command = command.default_flag("--copy-timeout", "15m");
+            commands.push(command.default_flag("--data-dir", &data_dir.display().to_string()));
+            data_dirs.push(data_dir);
+        }
+        Ok(Self {
+            commands,
+            data_dirs,
+            program,
+        })
+    }
+
+    /// The command for the machine of a member.
+    pub fn command(&self, index: usize) -> &Tool {
+        &self.commands[index]
+    }
+
+    /// Starts the command on all machines, and waits until each asks for the switch.
+    pub async fn copy(&self) -> Result<Vec<RunningTool>> {
+        let started = self.commands.iter().map(|tool| tool.spawn::<&str>(&[]));
+        let running = started.collect::<Result<Vec<_>>>()?;
+        wait_for_all(&running, "switch now").await?;
+        Ok(running)
+    }
+
+    /// Kills all members, and starts the new ones with the same flags.
+    pub fn switch(&self, cluster: &mut Cluster) -> Result<()> {
+        cluster.members.iter_mut().try_for_each(Member::kill)?;
+        for (member, data_dir) in cluster.members.iter_mut().zip(&self.data_dirs) {
+            member.set_program(Some(self.program.clone()));
+            member.add_flag(&format!("--data-dir={}", data_dir.display()));
+            member.start()?;
+        }
+        Ok(())
+    }
+
+    /// Waits until these commands have succeeded, and returns the output of the first.
+    pub async fn complete(mut running: Vec<RunningTool>) -> Result<String> {
+        wait_for_all(&running, "the move is complete").await?;
+        for command in &mut running {
+            let (code, output) = command.wait().await?;
+            anyhow::ensure!(code == 0, "exit code {code}: {output}");
+        }
+        Ok(running.first().map(RunningTool::output).unwrap_or_default())
+    }
+
+    /// The whole move. Returns the output on the first machine.
+    pub async fn run(&self, cluster: &mut Cluster) -> Result<String> {
+        let running = self.copy().await?;
+        self.switch(cluster)?;
+        Self::complete(running).await
+    }
+}
+
+/// Waits until all commands have printed the text. Fails as soon as one prints an error.
+async fn wait_for_all(running: &[RunningTool], text: &str) -> Result<()> {
+    let outputs = || running.iter().map(RunningTool::output);
+    let has_all = || outputs().all(|output| output.contains(text));
+    let has_failed = || outputs().any(|output| output.contains("catena: "));
+    let is_over = async || (has_all() || has_failed()).then_some(());
+    if wait_until(text, STEP_TIMEOUT, is_over).await.is_err() || !has_all() {
+        let outputs = outputs().collect::<Vec<_>>().join("---\n");
+        bail!("not all commands have printed {text:?}:\n{outputs}");
+    }
+    Ok(())
+}
