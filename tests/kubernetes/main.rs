@@ -11,7 +11,8 @@ use std::{fs, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use framework::{
-    Cluster, Member, Migration, RunningTool, Setup, Suite, Target, Tool, free_port, http_get,
+    Cluster, Member, Migration, RunningTool, Setup, Suite, Target, Tool, eventually, free_port,
+    http_get,
     programs::{KUBERNETES_VERSION, Release, kubernetes},
     wait_until,
 };
@@ -53,7 +54,7 @@ struct ApiServer {
     watch: RunningTool,
     /// The address of each member's metrics.
     metrics: [String; 3],
-    _process: RunningTool,
+    process: RunningTool,
     pki: TempDir,
 }
 
@@ -80,6 +81,10 @@ impl ApiServer {
         let url = format!("https://127.0.0.1:{port}/api/v1/namespaces/default/configmaps");
         let created = create_config_map(&curl, &url, "before").await;
         created.with_context(|| process.output())?;
+        // A server that is still starting exits when one of its writes fails.
+        let ready = format!("https://127.0.0.1:{port}/readyz");
+        let is_ready = async || curl.run(&["--fail", &ready])?.ok();
+        eventually("the server is ready", STEP_TIMEOUT, is_ready).await?;
         let watch = curl.spawn(&[format!("{url}?watch=true")])?;
         watch.wait_for_output(r#""name":"before""#).await?;
         Ok(Self {
@@ -87,14 +92,15 @@ impl ApiServer {
             url,
             watch,
             metrics,
-            _process: process,
+            process,
             pki: dir,
         })
     }
 
     /// Creates a config map. Checks that the watch reports it, and that `before` still exists.
     async fn check(&self, name: &str) -> Result<()> {
-        create_config_map(&self.curl, &self.url, name).await?;
+        let created = create_config_map(&self.curl, &self.url, name).await;
+        created.with_context(|| self.process.output())?;
         self.watch
             .wait_for_output(&format!(r#""name":"{name}""#))
             .await?;
