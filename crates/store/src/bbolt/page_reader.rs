@@ -89,14 +89,16 @@ impl PageReader {
         Ok((header, bytes))
     }
 
-    /// Calls `visit` for the leaf elements of the tree with this root page, in order.
+    /// Calls `visit` for the leaf elements of the tree with this root page, in order. Skips the
+    /// pages that have only keys before `from`.
     pub(super) fn walk(
         &self,
         root: u64,
+        from: &[u8],
         visited: &mut Option<&mut VisitedPages>,
         visit: LeafVisitor<'_>,
     ) -> Result<(), Error> {
-        self.walk_page(root, (&[], None), 0, visited, visit)
+        self.walk_page(root, from, (&[], None), 0, visited, visit)
             .map(|_| ())
     }
 
@@ -104,6 +106,7 @@ impl PageReader {
     fn walk_page(
         &self,
         id: u64,
+        from: &[u8],
         bounds: (&[u8], Option<&[u8]>),
         depth: usize,
         visited: &mut Option<&mut VisitedPages>,
@@ -126,8 +129,12 @@ impl PageReader {
                         next if next < count => Some(page::branch_element(&page, next)?.0),
                         _ => bounds.1,
                     };
-                    if self.walk_page(child, (key, next), depth + 1, visited, visit)? == Visit::Stop
-                    {
+                    if next.is_some_and(|next| next <= from) {
+                        continue;
+                    }
+                    let walked =
+                        self.walk_page(child, from, (key, next), depth + 1, visited, visit);
+                    if walked? == Visit::Stop {
                         return Ok(Visit::Stop);
                     }
                 }
@@ -139,19 +146,21 @@ impl PageReader {
         }
     }
 
-    /// Calls `visit` for the pairs of a bucket.
+    /// Calls `visit` for the pairs of a bucket with keys from `from` on.
     pub(super) fn scan_bucket(
         &self,
         root: &BucketRoot,
+        from: &[u8],
         visited: &mut Option<&mut VisitedPages>,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), Error> {
         let mut pair = |element: LeafElement<'_>| match element.flags {
+            0 if element.key < from => Ok(Visit::Continue),
             0 => Ok(visit(element.key, element.value)),
             flags => Err(malformed(format!("a pair has invalid flags {flags:#x}"))),
         };
         match root {
-            BucketRoot::Page(id) => self.walk(*id, visited, &mut pair),
+            BucketRoot::Page(id) => self.walk(*id, from, visited, &mut pair),
             BucketRoot::Inline(image) => match PageHeader::decode(image) {
                 Some(header) if header.kind == LEAF && header.overflow == 0 => {
                     walk_leaf(image, usize::from(header.count), (&[], None), &mut pair).map(|_| ())

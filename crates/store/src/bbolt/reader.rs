@@ -65,7 +65,7 @@ impl Reader {
         let pages = PageReader { file, meta };
         let mut visited = VisitedPages::new(meta.high_water);
         let mut buckets = BTreeMap::new();
-        pages.walk(meta.root, &mut Some(&mut visited), &mut |element| {
+        pages.walk(meta.root, &[], &mut Some(&mut visited), &mut |element| {
             buckets.insert(element.key.to_vec(), BucketRoot::of(element)?);
             Ok(Visit::Continue)
         })?;
@@ -73,7 +73,9 @@ impl Reader {
         for root in reader.buckets.values() {
             reader
                 .pages
-                .scan_bucket(root, &mut Some(&mut visited), &mut |_, _| Visit::Continue)?;
+                .scan_bucket(root, &[], &mut Some(&mut visited), &mut |_, _| {
+                    Visit::Continue
+                })?;
         }
         reader.pages.check_freelist(&mut visited)?;
         Ok(reader)
@@ -91,8 +93,19 @@ impl Reader {
         bucket: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), Error> {
+        self.scan_from(bucket, &[], visit)
+    }
+
+    /// Like [`scan`](Self::scan), for the pairs with keys from `from` on.
+    #[doc(hidden)]
+    pub fn scan_from(
+        &self,
+        bucket: &[u8],
+        from: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+    ) -> Result<(), Error> {
         match self.buckets.get(bucket) {
-            Some(root) => self.pages.scan_bucket(root, &mut None, visit),
+            Some(root) => self.pages.scan_bucket(root, from, &mut None, visit),
             None => Ok(()),
         }
     }
