@@ -178,7 +178,9 @@ impl Store {
         let flags = ["--bcrypt-cost=4", "--quota-backend-bytes=8000000000"];
         let mut setup = Setup::new(Target::Etcd(release), 3).flags(&flags);
         setup.security = Some(security.clone());
-        let (cluster, tls) = (Cluster::start(setup).await?, security.client_flags()?);
+        let (mut cluster, tls) = (Cluster::prepare(setup)?, security.client_flags()?);
+        let started = cluster.start_all().await;
+        started.inspect_err(|_| cluster.print_logs())?;
         let mut etcdctl = Etcdctl::Etcd(Release::V37).tool(&cluster.endpoints())?;
         for flag in tls.iter().map(String::as_str) {
             etcdctl = etcdctl.leading_arg(flag);

@@ -16,6 +16,7 @@ use super::{
     directory::Directory,
     member::Member,
     plan::{Contents, Peer, Plan},
+    relabel,
 };
 use crate::snapshot::{open_engine, open_file};
 
@@ -76,7 +77,12 @@ async fn restore_for_catena(plan: &Plan, snapshot: &Path, copy: &Path) -> Result
 }
 
 async fn restore_for_etcd(etcdutl: &Path, plan: &Plan, snapshot: &Path, copy: &Path) -> Result<()> {
-    let (own, program) = (plan.own(), etcdutl.display());
+    let version = output_of(Command::new(etcdutl).arg("version")).await?;
+    if version.lines().any(|line| line == "API version: 3.6") {
+        let snapshot = snapshot.to_owned();
+        spawn_blocking(move || relabel::for_etcd_3_6(&snapshot)).await??;
+    }
+    let own = plan.own();
     let mut command = Command::new(etcdutl);
     command
         .args(["snapshot", "restore"])
@@ -86,16 +92,25 @@ async fn restore_for_etcd(etcdutl: &Path, plan: &Plan, snapshot: &Path, copy: &P
         .arg(format!("--name={}", own.name))
         .arg(format!("--initial-cluster={}", plan.initial_cluster()))
         .arg(format!("--initial-cluster-token={}", plan.token()))
-        .args(["--initial-advertise-peer-urls", &own.peer_urls.join(",")])
+        .args(["--initial-advertise-peer-urls", &own.peer_urls.join(",")]);
+    output_of(&mut command).await?;
+    ensure!(
+        copy.join("member/snap/db").exists(),
+        "{} is not etcd's own etcdutl",
+        etcdutl.display()
+    );
+    Ok(())
+}
+
+async fn output_of(command: &mut Command) -> Result<String> {
+    let output = command
         .stdin(Stdio::null())
-        .kill_on_drop(true);
-    let output = command.output().await;
+        .kill_on_drop(true)
+        .output()
+        .await;
+    let program = command.as_std().get_program().display();
     let output = output.with_context(|| format!("cannot run {program}"))?;
     let log = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{program} failed: {}", log.trim());
-    ensure!(
-        copy.join("member/snap/db").exists(),
-        "{program} is not etcd's own etcdutl"
-    );
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

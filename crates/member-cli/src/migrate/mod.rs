@@ -29,6 +29,7 @@ mod directory;
 mod marks;
 mod member;
 mod plan;
+mod relabel;
 mod steps;
 
 pub use command::{MigrateOptions, run};
