@@ -179,8 +179,8 @@ impl Store {
         let mut setup = Setup::new(Target::Etcd(release), 3).flags(&flags);
         setup.security = Some(security.clone());
         let (mut cluster, tls) = (Cluster::prepare(setup)?, security.client_flags()?);
-        let started = cluster.start_all().await;
-        started.inspect_err(|_| cluster.print_logs())?;
+        // etcdctl waits for the members.
+        cluster.members.iter_mut().try_for_each(Member::start)?;
         let mut etcdctl = Etcdctl::Etcd(Release::V37).tool(&cluster.endpoints())?;
         for flag in tls.iter().map(String::as_str) {
             etcdctl = etcdctl.leading_arg(flag);
