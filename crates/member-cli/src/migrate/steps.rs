@@ -267,17 +267,13 @@ impl Move<'_> {
 
     /// Compares the data of the new member, and releases it.
     pub(super) async fn finish(&self, contents: Contents) -> Result<()> {
-        let (found, id) = loop {
-            let asked = async {
-                let found = self.member.contents().await?;
-                anyhow::Ok((found, self.member.status().await?.member_id))
-            };
-            if let Some(answer) = if_available(asked.await).context(UNFINISHED)? {
-                break answer;
-            }
-            print("waiting for a majority of the new members");
-            sleep(POLL_PAUSE).await;
+        let ask = async || {
+            Ok((
+                self.member.contents().await?,
+                self.member.status().await?.member_id,
+            ))
         };
+        let (found, id) = until_answered(ask).await?;
         ensure!(
             !self.plan.is_old(id),
             "the old member runs again; {UNFINISHED}"
@@ -300,13 +296,18 @@ impl Move<'_> {
         let copies = self.plan.machines();
         let copies = copies.map(|machine| Mark::Copied { machine, checksum });
         for mark in copies.chain([self.plan.frozen()]) {
-            // This is never sent to an old member that has been started again.
-            self.new_status(id).await?;
-            self.member.clear(mark).await.context(UNFINISHED)?;
+            let clear = async || {
+                // An old member may have been started again, and must keep its marks.
+                self.new_status(id).await?;
+                self.member.clear(mark).await
+            };
+            until_answered(clear).await?;
         }
         let mut waiting = Waiting::new("`catena migrate` to accept");
         loop {
-            let marks = self.new_status(id).await?.marks;
+            let marks = until_answered(async || self.new_status(id).await)
+                .await?
+                .marks;
             let is_frozen = |machine| marks.contains(&Mark::Frozen { machine });
             if waiting.is_over(self.plan.names(is_frozen)) {
                 break;
@@ -319,9 +320,20 @@ impl Move<'_> {
     }
 
     async fn new_status(&self, id: u64) -> Result<Status> {
-        let status = self.member.status().await.context(UNFINISHED)?;
+        let status = self.member.status().await?;
         ensure!(status.member_id == id, "the new member was replaced");
         Ok(status)
+    }
+}
+
+/// Repeats a request to the new member. Giving up would leave the writes stopped.
+async fn until_answered<T>(request: impl AsyncFn() -> Result<T>) -> Result<T> {
+    loop {
+        if let Some(answer) = if_available(request().await).context(UNFINISHED)? {
+            return Ok(answer);
+        }
+        print("waiting for a majority of the new members, including this one");
+        sleep(POLL_PAUSE).await;
     }
 }
 
