@@ -60,7 +60,8 @@ async fn there_and_back(store: &mut Store) -> Result<()> {
     let session = store.etcdctl.spawn(&["lock", "--ttl", ttl, "app/lock"])?;
     session.wait_for_output("app/lock/").await?;
     let watch = ["watch", "--prefix", "app/key/", "--rev", "4"];
-    let watch = store.etcdctl.spawn(&watch)?;
+    // With a password, etcd's client may resume its watch with a token of the old cluster, and give up.
+    let watch = store.by_certificate.spawn(&watch)?;
     let writer = Writer::start(store.client("app")?);
     writer.progress().await?;
     // Catena's client ends a watch if the id of the cluster changes.
@@ -162,7 +163,7 @@ fn as_root(member: &Member) -> String {
     format!("https://root:secret@{}", member.address())
 }
 
-/// Three members of etcd, with the users `root` and `app`.
+/// Three members of etcd, with the users `root`, `app` and `tool`.
 struct Store {
     cluster: Cluster,
     release: Release,
@@ -170,6 +171,8 @@ struct Store {
     tls: [String; 3],
     /// etcd's own etcdctl, as `root`.
     etcdctl: Tool,
+    /// The same, as the user that its certificate names.
+    by_certificate: Tool,
 }
 
 impl Store {
@@ -195,6 +198,8 @@ impl Store {
             "role add app",
             "role grant-permission app readwrite app/ --prefix",
             "user grant-role app app",
+            "user add tool --no-password",
+            "user grant-role tool app",
             "put deleted yes",
             "del deleted",
             "compaction 3",
@@ -203,7 +208,8 @@ impl Store {
             etcdctl.run(&command.split(' ').collect::<Vec<_>>())?.ok()?;
         }
         Ok(Self {
-            etcdctl: etcdctl.leading_arg("--user=root:secret"),
+            etcdctl: etcdctl.clone().leading_arg("--user=root:secret"),
+            by_certificate: etcdctl,
             cluster,
             release,
             tls,
