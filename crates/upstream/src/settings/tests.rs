@@ -176,7 +176,7 @@ async fn errors_name_the_setting_but_not_its_value() {
         ),
         (
             json!({"shop": {"breaker": {"failure-ratio": 1}}}),
-            "upstreams.shop.breaker.failure-ratio: expected a ratio between 0 and 1, such as 0.5, found a number",
+            "upstreams.shop.breaker.failure-ratio: expected a ratio between 0 and 1, such as 0.5 or 50%",
         ),
         (
             json!({"shop": {"breaker": {"window": "0s"}}}),
