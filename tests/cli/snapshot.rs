@@ -91,7 +91,7 @@ fn invalid_arguments_exit_with_the_code_of_etcdutl() {
         (&["snapshot", "restore", path, "--frob"], 1, "--frob"),
         (&["hashkv", path, "--rev=3"], 1, "future revision"),
         (&["defrag", "--data-dir=."], 1, "is not the data directory"),
-        (&["migrate", "--data-dir", "d"], 1, "etcdctl snapshot save"),
+        (&["migrate", "--data-dir", "d"], 1, "catena migrate"),
     ] {
         let refused = output(etcdutl(dir.path(), args).current_dir(dir.path()));
         assert_eq!(refused.status.code(), Some(code), "{args:?}");
