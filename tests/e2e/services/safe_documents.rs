@@ -60,7 +60,9 @@ async fn mistakes_are_refused_with_the_reason(f: &Fixture<'_>) -> Result<()> {
     let file = operator.file("document", LIMIT)?;
     let output = operator.run(&["put", "gatway", "app.yaml", &file])?;
     ensure!(
-        output.stderr.contains("did you mean gateway?"),
+        output
+            .stderr
+            .contains("publish it in the application gateway"),
         "{output:?}"
     );
     let output = catena()?
@@ -75,19 +77,17 @@ async fn mistakes_are_refused_with_the_reason(f: &Fixture<'_>) -> Result<()> {
 
     let file = operator.file(
         "document",
-        "gateway: { routes: [{ path: /a, service: a }] }",
+        "gateway: { routes: [{ path: /a, service: user }] }",
     )?;
     let first = operator.run(&["put", "gateway", "a.yaml", &file])?;
     ensure!(
         first.code == 0 && !first.stderr.contains("warning"),
         "{first:?}"
     );
-    let second = operator.run(&["put", "gateway", "z.yaml", &file])?;
-    let warning = "gateway.routes of gateway/a.yaml has no effect";
-    ensure!(
-        second.code == 0 && second.stderr.contains(warning),
-        "{second:?}"
-    );
+    let file = operator.file("document", "gateway: { routes: [] }")?;
+    let refusal = operator.run(&["put", "gateway", "z.yaml", &file])?.err()?;
+    let reason = "would replace the entries of gateway/a.yaml";
+    ensure!(refusal.contains(reason), "{refusal}");
 
     // Other programs and placeholders can have their own keys.
     let file = operator.file(

@@ -53,21 +53,23 @@ fn unusable(draft: &Draft<'_>, effect: &Effect) -> Option<String> {
         .as_object()
         .filter(|keys| !keys.contains_key(table));
     let other_key = keys.and_then(|keys| keys.keys().find(is_new));
-    if effect.before[table] == effect.after[table] {
-        None
-    } else if draft.is_blank {
-        Some(format!(
-            "is empty, and would remove settings of {table}: if that is intended, delete the document"
-        ))
-    } else if let Some(key) = other_key {
-        Some(format!(
-            "has the key {key} instead of {table}, and would remove settings of {table}: correct the key or \
+    let (before, after) = (&effect.before[table], &effect.after[table]);
+    // Single settings only return to their defaults.
+    let mut values = before.as_object().into_iter().flatten();
+    let lost = values.find(|(key, it)| (it.is_array() || it.is_object()) && after[key] != **it);
+    match (lost, other_key) {
+        (Some((lost, _)), _) if draft.is_blank => Some(format!(
+            "is empty, and would remove {table}.{lost}: if that is intended, delete the document"
+        )),
+        (Some((lost, _)), Some(key)) => Some(format!(
+            "has the key {key} instead of {table}, and would remove {table}.{lost}: correct the key or \
              choose another file, or delete the document first"
-        ))
-    } else if draft.is_gray && table == catena_mesh::APPLICATION {
-        Some("cannot be a gray rule, because all members of the mesh share their rules: use `dry-run`".to_owned())
-    } else {
-        None
+        )),
+        _ if draft.is_gray && table == catena_mesh::APPLICATION && before != after => Some(
+            "cannot be a gray rule, because all members of the mesh share their rules: use `dry-run`"
+                .to_owned(),
+        ),
+        _ => None,
     }
 }
 
