@@ -67,11 +67,6 @@ async fn use_database(url: &str) -> Result<()> {
     assert_eq!(outbox::backlog(&database).await?.messages, 0);
     assert!(!database.trim_barrier(i64::MAX).await?);
 
-    let duration = Duration::from_secs(10);
-    let (mut lease, task) = Lease::new(database.clone(), duration, CancellationToken::new());
-    tokio::spawn(task);
-    lease.held().await;
-
     let store = Cluster::start(Setup::new(Target::InProcess, 1)).await?;
     let kv = store.members[0]
         .embedded()
@@ -84,6 +79,13 @@ async fn use_database(url: &str) -> Result<()> {
     })
     .await?;
     assert_eq!(integers(&database, confirmed).await?, [1]);
+
+    // Only now: to a new store, a lease that is being renewed belongs to another environment.
+    let duration = Duration::from_secs(10);
+    let (mut lease, task) = Lease::new(database.clone(), duration, CancellationToken::new());
+    tokio::spawn(task);
+    lease.held().await;
+
     // A failure closes its connection, so later statements need new ones.
     for _ in 0..10 {
         assert!(integers(&database, "SELECT id FROM missing").await.is_err());
