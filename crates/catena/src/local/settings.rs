@@ -48,6 +48,7 @@ impl Mode {
             "cacert" | "cert" | "key" if self != Self::ServicesOnly => {
                 "the file is for a running store, which `catena up --etcd ENDPOINTS` uses"
             }
+            "state-dir" => "the command keeps all data in its --data-dir",
             "enable-store-auth" => {
                 "the local store has no users; `catena cluster init` sets up a store with authentication"
             }

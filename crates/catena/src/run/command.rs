@@ -47,6 +47,7 @@ pub(crate) const NOT_READY: &str = "STATUS=not ready: ";
 /// Runs until a signal, or until an embedded store member stops.
 pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
     let settings = read_values(options)?.settings()?;
+    settings.create_state_dir()?;
     let log_level = match &settings.store {
         StoreSettings::Embedded(member) => crate::server::init_log(member)?,
         StoreSettings::Remote(_) => log::init(&settings.log)?,

@@ -27,6 +27,9 @@ pub(super) const REGISTRY: Key = Key::new("registry", "STORE", "Store to registe
 #[rustfmt::skip]
 pub(super) const ENABLE_STORE_AUTH: Key = Key::boolean("enable-store-auth", "Enable authentication of the store at each start, with a certificate for the name root as its administrator; for an embedded member with --client-cert-auth, whose own certificate is also valid for clients");
 
+#[rustfmt::skip]
+pub(super) const STATE_DIR: Key = Key::new("state-dir", "DIR", "Directory for all data of this process. Relative paths of SQLite files, of backups and of --cache-file begin there, and an embedded member keeps its data in the folder `data`");
+
 /// Arguments of `catena run`.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(crate) struct RunOptions {
@@ -56,6 +59,7 @@ pub(super) fn defaults() -> Settings {
 pub(crate) fn all_settings() -> Values {
     let mut values = Values::default();
     values.declare("", "Instance", SERVICES);
+    values.declare("", "Instance", STATE_DIR);
     defaults().declare_process(&mut values);
     values.declare("", "Store", REGISTRY);
     values.declare("", "Store", ENABLE_STORE_AUTH);

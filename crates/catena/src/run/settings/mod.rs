@@ -7,6 +7,7 @@
 
 mod addresses;
 mod flags;
+mod state_dir;
 #[cfg(test)]
 mod tests;
 mod values;

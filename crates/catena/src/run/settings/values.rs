@@ -1,5 +1,7 @@
 //! Collects the settings of `catena run` from the file, the environment and the command line.
 
+use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt};
+
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use catena_app::{
     Settings,
@@ -10,6 +12,7 @@ use catena_telemetry::log::LogConfig;
 use super::{
     addresses,
     flags::{self, CONFIG_FILE, ENABLE_STORE_AUTH, REGISTRY, RunOptions, SERVICES, all_settings},
+    state_dir,
 };
 use crate::{
     config::{self, FlagAssignment, syntax},
@@ -32,6 +35,15 @@ pub(crate) struct RunSettings {
     pub(crate) app: Settings,
     pub(crate) values: Values,
     pub(crate) log: LogConfig,
+}
+
+impl RunSettings {
+    /// Creates the directory of `--state-dir`, which only its owner can open, unless it exists.
+    pub(crate) fn create_state_dir(&self) -> Result<()> {
+        let dir = self.values.text(flags::STATE_DIR.name);
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        created.with_context(|| format!("cannot create the directory {dir} of --state-dir"))
+    }
 }
 
 /// The store that the services use.
@@ -96,6 +108,7 @@ impl SettingValues {
                 .set(SERVICES.name, &names.join(","), Source::Flag, "arguments");
         }
         this.derive_layouts();
+        state_dir::apply(&mut this)?;
         if this.is_embedded() {
             addresses::derive(&mut this)?;
         }
@@ -140,7 +153,7 @@ impl SettingValues {
         self.member.iter().rfind(|given| given.flag.name == name)
     }
 
-    fn is_embedded(&self) -> bool {
+    pub(super) fn is_embedded(&self) -> bool {
         self.values.text(REGISTRY.name) == "embedded"
     }
 
