@@ -71,10 +71,19 @@ fn check_token(found: &str, expected: &str) -> sqlx::Result<()> {
 }
 
 /// The pool uses the long timeout for start-up. Requests apply their own, shorter `ACQUIRE_TIMEOUT`.
-fn pool<DB: sqlx::Database>(options: PoolOptions<DB>) -> PoolOptions<DB> {
-    options
-        .max_connections(CONNECTIONS_MAX)
-        .acquire_timeout(START_TIMEOUT)
+fn pool<DB: sqlx::Database>(
+    options: PoolOptions<DB>,
+    url: &ServerUrl,
+) -> Result<PoolOptions<DB>, OpenError> {
+    let size = url
+        .get("pool_max_conns")
+        .map_or(Ok(CONNECTIONS_MAX), str::parse);
+    // A task that holds one connection can need a second one.
+    let size = size.ok().filter(|size| (2..=1000).contains(size));
+    let size = size.ok_or_else(|| {
+        OpenError::configuration("pool_max_conns must be a whole number from 2 to 1000")
+    })?;
+    Ok(options.max_connections(size).acquire_timeout(START_TIMEOUT))
 }
 
 pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Pools, OpenError> {
@@ -127,7 +136,7 @@ pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Po
     // The pool closes idle connections before the server does. It looks for them at this interval.
     let prepared = prepared.idle_timeout(IDLE_LIMIT * 2 / 5);
     Ok(Pools::MySql(
-        pool(prepared).connect_lazy_with(options),
+        pool(prepared, &url)?.connect_lazy_with(options),
         server,
     ))
 }
@@ -173,7 +182,7 @@ pub(crate) async fn open_postgres(url: &str, unused: UnusedParameters) -> Result
         .boxed()
     });
     Ok(Pools::Postgres(
-        pool(prepared).connect_lazy_with(options),
+        pool(prepared, &url)?.connect_lazy_with(options),
         server,
     ))
 }

@@ -18,13 +18,14 @@ pub(super) struct Parameters {
 pub(super) const MYSQL: Parameters = Parameters {
     of_sqlx: "socket charset collation timezone|time-zone statement-cache-capacity",
     own: "ssl-mode|sslmode|ssl_mode ssl-ca|sslca|ssl_ca ssl-cert|sslcert|ssl_cert \
-          ssl-key|sslkey|ssl_key connect-timeout|connect_timeout",
+          ssl-key|sslkey|ssl_key connect-timeout|connect_timeout pool_max_conns",
 };
 
 pub(super) const POSTGRES: Parameters = Parameters {
     of_sqlx: "host port dbname user password application_name options statement-cache-capacity",
     own: "sslmode|ssl-mode sslrootcert|ssl-root-cert|ssl-ca sslcert|ssl-cert sslkey|ssl-key ssl \
-          hostaddr connect_timeout target_session_attrs client_encoding gssencmode channel_binding",
+          hostaddr connect_timeout target_session_attrs client_encoding gssencmode channel_binding \
+          pool_max_conns",
 };
 
 /// The URL of a database server, without unknown parameters.
