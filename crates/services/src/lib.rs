@@ -22,6 +22,8 @@ pub mod user;
 
 #[doc(hidden)]
 pub use {
-    inventory::InventoryModule, notification::NotificationModule, order::OrderModule,
+    inventory::InventoryModule,
+    notification::NotificationModule,
+    order::{OrderModule, run_on_order_service},
     payment::PaymentModule,
 };

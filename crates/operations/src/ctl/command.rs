@@ -141,7 +141,7 @@ pub async fn run(mut options: CtlOptions) -> Result<ExitCode> {
         }
         Resource::Service(command) => command.run(kv, &namespace).await?,
         Resource::Database(command) => database::run(kv, &namespace, command).await?,
-        Resource::Queue(command) => queue::run(&*kv, &namespace, command).await?,
+        Resource::Queue(command) => queue::run(kv, &namespace, command).await?,
         Resource::Auth(command) => auth::run(kv, &namespace, command).await?,
         Resource::Grant(command) => grant::run(&store, &namespace, command).await?,
     }

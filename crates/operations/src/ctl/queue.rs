@@ -1,20 +1,17 @@
-//! `catena ctl queue`: inspects and repairs a queue. It opens the queue itself.
+//! `catena ctl queue`: inspects and repairs a queue.
+//!
+//! It opens the queue itself, so it also works while no service runs. The order service does the
+//! work if the queue has a password, or is a file on another machine.
 
 use std::sync::Arc;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use catena_app::data::sqlite_file;
-use catena_app::module::{parse::without_password, table};
+use anyhow::{Context, Result, ensure};
+use catena_app::{App, Settings, data::sqlite_file};
 use catena_client::{Kv, request};
-use catena_middleware::Error;
-use catena_queue::{
-    Options, Queue, Topic, dead_letters,
-    namespace::{Claims, Names, for_operator, release},
+use catena_services::{
+    chain::{QueueAction, queue_location},
+    run_on_order_service,
 };
-use catena_services::chain::queue_location;
-
-/// The most characters of a payload in a table.
-const PAYLOAD_CHARS_MAX: usize = 80;
 
 /// Arguments of `catena ctl queue`.
 #[derive(clap::Args, Clone, Debug)]
@@ -30,67 +27,12 @@ pub(super) struct Command {
     )]
     queue_url: Option<String>,
 
+    /// Certificate authority of an order service with TLS, in PEM format [default: those of the system]
+    #[arg(long, global = true, env = "CATENA_SERVICES_CA", value_name = "FILE")]
+    services_ca: Option<String>,
+
     #[command(subcommand)]
-    action: Action,
-}
-
-#[derive(clap::Subcommand, Clone, Debug)]
-enum Action {
-    /// List the topics
-    Topics,
-    /// Show how many messages each consumer group has not consumed, and its dead letters
-    Lag,
-    /// List up to 256 dead letters of each group: messages that have failed in all attempts
-    Dead(Selection),
-    /// Give the dead letters to their groups again
-    Replay {
-        #[command(flatten)]
-        selection: Selection,
-        /// Discard the dead letters instead
-        #[arg(long, requires = "topic")]
-        discard: bool,
-    },
-    /// Add partitions to a topic; publishing waits until all groups have consumed the earlier messages
-    Partitions {
-        /// Name of the topic
-        topic: String,
-        /// New number of partitions
-        partitions: u32,
-    },
-    /// Delete a group that has stopped for good, so that its messages can be deleted
-    DeleteGroup {
-        /// Name of the topic
-        topic: String,
-        /// Name of the group
-        group: String,
-    },
-    /// Give this namespace's topics to a new environment, after the old one has stopped for good
-    Release,
-    /// List the namespaces in the queue, or choose the names of this namespace's topics
-    Names {
-        /// `plain` for the names that the services use, or `prefixed` for names that begin with the namespace
-        #[arg(value_parser = names)]
-        names: Option<Names>,
-        /// Change the names of a namespace whose services are stopped, or share the plain names with another namespace
-        #[arg(long, requires = "names")]
-        force: bool,
-    },
-}
-
-fn names(text: &str) -> Result<Names, &'static str> {
-    match text {
-        "plain" => Ok(Names::Plain),
-        "prefixed" => Ok(Names::Prefixed),
-        _ => Err("expected plain or prefixed"),
-    }
-}
-
-#[derive(clap::Args, Clone, Debug, Default)]
-struct Selection {
-    /// Topic that the messages were published to [default: all]
-    topic: Option<String>,
-    /// Consumer group [default: all]
-    group: Option<String>,
+    action: QueueAction,
 }
 
 impl Command {
@@ -103,31 +45,34 @@ impl Command {
     }
 }
 
-pub(super) async fn run(kv: &dyn Kv, namespace: &str, command: Command) -> Result<()> {
+pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> Result<()> {
     let url = match command.given_url() {
         Some(url) => url.to_owned(),
-        None => announced_url(kv, namespace).await?,
+        None => announced_url(&*kv, namespace).await?,
     };
     // Opening would create it.
-    if let Some(file) = sqlite_file(&url) {
+    let is_elsewhere = sqlite_file(&url).is_some_and(|file| !file.exists());
+    let text = if command.given_url().is_none() && (is_elsewhere || url.contains("***")) {
+        let authority = command.services_ca.as_deref().unwrap_or_default();
+        let settings = Settings::new("catena").namespace(namespace);
+        let app = App::with_store(kv, settings.services_ca(catena_text::trim(authority)))?;
+        let text = run_on_order_service(&app, &command.action).await;
+        app.shut_down().await;
+        let problem = match is_elsewhere {
+            true => "does not exist on this machine",
+            false => "needs a password in CATENA_QUEUE_URL",
+        };
+        text?.with_context(|| {
+            format!("no order service is running, and the queue {url} {problem}")
+        })?
+    } else {
         ensure!(
-            file.exists(),
-            "the queue {} does not exist on this machine: check --queue-url",
-            file.display()
+            !is_elsewhere,
+            "the queue {url} does not exist on this machine: check --queue-url"
         );
-    }
-    let mut options = Options::default();
-    // The services know the retention and the size limit.
-    (options.retention, options.max_bytes) = (None, u64::MAX);
-    let queue = catena_queue::connect(&url, &options).await;
-    let queue = queue
-        .map_err(|cause| anyhow!("cannot use the queue {}: {cause}", without_password(&url)))?;
-    let text = act(&queue, namespace, command.action).await;
-    queue.close().await;
-    let text = text.map_err(|error| match error.causes() {
-        Some(causes) => anyhow!("{}: {causes}", error.message()),
-        None => anyhow!("{}", error.message()),
-    })?;
+        let text = command.action.run(&url, namespace).await;
+        text.map_err(anyhow::Error::msg)?
+    };
     crate::print(text.trim_end());
     Ok(())
 }
@@ -138,152 +83,5 @@ async fn announced_url(kv: &dyn Kv, namespace: &str) -> Result<String> {
         .kvs
         .first()
         .context("no order service has run in this namespace: name the queue with --queue-url")?;
-    match String::from_utf8_lossy(&found.value()).into_owned() {
-        url if url.contains("***") => {
-            bail!("the queue {url} needs a password: set its URL in CATENA_QUEUE_URL")
-        }
-        url => Ok(url),
-    }
-}
-
-async fn act(shared: &Arc<dyn Queue>, namespace: &str, action: Action) -> Result<String, Error> {
-    let queue = &*for_operator(shared.clone(), namespace);
-    let header = |titles: &str| vec![titles.split(',').map(str::to_owned).collect::<Vec<_>>()];
-    let mut rows;
-    match action {
-        Action::Topics => {
-            rows = header("TOPIC,PARTITIONS,STORED,PUBLISHED,GROUPS");
-            for (
-                name,
-                Topic {
-                    partitions, groups, ..
-                },
-            ) in topics(queue).await?
-            {
-                let stored: i64 = partitions
-                    .iter()
-                    .map(|stored| stored.end - stored.start)
-                    .sum();
-                let published: i64 = partitions.iter().map(|stored| stored.end).sum();
-                let groups = groups.into_keys().collect::<Vec<_>>().join(",");
-                rows.push(vec![
-                    name,
-                    partitions.len().to_string(),
-                    stored.to_string(),
-                    published.to_string(),
-                    groups,
-                ]);
-            }
-        }
-        Action::Lag => {
-            rows = header("TOPIC,GROUP,LAG,DEAD");
-            for (topic, group, lag) in groups(queue, &Selection::default()).await? {
-                let dead = dead_letters::count(queue, &topic, &group).await?;
-                rows.push(vec![topic, group, lag.to_string(), dead.to_string()]);
-            }
-        }
-        Action::Dead(selection) => {
-            rows = header("TOPIC,GROUP,KEY,PAYLOAD,ERROR");
-            for (topic, group, _) in groups(queue, &selection).await? {
-                for mut message in dead_letters::list(queue, &topic, &group)
-                    .await?
-                    .into_iter()
-                    .map(|letter| letter.message)
-                {
-                    let payload = String::from_utf8_lossy(&message.payload)
-                        .chars()
-                        .take(PAYLOAD_CHARS_MAX)
-                        .collect();
-                    let error = message
-                        .headers
-                        .remove(dead_letters::ERROR)
-                        .unwrap_or_default();
-                    rows.push(vec![
-                        topic.clone(),
-                        group.clone(),
-                        message.key,
-                        payload,
-                        error,
-                    ]);
-                }
-            }
-        }
-        Action::Replay { selection, discard } => {
-            rows = header(if discard {
-                "TOPIC,GROUP,DISCARDED"
-            } else {
-                "TOPIC,GROUP,REPLAYED"
-            });
-            for (topic, group, _) in groups(queue, &selection).await? {
-                let count = match discard {
-                    true => dead_letters::discard(queue, &topic, &group).await?,
-                    false => dead_letters::replay(queue, &topic, &group).await?,
-                };
-                rows.push(vec![topic, group, count.to_string()]);
-            }
-        }
-        Action::Partitions { topic, partitions } => {
-            queue.set_partitions(&topic, partitions).await?;
-            return Ok(format!("{topic} has {partitions} partitions"));
-        }
-        Action::DeleteGroup { topic, group } => {
-            queue.delete_group(&topic, &group).await?;
-            return Ok(format!("deleted the group {group} of {topic}"));
-        }
-        Action::Release => {
-            release(&**shared, namespace).await?;
-            return Ok(format!(
-                "the next services that start in {namespace} get its topics, with the messages in them"
-            ));
-        }
-        Action::Names { names, force } => {
-            if let Some(names) = names {
-                Claims::set(&**shared, namespace, names, force).await?;
-            }
-            rows = header("NAMESPACE,TOPICS");
-            let claims = Claims::read(&**shared).await?;
-            for (namespace, names) in claims.all() {
-                rows.push(vec![
-                    namespace.to_owned(),
-                    names.prefix(namespace) + "TOPIC",
-                ]);
-            }
-        }
-    }
-    Ok(table(&rows))
-}
-
-async fn topics(queue: &dyn Queue) -> Result<Vec<(String, Topic)>, Error> {
-    let mut topics = Vec::new();
-    for name in queue.topic_names().await? {
-        topics.extend(queue.topic(&name).await?.map(|topic| (name, topic)));
-    }
-    Ok(topics)
-}
-
-/// The selected groups, each with its topic before it and its lag after it.
-async fn groups(
-    queue: &dyn Queue,
-    selection: &Selection,
-) -> Result<Vec<(String, String, i64)>, Error> {
-    let is_selected =
-        |wanted: &Option<String>, name: &str| wanted.as_ref().is_none_or(|wanted| wanted == name);
-    let mut groups = Vec::new();
-    for (name, topic) in topics(queue).await? {
-        if is_selected(&selection.topic, &name) && !dead_letters::is_dead_letter_topic(&name) {
-            let selected = topic
-                .groups
-                .keys()
-                .filter(|group| is_selected(&selection.group, group));
-            groups.extend(selected.map(|group| (name.clone(), group.clone(), topic.lag(group))));
-        }
-    }
-    match groups.is_empty() && selection.topic.is_some() {
-        true => Err(Error::new(
-            404,
-            "NOT_FOUND",
-            "there is no such topic and group; `catena ctl queue lag` lists them",
-        )),
-        false => Ok(groups),
-    }
+    Ok(String::from_utf8_lossy(&found.value()).into_owned())
 }

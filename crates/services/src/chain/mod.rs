@@ -12,6 +12,7 @@ mod first_issuer;
 mod key;
 mod ledger;
 pub(crate) mod messages;
+mod queue_commands;
 mod requests;
 mod setup;
 
@@ -21,6 +22,7 @@ pub(crate) use calls::{CALLS_MAX, Calls, Finished, Outcome, send, stored_trace};
 pub(crate) use key::KEY_PREFIXES;
 pub use key::{KEY_ROOT, chain_key, queue_location};
 pub(crate) use ledger::{Audit, COMPLETE_SINCE, ENTRIES_MAX, EntryState, Ledger};
+pub use queue_commands::{Action as QueueAction, Selection};
 pub(crate) use requests::{
     IDEMPOTENCY_KEY_REUSED, PRODUCT_NOT_FOUND, RpcResult, Stream, check_sku, follower_permit,
     idempotency_key, is_new_request, page_size, parse_id, split, timestamp,

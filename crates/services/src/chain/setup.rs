@@ -40,6 +40,7 @@ pub(crate) fn service(name: &str) -> Service {
         .connection_limits(ConnectionLimits::GRPC)
         .access("/catena.ledger.v1.Ledger/{method}", Access::Public)
         .access("/catena.order.v1.OrderOperations/{method}", Access::Public)
+        .access("/catena.order.v1.QueueOperations/{method}", Access::Public)
 }
 
 /// The database of a service of the chain.

@@ -111,7 +111,7 @@ pub(super) async fn run(
     }
 }
 
-fn failed(status: Status) -> StartError {
+pub(super) fn failed(status: Status) -> StartError {
     let error = Error::from(status);
     let fields = error
         .violations()

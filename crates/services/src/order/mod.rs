@@ -26,9 +26,11 @@ mod ledgers;
 mod module;
 mod operations;
 mod overdue;
+mod queue_operations;
 mod reconciliation;
 mod repair;
 mod saga;
 mod stock;
 
 pub use module::OrderModule;
+pub use queue_operations::run_on_order_service;

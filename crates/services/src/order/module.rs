@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use catena_api::{
     inventory::inventory_client::InventoryClient,
-    order::{order_operations_server::OrderOperationsServer, orders_server::OrdersServer},
+    order::{
+        order_operations_server::OrderOperationsServer, orders_server::OrdersServer,
+        queue_operations_server::QueueOperationsServer,
+    },
 };
 use catena_app::{
     App, RunningService, StartError,
@@ -25,6 +28,7 @@ use super::{
     ledgers::{INVENTORY, Ledgers},
     operations::Operations,
     overdue::OverdueSteps,
+    queue_operations,
     reconciliation::{Reconciler, ScheduledRun},
     saga::Timeouts,
     stock::{FRESH_FOR, StockCache},
@@ -171,7 +175,12 @@ impl Module for OrderModule {
         let service = chain::service(TABLES.owner())
             .grpc(OrdersServer::new(api))
             .grpc(OrderOperationsServer::new(Operations(reconciler)))
+            .grpc(QueueOperationsServer::new(queue_operations::Operations {
+                app: app.clone(),
+                url: app.queue_url()?.to_owned(),
+            }))
             .without_time_limit("/catena.order.v1.Orders/Follow")
+            .without_time_limit("/catena.order.v1.QueueOperations/")
             .without_time_limit("/catena.order.v1.OrderOperations/");
         context.serve(service).await
     }
