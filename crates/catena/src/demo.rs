@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail};
 use axum::http::{Method, Request, Uri, header};
-use catena_middleware::web_client::WebClient;
+use catena_middleware::web_client::{WebClient, WebOptions};
+use catena_tls::Trust;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -48,6 +49,10 @@ pub(crate) struct Options {
         hide_env_values = true
     )]
     token: Option<String>,
+
+    /// Certificate authority of the gateway, in PEM format [default: those of the system]
+    #[arg(long, value_name = "FILE", env = "CATENA_SERVICES_CA")]
+    services_ca: Option<String>,
 }
 
 struct Demo<'a> {
@@ -65,7 +70,15 @@ pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
         .ok()
         .filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
     let url = url.context("--gateway must be a URL such as http://127.0.0.1:8080")?;
-    let client = WebClient::new(&url).map_err(anyhow::Error::msg)?;
+    let authority = options.services_ca.as_deref().map(catena_text::trim);
+    let authority = authority.filter(|path| !path.is_empty());
+    let web = WebOptions {
+        trust: authority
+            .map(|path| Trust::read(path.as_ref()))
+            .transpose()?,
+        ..WebOptions::default()
+    };
+    let client = WebClient::with_options(&url, web).map_err(anyhow::Error::msg)?;
     let demo = &Demo {
         options,
         client,
