@@ -8,6 +8,7 @@
 
 mod auth;
 mod check;
+mod cluster_files;
 mod completions;
 mod discovery;
 mod documents;

@@ -100,7 +100,7 @@ fn cluster_commands_print_steps_that_work() {
         dir.path(),
         "cluster add 127.0.0.1 --dir c",
     )));
-    assert!(refusal.contains("delete this folder"), "{refusal}");
+    assert!(refusal.contains("catena cluster replace"), "{refusal}");
     let advice = succeed(&mut catena_in(
         dir.path(),
         "cluster client chat~default --dir c",

@@ -28,6 +28,9 @@ const CA_KEY: &str = "ca.key";
 /// The common name of all members. Names of clients have no colon.
 pub const MEMBER_NAME: &str = "catena:member";
 
+/// The common name of the servers of programs.
+const SERVER_NAME: &str = "catena:program";
+
 /// The user of the store that may do everything.
 pub const ROOT: &str = "root";
 
@@ -46,6 +49,8 @@ pub enum Holder {
     Member(String),
     /// The user of the store with this name.
     Client(String),
+    /// The server of a program, at this host.
+    Server(String),
 }
 
 impl Holder {
@@ -54,6 +59,7 @@ impl Holder {
         match self {
             Self::Member(_) => "member.pem",
             Self::Client(_) => "client.pem",
+            Self::Server(_) => "server.pem",
         }
     }
 
@@ -62,6 +68,7 @@ impl Holder {
         match self {
             Self::Member(_) => "member.key",
             Self::Client(_) => "client.key",
+            Self::Server(_) => "server.key",
         }
     }
 }
@@ -112,6 +119,7 @@ impl Authority {
                 &[Usage::ClientAuth, Usage::ServerAuth],
             ),
             Holder::Client(name) => (name, Vec::new(), &[Usage::ClientAuth]),
+            Holder::Server(host) => (SERVER_NAME, vec![host.clone()], &[Usage::ServerAuth]),
         };
         let subject = Subject {
             common_name,
@@ -121,9 +129,17 @@ impl Authority {
             validity: validity(days),
         };
         let certificate = self.issuer.sign(subject, &key)?;
-        self.verifier
-            .verify_client_cert(certificate.der(), &[], UnixTime::now())
-            .with_context(|| format!("{CA_KEY} and {CA} are not the authority of one cluster"))?;
+        // A program also has the certificate of a client, which is checked.
+        if usages
+            .iter()
+            .any(|usage| matches!(usage, Usage::ClientAuth))
+        {
+            self.verifier
+                .verify_client_cert(certificate.der(), &[], UnixTime::now())
+                .with_context(|| {
+                    format!("{CA_KEY} and {CA} are not the authority of one cluster")
+                })?;
+        }
         Ok(certificate.pem())
     }
 }

@@ -1,22 +1,23 @@
-//! The subcommands, and what they print.
+//! The subcommands.
 
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{path::PathBuf, process::ExitCode};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, ensure};
 use catena_member_cli::server::shell_quoted;
 
 use super::{
     authority::VALIDITY_DAYS,
+    description::{Description, Orders},
     directory::{ADMIN, Directory, ENV_FILE},
-    files::ensure_is_new,
-    host::{self, Host},
-    kubernetes,
-    machine::{CLIENT_PORT, INSTALLED_AT, SETTINGS_FILE, UNIT_FILE},
-    members,
+    host::Host,
+    instructions, kubernetes,
+    machine::INSTALLED_AT,
+    machines,
+    plan::{Plan, check_by_program},
+    program::Program,
+    settings::Settings,
 };
+use crate::ctl;
 
 /// Subcommands of `catena cluster`.
 #[derive(clap::Subcommand, Clone, Debug)]
@@ -24,13 +25,18 @@ use super::{
 pub enum ClusterCommand {
     /// Write a folder for each machine, with certificates, settings and a systemd unit
     ///
-    /// Each machine runs a member and all services, with TLS and authentication on every port. The
-    /// authority's key and the administrator's certificate are in the folder `admin`, which no
-    /// machine needs.
+    /// Each machine runs a member of the store, a gateway, users, chat, traces, alerts, the console
+    /// and backups, with TLS and authentication on every port. The folders are generated from the
+    /// description cluster.toml. The authority's key and the administrator's certificate are in the
+    /// folder `admin`, which no machine needs.
     Init {
-        /// Names or IP addresses of the machines, separated by commas
-        #[arg(long, value_name = "HOSTS", value_delimiter = ',', required = true)]
-        hosts: Vec<String>,
+        #[command(flatten)]
+        system: System,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Write the folders again, after a change of cluster.toml, admin/auth.yaml or files/
+    Update {
         #[command(flatten)]
         options: Options,
     },
@@ -38,6 +44,42 @@ pub enum ClusterCommand {
     Add {
         /// Name or IP address of the machine
         host: String,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Remove a machine from the running cluster
+    Remove {
+        /// Name or IP address of the machine
+        host: String,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Replace a machine that is lost, or has lost its data, by one that starts without data
+    Replace {
+        /// Name or IP address of the machine; its member must be stopped
+        host: String,
+        /// Name or IP address of the new machine [default: the same]
+        new_host: Option<String>,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Write folders for other machines, on which a backup is then restored
+    ///
+    /// Only files change. The authority, the clients and the programs stay the same.
+    Move {
+        /// Names or IP addresses of the machines, separated by commas; the first takes the place of the first old one, and so on
+        #[arg(long, value_name = "HOSTS", value_delimiter = ',', required = true)]
+        hosts: Vec<String>,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Give a program in any language its user in the running cluster, its certificates and its unit
+    #[command(
+        after_help = "Example:\n  catena cluster program shop --url https://10.0.0.2:5000 -- python3 /opt/shop/shop.py"
+    )]
+    Program {
+        #[command(flatten)]
+        program: Program,
         #[command(flatten)]
         options: Options,
     },
@@ -57,22 +99,76 @@ pub enum ClusterCommand {
     Kubernetes(kubernetes::Options),
 }
 
+// A doc comment would replace the help text of the subcommand.
+#[derive(clap::Args, Clone, Debug)]
+pub struct System {
+    /// Names or IP addresses of the machines, separated by commas
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', required = true)]
+    hosts: Vec<String>,
+    /// Run the order chain on all machines, with this database: postgres://…, mysql://… or mariadb://…
+    #[arg(long, value_name = "URL", conflicts_with = "orders_on")]
+    database: Option<String>,
+    /// Run the order chain on this one of the machines, with SQLite files
+    #[arg(long, value_name = "HOST")]
+    orders_on: Option<String>,
+    /// URL that gets a POST request when an incident opens or is resolved
+    #[arg(long, value_name = "URL")]
+    webhook: Option<String>,
+    /// Alertmanagers that each get all alerts, separated by commas
+    #[arg(long, value_name = "URLS", value_delimiter = ',')]
+    alertmanager: Vec<String>,
+}
+
+impl System {
+    fn description(&self) -> Result<Description> {
+        let orders = match (&self.database, &self.orders_on) {
+            (Some(url), _) => Orders::Database(url.clone()),
+            (None, Some(host)) => Orders::On(host.parse()?),
+            (None, None) => Orders::None,
+        };
+        let mut settings = Settings::default();
+        if let Some(url) = &self.webhook {
+            ensure!(!catena_text::trim(url).is_empty(), "--webhook is empty");
+            settings.set("collector.webhook", url.as_str());
+        }
+        if !self.alertmanager.is_empty() {
+            settings.set("collector.alertmanager", self.alertmanager.clone());
+        }
+        Description::new(&hosts(&self.hosts)?, &orders, &settings, &[])
+    }
+}
+
 // A doc comment would replace the help text of the subcommands.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Options {
-    /// Directory for the folders of the administrator, the machines and the clients
+    /// Directory for the description, and the folders of the administrator, machines, programs and clients
     #[arg(long, value_name = "DIR", default_value = "catena-cluster")]
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     /// Days for which new certificates are valid, from 1 to 3650
     #[arg(long, value_name = "N", default_value_t = VALIDITY_DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
-    days: u32,
+    pub(super) days: u32,
 }
 
 /// Runs `catena cluster`.
 pub fn main(command: &ClusterCommand) -> Result<ExitCode> {
     let report = match command {
-        ClusterCommand::Init { hosts, options } => init(hosts, options),
-        ClusterCommand::Add { host, options } => add(&host.parse()?, options),
+        ClusterCommand::Init { system, options } => init(&system.description()?, options),
+        ClusterCommand::Update { options } => update(options),
+        ClusterCommand::Add { host, options } => machines::add(&host.parse()?, options),
+        ClusterCommand::Remove { host, options } => machines::remove(&host.parse()?, options),
+        ClusterCommand::Replace {
+            host,
+            new_host,
+            options,
+        } => {
+            let new = new_host.as_ref().unwrap_or(host).parse()?;
+            machines::replace(&host.parse()?, &new, options)
+        }
+        ClusterCommand::Move {
+            hosts: new,
+            options,
+        } => machines::move_to(&hosts(new)?, options),
+        ClusterCommand::Program { program, options } => add_program(program, options),
         ClusterCommand::Client { name, options } => client(name, options),
         ClusterCommand::Renew { options } => renew(options),
         ClusterCommand::Kubernetes(options) => kubernetes::write(options),
@@ -81,40 +177,76 @@ pub fn main(command: &ClusterCommand) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn init(hosts: &[String], Options { dir, days }: &Options) -> Result<String> {
-    let hosts = hosts.iter().map(|host| host.parse());
-    let hosts: Vec<Host> = hosts.collect::<Result<_>>()?;
-    let directory = Directory::create(dir, &hosts, *days)?;
+fn hosts(texts: &[String]) -> Result<Vec<Host>> {
+    texts.iter().map(|host| host.parse()).collect()
+}
+
+fn init(description: &Description, Options { dir, days }: &Options) -> Result<String> {
+    let directory = Directory::create(dir, description, *days, check_by_program)?;
+    let plan = Plan::new(&directory, description.clone(), directory.token()?)?;
     let admin = dir.join(ADMIN);
     Ok(format!(
-        "created {}, with certificates for {days} days\n\n{}\n\n\
+        "created {}, with certificates for {days} days\n\n{}\n\n{}\n\n\
          Do not copy {}: it has the authority's key. To use the cluster as its administrator:\n  \
-         . {}\n  catena etcdctl endpoint health",
+         . {}\n  catena status",
         dir.display(),
-        start_instructions(&directory, &hosts),
+        instructions::risks(description),
+        instructions::start(&Vec::from_iter(&plan.folders)),
         admin.display(),
         shell_quoted(admin.join(ENV_FILE)),
     ))
 }
 
-fn add(host: &Host, Options { dir, days }: &Options) -> Result<String> {
+/// The plan for a description with the present hosts.
+fn plan_for_same_hosts(directory: &Directory, description: Description) -> Result<Plan<'_>> {
+    let (listed, existing) = (&description.hosts, directory.hosts_with_folders()?);
+    let mut all = listed.iter().chain(&existing);
+    if let Some(host) = all.find(|host| listed.contains(host) != existing.contains(host)) {
+        anyhow::bail!(
+            "{host} is only in one of `hosts` in cluster.toml and the folder `machines`: \
+             change the machines with `catena cluster add`, `remove`, `replace` or `move`"
+        );
+    }
+    let plan = Plan::new(directory, description, directory.token()?)?;
+    plan.check_edits()?;
+    plan.check_settings(check_by_program)?;
+    Ok(plan)
+}
+
+fn update(Options { dir, days }: &Options) -> Result<String> {
     let directory = Directory::open(dir)?;
-    ensure_is_new(&directory.machine_folder(host)).map_err(|error| {
-        anyhow!("{error}: to replace the machine, remove its member with `catena etcdctl member remove ID`, and delete this folder")
-    })?;
-    let mut hosts = directory.hosts()?;
-    hosts.push(host.clone());
-    host::check_cluster(&hosts)?;
-    directory.check_admin_files()?;
-    let cluster = members::add(&directory.store()?, host)?;
-    directory.add_machine(host, &cluster, *days)?;
-    Ok(format!(
-        "added {host} to the cluster; it counts towards the quorum, so start it now\n\n{}\n\n\
-         Add {} to the endpoints in {}, unless it is there.",
-        start_instructions(&directory, std::slice::from_ref(host)),
-        host.url(CLIENT_PORT),
-        dir.join(ADMIN).join(ENV_FILE).display()
-    ))
+    let plan = plan_for_same_hosts(&directory, directory.description()?)?;
+    Ok(match &plan.write(*days)?[..] {
+        [] => "no folder has changed".to_owned(),
+        changed => instructions::restart(changed),
+    })
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn add_program(program: &Program, Options { dir, days }: &Options) -> Result<String> {
+    let directory = Directory::open(dir)?;
+    let mut description = directory.description()?;
+    if !description.programs.contains(program) {
+        description = description.with_program(program)?;
+    }
+    let (folder, mut plan) = (
+        program.folder()?,
+        plan_for_same_hosts(&directory, description)?,
+    );
+    // Other changes of the description wait for `update`, which says where to copy them.
+    plan.folders
+        .retain(|it| !it.is_machine() && it.path.ends_with(&folder));
+    let store = directory.store(&plan.description.hosts)?.connect()?;
+    ctl::grant_to_certificate(&store, plan.description.namespace(), &program.name).await?;
+    plan.write(*days)?;
+    let warning = match program.uses_tls() {
+        true => "",
+        false => {
+            "\n\nCalls of the program, with their tokens, are not encrypted. For TLS, use https:// or grpcs://."
+        }
+    };
+    let steps = instructions::start(&Vec::from_iter(&plan.folders));
+    Ok(format!("\n{steps}{warning}"))
 }
 
 fn client(name: &str, Options { dir, days }: &Options) -> Result<String> {
@@ -140,28 +272,8 @@ fn renew(Options { dir, days }: &Options) -> Result<String> {
     let lines = paths.iter().map(|path| format!("  {}\n", path.display()));
     Ok(format!(
         "renewed for {days} days:\n{}\n\
-         Copy the file of each machine to {INSTALLED_AT} on that machine, and the file of each client \
-         to that client. No restart is needed.",
+         Copy the file of each machine to {INSTALLED_AT} on that machine, and the files of each program \
+         and client to them. No restart is needed.",
         lines.collect::<Vec<_>>().concat()
     ))
-}
-
-fn start_instructions(directory: &Directory, hosts: &[Host]) -> String {
-    let copies = hosts.iter().map(|host| {
-        let target = match host.to_string() {
-            address if address.contains(':') => format!("root@[{address}]:{INSTALLED_AT}/"),
-            host => format!("root@{host}:{INSTALLED_AT}/"),
-        };
-        let folder = shell_quoted(directory.machine_folder(host));
-        // `scp -r` would copy the folder into a target that exists, and leave the old files in use.
-        let create = format!("ssh root@{host} mkdir -pm 700 {INSTALLED_AT}");
-        format!("  {create} && scp -p {folder}/* {}\n", shell_quoted(target))
-    });
-    format!(
-        "Copy each folder to its machine:\n{}\n\
-         Then run on each machine:\n  systemctl enable --now --no-block {}\n\
-         Without systemd, run `catena run {SETTINGS_FILE}` in the folder.",
-        copies.collect::<Vec<_>>().concat(),
-        Path::new(INSTALLED_AT).join(UNIT_FILE).display()
-    )
 }

@@ -1,12 +1,11 @@
-//! [`Directory`]: the folders of the administrator, the machines and the clients.
+//! [`Directory`]: the description, and the folders of the administrator and of the clients.
 
 use std::{
-    fs,
-    io::ErrorKind,
+    fs::{self, File},
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use catena_app::auth::AuthSettings;
 use catena_member_cli::{
     files::{PRIVATE, write_file},
@@ -15,79 +14,167 @@ use catena_member_cli::{
 };
 
 use super::{
+    adopt::adopt,
     authority::{Authority, CA, Holder, ROOT},
-    files::{client_variables, create_folder, replace_file},
-    host::{self, Host},
-    machine::{self, AUTH_FILE, CLIENT_PORT, InitialCluster, SETTINGS_FILE, UNIT, UNIT_FILE},
+    description::{DESCRIPTION_FILE, Description},
+    files::{client_variables, create_folder, entries, replace_file},
+    generated,
+    host::Host,
+    machine::{AUTH_FILE, CLIENT_PORT},
+    plan::{Check, Plan},
 };
+use crate::ctl::AUTH_VARIABLE;
 
 pub(super) const ADMIN: &str = "admin";
 const MACHINES: &str = "machines";
 const CLIENTS: &str = "clients";
+pub(super) const PROGRAMS: &str = "programs";
 
 /// The file with the administrator's variables.
 pub(super) const ENV_FILE: &str = "env";
 
+/// The file with the token of a new cluster. It is deleted when the machines change: from then on,
+/// a machine without data can join the cluster, but not found another one.
+const TOKEN_FILE: &str = "initial-cluster-token";
+
 /// The limit of a common name (RFC 5280).
 const CLIENT_NAME_BYTES_MAX: usize = 64;
 
-/// The directory of a cluster.
+/// The directory of a cluster. Only one process has it open at a time.
 pub(super) struct Directory {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     authority: Authority,
+    _lock: File,
 }
 
 impl Directory {
     /// Creates the directory of a new cluster.
-    pub(super) fn create(path: &Path, hosts: &[Host], days: u32) -> Result<Self> {
-        host::check_cluster(hosts)?;
-        let cluster = InitialCluster {
-            members: hosts.iter().map(machine::entry).collect(),
-            token: Some(format!("catena-{:016x}", rand::random::<u64>())),
-        };
-        let endpoints = shell_quoted(endpoints(hosts));
-        let variables = format!(
-            "export ETCDCTL_ENDPOINTS={endpoints} CATENA_ENDPOINTS={endpoints}\n{}",
-            client_variables(&path.join(ADMIN))?
-        );
+    pub(super) fn create(
+        path: &Path,
+        description: &Description,
+        days: u32,
+        check: Check,
+    ) -> Result<Self> {
         create_folder(path, &|path| {
             create_folder(&path.join(ADMIN), &|admin| {
                 Authority::create(admin)?.issue(&root(), admin, days)?;
                 let auth = AuthSettings::template("catena").map_err(anyhow::Error::msg)?;
-                write_file(admin, AUTH_FILE, &auth, PRIVATE)?;
-                replace_file(admin, ENV_FILE, &variables)
+                write_file(admin, AUTH_FILE, &auth, PRIVATE)
             })?;
+            let token = format!("catena-{:016x}", rand::random::<u64>());
             let directory = Self::open(path)?;
-            let add = |host| directory.add_machine(host, &cluster, days);
-            hosts.iter().try_for_each(add)
+            let plan = Plan::new(&directory, description.clone(), Some(token))?;
+            plan.check_settings(check)?;
+            plan.write(days).map(drop)
         })?;
-        Self::open(path)
+        // The variables have the path of the directory.
+        let directory = Self::open(path)?;
+        directory.write_variables(description)?;
+        Ok(directory)
     }
 
     pub(super) fn open(path: &Path) -> Result<Self> {
+        let shown = path.display();
         let authority = Authority::open(&path.join(ADMIN)).with_context(|| {
-            let path = path.display();
-            format!("--dir {path} must be a directory from `catena cluster init`")
+            format!("--dir {shown} must be a directory from `catena cluster init`")
         })?;
-        let path = path.to_owned();
-        Ok(Self { path, authority })
+        let lock = File::open(path).with_context(|| format!("cannot open {shown}"))?;
+        // Some network file systems have no locks.
+        if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+            return Err(anyhow!("another `catena cluster` command is using {shown}"));
+        }
+        Ok(Self {
+            path: path.to_owned(),
+            authority,
+            _lock: lock,
+        })
+    }
+
+    /// Reads the description. A directory of release 0.3.0 gets one first.
+    pub(super) fn description(&self) -> Result<Description> {
+        let path = self.path.join(DESCRIPTION_FILE);
+        let context = || format!("cannot use {}", path.display());
+        if path.symlink_metadata().is_err() {
+            let (description, token) = adopt(self)
+                .with_context(|| format!("cannot derive the missing {}", path.display()))?;
+            let variables = self.read(ENV_FILE).unwrap_or_default();
+            write_file(&self.path.join(ADMIN), "env.old", &variables, PRIVATE)?;
+            self.save(&description, token.as_deref())?;
+            let path = path.display();
+            crate::print(&format!(
+                "created {path} from the settings of the machines\n"
+            ));
+        }
+        let text = catena_text::read_file(&path).with_context(context)?;
+        Description::parse(text).with_context(context)
+    }
+
+    /// The token of a cluster that still has its first machines.
+    pub(super) fn token(&self) -> Result<Option<String>> {
+        let text = generated::read(&self.path.join(ADMIN).join(TOKEN_FILE))?;
+        Ok(text.map(|text| catena_text::trim(&text).to_owned()))
+    }
+
+    pub(super) fn save(&self, description: &Description, token: Option<&str>) -> Result<()> {
+        let admin = self.path.join(ADMIN);
+        match (token, self.token()?) {
+            (Some(token), _) => replace_file(&admin, TOKEN_FILE, token)?,
+            (None, Some(_)) => fs::remove_file(admin.join(TOKEN_FILE))?,
+            (None, None) => {}
+        }
+        let old = catena_text::read_file(self.path.join(DESCRIPTION_FILE));
+        if old.ok().as_ref() != Some(&description.text) {
+            write_file(&self.path, DESCRIPTION_FILE, &description.text, PRIVATE)?;
+        }
+        self.write_variables(description)
+    }
+
+    fn write_variables(&self, description: &Description) -> Result<()> {
+        let admin = std::path::absolute(self.path.join(ADMIN))?;
+        let endpoints = shell_quoted(endpoints(&description.hosts));
+        let [ca, auth] = [CA, AUTH_FILE].map(|name| shell_quoted(admin.join(name)));
+        let mut text = format!(
+            "# `catena cluster update` writes this file again, also after the directory has moved.\n\
+             export ETCDCTL_ENDPOINTS={endpoints} CATENA_ENDPOINTS={endpoints}\n{}\
+             export CATENA_SERVICES_CA={ca} {AUTH_VARIABLE}={auth}\n",
+            client_variables(&admin)?
+        );
+        if description.namespace() != "default" {
+            let namespace = shell_quoted(description.namespace());
+            text.push_str(&format!("export CATENA_NAMESPACE={namespace}\n"));
+        }
+        replace_file(&admin, ENV_FILE, &text)
     }
 
     pub(super) fn machine_folder(&self, host: &Host) -> PathBuf {
         self.path.join(MACHINES).join(host.member_name())
     }
 
-    pub(super) fn hosts(&self) -> Result<Vec<Host>> {
+    pub(super) fn hosts_with_folders(&self) -> Result<Vec<Host>> {
+        let parent = &self.path.join(MACHINES);
         let parse = |name: &String| {
-            let folder = self.path.join(MACHINES).join(name);
+            let folder = parent.join(name);
             Host::from_member_name(name)
                 .with_context(|| format!("{} is not the folder of a machine", folder.display()))
         };
-        self.folders(MACHINES)?.iter().map(parse).collect()
+        entries(parent, Path::is_dir)?.iter().map(parse).collect()
     }
 
-    /// The running cluster, as the administrator connects to it.
-    pub(super) fn store(&self) -> Result<RemoteStore> {
+    /// Moves the folder of a machine, if it has one, to `removed`. It is not deleted, because a
+    /// machine that runs in its folder has its data there.
+    pub(super) fn retire(&self, host: &Host) -> Result<()> {
+        let (folder, parent) = (self.machine_folder(host), self.path.join("removed"));
+        if folder.exists() {
+            let name = format!("{}-{}", host.member_name(), catena_util::now_ms());
+            let moved = fs::create_dir_all(&parent);
+            let moved = moved.and_then(|()| fs::rename(&folder, parent.join(name)));
+            moved.with_context(|| format!("cannot move {}", folder.display()))?;
+        }
+        Ok(())
+    }
+
+    /// The cluster at these hosts, as the administrator connects to it.
+    pub(super) fn store(&self, hosts: &[Host]) -> Result<RemoteStore> {
         let [cacert, cert, key] = [CA, root().certificate_file(), root().key_file()]
             .map(|name| self.path.join(ADMIN).join(name).display().to_string());
         let files = TlsFiles {
@@ -96,36 +183,14 @@ impl Directory {
             key,
             ..TlsFiles::default()
         };
-        let (hosts, path) = (self.hosts()?, self.path.display());
-        ensure!(!hosts.is_empty(), "{path}/{MACHINES} has no machine");
-        RemoteStore::new(&endpoints(&hosts), files)
-    }
-
-    /// Fails if the files for the folder of a machine are missing or do not belong together.
-    pub(super) fn check_admin_files(&self) -> Result<()> {
-        self.read(AUTH_FILE)?;
-        let admin = self.path.join(ADMIN);
-        self.authority.certify(&root(), &admin, 1).map(drop)
-    }
-
-    pub(super) fn add_machine(
-        &self,
-        host: &Host,
-        cluster: &InitialCluster,
-        days: u32,
-    ) -> Result<()> {
-        create_folder(&self.machine_folder(host), &|folder| {
-            self.issue(&Holder::Member(host.to_string()), folder, days)?;
-            write_file(folder, AUTH_FILE, &self.read(AUTH_FILE)?, PRIVATE)?;
-            replace_file(folder, SETTINGS_FILE, &machine::settings(host, cluster))?;
-            replace_file(folder, UNIT_FILE, UNIT)
-        })
+        RemoteStore::new(&endpoints(hosts), files)
     }
 
     /// Returns the new folder.
     pub(super) fn add_client(&self, name: &str, days: u32) -> Result<PathBuf> {
         check_client_name(name)?;
-        let (path, holder) = (self.client_folder(name), Holder::Client(name.to_owned()));
+        let path = self.path.join(CLIENTS).join(name);
+        let holder = Holder::Client(name.to_owned());
         create_folder(&path, &|folder| self.issue(&holder, folder, days))?;
         Ok(path)
     }
@@ -135,12 +200,23 @@ impl Directory {
     /// The keys stay the same. So a machine needs only one new file, which is not a secret.
     pub(super) fn renew(&self, days: u32) -> Result<Vec<PathBuf>> {
         let mut holders = vec![(root(), self.path.join(ADMIN))];
-        for host in self.hosts()? {
+        for host in self.hosts_with_folders()? {
             holders.push((Holder::Member(host.to_string()), self.machine_folder(&host)));
         }
-        for name in self.folders(CLIENTS)? {
+        for name in entries(&self.path.join(CLIENTS), Path::is_dir)? {
             check_client_name(&name)?;
-            holders.push((Holder::Client(name.clone()), self.client_folder(&name)));
+            holders.push((
+                Holder::Client(name.clone()),
+                self.path.join(CLIENTS).join(name),
+            ));
+        }
+        if self.path.join(PROGRAMS).exists() {
+            let description = self.description()?;
+            for program in &description.programs {
+                let folder = self.path.join(PROGRAMS).join(program.folder()?);
+                let own = program.holders(description.namespace())?.into_iter();
+                holders.extend(own.map(|holder| (holder, folder.clone())));
+            }
         }
         let mut certificates = Vec::new();
         for (holder, folder) in &holders {
@@ -154,39 +230,16 @@ impl Directory {
         Ok(paths)
     }
 
-    fn client_folder(&self, name: &str) -> PathBuf {
-        self.path.join(CLIENTS).join(name)
-    }
-
-    fn issue(&self, holder: &Holder, folder: &Path, days: u32) -> Result<()> {
+    /// Writes a new key, its certificate and the certificate of the authority.
+    pub(super) fn issue(&self, holder: &Holder, folder: &Path, days: u32) -> Result<()> {
         self.authority.issue(holder, folder, days)?;
         replace_file(folder, CA, &self.read(CA)?)
     }
 
     /// Reads a file of the administrator.
-    fn read(&self, name: &str) -> Result<String> {
+    pub(super) fn read(&self, name: &str) -> Result<String> {
         let path = self.path.join(ADMIN).join(name);
         fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
-    }
-
-    /// The sorted names of the folders in `parent`, without hidden ones.
-    fn folders(&self, parent: &str) -> Result<Vec<String>> {
-        let path = self.path.join(parent);
-        let context = || format!("cannot read {}", path.display());
-        let entries = match fs::read_dir(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries.with_context(context)?,
-        };
-        let mut names = Vec::new();
-        for entry in entries {
-            let entry = entry.with_context(context)?;
-            let name = entry.file_name().to_string_lossy().into_owned();
-            if !name.starts_with('.') && entry.path().is_dir() {
-                names.push(name);
-            }
-        }
-        names.sort_unstable();
-        Ok(names)
     }
 }
 
@@ -194,7 +247,7 @@ fn root() -> Holder {
     Holder::Client(ROOT.to_owned())
 }
 
-fn endpoints(hosts: &[Host]) -> String {
+pub(super) fn endpoints(hosts: &[Host]) -> String {
     let urls: Vec<String> = hosts.iter().map(|host| host.url(CLIENT_PORT)).collect();
     urls.join(",")
 }

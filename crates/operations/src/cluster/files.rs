@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, File, Permissions},
+    io::ErrorKind,
     os::unix::fs::PermissionsExt,
     path::Path,
 };
@@ -16,7 +17,7 @@ use super::authority::{CA, Holder, ROOT};
 const PUBLIC: u32 = 0o644;
 
 /// Fails if anything has this path, even a broken link.
-pub(super) fn ensure_is_new(path: &Path) -> Result<()> {
+fn ensure_is_new(path: &Path) -> Result<()> {
     ensure!(
         path.symlink_metadata().is_err(),
         "{} exists already, and is not overwritten",
@@ -63,4 +64,24 @@ pub fn client_variables(folder: &Path) -> Result<String> {
         format!("export ETCDCTL_{name}={path} CATENA_{name}={path}\n")
     });
     Ok(lines.concat())
+}
+
+/// The sorted names of the entries of a directory that `keeps` accepts, without hidden ones. A
+/// missing directory has none.
+pub(super) fn entries(path: &Path, keeps: fn(&Path) -> bool) -> Result<Vec<String>> {
+    let context = || format!("cannot read {}", path.display());
+    let entries = match fs::read_dir(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.with_context(context)?,
+    };
+    let mut names = Vec::new();
+    for entry in entries {
+        let entry = entry.with_context(context)?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if !name.starts_with('.') && keeps(&entry.path()) {
+            names.push(name);
+        }
+    }
+    names.sort_unstable();
+    Ok(names)
 }

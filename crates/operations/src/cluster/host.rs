@@ -115,6 +115,7 @@ fn parse_name(text: &str) -> Result<Host> {
 
 /// Checks that the hosts can form a cluster.
 pub(super) fn check_cluster(hosts: &[Host]) -> Result<()> {
+    ensure!(!hosts.is_empty(), "a cluster needs at least one host");
     for (index, host) in hosts.iter().enumerate() {
         ensure!(
             !hosts[..index].contains(host),

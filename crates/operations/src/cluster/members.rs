@@ -1,4 +1,7 @@
-//! Adds a machine to the members of a running cluster.
+//! Changes the members of a running cluster. Each change can be repeated after a failure.
+//!
+//! A member that is added as a voter is a learner in Raft until it has caught up, so a machine that
+//! never starts does not count towards the quorum.
 
 use std::time::Duration;
 
@@ -10,72 +13,86 @@ use catena_api::{
 use catena_client::{Error, Remote, Retry};
 use catena_member_cli::remote_store::RemoteStore;
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
     host::Host,
-    machine::{self, InitialCluster, PEER_PORT},
+    machine::{CLIENT_PORT, PEER_PORT},
 };
 
-/// A cluster refuses new members during an election, and for some seconds after a member has
-/// connected.
-const ADD_TIMEOUT: Duration = Duration::from_secs(30);
+/// A cluster refuses changes during an election.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
+/// A machine that accepts no connection within this time counts as stopped.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Adds the member, unless it was added before and has not started yet.
-#[tokio::main(flavor = "current_thread")]
-pub(super) async fn add(store: &RemoteStore, host: &Host) -> Result<InitialCluster> {
-    let (remote, url) = (store.connect()?, host.url(PEER_PORT));
-    let deadline = Instant::now() + ADD_TIMEOUT;
+pub(super) async fn add(store: &RemoteStore, host: &Host) -> Result<()> {
+    let url = host.url(PEER_PORT);
+    let known = repeat(store, async |remote| add_if_missing(remote, &url).await).await;
+    let known = known.with_context(|| {
+        format!("cannot add {host} to the cluster at {store}, all of whose members must run")
+    })?;
+    // A member has no name before its first start.
+    ensure!(
+        known.is_none_or(|member| member.name.is_empty()),
+        "{host} is a member already: to give it an empty data directory, run `catena cluster replace {host}`"
+    );
+    Ok(())
+}
+
+/// Removes the member, unless it is removed already.
+pub(super) async fn remove(store: &RemoteStore, host: &Host) -> Result<()> {
+    let url = host.url(PEER_PORT);
+    let removed = repeat(store, async |remote| remove_if_present(remote, &url).await).await;
+    removed.with_context(|| {
+        format!("cannot remove {host} from the cluster at {store}: a majority of the members must run, before and afterwards")
+    })
+}
+
+/// Whether the member of this machine accepts connections.
+pub(super) async fn is_running(host: &Host) -> bool {
+    let connected = timeout(
+        CONNECT_TIMEOUT,
+        TcpStream::connect(host.with_port(CLIENT_PORT)),
+    );
+    matches!(connected.await, Ok(Ok(_)))
+}
+
+async fn repeat<T>(
+    store: &RemoteStore,
+    change: impl AsyncFn(&Remote) -> Result<T, Error>,
+) -> Result<T> {
+    let (remote, deadline) = (store.connect()?, Instant::now() + CHANGE_TIMEOUT);
     let mut is_reported = false;
-    let members = loop {
-        match add_if_missing(&remote, &url).await {
+    loop {
+        match change(&remote).await {
             Err(error) if may_pass(&error) && Instant::now() < deadline => {
                 if !std::mem::replace(&mut is_reported, true) {
                     report_wait(store, &error).await;
                 }
                 sleep(RETRY_PAUSE).await;
             }
-            members => break members,
+            result => return Ok(result?),
         }
-    };
-    let members = members.with_context(|| {
-        format!("cannot add {host} to the cluster at {store}, all of whose members must run")
-    })?;
-    let mut entries = vec![machine::entry(host)];
-    for member in members {
-        let id = format!("{:x}", member.id);
-        if member.peer_urls.contains(&url) {
-            ensure!(
-                member.name.is_empty(),
-                "{host} is a member already: to replace it, first run `catena etcdctl member remove {id}`"
-            );
-            continue;
-        }
-        // A member has no name before its first start.
-        let name = match member.name.is_empty() {
-            true => id,
-            false => member.name,
-        };
-        entries.extend(member.peer_urls.iter().map(|url| format!("{name}={url}")));
     }
-    Ok(InitialCluster {
-        members: entries,
-        token: None,
-    })
 }
 
 /// Prints the cause of the wait, and the machines that do not answer.
 async fn report_wait(store: &RemoteStore, error: &Error) {
     crate::print_to_stderr(format_args!(
-        "waiting up to {ADD_TIMEOUT:?} for the cluster: {error}"
+        "waiting up to {CHANGE_TIMEOUT:?} for the cluster: {error}"
     ));
     let probes = store.endpoints.iter().map(|endpoint| async move {
         let mut machine = store.clone();
         machine.endpoints = vec![endpoint.clone()];
         if let Ok(remote) = machine.connect()
-            && let Err(error) = list(&remote).await
+            && let Err(error) = list(&remote, false).await
         {
             crate::print_to_stderr(format_args!("{machine} does not answer: {error}"));
         }
@@ -84,26 +101,32 @@ async fn report_wait(store: &RemoteStore, error: &Error) {
 }
 
 fn may_pass(error: &Error) -> bool {
-    error.is_transient() || error.is(errors::UNHEALTHY) || error.is(errors::PEER_URL_EXISTS)
+    // A new id depends on the current second, so it can equal the id that was just removed.
+    let passing = [
+        errors::UNHEALTHY,
+        errors::PEER_URL_EXISTS,
+        errors::MEMBER_NOT_FOUND,
+    ];
+    error.is_transient() || passing.into_iter().any(|passing| error.is(passing))
 }
 
-async fn list(remote: &Remote) -> Result<Vec<pb::Member>, Error> {
-    // After an earlier attempt, a cluster that had one member has no quorum.
-    let request = pb::MemberListRequest {
-        linearizable: false,
-    };
+async fn list(remote: &Remote, linearizable: bool) -> Result<Vec<pb::Member>, Error> {
+    let request = pb::MemberListRequest { linearizable };
     let listed = remote.call(Retry::Always, request, |channel, request| async move {
         ClusterClient::new(channel).member_list(request).await
     });
     Ok(listed.await?.members)
 }
 
-/// Returns all members.
-async fn add_if_missing(remote: &Remote, url: &str) -> Result<Vec<pb::Member>, Error> {
-    let members = list(remote).await?;
-    let mut urls = members.iter().flat_map(|member| &member.peer_urls);
-    if urls.any(|known| known == url) {
-        return Ok(members);
+async fn find(remote: &Remote, url: &str) -> Result<Option<pb::Member>, Error> {
+    let mut members = list(remote, true).await?.into_iter();
+    Ok(members.find(|member| member.peer_urls.iter().any(|known| known == url)))
+}
+
+/// Returns the member that had the URL before.
+async fn add_if_missing(remote: &Remote, url: &str) -> Result<Option<pb::Member>, Error> {
+    if let Some(member) = find(remote, url).await? {
+        return Ok(Some(member));
     }
     let request = pb::MemberAddRequest {
         peer_urls: vec![url.to_owned()],
@@ -112,5 +135,16 @@ async fn add_if_missing(remote: &Remote, url: &str) -> Result<Vec<pb::Member>, E
     let added = remote.call(Retry::IfUnsent, request, |channel, request| async move {
         ClusterClient::new(channel).member_add(request).await
     });
-    Ok(added.await?.members)
+    added.await.map(|_| None)
+}
+
+async fn remove_if_present(remote: &Remote, url: &str) -> Result<(), Error> {
+    let Some(pb::Member { id, .. }) = find(remote, url).await? else {
+        return Ok(());
+    };
+    let request = pb::MemberRemoveRequest { id };
+    let removed = remote.call(Retry::IfUnsent, request, |channel, request| async move {
+        ClusterClient::new(channel).member_remove(request).await
+    });
+    removed.await.map(drop)
 }

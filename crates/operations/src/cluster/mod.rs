@@ -1,22 +1,34 @@
 //! `catena cluster`: the files of a cluster with TLS and authentication on every port.
 //!
 //! ```text
-//! DIR/admin/           the authority and its key, the certificate of `root`, the key for tokens
-//! DIR/machines/HOST/   certificate, settings and systemd unit of one member with services
-//! DIR/clients/NAME/    the certificate of a user of the store
+//! DIR/cluster.toml          the description: hosts, the order chain, settings, programs
+//! DIR/files/                further files for all machines
+//! DIR/admin/                the authority and its key, the certificate of `root`, the key for tokens
+//! DIR/machines/HOST/        certificate, settings and systemd unit of one member with services
+//! DIR/programs/NAME/HOST/   certificates, variables and systemd unit of a program
+//! DIR/clients/NAME/         the certificate of a user of the store
 //! ```
 //!
-//! The folders are the only record of the machines and clients. One authority signs all
-//! certificates. The peer ports accept only the common name of members, which no client can get.
+//! A `plan` generates the folders of machines and programs from the `description`. One authority
+//! signs all certificates. The peer ports accept only the common name of members, which no client
+//! can get.
 
+mod adopt;
 mod authority;
 mod command;
+mod description;
 mod directory;
 mod files;
+mod generated;
 mod host;
+mod instructions;
 mod kubernetes;
 mod machine;
+mod machines;
 mod members;
+mod plan;
+mod program;
+mod settings;
 #[cfg(test)]
 mod tests;
 

@@ -7,11 +7,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{directory::Directory, host::Host};
+use super::{
+    description::{Description, Orders},
+    directory::Directory,
+    host::Host,
+    settings::Settings,
+};
 
 fn create(path: &Path, hosts: &str) -> anyhow::Result<Directory> {
     let hosts: Vec<Host> = hosts.split(',').map(|host| host.parse().unwrap()).collect();
-    Directory::create(path, &hosts, 30)
+    let description = Description::new(&hosts, &Orders::None, &Settings::default(), &[])?;
+    Directory::create(path, &description, 30, |_| Ok(()))
 }
 
 fn message<T>(result: anyhow::Result<T>) -> String {
@@ -124,6 +130,7 @@ fn renewal_replaces_only_the_certificates() {
     let from_windows = fs::read_to_string(&key).unwrap().replace('\n', "\r\n");
     fs::write(&key, format!("\u{feff}{from_windows}")).unwrap();
     let before = files(&path);
+    drop(directory);
     let mut renewed = Directory::open(&path).unwrap().renew(60).unwrap();
     renewed.sort();
     let mut changed = files(&path);

@@ -20,6 +20,9 @@ use catena_registry::config::Format;
 
 use super::private_file::create_private_file;
 
+/// The variable for `--auth`. `CATENA_AUTH` would also apply to services that start in the same shell.
+pub const AUTH_VARIABLE: &str = "CATENA_CTL_AUTH";
+
 /// The longest password.
 const PASSWORD_BYTES_MAX: usize = 1024;
 
@@ -90,7 +93,7 @@ pub(super) enum Command {
 pub(super) struct Source {
     /// The settings with the key: a file, or `store` for the configuration documents of the
     /// application named `auth`
-    #[arg(long, value_name = "FILE", default_value = "store")]
+    #[arg(long, value_name = "FILE", env = AUTH_VARIABLE, default_value = "store")]
     auth: String,
     /// File with the keys that decrypt sealed values in documents
     #[arg(long, value_name = "FILE", env = "CATENA_CONFIG_KEYS")]

@@ -14,4 +14,6 @@ mod queue;
 mod service;
 mod svc;
 
+pub use auth::AUTH_VARIABLE;
 pub use command::{CtlOptions, run};
+pub(crate) use grant::grant_to_certificate;

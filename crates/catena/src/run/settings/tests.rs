@@ -233,3 +233,18 @@ fn store_auth_is_enabled_only_if_root_can_use_a_certificate() {
     let complete = settings(&format!("{tls} --client-cert-auth")).unwrap();
     assert_eq!(complete.own_port.unwrap().tls.cert, "a.pem");
 }
+
+#[test]
+fn relative_paths_of_data_begin_in_the_state_directory() {
+    let line = "order --registry embedded --state-dir /state --order-shards sqlite://b.db,sqlite:/c.db --user-database store:";
+    let values = read(line, "", &[]).unwrap();
+    for (name, text) in [
+        ("order.database", "sqlite:/state/orders.db"),
+        ("order.shards", "sqlite:/state/b.db,sqlite:/c.db"),
+        ("queue.url", "sqlite:/state/queue.db"),
+        ("user.database", "store:"),
+    ] {
+        assert_eq!(values.values.text(name), text);
+    }
+    assert_eq!(member(&values).data_dir, Path::new("/state/data"));
+}

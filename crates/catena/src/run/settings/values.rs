@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     config::{self, FlagAssignment, syntax},
+    ctl::AUTH_VARIABLE,
     modules,
     remote_store::{RemoteStore, TlsFiles},
     shutdown::SUPERVISED_ENV,
@@ -85,8 +86,9 @@ impl SettingValues {
             [path] => this.read_file(path)?,
             _ => bail!("expected at most one settings file, found {}", files.len()),
         }
-        this.values
-            .read_variables(variables, |name| name == SUPERVISED_ENV);
+        this.values.read_variables(variables, |name| {
+            [SUPERVISED_ENV, AUTH_VARIABLE].contains(&name)
+        });
         for (name, text) in variables {
             // An embedded member refuses the configuration file instead of ignoring it.
             if let Some(flag) = config::flag_for_variable(name)

@@ -15,7 +15,7 @@ use crate::{ctl::auth::read_secret, modules};
 const PASSWORD_BYTES_MAX: usize = 72;
 
 // Arguments of `catena ctl grant`. A doc comment would replace the help text of the subcommand.
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone, Debug, Default)]
 pub(in crate::ctl) struct Command {
     /// The service, such as gateway, user, chat, or the name of your own
     service: String,
@@ -82,6 +82,20 @@ impl Command {
         let layouts = parse::layouts(self.layouts.as_deref().or(default).unwrap_or_default());
         layouts.map_err(anyhow::Error::msg).context("--layouts")
     }
+}
+
+/// Like `catena ctl grant SERVICE --no-password`.
+pub(crate) async fn grant_to_certificate(
+    store: &Remote,
+    namespace: &str,
+    service: &str,
+) -> Result<()> {
+    let command = Command {
+        service: service.to_owned(),
+        no_password: true,
+        ..Command::default()
+    };
+    run(store, namespace, command).await
 }
 
 /// Makes the changes that are still missing, so a second run completes an interrupted one.

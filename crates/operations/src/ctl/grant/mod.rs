@@ -6,4 +6,5 @@ mod command;
 mod rights;
 mod users;
 
+pub(crate) use command::grant_to_certificate;
 pub(super) use command::{Command, run};

@@ -1,0 +1,170 @@
+//! The commands that change the machines of a cluster: `add`, `remove`, `replace` and `move`.
+//!
+//! Each checks its plan, changes the members, and only then writes files. So the same command
+//! continues after a failure.
+
+use anyhow::{Result, ensure};
+
+use super::{
+    command::Options,
+    description::{DESCRIPTION_FILE, Description, Orders},
+    directory::Directory,
+    host::Host,
+    instructions,
+    machine::STATE_DIR,
+    members,
+    plan::{Folder, Plan, check_by_program},
+};
+
+#[tokio::main(flavor = "current_thread")]
+pub(super) async fn add(host: &Host, Options { dir, days }: &Options) -> Result<String> {
+    let directory = Directory::open(dir)?;
+    let description = directory.description()?;
+    let folder = directory.machine_folder(host);
+    ensure!(
+        folder.symlink_metadata().is_err(),
+        "{} exists already: to give the machine an empty data directory, run `catena cluster replace {host}`",
+        folder.display()
+    );
+    // Before there was `remove`, users removed a member with etcdctl, and deleted its folder.
+    let mut hosts = description.hosts.clone();
+    hosts.retain(|it| it == host || directory.machine_folder(it).exists());
+    if !hosts.contains(host) {
+        hosts.push(host.clone());
+    }
+    let mut plan = Plan::new(&directory, description.with_hosts(&hosts, &[])?, None)?;
+    for problem in plan.spare_edited_settings()? {
+        crate::print_to_stderr(format_args!("warning: {host} lacks a change: {problem}"));
+    }
+    plan.check_settings(check_by_program)?;
+    members::add(&directory.store(&without(&hosts, host))?, host).await?;
+    let steps = steps(&plan.write(*days)?, Some(host));
+    Ok(format!(
+        "added {host} to the cluster; it is a learner until it has started and caught up\n\n{steps}"
+    ))
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(super) async fn remove(host: &Host, Options { dir, days }: &Options) -> Result<String> {
+    let directory = Directory::open(dir)?;
+    let description = directory.description()?;
+    ensure_is_known(&directory, &description, host)?;
+    ensure!(
+        description.orders != Orders::On(host.clone()),
+        "{host} has the orders: `catena cluster replace` gives them to a new machine"
+    );
+    let hosts = without(&description.hosts, host);
+    let plan = checked(&directory, description.with_hosts(&hosts, &[])?)?;
+    members::remove(&directory.store(&hosts)?, host).await?;
+    directory.retire(host)?;
+    Ok(format!(
+        "removed {host} from the cluster\n\nIf the machine still exists, run there:\n  \
+         systemctl disable --now catena-member && rm -r /etc/catena-member {STATE_DIR}\n\n{}",
+        steps(&plan.write(*days)?, None)
+    ))
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(super) async fn replace(old: &Host, new: &Host, options: &Options) -> Result<String> {
+    let directory = Directory::open(&options.dir)?;
+    let description = directory.description()?;
+    ensure_is_known(&directory, &description, old)?;
+    let others = without(&description.hosts, old);
+    ensure!(
+        !others.is_empty(),
+        "{old} is the only machine, so no other has the data: run `catena cluster move`, and restore a backup"
+    );
+    let hosts = description.hosts.iter();
+    let hosts = Vec::from_iter(hosts.map(|it| if it == old { new } else { it }).cloned());
+    let plan = checked(&directory, description.with_hosts(&hosts, &[(old, new)])?)?;
+    ensure!(
+        !members::is_running(old).await,
+        "the member on {old} is running: if this is the right machine, first run `systemctl stop catena-member` there"
+    );
+    let store = directory.store(&others)?;
+    members::remove(&store, old).await?;
+    members::add(&store, new).await?;
+    directory.retire(old)?;
+    let changed = plan.write(options.days)?;
+    let mut report = format!("replaced {old} by {new}, which gets its data from the others\n\n");
+    if old == new {
+        report.push_str(&format!(
+            "If the machine still has data of the store, first run there:\n  \
+             mv {STATE_DIR}/data {STATE_DIR}/data.old\n\n"
+        ));
+    }
+    if plan.description.orders == Orders::On(new.clone()) {
+        report.push_str(&format!(
+            "The orders were only on {old}. Unless {new} has its *.db files, copy a backup there, \
+             and run before the start:\n  {}\n\n",
+            instructions::restore(" --databases-only")
+        ));
+    }
+    Ok(report + &steps(&changed, Some(new)))
+}
+
+pub(super) fn move_to(hosts: &[Host], Options { dir, days }: &Options) -> Result<String> {
+    let directory = Directory::open(dir)?;
+    let description = directory.description()?;
+    let moves = Vec::from_iter(description.hosts.iter().zip(hosts));
+    let plan = checked(&directory, description.with_hosts(hosts, &moves)?)?;
+    let old = directory.hosts_with_folders()?;
+    for host in old.iter().filter(|host| !hosts.contains(host)) {
+        directory.retire(host)?;
+    }
+    plan.write(*days)?;
+    let (machines, programs): (Vec<_>, Vec<_>) =
+        plan.folders.iter().partition(|it| it.is_machine());
+    Ok(format!(
+        "Stop all old machines. Copy each folder, and the same backup, to its machine:\n{}\n\
+         Then run on each machine:\n  {}\n  {}{}",
+        instructions::copies(&machines),
+        instructions::restore(""),
+        instructions::enable("catena-member"),
+        new_endpoints(&programs),
+    ))
+}
+
+fn checked(directory: &Directory, description: Description) -> Result<Plan<'_>> {
+    let plan = Plan::new(directory, description, None)?;
+    plan.check_edits()?;
+    plan.check_settings(check_by_program)?;
+    Ok(plan)
+}
+
+fn ensure_is_known(directory: &Directory, description: &Description, host: &Host) -> Result<()> {
+    let hosts = Vec::from_iter(description.hosts.iter().map(Host::to_string)).join(", ");
+    ensure!(
+        description.hosts.contains(host) || directory.machine_folder(host).exists(),
+        "{host} is not a machine of this cluster: {DESCRIPTION_FILE} has {hosts}"
+    );
+    Ok(())
+}
+
+fn without(hosts: &[Host], host: &Host) -> Vec<Host> {
+    hosts.iter().filter(|it| *it != host).cloned().collect()
+}
+
+/// What to do with the changed folders. Running members ignore their list of the first members.
+fn steps(changed: &[&Folder], new: Option<&Host>) -> String {
+    let (mut machines, programs): (Vec<_>, Vec<_>) = changed.iter().partition(|it| it.is_machine());
+    machines.retain(|folder: &&Folder| Some(&folder.host) == new);
+    let start = match machines.is_empty() {
+        true => String::new(),
+        false => instructions::start(&machines) + "\n\n",
+    };
+    format!(
+        "{start}The other machines need no restart. admin/env has the new endpoints.{}",
+        new_endpoints(&programs)
+    )
+}
+
+fn new_endpoints(programs: &[&Folder]) -> String {
+    match programs {
+        [] => String::new(),
+        _ => format!(
+            "\n\nThe programs get new endpoints. {}",
+            instructions::restart(programs)
+        ),
+    }
+}

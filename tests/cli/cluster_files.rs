@@ -1,0 +1,305 @@
+//! The files that `catena cluster` generates from its description. `tests/system/cluster` runs them.
+
+use std::{fs, path::PathBuf, process::Command};
+
+use tempfile::TempDir;
+
+use crate::{catena, member::succeed, output, stderr};
+
+/// The settings that release 0.3.0 wrote for the machine `HOST`.
+const OLD_SETTINGS: &str = include_str!("../upgrade/cluster/catena.toml");
+const OLD_UNIT: &str = include_str!("../upgrade/cluster/catena-member.service");
+
+struct Cluster(TempDir);
+
+impl Cluster {
+    fn init(flags: &str) -> (Self, String) {
+        let cluster = Self(tempfile::tempdir().unwrap());
+        let printed = cluster.succeed(&format!("init --hosts 10.0.0.1,10.0.0.2,db.example{flags}"));
+        (cluster, printed)
+    }
+
+    fn command(&self, arguments: &str) -> Command {
+        let mut command = catena();
+        command
+            .current_dir(self.0.path())
+            .arg("cluster")
+            .args(arguments.split(' '));
+        command
+    }
+
+    fn succeed(&self, arguments: &str) -> String {
+        succeed(&mut self.command(arguments))
+    }
+
+    #[track_caller]
+    fn refuses(&self, arguments: &str, cause: &str) {
+        let result = output(&mut self.command(arguments));
+        assert!(
+            !result.status.success() && stderr(&result).contains(cause),
+            "{result:?}"
+        );
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join("catena-cluster").join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        fs::write(self.path(name), text).unwrap();
+    }
+
+    fn append(&self, name: &str, text: &str) {
+        self.write(name, &(self.read(name) + text));
+    }
+
+    /// The rows of `catena config explain` on a machine: names and values.
+    fn settings(&self, host: &str) -> Vec<String> {
+        let mut command = catena();
+        command.current_dir(self.path(&format!("machines/{host}")));
+        let table = succeed(command.args(["config", "explain", "catena.toml"]));
+        let rows = table
+            .lines()
+            .map(|row| row.split("catena.toml:").next().unwrap());
+        let rows = rows.map(|row| row.trim_end().trim_end_matches("default"));
+        rows.map(|row| Vec::from_iter(row.split_whitespace()).join(" "))
+            .collect()
+    }
+
+    #[track_caller]
+    fn assert_has(&self, host: &str, rows: &[&str]) {
+        let all = self.settings(host);
+        for row in rows {
+            assert!(
+                all.iter().any(|it| it == row),
+                "{host} lacks {row}: {all:#?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn init_says_what_the_loss_of_a_machine_costs() {
+    let (cluster, printed) = Cluster::init(" --orders-on DB.example");
+    assert!(
+        printed.contains("only on db.example") && printed.contains("Alerts reach nobody"),
+        "{printed}"
+    );
+    let chain = [
+        "order.listen 0.0.0.0:2391",
+        "order.advertise db.example:2391",
+    ];
+    cluster.assert_has("db.example", &chain);
+    assert!(
+        !cluster
+            .read("machines/10.0.0.1/catena.toml")
+            .contains("order")
+    );
+}
+
+#[test]
+fn every_service_has_a_fixed_port() {
+    let (cluster, _) = Cluster::init("");
+    let listen = |row: &String| Some(row.split_once(".listen ")?.0.to_owned());
+    let services = Vec::from_iter(cluster.settings("10.0.0.1").iter().filter_map(listen));
+    let more = "region = { name = 'east', global-endpoints = 'https://global.example:2379' }";
+    cluster.append(
+        "cluster.toml",
+        &format!("[settings]\nservices = {services:?}\n{more}\n"),
+    );
+    cluster.succeed("update");
+    let mut addresses = cluster.settings("10.0.0.1");
+    addresses.retain(|row| row.contains(".listen "));
+    assert!(
+        addresses.iter().all(|row| row.contains(" 10.0.0.1:")),
+        "{addresses:?}"
+    );
+}
+
+#[test]
+fn mistakes_of_init_leave_no_files() {
+    let cluster = Cluster(tempfile::tempdir().unwrap());
+    for (flags, cause) in [
+        ("--orders-on b", "not one of the hosts"),
+        ("--database sqlite:orders.db", "name a machine in orders-on"),
+        (
+            "--database postgres://db/shop --orders-on a",
+            "cannot be used with",
+        ),
+        ("--webhook chat.example", "for collector.webhook"),
+    ] {
+        cluster.refuses(&format!("init --hosts a {flags}"), cause);
+    }
+    assert_eq!(fs::read_dir(cluster.0.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn update_applies_the_description_to_all_machines_or_to_none() {
+    let (cluster, _) = Cluster::init("");
+    assert!(cluster.succeed("update").contains("no folder has changed"));
+    let (valid, before) = (
+        cluster.read("cluster.toml"),
+        cluster.read("machines/10.0.0.1/catena.toml"),
+    );
+    let common = "[settings.gateway]\nRequest-Timeout = '5s'\n";
+    for (mistake, cause) in [
+        (
+            "[machines.'db.example'.user]\nage-mim = 1",
+            "did you mean user.age-min",
+        ),
+        (
+            "[machines.'db.example'.user]\nage-min = 'old'",
+            "for user.age-min",
+        ),
+        ("[machines.other.user]\nage-min = 1", "not one of the hosts"),
+        (
+            "[machines.'db.example'.user]\nlisten = ':8080'",
+            "both use the port 8080",
+        ),
+        ("[gateway]\nnacos = true", "unknown field `gateway`"),
+    ] {
+        cluster.write("cluster.toml", &format!("{valid}{common}{mistake}\n"));
+        cluster.refuses("update", cause);
+    }
+    cluster.write("cluster.toml", &valid.replace("10.0.0.2", "10.0.0.3"));
+    cluster.refuses("update", "catena cluster add");
+    assert_eq!(cluster.read("machines/10.0.0.1/catena.toml"), before);
+
+    let own = "[machines.'db.example']\nzone = \"a \\\"b\\\"\"\ngateway.request-timeout = ''\n";
+    let from_windows = format!("\u{feff}{valid}{common}{own}").replace('\n', "\r\n");
+    cluster.write("cluster.toml", &from_windows);
+    cluster.write("files/notes.txt", "shared");
+    cluster.succeed("update");
+    cluster.assert_has("10.0.0.2", &["gateway.request-timeout 5s"]);
+    cluster.assert_has(
+        "db.example",
+        &["gateway.request-timeout 3s", "zone a \"b\""],
+    );
+    assert_eq!(cluster.read("machines/10.0.0.2/notes.txt"), "shared");
+
+    cluster.append("cluster.toml", "config-keys = '/only/on/the/machine'\n");
+    assert!(!cluster.succeed("update").contains("10.0.0.2"));
+}
+
+#[test]
+fn changes_by_hand_are_never_undone() {
+    let (cluster, _) = Cluster::init("");
+    for (file, place) in [
+        ("catena.toml", "cluster.toml"),
+        ("auth.yaml", "admin/auth.yaml"),
+    ] {
+        let file = format!("machines/10.0.0.2/{file}");
+        cluster.append(&file, "# changed\n");
+        for command in ["update", "move --hosts 10.0.0.2", "remove 10.0.0.1"] {
+            cluster.refuses(
+                command,
+                &format!("make the change in catena-cluster/{place}"),
+            );
+        }
+        fs::remove_file(cluster.path(&file)).unwrap();
+        cluster.succeed("update");
+        assert!(!cluster.read(&file).contains("# changed"));
+    }
+}
+
+#[test]
+fn move_keeps_comments_orders_and_the_settings_of_each_machine() {
+    let (cluster, _) = Cluster::init(" --orders-on 10.0.0.2");
+    cluster.append(
+        "cluster.toml",
+        "# A comment.\n[machines.\"10.0.0.1\"]\nzone = 'a'\n",
+    );
+    cluster.succeed("move --hosts 10.0.0.2,10.0.0.9");
+    assert!(cluster.read("cluster.toml").contains("# A comment."));
+    cluster.assert_has(
+        "10.0.0.2",
+        &["zone a", "member.initial-cluster-state existing"],
+    );
+    cluster.assert_has("10.0.0.9", &["order.listen 10.0.0.9:2391"]);
+    assert!(
+        cluster
+            .read("admin/env")
+            .contains("https://10.0.0.2:2379,https://10.0.0.9:2379")
+    );
+    assert!(!cluster.path("machines/10.0.0.1").exists());
+}
+
+#[test]
+fn directory_of_the_last_release_keeps_its_settings() {
+    let (cluster, _) = Cluster::init("");
+    for file in ["cluster.toml", "admin/initial-cluster-token"] {
+        fs::remove_file(cluster.path(file)).unwrap();
+    }
+    fs::remove_dir_all(cluster.path("machines/db.example")).unwrap();
+    let hosts = ["10.0.0.1", "10.0.0.2"];
+    for host in hosts {
+        let settings = OLD_SETTINGS
+            .replace("HOST", host)
+            .replace("enable-store-auth = true\n", "");
+        let settings = settings.replace("[user]", &format!("[user]\nage-min = 18\nid = 'u{host}'"));
+        cluster.write(&format!("machines/{host}/catena.toml"), &settings);
+        cluster.write(&format!("machines/{host}/catena-member.service"), OLD_UNIT);
+        fs::remove_file(cluster.path(&format!("machines/{host}/.checksums"))).unwrap();
+    }
+    // An address to listen on is also the advertised one.
+    let relevant = |host| {
+        let mut rows = cluster.settings(host);
+        rows.retain(|row| !row.starts_with("user.advertise") && !row.starts_with("chat.advertise"));
+        rows
+    };
+    let before = hosts.map(relevant);
+    cluster.succeed("update");
+    assert_eq!(hosts.map(relevant), before);
+    cluster.succeed("move --hosts 10.0.0.1,10.0.0.2,10.0.0.3");
+    cluster.assert_has(
+        "10.0.0.3",
+        &[
+            "user.age-min 18",
+            "user.id \"\"",
+            "services user,chat,gateway",
+        ],
+    );
+}
+
+#[test]
+fn units_pass_the_checks_of_systemd() {
+    let (cluster, _) = Cluster::init("");
+    let command = r#"['sh', '-c', 'echo "$HOME" 100% \ ;', '', ';']"#;
+    let program = format!(
+        "[[programs]]\nname = 'shop'\nurl = 'https://[fd00::1]:5000'\ncommand = {command}\n"
+    );
+    cluster.append("cluster.toml", &program);
+    cluster.succeed("update");
+    let unit = "programs/shop/fd00__1/catena-shop.service";
+    let arguments = r#"-- sh -c "echo \"$$HOME\" 100%% \\ ;" "" ";""#;
+    assert!(
+        cluster.read(unit).contains(arguments),
+        "{}",
+        cluster.read(unit)
+    );
+    assert!(cluster.succeed("renew").contains("shop/fd00__1/server.pem"));
+
+    let verifier = "/usr/bin/systemd-analyze";
+    if !std::path::Path::new(verifier).exists() {
+        let missing = framework::programs::MissingProgram::new("systemd-analyze", "not installed");
+        return framework::skip("the check of units", &missing).unwrap();
+    }
+    // The program is not installed here.
+    let start = format!("ExecStart={} ", framework::catena_binary().display());
+    for unit in [unit, "machines/10.0.0.1/catena-member.service"] {
+        cluster.write(
+            unit,
+            &cluster.read(unit).replace("ExecStart=catena ", &start),
+        );
+        let result = output(Command::new(verifier).arg("verify").arg(cluster.path(unit)));
+        assert!(
+            result.status.success() && !stderr(&result).contains("catena"),
+            "{result:?}"
+        );
+    }
+}
