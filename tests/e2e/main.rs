@@ -52,7 +52,6 @@ const CASES: &[(&[Case], &[Etcdctl])] = &[
     (cluster::kill::CASES, LATEST),
     (services::up::CASES, LATEST),
     (services::three_machines::CASES, LATEST),
-    (services::secure_cluster::CASES, LATEST),
     (services::run::CASES, LATEST),
     (services::metrics::CASES, LATEST),
     (services::safe_documents::CASES, LATEST),

@@ -1,14 +1,16 @@
 //! The whole system as real processes: a store, a gateway and the built-in services.
 //!
-//! The name of each test begins with its subject: [`orders`], [`observe`], [`console`], [`mesh`],
-//! [`regions`] or [`scaling`]. `tests/run system mesh::` runs one subject. The subjects share one
-//! program, so that the tests of one run while those of another wait.
+//! The name of each test begins with its subject: [`cluster`], [`orders`], [`observe`], [`console`],
+//! [`mesh`], [`regions`] or [`scaling`]. `tests/run system mesh::` runs one subject. The subjects share
+//! one program, so that the tests of one run while those of another wait.
 
+mod cluster;
 mod console;
 mod fixture;
 mod gateway;
 mod load;
 mod mesh;
+mod network;
 mod observe;
 mod orders;
 mod regions;
@@ -72,6 +74,7 @@ fn main() -> ExitCode {
         return code;
     }
     let mut suite = Suite::from_args();
+    cluster::add(&mut suite);
     regions::add(&mut suite);
     orders::servers::add(&mut suite);
     observe::skywalking::add(&mut suite);

@@ -13,6 +13,5 @@ pub(crate) mod process;
 pub(crate) mod run;
 pub(crate) mod safe_documents;
 pub(crate) mod sealed_config;
-pub(crate) mod secure_cluster;
 pub(crate) mod three_machines;
 pub(crate) mod up;

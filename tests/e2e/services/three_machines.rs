@@ -13,13 +13,12 @@ pub(crate) const CASES: &[Case] = &[case!(example_runs_on_three_machines).catena
 
 /// The hosts 1, 2 and 3, with the addresses 10.0.0.1 to 10.0.0.3, and the host `c` for clients.
 /// Dropping the value removes them and their processes.
-pub(super) struct Network(pub(super) Tool);
+struct Network(Tool);
 
 impl Network {
-    /// `prefix` is a letter that no other case uses.
-    pub(super) fn create(prefix: char) -> Result<Self> {
+    fn create() -> Result<Self> {
         let script = framework::root().join("tests/robustness/tools/netns3.sh");
-        let name = format!("{prefix}{}", process::id());
+        let name = format!("m{}", process::id());
         let network = Self(Tool::new(script).env("NS", &name).env("NET", "10.0.0"));
         network.0.run(&["up"])?.ok()?;
         Ok(network)
@@ -77,7 +76,7 @@ impl Drop for Network {
 }
 
 async fn example_runs_on_three_machines(_: &Fixture<'_>) -> Result<()> {
-    let network = match Network::create('m') {
+    let network = match Network::create() {
         Ok(network) => network,
         Err(error) => {
             let missing = MissingProgram::new("a network namespace", format!("{error:#}"));

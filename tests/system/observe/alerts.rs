@@ -23,17 +23,19 @@ const OBJECTIVES: &str = "collector:\n  objectives:\n    - latency: 200s\n";
 
 /// The notifications that a webhook has accepted. It refuses the first one.
 #[derive(Clone, Default)]
-pub(super) struct Webhook(Arc<Mutex<Vec<Value>>>);
+pub(crate) struct Webhook(Arc<Mutex<Vec<Value>>>);
 
 impl Webhook {
     pub(super) async fn start() -> Result<(Self, String)> {
         let (webhook, listener) = (Self::default(), TcpListener::bind("127.0.0.1:0").await?);
-        let (url, all) = (
-            format!("http://{}/", listener.local_addr()?),
-            webhook.clone(),
-        );
+        let url = format!("http://{}/", listener.local_addr()?);
+        tokio::spawn(webhook.clone().serve(listener));
+        Ok((webhook, url))
+    }
+
+    pub(crate) async fn serve(self, listener: TcpListener) -> Result<()> {
         let receive = async move |Json(body): Json<Value>| {
-            let mut all = all.0.lock();
+            let mut all = self.0.lock();
             if all.is_empty() {
                 all.push(Value::Null);
                 return StatusCode::SERVICE_UNAVAILABLE;
@@ -41,12 +43,11 @@ impl Webhook {
             all.push(body);
             StatusCode::OK
         };
-        tokio::spawn(axum::serve(listener, Router::new().route("/", post(receive))).into_future());
-        Ok((webhook, url))
+        Ok(axum::serve(listener, Router::new().route("/", post(receive))).await?)
     }
 
     /// The incidents of the notifications with this status whose text contains `part`.
-    pub(super) fn about(&self, status: &str, part: &str) -> Vec<Value> {
+    pub(crate) fn about(&self, status: &str, part: &str) -> Vec<Value> {
         let all = self.0.lock();
         let has_part = |it: &&Value| it["text"].as_str().is_some_and(|text| text.contains(part));
         let all = all

@@ -12,10 +12,10 @@ use framework::http_request;
 use tokio::time::sleep;
 
 use super::{
-    network::address,
     traffic::write,
     world::{GLOBAL, HOSTS, World, dig, store},
 };
+use crate::network::address;
 use crate::{STEP_TIMEOUT, poll};
 
 /// A result must last longer than the TTL in DNS.

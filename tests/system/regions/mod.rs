@@ -4,7 +4,6 @@
 //! `tests/run system twenty_failures --nocapture`. `SEED` repeats a run.
 
 mod failures;
-mod network;
 mod operation;
 mod traffic;
 mod world;

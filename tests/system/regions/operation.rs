@@ -10,10 +10,10 @@ use framework::{
 use serde_json::{Value, json};
 
 use super::{
-    network::address,
     traffic::write,
     world::{GLOBAL, HOSTS, ROUTES, World, binary, catena, dig, store, until},
 };
+use crate::network::address;
 use crate::poll;
 
 const COREDNS: &str = "coredns=1.8.4";

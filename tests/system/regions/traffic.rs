@@ -14,10 +14,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{
-    network::{Network, address},
-    world::HOSTS,
-};
+use super::world::HOSTS;
+use crate::network::{Network, address};
 
 /// The time that the service takes for a write, and the pause of each client after a response.
 const STEP: Duration = Duration::from_millis(100);

@@ -7,10 +7,8 @@ use framework::{RunningTool, Tool, ToolOutput, programs::MissingProgram};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{
-    network::{CLIENT, Network, address},
-    traffic::Traffic,
-};
+use super::traffic::Traffic;
+use crate::network::{CLIENT, Network, address};
 use crate::poll;
 
 pub(super) const HOSTS: [usize; 3] = [1, 2, 3];

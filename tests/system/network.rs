@@ -1,4 +1,4 @@
-//! [`Network`]: the hosts `1`, `2` and `3` of the regions, and the host `c` of the client.
+//! [`Network`]: the hosts `1`, `2` and `3` in network namespaces, and the host `c` of the client.
 
 use std::{
     fs::File,
@@ -9,18 +9,18 @@ use std::{
 };
 
 use anyhow::Result;
-use framework::{RunningTool, Tool, programs::MissingProgram};
+use framework::{RunningTool, Tool, ToolOutput, programs::MissingProgram};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio_util::sync::CancellationToken;
 
-pub(super) const CLIENT: &str = "10.77.0.100";
+pub(crate) const CLIENT: &str = "10.77.0.100";
 
-pub(super) fn address(host: usize) -> String {
+pub(crate) fn address(host: usize) -> String {
     format!("10.77.0.{host}")
 }
 
 /// Dropping it removes the hosts, and ends their processes and threads.
-pub(super) struct Network {
+pub(crate) struct Network {
     name: String,
     script: Tool,
     /// The namespace that the thread has left.
@@ -30,7 +30,7 @@ pub(super) struct Network {
 
 impl Network {
     /// Creates the hosts, and moves the calling thread to that of the client.
-    pub(super) fn enter() -> Result<Self> {
+    pub(crate) fn enter() -> Result<Self> {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let name = format!(
             "r{}x{}",
@@ -56,20 +56,25 @@ impl Network {
     }
 
     /// Runs a command of the script, such as `cut 1 2`.
-    pub(super) fn run(&self, line: &str) -> Result<String> {
+    pub(crate) fn run(&self, line: &str) -> Result<String> {
         self.script
             .run(&Vec::from_iter(line.split_whitespace()))?
             .ok()
     }
 
-    pub(super) fn spawn(&self, host: usize, line: &str) -> Result<RunningTool> {
+    /// Runs a script of the shell on the host of the client. `$NS` is the prefix of the namespaces.
+    pub(crate) fn shell(&self, script: &str) -> Result<ToolOutput> {
+        self.script.run(&["exec", "c", "sh", "-ec", script])
+    }
+
+    pub(crate) fn spawn(&self, host: usize, line: &str) -> Result<RunningTool> {
         self.script.spawn(&Vec::from_iter(
             format!("exec {host} {line}").split_whitespace(),
         ))
     }
 
     /// Runs a task in a thread whose sockets belong to a host.
-    pub(super) fn spawn_task(
+    pub(crate) fn spawn_task(
         &self,
         host: &str,
         task: impl Future<Output = Result<()>> + Send + 'static,

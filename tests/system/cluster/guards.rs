@@ -1,0 +1,181 @@
+//! Strangers are refused; programs, renewed certificates and further machines work.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use framework::ToolOutput;
+
+use super::{
+    faults::AS_REPORTS,
+    site::{CURL, Site, blocks},
+};
+
+/// The ports of the machine 10.0.0.3, which has the orders.
+const PORTS: [u16; 12] = [
+    2379, 2380, 2390, 2391, 2392, 2393, 2394, 4318, 8080, 9000, 50051, 50061,
+];
+
+const WITH_TOKEN: &str =
+    r#"-H "authorization: Bearer $(catena ctl auth token test --scope admin)""#;
+
+pub(super) async fn check(site: &Site) -> Result<()> {
+    site.prints("catena etcdctl auth status", "Status: true")
+        .await?;
+    strangers_are_refused(site).await?;
+    site.follow("Clients of the store").await?;
+    rights_are_limited(site).await?;
+    program_is_called_only_through_gateways(site).await?;
+    renewed_certificate_is_served(site).await?;
+    machine_joins_and_leaves(site).await
+}
+
+/// Whether curl has connected, and has failed in or right after the handshake.
+fn is_refused_by_tls(output: &ToolOutput) -> bool {
+    [16, 35, 52, 55, 56].contains(&output.code)
+}
+
+async fn strangers_are_refused(site: &Site) -> Result<()> {
+    let listening = site.run("ssh root@10.0.0.3 ss -Hltn")?.ok()?;
+    let port = |line: &str| {
+        line.split_whitespace()
+            .nth(3)?
+            .rsplit(':')
+            .next()?
+            .parse()
+            .ok()
+    };
+    let mut ports: Vec<u16> = listening.lines().filter_map(port).collect();
+    ports.sort_unstable();
+    ports.dedup();
+    ensure!(ports == PORTS, "{listening}");
+    for port in [2379, 2380] {
+        site.repeat(
+            &format!("{CURL} https://10.0.0.3:{port}/version"),
+            is_refused_by_tls,
+        )
+        .await?;
+    }
+    for port in PORTS {
+        site.run(&format!("{CURL} http://10.0.0.3:{port}/readyz"))?
+            .err()?;
+    }
+    site.prints(&format!("{CURL} https://10.0.0.3:8080/users"), "error: 401")
+        .await?;
+    for (path, status) in [
+        ("50051/example.UserService/GetUser", 16),
+        ("50061/example.ChatService/BidirectionalChat", 16),
+        ("2391/catena.order.v1.Orders/Place", 16),
+        ("2391/catena.order.v1.QueueOperations/Run", 7),
+    ] {
+        let call = format!(
+            r"printf '\0\0\0\0\0' | {CURL} -i -H 'content-type: application/grpc' --data-binary @- https://10.0.0.3:{path}"
+        );
+        site.prints(&call, &format!("grpc-status: {status}"))
+            .await?;
+    }
+    Ok(())
+}
+
+async fn rights_are_limited(site: &Site) -> Result<()> {
+    site.succeeds(&format!("{AS_REPORTS} put /reports/open yes"))
+        .await?;
+    site.prints(&format!("{AS_REPORTS} get greeting"), "permission denied")
+        .await?;
+    let to_peer_port = |files: &str| {
+        let files = format!("catena-cluster/{files}");
+        format!("{CURL} --cert {files}.pem --key {files}.key https://10.0.0.1:2380/version")
+    };
+    let is_answered = |out: &ToolOutput| [0, 22].contains(&out.code);
+    site.repeat(&to_peer_port("machines/10.0.0.2/member"), is_answered)
+        .await?;
+    for client in ["clients/reports/client", "admin/client"] {
+        site.repeat(&to_peer_port(client), is_refused_by_tls)
+            .await?;
+    }
+    Ok(())
+}
+
+async fn program_is_called_only_through_gateways(site: &Site) -> Result<()> {
+    fs::create_dir(site.path("10.0.0.2/opt"))?;
+    fs::write(
+        site.path("10.0.0.2/opt/shop.py"),
+        blocks("Your own programs")?[1],
+    )?;
+    site.follow("Your own programs").await?;
+    site.prints(
+        &format!("{CURL} {WITH_TOKEN} https://10.0.0.1:8080/shop"),
+        "open",
+    )
+    .await?;
+    site.prints(&format!("{CURL} https://10.0.0.1:8080/shop"), "error: 401")
+        .await?;
+    site.repeat(
+        &format!("{CURL} https://10.0.0.2:5000/shop"),
+        is_refused_by_tls,
+    )
+    .await?;
+    let as_shop = "cd catena-cluster/programs/shop/*; ETCDCTL_CERT=client.pem ETCDCTL_KEY=client.key catena etcdctl";
+    site.prints(
+        &format!("{as_shop} get /auth/ --prefix"),
+        "permission denied",
+    )
+    .await
+    .map(drop)
+}
+
+async fn renewed_certificate_is_served(site: &Site) -> Result<()> {
+    let file = site.path("10.0.0.3/etc/catena-member/member.pem");
+    let old = fs::read_to_string(&file)?;
+    site.follow("Renewing the certificates").await?;
+    let new = fs::read_to_string(&file)?;
+    ensure!(new != old, "the certificate is the same");
+    let own = "10.0.0.1/etc/catena-member/member";
+    for port in PORTS {
+        let line = format!(
+            "{CURL} --cert {own}.pem --key {own}.key -w '%{{certs}}' https://10.0.0.3:{port}/version"
+        );
+        site.prints(&line, new.trim()).await?;
+    }
+    Ok(())
+}
+
+async fn machine_joins_and_leaves(site: &Site) -> Result<()> {
+    site.succeeds("catena cluster add 10.0.0.5").await?;
+    // Two of three votes are a quorum; two of four would not be.
+    site.run("ssh root@10.0.0.1 systemctl kill catena-member")?
+        .ok()?;
+    site.succeeds("catena etcdctl put beside learner").await?;
+    site.run("ssh root@10.0.0.1 systemctl enable catena-member")?
+        .ok()?;
+
+    // After a failure, `add` finds the member that it has added.
+    site.run("rm -r catena-cluster/machines/10.0.0.5")?.ok()?;
+    site.follow("Adding a machine").await?;
+    site.prints(
+        &format!("{CURL} {WITH_TOKEN} https://10.0.0.5:8080/shop"),
+        "open",
+    )
+    .await?;
+    site.prints(
+        "ETCDCTL_ENDPOINTS=https://10.0.0.5:2379 catena etcdctl get beside",
+        "learner",
+    )
+    .await?;
+    site.prints("echo $CATENA_ENDPOINTS", "10.0.0.5").await?;
+    site.run("mv catena-cluster/machines/10.0.0.2 away")?.ok()?;
+    site.prints("catena cluster add 10.0.0.2", "is a member already")
+        .await?;
+    site.run("mv away catena-cluster/machines/10.0.0.2")?.ok()?;
+
+    site.prints("catena cluster remove 10.0.0.3", "has the orders")
+        .await?;
+    site.follow("Removing a machine").await?;
+    ensure!(
+        site.succeeds("catena etcdctl member list")
+            .await?
+            .lines()
+            .count()
+            == 3
+    );
+    site.wait_until_healthy().await
+}

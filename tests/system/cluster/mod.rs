@@ -1,0 +1,62 @@
+//! The commands of `docs/secure-cluster.md`, on three network namespaces, with faults between them.
+//!
+//! `tests/run system quiet_for_ten_minutes` runs only if it is named.
+
+mod faults;
+mod guards;
+mod site;
+
+use std::{env, thread, time::Duration};
+
+use anyhow::{Result, anyhow, ensure};
+use framework::{Suite, with_time_limit};
+
+use self::site::{Orders, Site};
+use crate::TIME_LIMIT;
+
+pub(crate) fn add(suite: &mut Suite) {
+    let mut add =
+        |name: &str, test: fn() -> Result<()>| suite.add(format!("cluster::{name}"), test);
+    add("survives_its_faults_with_sqlite", || {
+        run(Orders::Sqlite, faults::survive)
+    });
+    add("survives_its_faults_with_postgres", || {
+        run(Orders::Postgres, faults::survive)
+    });
+    add("is_secure_and_grows", || run(Orders::Sqlite, guards::check));
+    if env::args().any(|argument| argument.contains("quiet_for_ten_minutes")) {
+        add("quiet_for_ten_minutes", || run(Orders::Sqlite, stay_quiet));
+    }
+}
+
+/// Runs a test on the host of the administrator. It gets a thread of its own, which stays in that
+/// namespace.
+fn run(orders: Orders, test: impl AsyncFnOnce(&Site) -> Result<()> + Send + 'static) -> Result<()> {
+    let thread = thread::spawn(move || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build()?;
+        runtime.block_on(with_time_limit(2 * TIME_LIMIT, async {
+            let site = Site::new(orders).await?;
+            let result = async {
+                site.follow("Creating the cluster").await?;
+                site.wait_until_healthy().await?;
+                test(&site).await
+            };
+            result.await.map_err(|error| site.with_logs(error))
+        }))
+    });
+    thread
+        .join()
+        .map_err(|_| anyhow!("the test has panicked"))?
+}
+
+async fn stay_quiet(site: &Site) -> Result<()> {
+    site.follow("Using the cluster").await?;
+    let before = site.warnings()?;
+    println!("warnings of the start:\n{}", before.join("\n"));
+    tokio::time::sleep(Duration::from_secs(600)).await;
+    let mut later = site.warnings()?;
+    later.retain(|line| !before.contains(line));
+    ensure!(later.is_empty(), "{}", later.join("\n"));
+    Ok(())
+}
