@@ -32,10 +32,11 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     ("redb", &["store"]),
     ("redis", &["redis"]),
     ("sled", &["store"]),
-    ("sqlx", &["data", "services", "catena", "benches"]),
+    ("sqlx", &["data", "services", "backup", "catena", "benches"]),
     (
         "anyhow",
         &[
+            "backup",
             "member-cli",
             "mesh-control",
             "operations",
@@ -58,6 +59,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
             "etcdctl",
             "member-cli",
             "operations",
+            "backup",
             "app",
             "benches",
         ],

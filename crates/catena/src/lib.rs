@@ -14,6 +14,7 @@
 //! | `new` | `catena new`: creates the package of a service |
 //! | `doctor` | `catena doctor`: checks what `catena run` would start |
 //! | `status` | `catena status`: the health of a running system |
+//! | `backup` | the command line of `catena backup` |
 //! | `demo`, `man` | tools |
 //!
 //! The commands `server`, `restore`, `rebuild` and `migrate` are in [`catena_member_cli`]. The
@@ -22,6 +23,7 @@
 //! This crate is a library only so that the parsing of settings can be fuzzed (`tests/fuzz`), and
 //! so that a test can add a service.
 
+mod backup;
 mod demo;
 mod dev;
 mod doctor;
@@ -126,6 +128,11 @@ enum Command {
     },
     /// Print the manual page, or write one page per command into a directory
     Man(man::Options),
+    /// Save the store and the SQLite databases of a running system in one file; list, verify and restore backups
+    ///
+    /// The file is verified, and the command says what it does not cover. Exits with code 1 if a
+    /// database is missing, because its machine is down.
+    Backup(Box<backup::Options>),
     /// Create a member's data directory from a snapshot file
     Restore(snapshot::RestoreOptions),
     /// Replace a corrupt or wiped member by an empty one that receives the data from the other members
@@ -223,6 +230,7 @@ fn run_subcommand(arguments: &[String]) -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
         Command::Man(options) => man::main(&options),
+        Command::Backup(options) => backup::main(&options),
         Command::Restore(options) => snapshot::main(&options),
         Command::Rebuild(options) => rebuild::run(&options),
         Command::Migrate(options) => migrate::run(&options),

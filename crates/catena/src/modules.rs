@@ -17,6 +17,7 @@ static MODULES: &[&dyn Module] = &[
     &catena_services::OrderModule,
     &catena_observe::CollectorModule,
     &catena_console::ConsoleModule,
+    &catena_backup::BackupModule,
     &catena_mesh_control::MeshModule,
     &catena_scaler::ScalerModule,
     &catena_regions::RegionModule,

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Result, anyhow, ensure};
+use catena_backup::Snapshots;
 use catena_client::{Kv, Remote};
 use catena_console::StatusSource;
 use catena_server::{Member, ServerConfig, StopReason};
@@ -42,6 +43,9 @@ impl Store {
                             member.compact_near_quota();
                         }
                         catena_console::set_store(StatusSource::Embedded(member.status_reader()));
+                        catena_backup::set_store(Snapshots::Embedded(
+                            member.snapshot_reader().into(),
+                        ));
                         let (kv, member) = (member.kv(), Box::new(member));
                         Ok((
                             Self::Embedded {
@@ -62,6 +66,7 @@ impl Store {
             StoreSettings::Remote(store) => {
                 let kv = store.connect()?;
                 catena_console::set_store(StatusSource::Remote(kv.clone()));
+                catena_backup::set_store(Snapshots::Remote(Box::new(kv.clone())));
                 Ok((Self::Remote(store, Box::new(kv.clone())), Arc::new(kv)))
             }
         }

@@ -70,6 +70,7 @@ fn make_unique(values: &mut Values, index: u8) -> Result<()> {
             Ok(Address::parse(first)?.of_instance(index)?.to_string())
         })?;
     }
+    change("backup.dir", &|dir| Ok(format!("{dir}/{number}")))?;
     change("cache-file", &|file| {
         let file = Path::new(file);
         let stem = file.file_stem().unwrap_or_default().display();

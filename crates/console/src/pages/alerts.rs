@@ -102,6 +102,7 @@ fn kind_name(kind: AlertKind) -> &'static str {
         AlertKind::Member => t("member does not work", "成员故障"),
         AlertKind::Quorum => t("no quorum", "失去多数派"),
         AlertKind::Service => t("no instance", "没有可用实例"),
+        AlertKind::Backup => t("backup has failed", "备份失败"),
     }
 }
 

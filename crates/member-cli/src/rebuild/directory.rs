@@ -28,7 +28,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 /// The file in the log directory that a running member locks.
-const LOCK: &str = "lock";
+pub(crate) const LOCK: &str = "lock";
 
 /// The [`Seat`] of the old member, which the cluster forgets when the member is removed.
 const SEAT: &str = "member/rebuild.json";
@@ -187,7 +187,8 @@ impl Directory {
                 chown(path, Some(owner.uid()), Some(owner.gid()))?;
             }
         }
-        let old_log = self.wal_dir.as_deref().map(move_log_aside).transpose()?;
+        let move_log = |dir: &Path| move_log_aside(dir, "damaged");
+        let old_log = self.wal_dir.as_deref().map(move_log).transpose()?;
         let aside = unused_path(&self.path, "member.damaged");
         fs::rename(&member, &aside)?;
         promote_staging(&self.path)?;
@@ -197,7 +198,7 @@ impl Directory {
 
 /// Creates a directory and its missing parents. If root creates them, they get the owner of the
 /// existing parent, who is usually the user of the member.
-fn create_with_owner_of_parent(dir: &Path) -> io::Result<()> {
+pub fn create_with_owner_of_parent(dir: &Path) -> io::Result<()> {
     let Some(parent) = dir.parent().filter(|_| !dir.exists()) else {
         return Ok(());
     };
@@ -218,8 +219,8 @@ fn promote_staging(data_dir: &Path) -> io::Result<()> {
 }
 
 /// Moves the log into a subdirectory, because the directory itself may be a mount point.
-fn move_log_aside(dir: &Path) -> io::Result<PathBuf> {
-    let aside = unused_path(dir, "damaged");
+pub(crate) fn move_log_aside(dir: &Path, name: &str) -> io::Result<PathBuf> {
+    let aside = unused_path(dir, name);
     SystemDisk.create_dir_all(&aside)?;
     let names = SystemDisk.list(dir)?;
     let segments = names
@@ -236,7 +237,7 @@ fn move_log_aside(dir: &Path) -> io::Result<PathBuf> {
 }
 
 /// The first of `name`, `name2`, `name3` … that does not exist in `dir`.
-fn unused_path(dir: &Path, name: &str) -> PathBuf {
+pub fn unused_path(dir: &Path, name: &str) -> PathBuf {
     let (mut path, mut number) = (dir.join(name), 1);
     while path.exists() {
         number += 1;

@@ -3,12 +3,16 @@
 
 mod command;
 mod data_dir;
+mod filter;
 mod hashkv;
 mod output;
+mod recovery;
 mod restore;
 mod status;
 
 pub(crate) use command::open_file;
 pub use command::{etcdutl, main};
 pub(crate) use data_dir::open_engine;
+pub use filter::Discard;
+pub use recovery::{Recovery, lock_member, verify};
 pub use restore::RestoreOptions;

@@ -116,7 +116,22 @@ fn target(options: &RestoreOptions, data_dir: PathBuf) -> Result<Restore, String
     config.initial_cluster = config::parse_initial_cluster(&options.initial_cluster);
     let advertised = options.initial_advertise_peer_urls.split(',');
     config.advertise_peer = advertised.map(|url| url.trim().to_owned()).collect();
-    check_initial_cluster(&config)?;
+    config.token.clone_from(&options.initial_cluster_token);
+    config.engine = Engine::from_name(&options.storage_engine).unwrap_or_default();
+    Ok(Restore {
+        wal_dir: options
+            .wal_dir
+            .clone()
+            .filter(|dir| !dir.as_os_str().is_empty()),
+        revision_bump: i64::try_from(options.bump_revision)
+            .map_err(|_| "--bump-revision is too large".to_owned())?,
+        ..new_member(&config, data_dir)?
+    })
+}
+
+/// A member of the initial cluster, with its log in `data_dir`.
+pub(super) fn new_member(config: &ServerConfig, data_dir: PathBuf) -> Result<Restore, String> {
+    check_initial_cluster(config)?;
     let mut urls: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (name, url) in &config.initial_cluster {
         urls.entry(name).or_default().push(url.trim().to_owned());
@@ -126,26 +141,22 @@ fn target(options: &RestoreOptions, data_dir: PathBuf) -> Result<Restore, String
     let members: Vec<Member> = urls
         .into_iter()
         .map(|(name, peer_urls)| Member {
-            id: id::member_id(&peer_urls, &options.initial_cluster_token, None),
+            id: id::member_id(&peer_urls, &config.token, None),
             name: name.to_owned(),
             peer_urls,
             ..Member::default()
         })
         .collect();
     let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
-    let own = members.iter().find(|member| member.name == options.name);
+    let own = members.iter().find(|member| member.name == config.name);
     Ok(Restore {
         data_dir,
-        wal_dir: options
-            .wal_dir
-            .clone()
-            .filter(|dir| !dir.as_os_str().is_empty()),
-        engine: Engine::from_name(&options.storage_engine).unwrap_or_default(),
+        wal_dir: None,
+        engine: config.engine,
         cluster_id: id::cluster_id(&ids),
         member_id: own.map_or(0, |member| member.id),
         members,
-        revision_bump: i64::try_from(options.bump_revision)
-            .map_err(|_| "--bump-revision is too large".to_owned())?,
+        revision_bump: 0,
     })
 }
 

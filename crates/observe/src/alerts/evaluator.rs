@@ -39,7 +39,7 @@ use super::{
 };
 use crate::{
     KEY_ROOT,
-    health::{Check, own_store, roster::Roster, services},
+    health::{Check, backups::Backups, own_store, roster::Roster, services},
     history::History,
 };
 
@@ -63,6 +63,7 @@ pub(crate) struct Alerts {
     silences: Replica<Silences>,
     lease: Lease,
     roster: Roster,
+    backups: Backups,
     history: History,
     is_active: AtomicBool,
     objectives: Mutex<Arc<Objectives>>,
@@ -112,6 +113,7 @@ impl Alerts {
             silences: Replica::open(app.kv(), key("silences"), file, silences).await,
             lease: Lease::new(app.kv(), key("lease")),
             roster: Roster::new(app),
+            backups: Backups::new(app),
             history,
             is_active: AtomicBool::new(false),
             objectives: Mutex::default(),
@@ -161,11 +163,14 @@ impl Alerts {
         result
     }
 
-    /// Resolves an incident, and stops expecting its lost services.
+    /// Resolves an incident, and stops expecting its lost services and its backups.
     pub(super) async fn close(&self, incident: &Incident) -> Result<()> {
-        let lost = incident.alerts.iter();
-        for alert in lost.filter(|it| it.is_firing() && it.kind == AlertKind::Service) {
-            let forgotten = self.roster.forget(&alert.service).await;
+        for alert in incident.alerts.iter().filter(|it| it.is_firing()) {
+            let forgotten = match alert.kind {
+                AlertKind::Service => self.roster.forget(&alert.service).await,
+                AlertKind::Backup => self.backups.forget(&alert.route).await,
+                _ => Ok(()),
+            };
             forgotten.map_err(|error| Error::of(&reasons::UNAVAILABLE).with_source(error))?;
         }
         self.record.change(|record| {
@@ -200,10 +205,12 @@ impl Alerts {
         loop {
             // Read before the checks, so that they are not older than the closing of an incident.
             let incidents = self.record.get().incidents;
-            let (mut checks, ()) = tokio::join!(
+            let (mut checks, backups, ()) = tokio::join!(
                 services::checks(&self.roster, STORE_TIMEOUT),
+                self.backups.checks(STORE_TIMEOUT),
                 self.coordinate(&mut conditions)
             );
+            checks.extend(backups);
             checks.extend(own_store().checks(now_ms()));
             let new = || Box::new(Detector::new(self.history.clone(), now_ms()));
             let step = self.step(&app, detector.take().unwrap_or_else(new), checks, incidents);

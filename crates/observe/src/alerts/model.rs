@@ -84,6 +84,8 @@ pub enum AlertKind {
     Quorum,
     /// A service has lost all instances.
     Service,
+    /// A backup has failed, or is overdue.
+    Backup,
 }
 
 /// The figures that have raised an alert.

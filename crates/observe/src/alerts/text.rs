@@ -12,7 +12,7 @@ use super::{Alert, AlertKind, Cause, CauseKind, Evidence, Signal, detect::findin
 
 impl AlertKind {
     /// All kinds.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Errors,
         Self::Latency,
         Self::LatencyForecast,
@@ -25,6 +25,7 @@ impl AlertKind {
         Self::Member,
         Self::Quorum,
         Self::Service,
+        Self::Backup,
     ];
 
     /// The name in JSON, in labels and in flags.
@@ -42,6 +43,7 @@ impl AlertKind {
             Self::Member => "member",
             Self::Quorum => "quorum",
             Self::Service => "service",
+            Self::Backup => "backup",
         }
     }
 }
@@ -147,7 +149,7 @@ fn usage(kind: AlertKind, value: f64, limit: f64) -> String {
         AlertKind::Errors | AlertKind::Latency | AlertKind::LatencyForecast => {
             format!("latency {value:.0} ms rises towards its objective of {limit:.0} ms")
         }
-        AlertKind::Member | AlertKind::Quorum | AlertKind::Service => {
+        AlertKind::Member | AlertKind::Quorum | AlertKind::Service | AlertKind::Backup => {
             format!("{value:.0} of {limit:.0}")
         }
     }

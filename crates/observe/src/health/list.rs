@@ -10,12 +10,12 @@ use tokio::{
     try_join,
 };
 
-use super::{Check, State, processes, roster::Roster, services};
+use super::{Check, State, backups::Backups, processes, roster::Roster, services};
 use crate::{Client, alerts::Incident};
 
 /// The order of the checks. Other checks come before the incidents.
 #[rustfmt::skip]
-const ORDER: [&str; 9] = ["quorum", "member", "endpoint", "quota", "service", "disk", "certificate", "lag", "collector"];
+const ORDER: [&str; 10] = ["quorum", "member", "endpoint", "quota", "service", "disk", "certificate", "lag", "backup", "collector"];
 const INCIDENT: &str = "incident";
 
 /// The most services without a problem that a summary lists.
@@ -43,8 +43,9 @@ pub async fn list(
         }
         checks
     };
-    let (mut checks, others) = tokio::join!(store, others);
-    checks.extend(others);
+    let backups = Backups::new(app);
+    let (mut checks, others, backups) = tokio::join!(store, others, backups.checks(limit * 2 / 3));
+    checks.extend(others.into_iter().chain(backups));
     checks.sort_by_key(|check| {
         let at = ORDER.iter().position(|name| *name == check.name);
         (check.name == INCIDENT, at.unwrap_or(ORDER.len()))

@@ -7,11 +7,13 @@
 //! |---|---|---|
 //! | `store` | quorum; members with their disks, quota and certificates | any member, and no quorum |
 //! | `services` | the instances of each service | a quorum |
+//! | `backups` | the last scheduled backup, and its copies | a quorum |
 //! | `processes` | disks, certificates and queue lag of services | a collector |
 //!
 //! To add a check, create it with `Check::of_alert` in one of the sources. It then appears in all
 //! places, and raises its alert when it has failed for two buckets.
 
+pub mod backups;
 mod check;
 mod list;
 pub(crate) mod processes;

@@ -7,6 +7,8 @@ use catena_raft::{
     Config, ExpectedMember, Node, Remedy, StopCause, identity, transport::Transport,
 };
 use catena_runtime::{BoxFuture, NetError, Runtime, Task, watch};
+use futures_util::stream::BoxStream;
+use tonic::Status;
 
 use super::{
     StartError, StopReason, bootstrap,
@@ -23,12 +25,14 @@ use crate::{
     metrics::{MetricsObserver, ServerMetrics, peer_gauges},
     reclaim,
     server::{Server, StartStage},
-    v3rpc::cluster,
+    v3rpc::{cluster, snapshot},
 };
 
 type StatusReader = Box<dyn Fn() -> Option<(pb::StatusResponse, Vec<pb::Member>)> + Send + Sync>;
 type GaugeReader =
     Box<dyn Fn(u64, Duration) -> BoxFuture<'static, Result<String, NetError>> + Send + Sync>;
+type Snapshot = BoxStream<'static, Result<pb::SnapshotResponse, Status>>;
+type SnapshotReader = Box<dyn Fn() -> BoxFuture<'static, Result<Snapshot, Status>> + Send + Sync>;
 
 /// A running member. [`Member::stop`] shuts it down cleanly. Dropping it stops it at once, as if
 /// the process were killed.
@@ -173,6 +177,19 @@ impl Member {
     pub fn gauge_reader(&self) -> GaugeReader {
         let server = Arc::downgrade(&self.server);
         Box::new(move |id, limit| Box::pin(peer_gauges::read(server.clone(), id, limit)))
+    }
+
+    /// A function that returns the stream of `Maintenance.Snapshot`, without a connection.
+    #[doc(hidden)]
+    pub fn snapshot_reader(&self) -> SnapshotReader {
+        let server = Arc::downgrade(&self.server);
+        Box::new(move || {
+            let server = server.upgrade();
+            Box::pin(async move {
+                let stopped = || Status::unavailable("the member has stopped");
+                snapshot::stream(server.ok_or_else(stopped)?).await
+            })
+        })
     }
 
     /// Whether this member considers itself the leader.

@@ -22,7 +22,7 @@ pub(crate) mod lease;
 mod lock;
 pub(crate) mod maintenance;
 mod services;
-mod snapshot;
+pub(crate) mod snapshot;
 pub(crate) mod watch;
 mod watch_access;
 

@@ -89,7 +89,7 @@ impl Source for VersionedSnapshot {
 }
 
 /// Streams a consistent snapshot of everything that was applied when this was called.
-pub(super) async fn stream(
+pub(crate) async fn stream(
     server: Arc<Server>,
 ) -> Result<BoxStream<'static, Result<pb::SnapshotResponse, Status>>, Status> {
     let tasks = server.runtime.tasks.clone();

@@ -247,7 +247,9 @@ impl Detector {
                 AlertKind::Lag => {
                     self.started_ms > clock.ago(SHORT) || self.backlogs.holds(alert, clock)
                 }
-                AlertKind::Member | AlertKind::Quorum | AlertKind::Service => false,
+                AlertKind::Member | AlertKind::Quorum | AlertKind::Service | AlertKind::Backup => {
+                    false
+                }
                 _ => self.limit_holds(alert),
             };
         let quiet = if alert.kind.is_outage() {
@@ -300,7 +302,7 @@ fn add(incidents: &mut Vec<Incident>, alert: &Alert, causes: Vec<Cause>) {
 ///
 /// - An outage or a full disk must notify even if an earlier incident is open or silenced, so it only
 ///   joins alerts that begin at the same time.
-/// - Members, disks and certificates can alert for days, so they would collect unrelated alerts.
+/// - Members, disks, certificates and backups can alert for days, so they would collect unrelated alerts.
 fn is_related(incident: &Incident, alert: &Alert, causes: &[Cause]) -> bool {
     let has =
         |is_wanted: &dyn Fn(AlertKind) -> bool| incident.alerts.iter().any(|it| is_wanted(it.kind));
@@ -314,7 +316,7 @@ fn is_related(incident: &Incident, alert: &Alert, causes: &[Cause]) -> bool {
     if has(&|it| {
         matches!(
             it,
-            AlertKind::Member | AlertKind::Disk | AlertKind::Certificate
+            AlertKind::Member | AlertKind::Disk | AlertKind::Certificate | AlertKind::Backup
         )
     }) {
         return false;

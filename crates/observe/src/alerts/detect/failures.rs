@@ -97,6 +97,7 @@ impl Failures {
             || is_unknown(&alert.key())
             || self.is_failing(&key(AlertKind::Quorum, STORE))
             || is_unknown(&key(AlertKind::Service, ""))
+            || is_unknown(&key(alert.kind, ""))
             || self.is_failing(&key(AlertKind::Service, &alert.service))
     }
 

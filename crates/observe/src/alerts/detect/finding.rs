@@ -62,6 +62,9 @@ impl Alert {
 impl AlertKind {
     /// Whether it is about a part that is missing, and not about figures.
     pub(crate) fn is_outage(self) -> bool {
-        matches!(self, Self::Member | Self::Quorum | Self::Service)
+        matches!(
+            self,
+            Self::Member | Self::Quorum | Self::Service | Self::Backup
+        )
     }
 }

@@ -1,0 +1,77 @@
+//! [`Manifest`]: the description of a backup.
+
+use std::{fmt, time::Duration};
+
+use catena_etcdctl::table::humanized;
+use catena_telemetry::log::timestamp;
+use catena_text::printable;
+use serde::{Deserialize, Serialize};
+
+/// The version of the format. It changes only if an earlier release could not restore the backup.
+pub(crate) const FORMAT: u32 = 1;
+
+pub(crate) const STORE_FILE: &str = "store.db";
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub(crate) format: u32,
+    pub(crate) created_ms: i64,
+    /// The revision of the store, and its number of keys.
+    pub(crate) revision: i64,
+    pub(crate) keys: u64,
+    /// In the order of the archive. The snapshot of the store is the first.
+    pub(crate) files: Vec<Entry>,
+    /// The built-in services whose SQLite databases could not be saved.
+    pub(crate) missing: Vec<String>,
+    /// The data that needs another kind of backup, in words.
+    pub(crate) not_covered: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
+    pub(crate) sha256: String,
+}
+
+impl Manifest {
+    /// The size of all files.
+    pub(crate) fn bytes(&self) -> u64 {
+        let sizes = self.files.iter().map(|it| it.bytes);
+        sizes.fold(0, u64::saturating_add)
+    }
+
+    /// What an incomplete backup lacks.
+    pub(crate) fn lack(&self) -> Option<String> {
+        let services = printable(&self.missing.join(", ")).into_owned();
+        (!services.is_empty())
+            .then(|| format!("the backup lacks the SQLite databases of {services}"))
+    }
+}
+
+/// A time in RFC 3339, with whole seconds.
+pub(crate) fn time(time_ms: i64) -> String {
+    let exact = timestamp(Duration::from_millis(time_ms.max(0).cast_unsigned()));
+    format!("{}Z", exact.split('.').next().unwrap_or_default())
+}
+
+impl fmt::Display for Manifest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "saved at {}:", time(self.created_ms))?;
+        for Entry { name, bytes, .. } in &self.files {
+            write!(f, "  {name:18} {}", humanized(*bytes))?;
+            if name == STORE_FILE {
+                write!(f, ", {} keys at revision {}", self.keys, self.revision)?;
+            }
+            writeln!(f)?;
+        }
+        writeln!(f, "not covered:")?;
+        for part in &self.not_covered {
+            writeln!(f, "  {}", printable(part))?;
+        }
+        write!(
+            f,
+            "  traces and their figures\n  settings, certificates and key files, such as the folder admin/"
+        )
+    }
+}

@@ -1,0 +1,265 @@
+//! `catena backup`, `catena backup ls` and `catena backup verify`.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use catena_app::{
+    App, Settings,
+    module::{Module, parse, table},
+};
+use catena_client::Remote;
+use catena_etcdctl::{print, print_to_stderr, table::humanized};
+use catena_member_cli::remote_store::{RemoteStore, TlsFiles};
+use catena_observe::health::backups::{Backups, Instance};
+use catena_text::{printable, trim};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    archive::{self, Manifest},
+    databases::Databases,
+    directory::{self, file_name, work_folder},
+    save::{Snapshots, Sources},
+    service::Client,
+};
+
+const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
+const DEFAULT_NAMESPACE: &str = "default";
+
+/// How long a backup service that has just started may take to say which databases it has.
+const SERVICE_WAIT: Duration = Duration::from_secs(6);
+
+/// The pause between two lines about the progress.
+const PROGRESS_PAUSE: Duration = Duration::from_secs(2);
+
+const NO_STORE: &str = "cannot read the store, which needs a quorum; the scheduled backups are in --backup-dir on each machine";
+
+/// How a command reaches the store and the backup services.
+#[derive(clap::Args, Debug)]
+pub struct Connection {
+    /// Client URLs of the store, separated by commas
+    #[arg(long, env = "CATENA_ENDPOINTS", hide_env_values = true, value_name = "URLS", default_value = DEFAULT_ENDPOINT)]
+    endpoints: String,
+
+    // Not `TlsFiles`, whose flags are global: `restore` has those of `catena run`.
+    /// Certificate authority of a store with TLS, in PEM format [default: those of the system]
+    #[arg(long, env = "CATENA_CACERT", value_name = "FILE")]
+    cacert: Option<String>,
+
+    /// Client certificate for a store that requires one, in PEM format
+    #[arg(long, env = "CATENA_CERT", value_name = "FILE")]
+    cert: Option<String>,
+
+    /// Key of the client certificate, in PEM format
+    #[arg(long, env = "CATENA_KEY", value_name = "FILE")]
+    key: Option<String>,
+
+    /// Namespace in the store
+    #[arg(long, env = "CATENA_NAMESPACE", value_name = "NAME", default_value = DEFAULT_NAMESPACE)]
+    namespace: String,
+
+    /// Certificate authority of backup services with TLS, in PEM format [default: those of the system]
+    #[arg(long, env = "CATENA_SERVICES_CA", value_name = "FILE")]
+    services_ca: Option<String>,
+}
+
+impl Connection {
+    /// Variables without a value count as not set.
+    fn open(&self) -> Result<(App, Remote)> {
+        let given = |text: &Option<String>| trim(text.as_deref().unwrap_or_default()).to_owned();
+        let or = |text, default| {
+            Some(trim(text))
+                .filter(|it| !it.is_empty())
+                .unwrap_or(default)
+        };
+        let tls = TlsFiles {
+            cacert: given(&self.cacert),
+            cert: given(&self.cert),
+            key: given(&self.key),
+            ..TlsFiles::default()
+        };
+        let store = RemoteStore::new(or(&self.endpoints, DEFAULT_ENDPOINT), tls)?.connect()?;
+        let namespace = or(&self.namespace, DEFAULT_NAMESPACE);
+        parse::namespace(namespace).map_err(anyhow::Error::msg)?;
+        let settings = Settings::new("catena").namespace(namespace);
+        let settings = settings.services_ca(given(&self.services_ca).as_str());
+        Ok((App::with_store(Arc::new(store.clone()), settings)?, store))
+    }
+}
+
+/// Saves a backup of a running system. The exit code is 1 if it is incomplete.
+#[tokio::main(flavor = "current_thread")]
+pub async fn save_to(
+    file: Option<&Path>,
+    connection: &Connection,
+    modules: &[&'static dyn Module],
+) -> Result<ExitCode> {
+    let (dir, name) = match file {
+        Some(dir) if dir.is_dir() => (dir, None),
+        Some(file) => {
+            ensure!(
+                !file.exists(),
+                "{} exists: name another file",
+                file.display()
+            );
+            (file.parent().unwrap_or(file), file.file_name())
+        }
+        None => (Path::new(""), None),
+    };
+    let work = work_folder(&Path::new(".").join(dir))?;
+    let (app, store) = connection.open()?;
+    let databases = Databases::read(&app, modules).await.context(NO_STORE)?;
+    let (manifest, saved) = match export(&app, &databases, work.path()).await? {
+        Some(exported) => exported,
+        None => {
+            print_to_stderr("saving and verifying a snapshot of the store");
+            let sources = Sources {
+                store: &Snapshots::Remote(Box::new(store)),
+                databases: &databases,
+                files: &[],
+                make_room: &|_| Ok(()),
+            };
+            sources.save(work.path()).await?
+        }
+    };
+    let default = file_name(manifest.created_ms, manifest.missing.is_empty());
+    let path = dir.join(name.unwrap_or(default.as_ref()));
+    directory::publish(&saved, &path)?;
+    Ok(report(&path, &manifest))
+}
+
+/// Fetches a new backup from the instance with the most databases. `None` if no such instance answers.
+async fn export(
+    app: &App,
+    databases: &Databases,
+    work: &Path,
+) -> Result<Option<(Manifest, PathBuf)>> {
+    for instance in candidates(app, databases.required.len()).await? {
+        let (machine, url) = (printable(&instance.machine), printable(&instance.url));
+        let client = Client::new(app, &instance.url).await?;
+        print_to_stderr(format_args!(
+            "saving the databases and the store on {machine}"
+        ));
+        let outcome = tokio::select! {
+            outcome = client.export() => outcome,
+            error = watch(&client) => Err(error),
+        };
+        let (name, bytes) = match outcome {
+            Ok(outcome) => {
+                outcome.map_err(|it| anyhow!("{machine} has failed: {}", printable(&it)))?
+            }
+            Err(error) => {
+                print_to_stderr(format_args!(
+                    "cannot use the backup service at {url}: {error:#}"
+                ));
+                continue;
+            }
+        };
+        let (path, mut shown) = (work.join("download"), Instant::now());
+        let progress = |done: u64| {
+            if done >= bytes || shown.elapsed() >= PROGRESS_PAUSE {
+                print_to_stderr(format_args!(
+                    "received {} of {}",
+                    humanized(done),
+                    humanized(bytes)
+                ));
+                shown = Instant::now();
+            }
+        };
+        let received = client.download((&name, bytes), &path, progress).await;
+        received.with_context(|| format!("cannot copy the backup from {url}"))?;
+        return Ok(Some((unpack_and_check(&path, work).await?, path)));
+    }
+    Ok(None)
+}
+
+/// The instances that have databases, those with the most first.
+async fn candidates(app: &App, required: usize) -> Result<Vec<Instance>> {
+    let deadline = Instant::now() + SERVICE_WAIT;
+    loop {
+        let reports = Backups::new(app).read().await.context(NO_STORE)?;
+        let mut all = Vec::from_iter(reports.instances.into_values());
+        all.retain(|it| !it.databases.is_empty());
+        all.sort_by_key(|it| std::cmp::Reverse(it.databases.len()));
+        if all.first().map_or(0, |it| it.databases.len()) >= required || Instant::now() > deadline {
+            return Ok(all);
+        }
+        sleep(SERVICE_WAIT / 20).await;
+    }
+}
+
+/// Shows that an instance is still at work, and returns when it does not answer.
+async fn watch(client: &Client) -> anyhow::Error {
+    let begun = Instant::now();
+    loop {
+        sleep((begun.elapsed() / 4).max(PROGRESS_PAUSE)).await;
+        if let Err(error) = client.ping().await {
+            return error;
+        }
+        print_to_stderr(format_args!(
+            "still saving after {} s",
+            begun.elapsed().as_secs()
+        ));
+    }
+}
+
+/// Creates the files of a backup in `work`, and checks them.
+pub(crate) async fn unpack_and_check(file: &Path, work: &Path) -> Result<Manifest> {
+    print_to_stderr("verifying the backup");
+    let check = async {
+        let manifest = archive::unpack(file, Some(work)).await?;
+        archive::check_contents(&manifest.files, work).await?;
+        anyhow::Ok(manifest)
+    };
+    check
+        .await
+        .with_context(|| format!("cannot verify {}", file.display()))
+}
+
+fn report(path: &Path, manifest: &Manifest) -> ExitCode {
+    print(&format!(
+        "{} is verified; it was {manifest}",
+        path.display()
+    ));
+    let Some(lack) = manifest.lack() else {
+        return ExitCode::SUCCESS;
+    };
+    print_to_stderr(format_args!(
+        "catena: INCOMPLETE: {lack}: their machine must run, with the service `backup` in their process"
+    ));
+    ExitCode::FAILURE
+}
+
+/// Checks a file. The exit code is 1 if it is damaged or incomplete.
+#[tokio::main(flavor = "current_thread")]
+pub async fn verify(file: &Path) -> Result<ExitCode> {
+    let work = work_folder(&std::env::temp_dir())?;
+    Ok(report(file, &unpack_and_check(file, work.path()).await?))
+}
+
+/// Prints the scheduled backups of the running machines.
+#[tokio::main(flavor = "current_thread")]
+pub async fn list(connection: &Connection) -> Result<ExitCode> {
+    let (app, _) = connection.open()?;
+    let reports = Backups::new(&app).read().await.context(NO_STORE)?;
+    let files = BTreeMap::from_iter(reports.instances.values().flat_map(|it| &it.files));
+    let mut rows = vec![["FILE", "SIZE", "MACHINES"].map(str::to_owned)];
+    rows.extend(files.into_iter().map(|(name, bytes)| {
+        let machines = Vec::from_iter(reports.holders(name).map(|it| it.machine.as_str()));
+        [name.clone(), humanized(*bytes), machines.join(", ")]
+    }));
+    let mut text = table(&rows).trim_end().to_owned() + "\n";
+    for Instance { machine, dir, .. } in reports.instances.values() {
+        text += &format!("\n{} keeps them in {}", printable(machine), printable(dir));
+    }
+    if reports.instances.is_empty() {
+        text += "\nno backup service runs: `catena run backup` starts one";
+    }
+    print(&text);
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,35 @@
+//! Internal: backups of the store and of the SQLite databases, and their restore.
+//!
+//! A backup is one `.tar.gz` file with a manifest, a snapshot of the store, and a copy of each SQLite
+//! database. The machine that has the databases saves it, and the other machines copy it.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `archive` | the format of the file |
+//! | `databases` | which SQLite files exist, and which of them this machine has |
+//! | `sqlite` | copies several databases as they are at one moment |
+//! | `save` | creates a backup |
+//! | `directory` | the backups of a machine, their retention, and the free space |
+//! | `service` | the built-in service: its schedule, its routes and their client |
+//! | `command`, `restore` | `catena backup` |
+
+mod archive;
+mod command;
+mod databases;
+mod directory;
+mod restore;
+mod save;
+mod service;
+mod sqlite;
+
+pub use command::{Connection, list, save_to, verify};
+pub use restore::{Machine, RestoreOptions, restore};
+pub use save::Snapshots;
+pub use service::{BackupModule, set_store};
+
+/// Runs work that blocks on another thread.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}

@@ -1,0 +1,10 @@
+//! The built-in service `backup`. Its instances coordinate through the keys of
+//! [`catena_observe::health::backups`], and fetch files from each other over HTTP.
+
+mod client;
+mod module;
+mod routes;
+mod schedule;
+
+pub(crate) use client::Client;
+pub use module::{BackupModule, set_store};

@@ -1,0 +1,172 @@
+//! The backup service as a part of the `catena` program.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use catena_app::{
+    Access, App, RunningService, Service, StartError,
+    module::{Context, Key, KeyPrefix, Module, ModuleSettings, SharedKey, TypedKey, parse},
+};
+use catena_observe::health::backups::SERVICE;
+use tempfile::TempDir;
+
+use super::{routes, schedule::Scheduler};
+use crate::{
+    archive::Manifest,
+    databases::{self, Databases, SqliteFile},
+    directory::Directory,
+    save::{Snapshots, Sources},
+};
+
+const KEY_ROOT: &str = "backup";
+
+/// The header with the key that all routes require.
+pub(super) const KEY_HEADER: &str = "catena-backup-key";
+
+const OFF: &str = "off";
+
+#[rustfmt::skip]
+const DIR: TypedKey<String> = Key::new("dir", "DIR", "Directory for the scheduled backups; each process needs its own").default("backups")
+    .parse(|text| Some(text.to_owned()).filter(|it| !it.is_empty()).ok_or_else(|| "expected a directory".to_owned())).typed();
+#[rustfmt::skip]
+const INTERVAL: TypedKey<String> = Key::duration("interval", "1h", "Time between two scheduled backups, or off").parse(interval).typed();
+#[rustfmt::skip]
+const KEEP: TypedKey<usize> = Key::new("keep", "NUMBER", "How many complete backups each machine keeps").default("48")
+    .parse(|text| parse::number(text, "a number of backups", 1..=1000)).typed();
+#[rustfmt::skip]
+const RESERVE: TypedKey<u64> = Key::new("reserve", "BYTES", "Space that backups leave free on their disk").default("2147483648")
+    .parse(|text| parse::bytes(text, 0..=1 << 50)).typed();
+
+fn interval(text: &str) -> Result<String, String> {
+    match text {
+        OFF => Ok(text.to_owned()),
+        _ => parse::duration_between(text, "1s", "8760h").map_err(|it| format!("{it}, or {OFF}")),
+    }
+}
+
+/// The list of modules is static, so the store cannot be a field of the module.
+static STORE: OnceLock<Snapshots> = OnceLock::new();
+
+/// Tells the backup service of this process where it gets snapshots. Only the first call counts.
+pub fn set_store(store: Snapshots) {
+    STORE.get_or_init(|| store);
+}
+
+/// The secret that administrators and backup services read in the store. Tokens do not replace it.
+pub(super) fn key(app: &App) -> SharedKey {
+    let name = format!("/{KEY_ROOT}/v1/{}/key", app.namespace());
+    SharedKey::new(app, name, KEY_HEADER, "the backup service")
+}
+
+/// What the routes and the schedule of an instance share.
+pub(super) struct Saver {
+    pub(super) app: App,
+    pub(super) directory: Directory,
+    pub(super) files: Vec<SqliteFile>,
+    modules: &'static [&'static dyn Module],
+    store: Snapshots,
+    /// One backup is saved at a time, so that each knows the free space.
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl Saver {
+    pub(super) async fn databases(&self) -> catena_client::Result<Databases> {
+        Databases::read(&self.app, self.modules).await
+    }
+
+    /// Saves a backup in a temporary folder. With `may_delete`, old backups make room for it.
+    pub(super) async fn save(
+        &self,
+        may_delete: bool,
+    ) -> anyhow::Result<(Manifest, PathBuf, TempDir)> {
+        let _turn = self.turn.lock().await;
+        let (work, databases) = (self.directory.work_folder()?, self.databases().await?);
+        let sources = Sources {
+            store: &self.store,
+            databases: &databases,
+            files: &self.files,
+            make_room: &|bytes| self.directory.make_room(bytes, may_delete),
+        };
+        let (manifest, path) = Box::pin(sources.save(work.path())).await?;
+        Ok((manifest, path, work))
+    }
+}
+
+/// The backup service.
+pub struct BackupModule;
+
+#[tonic::async_trait]
+impl Module for BackupModule {
+    fn name(&self) -> &'static str {
+        "backup"
+    }
+
+    fn registered_name(&self) -> &'static str {
+        SERVICE
+    }
+
+    fn title(&self) -> &'static str {
+        "Backup service"
+    }
+
+    fn serves(&self) -> &'static str {
+        "backups, /readyz, /metrics"
+    }
+
+    fn settings(&self) -> Vec<Key> {
+        vec![DIR.key, INTERVAL.key, KEEP.key, RESERVE.key]
+    }
+
+    async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
+        let (app, settings) = (context.app(), &context.settings);
+        let unusable = |cause| StartError::Setting(format!("cannot save backups: {cause}"));
+        let store = STORE
+            .get()
+            .ok_or_else(|| unusable("there is no store".to_owned()))?;
+        let path = std::path::absolute(settings.get(&DIR));
+        let saver = Arc::new(Saver {
+            app: app.clone(),
+            directory: Directory {
+                path: path.map_err(|error| unusable(error.to_string()))?,
+                reserve: settings.get(&RESERVE),
+            },
+            files: databases::files(context.modules(), context.values()),
+            modules: context.modules(),
+            store: store.clone(),
+            turn: tokio::sync::Mutex::default(),
+        });
+        saver.directory.clean();
+        let (router, expiry) = routes::router(saver.clone());
+        context.spawn(expiry);
+        let service = Service::new(SERVICE)
+            .http(router)
+            .access("/v1/{*rest}", Access::Public)
+            .without_time_limit(routes::EXPORTS)
+            .without_mesh()
+            .without_traces();
+        let running = context.serve(service).await?;
+        let interval: Option<Duration> = catena_text::duration(&settings.get(&INTERVAL)).ok();
+        let scheduler = Scheduler::new(saver, interval, settings.get(&KEEP));
+        context.spawn(scheduler.run(running.id().to_owned()));
+        Ok(running)
+    }
+
+    fn key_prefixes(&self) -> &'static [KeyPrefix] {
+        const { &[KeyPrefix::secret(KEY_ROOT)] }
+    }
+
+    fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {
+        Some(settings.get(&DIR).into())
+    }
+
+    /// Copies on one disk would protect nothing, so there is no schedule.
+    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
+        vec![
+            (DIR.key.name, dir.join("backups").display().to_string()),
+            (INTERVAL.key.name, OFF.to_owned()),
+        ]
+    }
+}

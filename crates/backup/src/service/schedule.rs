@@ -1,0 +1,372 @@
+//! [`Scheduler`]: saves the backups that are due, and copies those of other machines.
+//!
+//! Of the running instances, those with the most databases may save, one at a time. If none has all
+//! databases, the backup is incomplete: it counts as failed, and the next complete one stays due.
+
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, anyhow};
+use catena_app::{Discovery, ServiceName};
+use catena_client::{
+    Session, SessionOptions,
+    pb::{PutRequest, TxnRequest},
+    request::{self, Operation},
+};
+use catena_observe::health::backups::{
+    Backups, INSTANCES, Instance, PROBLEMS, Problem, Reports, SCHEDULE, SERVICE, Schedule,
+};
+use catena_util::{millis, now_ms};
+use serde::Serialize;
+use tokio::time::sleep;
+
+use super::{Client, module::Saver};
+use crate::{
+    archive,
+    databases::Databases,
+    directory::{self, file_name, is_backup, is_complete, retained},
+};
+
+/// The key of the instance that saves a backup at the moment.
+const LOCK: &str = "lock";
+
+const TTL_SECS: i64 = 10;
+
+const ROUND_PAUSE: Duration = Duration::from_secs(2);
+
+/// After its start, an instance lets services claim their databases, and other instances appear.
+const START_DELAY: Duration = Duration::from_secs(4);
+
+/// How long a backup waits for a missing database, whose machine may be restarting.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// The pauses after failures double between these limits.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// The failures in a row of one kind of work.
+#[derive(Default)]
+struct Failures {
+    count: u32,
+    retry_at: Option<Instant>,
+}
+
+impl Failures {
+    fn must_wait(&self) -> bool {
+        self.retry_at.is_some_and(|at| Instant::now() < at)
+    }
+
+    fn add(&mut self) {
+        let pause = RETRY_PAUSE_MIN * (1 << self.count.min(10));
+        self.retry_at = Some(Instant::now() + pause.min(RETRY_PAUSE_MAX));
+        self.count += 1;
+    }
+}
+
+pub(super) struct Scheduler {
+    saver: Arc<Saver>,
+    keys: Backups,
+    keep: usize,
+    /// What this instance says about itself.
+    own: Instance,
+    started: Instant,
+    /// Since when a backup is due, while a database is missing.
+    lacks_since: Option<Instant>,
+    saves: Failures,
+    copies: Failures,
+}
+
+impl Scheduler {
+    /// Without an `interval`, the instance neither saves nor copies.
+    pub(super) fn new(saver: Arc<Saver>, interval: Option<Duration>, keep: usize) -> Self {
+        Self {
+            keys: Backups::new(&saver.app),
+            own: Instance {
+                dir: saver.directory.path.display().to_string(),
+                interval_ms: interval.map(millis),
+                ..Instance::default()
+            },
+            saver,
+            keep,
+            started: Instant::now(),
+            lacks_since: None,
+            saves: Failures::default(),
+            copies: Failures::default(),
+        }
+    }
+
+    /// `instance` is the id in the registry. Never returns.
+    pub(super) async fn run(mut self, instance: String) {
+        loop {
+            // The checks of the quorum and of overdue backups report a store that does not answer.
+            if let Err(error) = Box::pin(self.run_session(&instance)).await {
+                tracing::debug!(%error, "the backup service cannot use the store");
+            }
+            sleep(ROUND_PAUSE / 4).await;
+        }
+    }
+
+    async fn run_session(&mut self, instance: &str) -> Result<()> {
+        let (app, service) = (self.saver.app.clone(), ServiceName::new(SERVICE)?);
+        let registered = app.registry().instances(&service).await?.instances;
+        let own = registered.iter().find(|it| it.id == instance);
+        let endpoint = own
+            .and_then(|it| it.endpoints.first())
+            .context("not registered")?;
+        self.own.machine.clone_from(&endpoint.host);
+        self.own.url = format!("{}://{}", endpoint.scheme.as_http(), endpoint.address());
+        let options = SessionOptions {
+            ttl_secs: TTL_SECS,
+            lease: 0,
+        };
+        let session = Session::open(app.kv(), options).await?;
+        let mut published = None;
+        let error = loop {
+            if let Err(error) = self.round(session.lease(), &mut published).await {
+                break error;
+            }
+            tokio::select! {
+                () = sleep(ROUND_PAUSE) => {}
+                error = session.lost() => break error.into(),
+            }
+        };
+        let _expires_otherwise = session.close().await;
+        Err(error)
+    }
+
+    /// The id in the keys. Unlike a port, it stays the same after a restart.
+    fn id(&self) -> String {
+        format!("{}:{}", self.own.machine, self.own.dir)
+    }
+
+    async fn round(&mut self, lease: i64, published: &mut Option<Instance>) -> Result<()> {
+        let databases = self.saver.databases().await?;
+        self.publish(&databases, lease, published).await?;
+        let Some(interval_ms) = self.own.interval_ms else {
+            return Ok(());
+        };
+        let reports = self.keys.read().await?;
+        if self.should_save(&reports, &databases, interval_ms) && self.lock(lease).await? {
+            // Another instance may have saved one before this one got the lock.
+            if self.keys.read().await?.schedule == reports.schedule {
+                let schedule = self.save(reports.schedule, interval_ms).await?;
+                self.publish(&databases, lease, published).await?;
+                self.put(SCHEDULE, &schedule, 0).await?;
+            }
+            return self.delete(LOCK).await;
+        }
+        if !self.copies.must_wait() {
+            self.copy(&reports).await?;
+        }
+        self.publish(&databases, lease, published).await
+    }
+
+    async fn publish(
+        &mut self,
+        databases: &Databases,
+        lease: i64,
+        published: &mut Option<Instance>,
+    ) -> Result<()> {
+        let found = self
+            .saver
+            .files
+            .iter()
+            .filter(|it| databases.token_of(it).is_some());
+        self.own.databases = found.map(|it| it.service.clone()).collect();
+        self.own.files = self.saver.directory.list();
+        if published.as_ref() != Some(&self.own) {
+            self.put(&format!("{INSTANCES}{}", self.id()), &self.own, lease)
+                .await?;
+            *published = Some(self.own.clone());
+        }
+        Ok(())
+    }
+
+    fn should_save(&mut self, reports: &Reports, databases: &Databases, interval_ms: i64) -> bool {
+        let (now, schedule) = (now_ms(), reports.schedule.clone().unwrap_or_default());
+        let is_due = schedule.failure.is_some()
+            || now.abs_diff(schedule.since_ms) >= interval_ms.unsigned_abs()
+            || reports.holders(&schedule.file).next().is_none()
+            || databases
+                .required
+                .keys()
+                .any(|it| !schedule.databases.contains(it));
+        let mut others = reports
+            .instances
+            .values()
+            .filter(|it| it.interval_ms.is_some());
+        let is_best = others.all(|it| it.databases.len() <= self.own.databases.len());
+        let lacks = self.own.databases.len() < databases.required.len();
+        self.lacks_since =
+            (is_due && is_best && lacks).then(|| self.lacks_since.unwrap_or_else(Instant::now));
+        if let Some(since) = self.lacks_since {
+            let earlier = file_name(now - interval_ms, false);
+            let mut files = reports.instances.values().flat_map(|it| it.files.keys());
+            let has_recent = files.any(|it| !is_complete(it) && *it > earlier);
+            if since.elapsed() < PATIENCE || (has_recent && schedule.failure.is_some()) {
+                return false;
+            }
+        }
+        is_due
+            && is_best
+            && self.started.elapsed() >= START_DELAY
+            && !self.saves.must_wait()
+            && file_name(now, true) != schedule.file
+    }
+
+    async fn lock(&self, lease: i64) -> Result<bool> {
+        let key = self.keys.key(LOCK);
+        let put = PutRequest {
+            lease,
+            ..request::put(key.clone(), self.id())
+        };
+        let txn = TxnRequest {
+            compare: vec![request::absent(key)],
+            success: vec![put.op()],
+            failure: Vec::new(),
+        };
+        Ok(self.saver.app.kv().txn(txn).await?.succeeded)
+    }
+
+    /// Saves a backup, and returns the new schedule.
+    async fn save(&mut self, last: Option<Schedule>, interval_ms: i64) -> Result<Schedule> {
+        let machine = self.own.machine.clone();
+        let fresh = Schedule {
+            since_ms: now_ms(),
+            machine: machine.clone(),
+            interval_ms,
+            ..Schedule::default()
+        };
+        if last.is_none() {
+            // From now on, a first backup that never ends becomes overdue.
+            self.put(SCHEDULE, &fresh, 0).await?;
+        }
+        let last = last.unwrap_or_else(|| fresh.clone());
+        let problem = match self.save_file().await {
+            Ok((manifest, file)) => match manifest.lack() {
+                None => {
+                    tracing::info!(file, "saved a backup");
+                    self.saves = Failures::default();
+                    let databases = self.own.databases.clone();
+                    return Ok(Schedule {
+                        file,
+                        databases,
+                        ..fresh
+                    });
+                }
+                Some(text) => {
+                    let had_them = manifest
+                        .missing
+                        .iter()
+                        .any(|it| last.databases.contains(it));
+                    let machine = if had_them {
+                        last.machine.clone()
+                    } else {
+                        machine
+                    };
+                    Problem { machine, text }
+                }
+            },
+            Err(error) => Problem {
+                machine,
+                text: format!("cannot save a backup: {error:#}"),
+            },
+        };
+        tracing::error!(machine = problem.machine, "{}", problem.text);
+        self.saves.add();
+        Ok(Schedule {
+            failure: Some(problem),
+            ..last
+        })
+    }
+
+    /// An incomplete backup must not take the room of complete ones.
+    async fn save_file(&self) -> Result<(archive::Manifest, String)> {
+        let (manifest, path, _work) = self.saver.save(self.lacks_since.is_none()).await?;
+        let name = file_name(manifest.created_ms, manifest.missing.is_empty());
+        directory::publish(&path, &self.saver.directory.path.join(&name))?;
+        Ok((manifest, name))
+    }
+
+    /// Copies what this machine lacks, and says in the store whether that fails.
+    async fn copy(&mut self, reports: &Reports) -> Result<()> {
+        let key = format!("{PROBLEMS}{}", self.id());
+        let Err(error) = self.copy_next(reports).await else {
+            self.copies = Failures::default();
+            return match reports.problems.contains_key(&self.id()) {
+                true => self.delete(&key).await,
+                false => Ok(()),
+            };
+        };
+        self.copies.add();
+        // The other machine may just have stopped, and its key lasts for some seconds.
+        if self.copies.count > 2 {
+            let (machine, text) = (self.own.machine.clone(), format!("{error:#}"));
+            tracing::error!("{text}");
+            self.put(&key, &Problem { machine, text }, 0).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the retention, and copies the newest backup that this machine lacks.
+    async fn copy_next(&self, reports: &Reports) -> Result<()> {
+        let (directory, own) = (&self.saver.directory, &self.own.files);
+        let last = reports.schedule.as_ref().map_or("", |it| &it.file);
+        directory.prune(self.keep, last)?;
+        let all = reports.instances.values().flat_map(|it| it.files.keys());
+        let all = BTreeSet::from_iter(all.filter(|it| is_backup(it)));
+        let mut wanted = retained(all.iter().copied(), self.keep);
+        wanted.extend(all.iter().copied().filter(|it| *it == last));
+        let wanted = Vec::from_iter(wanted.into_iter().rev().filter(|it| !own.contains_key(*it)));
+        for name in wanted {
+            let holders = Vec::from_iter(reports.holders(name));
+            let bytes = holders.iter().filter_map(|it| it.files.get(name)).max();
+            let work = directory.work_folder()?;
+            match directory.make_room(bytes.copied().unwrap_or_default(), name == last) {
+                Ok(()) => return self.fetch(name, &holders, work.path()).await,
+                Err(error) if name == last => {
+                    return Err(error.context("cannot copy the last backup"));
+                }
+                // This disk is too full for the whole retention.
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn fetch(&self, name: &str, holders: &[&Instance], work: &std::path::Path) -> Result<()> {
+        let (path, mut failure) = (work.join(name), anyhow!("no machine has {name}"));
+        for holder in holders {
+            let copy = async {
+                let bytes = holder.files.get(name).copied().unwrap_or_default();
+                let client = Client::new(&self.saver.app, &holder.url).await?;
+                client.download((name, bytes), &path, drop).await?;
+                archive::unpack(&path, None).await?;
+                directory::publish(&path, &self.saver.directory.path.join(name))
+            };
+            match copy.await {
+                Ok(()) => return Ok(()),
+                Err(error) => {
+                    failure = error.context(format!("cannot copy {name} from {}", holder.url))
+                }
+            }
+            let _may_be_absent = std::fs::remove_file(&path);
+        }
+        Err(failure)
+    }
+
+    async fn put(&self, name: &str, value: &(impl Serialize + Sync), lease: i64) -> Result<()> {
+        let put = request::put(self.keys.key(name), serde_json::to_vec(value)?);
+        self.saver.app.kv().put(PutRequest { lease, ..put }).await?;
+        Ok(())
+    }
+
+    async fn delete(&self, name: &str) -> Result<()> {
+        let delete = request::delete(self.keys.key(name));
+        self.saver.app.kv().delete_range(delete).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,89 @@
+//! Removes what describes the old machines from a snapshot.
+//!
+//! A key is removed with its whole history, so the restored store must mark that history as compacted.
+
+use std::{collections::HashSet, io::BufWriter, path::Path};
+
+use anyhow::Result;
+use bytes::Bytes;
+use catena_api::KeyValue;
+use catena_store::{
+    Fatal,
+    backend::{Bucket, Visit},
+    bbolt::{Reader, Source, Writer},
+};
+use catena_util::private;
+
+/// Tells from a key, and from whether it has a lease, that the key is left out. Its lease and the
+/// other keys of that lease are then left out too.
+pub type Discard = fn(key: &[u8], has_lease: bool) -> bool;
+
+/// Writes a snapshot without the discarded keys, and without the alarms of the old members.
+pub(super) fn write(file: Reader, discard: Discard, path: &Path) -> Result<()> {
+    let mut leases = HashSet::new();
+    scan_keys(&file, |key, lease| {
+        if lease != 0 && discard(&key, true) {
+            leases.insert(lease);
+        }
+    })?;
+    // The last version of a key decides.
+    let mut keys = HashSet::new();
+    scan_keys(&file, |key, lease| {
+        if leases.contains(&lease) || discard(&key, lease != 0) {
+            keys.insert(key.to_vec());
+        } else {
+            keys.remove(&*key);
+        }
+    })?;
+    let mut output = BufWriter::new(private::create_file(path)?);
+    Writer::new(Filtered { file, keys, leases })?.write_to(&mut output)?;
+    output.into_inner()?;
+    Ok(())
+}
+
+/// Visits the key and the lease of all versions, the oldest first.
+fn scan_keys(file: &Reader, mut visit: impl FnMut(Bytes, i64)) -> Result<()> {
+    let scanned = file.scan(Bucket::Key.name().as_bytes(), &mut |_, value| {
+        let version = decode(value).view();
+        visit(version.key, version.lease);
+        Visit::Continue
+    });
+    Ok(scanned?)
+}
+
+fn decode(value: &[u8]) -> KeyValue {
+    KeyValue::from_encoded(Bytes::copy_from_slice(value))
+}
+
+struct Filtered {
+    file: Reader,
+    keys: HashSet<Vec<u8>>,
+    leases: HashSet<i64>,
+}
+
+impl Source for Filtered {
+    fn scan(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+    ) -> Result<(), Fatal> {
+        let mut filter = |key: &[u8], value: &[u8]| {
+            let is_discarded = match bucket {
+                Bucket::Alarm => true,
+                Bucket::Key => self.keys.contains(&*decode(value).key()),
+                Bucket::Lease => {
+                    (key.try_into()).is_ok_and(|id| self.leases.contains(&i64::from_be_bytes(id)))
+                }
+                _ => false,
+            };
+            match is_discarded {
+                true => Visit::Continue,
+                false => visit(key, value),
+            }
+        };
+        let name = bucket.name().as_bytes();
+        let scanned = self.file.scan_from(name, from, &mut filter);
+        scanned.map_err(|error| Fatal::Engine(error.to_string()))
+    }
+}
