@@ -3,12 +3,15 @@
 use std::{fs, io::Write};
 
 use anyhow::{Result, bail, ensure};
+use framework::ToolOutput;
 
 use super::site::{CURL, Orders, Site, blocks};
 
 const LOGIN: &str = r#"/auth/login --json '{"username":"alice","password":"secret"}'"#;
 
 pub(super) const AS_REPORTS: &str = "cd catena-cluster/clients/reports; ETCDCTL_CERT=client.pem ETCDCTL_KEY=client.key catena etcdctl";
+
+const CHANGES: &str = "[settings]\nlabels.track = 'second'\nbackup.interval = '20s'";
 
 pub(super) async fn survive(site: &Site) -> Result<()> {
     site.follow("Using the cluster").await?;
@@ -21,9 +24,7 @@ pub(super) async fn survive(site: &Site) -> Result<()> {
     restart_in_turn(site).await?;
     nothing_is_lost(site, 1, &orders).await?;
 
-    // The scheduled backup after a restart could be older than the orders.
-    site.succeeds("rm -f first.tar; catena backup first.tar")
-        .await?;
+    wait_for_scheduled_backup(site).await?;
     site.succeeds("catena etcdctl put after backup").await?;
     replace_lost_machine(site).await?;
     nothing_is_lost(site, 4, &orders).await?;
@@ -31,7 +32,7 @@ pub(super) async fn survive(site: &Site) -> Result<()> {
     place_orders(site, 4).await?;
 
     let orders = confirmed_orders(site).await?;
-    site.succeeds("rm -f backup.tar; catena backup backup.tar")
+    site.succeeds("rm -f backup.tar.gz; catena backup backup.tar.gz")
         .await?;
     for machine in [2, 4] {
         destroy(site, machine)?;
@@ -60,11 +61,19 @@ async fn restart_in_turn(site: &Site) -> Result<()> {
     let mut description = fs::File::options()
         .append(true)
         .open(site.path("catena-cluster/cluster.toml"))?;
-    writeln!(description, "[settings.labels]\ntrack = \"second\"")?;
+    writeln!(description, "{CHANGES}")?;
     site.run_block(blocks("Changing settings")?[1]).await?;
-    let is_changed = |out: &framework::ToolOutput| out.stdout.matches("track=second").count() == 3;
+    let is_changed = |out: &ToolOutput| out.stdout.matches("track=second").count() == 3;
     site.repeat("catena ctl svc ls user", is_changed).await?;
     site.wait_until_healthy().await
+}
+
+/// Waits until a machine without orders has a backup that it does not have now.
+async fn wait_for_scheduled_backup(site: &Site) -> Result<()> {
+    let list = "ssh root@10.0.0.1 'ls /var/lib/catena-member/backups/*.tar.gz'";
+    let before = site.succeeds(list).await?;
+    let has_new = |out: &ToolOutput| out.stdout.lines().any(|name| !before.contains(name));
+    site.repeat(list, has_new).await.map(drop)
 }
 
 /// The machine stops answering, and its files are gone.
@@ -92,10 +101,8 @@ async fn replace_lost_machine(site: &Site) -> Result<()> {
         Orders::Sqlite => {
             site.notified("firing", &["catena-order", "10.0.0.3"])
                 .await?;
-            site.run_block(
-                &restore.replace("scp backup.tar", "cp first.tar backup.tar; scp backup.tar"),
-            )
-            .await?;
+            site.notified("firing", &["\"backup\""]).await?;
+            site.run_block(restore).await?;
         }
     }
     site.run_block(start).await?;

@@ -192,6 +192,7 @@ impl Site {
                     &machines,
                 ])
                 && has(&["ok", "service", "catena-order"])
+                && has(&["ok", "backup"])
         };
         self.repeat("catena status", is_healthy).await.map(drop)
     }

@@ -35,7 +35,7 @@ const PORTS: [(&str, u16); 13] = [
 pub(super) const SERVICES: &str = "services";
 
 /// What every machine runs, unless the description has the setting `services`.
-const STANDARD_SERVICES: [&str; 5] = ["user", "chat", "collector", "console", "gateway"];
+const STANDARD_SERVICES: [&str; 6] = ["user", "chat", "collector", "console", "backup", "gateway"];
 
 /// The connections of each service, and of the queue, to the database server. With five of them
 /// on each of three machines, PostgreSQL's default limit of 100 leaves room for people.
