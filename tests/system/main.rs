@@ -1,9 +1,10 @@
 //! The whole system as real processes: a store, a gateway and the built-in services.
 //!
 //! The name of each test begins with its subject: [`orders`], [`observe`], [`console`], [`mesh`],
-//! [`regions`] or [`scaling`]. `tests/run system mesh::` runs one subject. The subjects share one
+//! [`regions`], [`scaling`] or [`backup`]. `tests/run system mesh::` runs one subject. The subjects share one
 //! program, so that the tests of one run while those of another wait.
 
+mod backup;
 mod console;
 mod fixture;
 mod gateway;
@@ -30,6 +31,7 @@ type Case = framework::Case<for<'a> fn(&'a mut Chain) -> LocalBoxFuture<'a, Resu
 /// The cases that take longest come first.
 const CASES: &[&[Case]] = &[
     orders::faults::CASES,
+    backup::CASES,
     scaling::CASES,
     mesh::CASES,
     observe::traces::CASES,

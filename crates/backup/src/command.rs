@@ -99,6 +99,22 @@ pub async fn save_to(
     connection: &Connection,
     modules: &[&'static dyn Module],
 ) -> Result<ExitCode> {
+    until_interrupted(save(file, connection, modules)).await
+}
+
+/// Lets a command delete its temporary files after Ctrl-C.
+async fn until_interrupted(command: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
+    tokio::select! {
+        result = Box::pin(command) => result,
+        Ok(()) = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
+    }
+}
+
+async fn save(
+    file: Option<&Path>,
+    connection: &Connection,
+    modules: &[&'static dyn Module],
+) -> Result<ExitCode> {
     let (dir, name) = match file {
         Some(dir) if dir.is_dir() => (dir, None),
         Some(file) => {
@@ -141,18 +157,19 @@ async fn export(
 ) -> Result<Option<(Manifest, PathBuf)>> {
     for instance in candidates(app, databases.required.len()).await? {
         let (machine, url) = (printable(&instance.machine), printable(&instance.url));
-        let client = Client::new(app, &instance.url).await?;
         print_to_stderr(format_args!(
             "saving the databases and the store on {machine}"
         ));
-        let outcome = tokio::select! {
-            outcome = client.export() => outcome,
-            error = watch(&client) => Err(error),
+        let ask = async {
+            let client = Client::new(app, &instance.url).await?;
+            let outcome = tokio::select! {
+                outcome = client.export() => outcome?,
+                error = watch(&client) => return Err(error),
+            };
+            Ok((client, outcome))
         };
-        let (name, bytes) = match outcome {
-            Ok(outcome) => {
-                outcome.map_err(|it| anyhow!("{machine} has failed: {}", printable(&it)))?
-            }
+        let (client, outcome) = match ask.await {
+            Ok(answer) => answer,
             Err(error) => {
                 print_to_stderr(format_args!(
                     "cannot use the backup service at {url}: {error:#}"
@@ -160,6 +177,8 @@ async fn export(
                 continue;
             }
         };
+        let (name, bytes) =
+            outcome.map_err(|it| anyhow!("{machine} has failed: {}", printable(&it)))?;
         let (path, mut shown) = (work.join("download"), Instant::now());
         let progress = |done: u64| {
             if done >= bytes || shown.elapsed() >= PROGRESS_PAUSE {
@@ -239,7 +258,8 @@ fn report(path: &Path, manifest: &Manifest) -> ExitCode {
 #[tokio::main(flavor = "current_thread")]
 pub async fn verify(file: &Path) -> Result<ExitCode> {
     let work = work_folder(&std::env::temp_dir())?;
-    Ok(report(file, &unpack_and_check(file, work.path()).await?))
+    let verify = async { Ok(report(file, &unpack_and_check(file, work.path()).await?)) };
+    until_interrupted(verify).await
 }
 
 /// Prints the scheduled backups of the running machines.

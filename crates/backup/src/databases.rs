@@ -28,7 +28,7 @@ pub(crate) struct SqliteFile {
 }
 
 /// The services whose data is in backups. The collector's file belongs to one instance.
-fn saved<'a>(modules: &'a [&'static dyn Module]) -> impl Iterator<Item = &'static dyn Module> + 'a {
+fn saved(modules: &[&'static dyn Module]) -> impl Iterator<Item = &'static dyn Module> {
     let all = modules.iter().copied();
     all.filter(|it| {
         it.database()

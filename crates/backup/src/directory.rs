@@ -4,7 +4,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
+    fs::{self, File, Permissions},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -22,7 +23,8 @@ const INCOMPLETE_END: &str = "-incomplete.tar.gz";
 /// The start of the names of folders with unfinished work.
 const WORK: &str = ".catena-backup-";
 
-/// Incomplete backups have their own retention, so that they never replace a complete one.
+/// Incomplete backups have their own retention, so that they never replace a complete one. A later
+/// complete one replaces them.
 const INCOMPLETE_KEPT: usize = 3;
 
 /// The newest backups that are kept even if the disk is too full for the next one.
@@ -49,22 +51,34 @@ pub(crate) fn retained<'a>(
     names: impl Iterator<Item = &'a String>,
     keep: usize,
 ) -> BTreeSet<&'a String> {
-    let (complete, others): (BTreeSet<_>, BTreeSet<_>) = names.partition(|it| is_complete(it));
-    let complete = complete.into_iter().rev().take(keep);
+    let (complete, mut others): (BTreeSet<_>, BTreeSet<_>) = names.partition(|it| is_complete(it));
+    others.retain(|it| Some(it) > complete.last());
+    let others = others.into_iter().rev().take(INCOMPLETE_KEPT);
     complete
-        .chain(others.into_iter().rev().take(INCOMPLETE_KEPT))
+        .into_iter()
+        .rev()
+        .take(keep)
+        .chain(others)
         .collect()
 }
 
 /// A private folder in `dir`, which is deleted when it is dropped.
 pub(crate) fn work_folder(dir: &Path) -> Result<TempDir> {
-    use std::os::unix::fs::PermissionsExt;
     let mut builder = tempfile::Builder::new();
     let created = builder
         .prefix(WORK)
-        .permissions(fs::Permissions::from_mode(0o700))
+        .permissions(Permissions::from_mode(0o700))
         .tempdir_in(dir);
     created.with_context(|| format!("cannot write to {}", dir.display()))
+}
+
+/// Deletes the folders that a killed process has left in `dir`.
+pub(crate) fn remove_work_folders(dir: &Path) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(WORK) {
+            let _only_takes_space = fs::remove_dir_all(entry.path());
+        }
+    }
 }
 
 /// Gives a synced file its final name.
@@ -85,11 +99,7 @@ impl Directory {
     /// Creates the directory, and deletes the unfinished work of an earlier process.
     pub(crate) fn clean(&self) {
         let _reported_when_it_is_used = private::create_dir_all(&self.path);
-        for entry in fs::read_dir(&self.path).into_iter().flatten().flatten() {
-            if entry.file_name().to_string_lossy().starts_with(WORK) {
-                let _only_takes_space = fs::remove_dir_all(entry.path());
-            }
-        }
+        remove_work_folders(&self.path);
     }
 
     pub(crate) fn work_folder(&self) -> Result<TempDir> {

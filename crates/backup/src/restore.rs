@@ -83,10 +83,12 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
         .iter()
         .map(|it| lock(&it.path))
         .collect::<Result<Vec<_>>>()?;
-    let work = work_folder(&match member {
+    let dir = match member {
         Some(_) => create_dir(first)?,
         None => create_parent(first)?,
-    })?;
+    };
+    directory::remove_work_folders(&dir);
+    let work = work_folder(&dir)?;
     let manifest = unpack_and_check(&options.backup, work.path()).await?;
     print(&format!("{} was {manifest}", options.backup.display()));
     let (files, absent): (Vec<_>, Vec<_>) = files
@@ -110,6 +112,9 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
         old.iter().for_each(|it| print_old(it));
     }
     replace_files(&files, work.path())?;
+    if let Some(lack) = manifest.lack() {
+        print_to_stderr(format_args!("warning: {lack}"));
+    }
     for file in absent {
         let path = file.path.display();
         print_to_stderr(format_args!(

@@ -27,6 +27,7 @@ pub(crate) struct Options {
 #[derive(clap::Subcommand, Debug)]
 enum Command {
     /// List the scheduled backups, and the machines that have each
+    #[command(alias = "list")]
     Ls(Connection),
     /// Check a backup, and show its contents; exits with code 1 if it is damaged or incomplete
     Verify {

@@ -33,7 +33,11 @@ fn catena_after(prelude: &str) -> Tool {
 
 /// Waits until `catena status` has this exit code, and a check with each `STATE CHECK SUBJECT`. Returns
 /// these words for all checks.
-async fn wait_for_status(catena: &Tool, code: i32, wanted: &[&str]) -> Result<Vec<String>> {
+pub(crate) async fn wait_for_status(
+    catena: &Tool,
+    code: i32,
+    wanted: &[&str],
+) -> Result<Vec<String>> {
     let mut last = None;
     let what = format!("the status has {wanted:?}");
     let found = poll(&what, async || {
@@ -58,7 +62,7 @@ async fn wait_for_status(catena: &Tool, code: i32, wanted: &[&str]) -> Result<Ve
 }
 
 /// Waits for a notification, and returns the id of its incident.
-async fn notified(webhook: &Webhook, status: &str, part: &str) -> Result<u64> {
+pub(crate) async fn notified(webhook: &Webhook, status: &str, part: &str) -> Result<u64> {
     let id = async || webhook.about(status, part).pop()?["id"].as_u64();
     poll(&format!("{part:?} is {status}"), id).await
 }

@@ -4,9 +4,10 @@ use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
-use catena_app::App;
+use catena_app::{App, Discovery, ServiceName};
 use catena_middleware::web_client::{WebClient, WebOptions};
-use catena_registry::channel::Roots;
+use catena_observe::health::backups::SERVICE;
+use catena_registry::{Endpoint, channel::Roots};
 use catena_tls::{Trust, read_identity};
 use catena_util::private;
 use http::{HeaderValue, Method, Request, header};
@@ -20,6 +21,10 @@ use super::{
 /// The time limit of all calls but an export.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
+pub(super) fn url_of(endpoint: &Endpoint) -> String {
+    format!("{}://{}", endpoint.scheme.as_http(), endpoint.address())
+}
+
 pub(crate) struct Client {
     web: WebClient,
     url: String,
@@ -29,6 +34,14 @@ pub(crate) struct Client {
 impl Client {
     /// Uses the authority and the certificate with which `app` calls services.
     pub(crate) async fn new(app: &App, url: &str) -> Result<Self> {
+        // Collectors can write the key that names the URL, and must not get the secret.
+        let registered = app
+            .registry()
+            .instances(&ServiceName::new(SERVICE)?)
+            .await?;
+        let endpoints = registered.instances.iter().flat_map(|it| &it.endpoints);
+        let urls = Vec::from_iter(endpoints.map(url_of));
+        ensure!(urls.iter().any(|it| it == url), "it is not registered");
         let tls = app.channel_options().tls.unwrap_or_default();
         let identity = tls
             .identity

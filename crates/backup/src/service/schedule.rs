@@ -5,6 +5,8 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -23,7 +25,7 @@ use catena_util::{millis, now_ms};
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::{Client, module::Saver};
+use super::{Client, client::url_of, module::Saver};
 use crate::{
     archive,
     databases::Databases,
@@ -117,7 +119,7 @@ impl Scheduler {
             .and_then(|it| it.endpoints.first())
             .context("not registered")?;
         self.own.machine.clone_from(&endpoint.host);
-        self.own.url = format!("{}://{}", endpoint.scheme.as_http(), endpoint.address());
+        self.own.url = url_of(endpoint);
         let options = SessionOptions {
             ttl_secs: TTL_SECS,
             lease: 0,
@@ -152,11 +154,11 @@ impl Scheduler {
         if self.should_save(&reports, &databases, interval_ms) && self.lock(lease).await? {
             // Another instance may have saved one before this one got the lock.
             if self.keys.read().await?.schedule == reports.schedule {
-                let schedule = self.save(reports.schedule, interval_ms).await?;
+                let schedule = self.save(reports.schedule.clone(), interval_ms).await?;
                 self.publish(&databases, lease, published).await?;
                 self.put(SCHEDULE, &schedule, 0).await?;
             }
-            return self.delete(LOCK).await;
+            self.delete(LOCK).await?;
         }
         if !self.copies.must_wait() {
             self.copy(&reports).await?;
@@ -337,7 +339,7 @@ impl Scheduler {
         Ok(())
     }
 
-    async fn fetch(&self, name: &str, holders: &[&Instance], work: &std::path::Path) -> Result<()> {
+    async fn fetch(&self, name: &str, holders: &[&Instance], work: &Path) -> Result<()> {
         let (path, mut failure) = (work.join(name), anyhow!("no machine has {name}"));
         for holder in holders {
             let copy = async {
@@ -353,7 +355,7 @@ impl Scheduler {
                     failure = error.context(format!("cannot copy {name} from {}", holder.url))
                 }
             }
-            let _may_be_absent = std::fs::remove_file(&path);
+            let _may_be_absent = fs::remove_file(&path);
         }
         Err(failure)
     }
