@@ -184,6 +184,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("benches", "catena"),
     ("catena", "[features]"),
     ("catena", "tracing"),
+    ("backup", "catena-app"),
     ("console", "catena-app"),
     ("mesh-control", "[features]"),
     ("mesh-control", "envoy-types"),
