@@ -148,7 +148,11 @@ async fn backup_under_load_is_restored_on_new_addresses(chain: &Chain) -> Result
     assert!(old.restore(&[&file])?.err()?.contains("stop it first"));
     drop(running);
 
-    let [first, second] = machines(chain, ["127.0.0.2", "127.0.0.3"], "--backup-interval=off");
+    let [first, second] = machines(
+        chain,
+        ["127.0.0.2", "127.0.0.3"],
+        "--backup-interval=off --wal-dir=log",
+    );
     // A restore can be repeated.
     for machine in [&first, &first, &second] {
         machine.restore(&[&file])?.ok()?;

@@ -55,7 +55,7 @@ pub(crate) fn files(modules: &[&'static dyn Module], values: &Values) -> Vec<Sql
             module.database().map_or("", |it| it.name),
         );
         add(service, name, text("database"), false);
-        for (number, url) in (1..).zip(catena_text::list(text("shards"))) {
+        for (number, url) in (2..).zip(catena_text::list(text("shards"))) {
             add(
                 service,
                 &name.replace(".db", &format!("-shard{number}.db")),

@@ -78,7 +78,7 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
         .map(|it| &it.server.data_dir)
         .or(files.first().map(|it| &it.path));
     let first = first.context("the services in these settings have no SQLite file")?;
-    let _member_lock = machine.member.map(lock_member).transpose()?;
+    let member_lock = machine.member.map(lock_member).transpose()?.flatten();
     let _file_locks = files
         .iter()
         .map(|it| lock(&it.path))
@@ -103,7 +103,7 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
     if let Some(recovery) = recovery.transpose()? {
         let (id, snapshot) = (recovery.cluster_id(), work.path().join(STORE_FILE));
         print_to_stderr("restoring the member");
-        let old = recovery.run(&snapshot, is_discarded).await;
+        let old = recovery.run(&snapshot, is_discarded, member_lock).await;
         let old =
             old.with_context(|| format!("cannot restore the member in {}", first.display()))?;
         print(&format!(
@@ -192,6 +192,7 @@ fn replace_files(files: &[&SqliteFile], unpacked: &Path) -> Result<()> {
         directory::publish(&work.path().join(&file.name), &file.path)?;
         print(&format!("restored {}", file.path.display()));
     }
+    old.sort();
     old.dedup();
     old.into_iter().for_each(|it| print_old(it));
     Ok(())

@@ -107,8 +107,14 @@ impl Recovery {
         self.target.cluster_id
     }
 
-    /// Creates the member's data, and returns the folders with its old data.
-    pub async fn run(self, snapshot: &Path, discard: Discard) -> Result<Vec<PathBuf>> {
+    /// Creates the member's data, and returns the folders with its old data. `lock` is that of
+    /// [`lock_member`].
+    pub async fn run(
+        self,
+        snapshot: &Path,
+        discard: Discard,
+        lock: Option<File>,
+    ) -> Result<Vec<PathBuf>> {
         let (dir, log_dir) = (&self.data_dir, self.target.wal_dir.clone());
         let (staging, staged) = (dir.join(STAGING), self.target.data_dir.clone());
         if staging.exists() {
@@ -124,6 +130,8 @@ impl Recovery {
                 old.push(move_log_aside(log_dir, "before-restore")?);
             }
         }
+        // A separate directory has the same lock for the new log.
+        let _lock = lock.filter(|_| log_dir.is_none());
         restore(&Runtime::system(), self.target, open(&filtered)?).await?;
         fs::write(staged.join(FIRST_REVISION), self.first_revision.to_string())?;
         for dir in [&staging].into_iter().chain(&log_dir) {
