@@ -28,7 +28,7 @@ pub(crate) struct SqliteFile {
 }
 
 /// The services whose data is in backups. The collector's file belongs to one instance.
-fn saved<'a>(modules: &'a [&'static dyn Module]) -> impl Iterator<Item = &'static dyn Module> + 'a {
+fn saved(modules: &[&'static dyn Module]) -> impl Iterator<Item = &'static dyn Module> {
     let all = modules.iter().copied();
     all.filter(|it| {
         it.database()
@@ -55,7 +55,7 @@ pub(crate) fn files(modules: &[&'static dyn Module], values: &Values) -> Vec<Sql
             module.database().map_or("", |it| it.name),
         );
         add(service, name, text("database"), false);
-        for (number, url) in (1..).zip(catena_text::list(text("shards"))) {
+        for (number, url) in (2..).zip(catena_text::list(text("shards"))) {
             add(
                 service,
                 &name.replace(".db", &format!("-shard{number}.db")),

@@ -26,7 +26,7 @@ const OBJECTIVES: &str = "collector:\n  objectives:\n    - latency: 200s\n";
 pub(crate) struct Webhook(Arc<Mutex<Vec<Value>>>);
 
 impl Webhook {
-    pub(super) async fn start() -> Result<(Self, String)> {
+    pub(crate) async fn start() -> Result<(Self, String)> {
         let (webhook, listener) = (Self::default(), TcpListener::bind("127.0.0.1:0").await?);
         let url = format!("http://{}/", listener.local_addr()?);
         tokio::spawn(webhook.clone().serve(listener));
