@@ -11,6 +11,7 @@ pub mod migrate;
 pub mod notify;
 pub mod rebuild;
 pub mod remote_store;
+mod requests;
 pub mod server;
 pub mod shutdown;
 pub mod snapshot;

@@ -7,7 +7,7 @@ use catena_api::{
     errors,
     etcd::etcdserverpb::{
         self as pb, alarm_request::AlarmAction, auth_client::AuthClient,
-        cluster_client::ClusterClient, maintenance_client::MaintenanceClient,
+        maintenance_client::MaintenanceClient,
     },
 };
 use catena_client::{Error, Kv, Options, Remote, Retry};
@@ -18,7 +18,7 @@ use super::{
     marks::Mark,
     plan::{Auth, Contents, Plan, checksum},
 };
-use crate::remote_store::RemoteStore;
+use crate::{remote_store::RemoteStore, requests};
 
 /// Time limit of a small request. A member without a quorum gives up after 7 seconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -84,13 +84,8 @@ impl Member {
     }
 
     pub(super) async fn status(&self) -> Result<Status> {
-        let request = pb::StatusRequest {};
-        let call = self
-            .store
-            .call(Retry::Always, request, |channel, request| async move {
-                MaintenanceClient::new(channel).status(request).await
-            });
-        let status = limited(call).await.context("cannot ask the member")?;
+        let status = limited(requests::status(&self.store)).await;
+        let status = status.context("cannot ask the member")?;
         let texts = || status.errors.iter().map(|text| text.trim());
         let is_alarm = |text: &&str| text.contains("alarm:") && Mark::from_text(text).is_none();
         Ok(Status {
@@ -103,13 +98,7 @@ impl Member {
     }
 
     pub(super) async fn plan(&self) -> Result<Plan> {
-        let request = pb::MemberListRequest { linearizable: true };
-        let call = self
-            .store
-            .call(Retry::Always, request, |channel, request| async move {
-                ClusterClient::new(channel).member_list(request).await
-            });
-        let list = limited(call).await;
+        let list = limited(requests::members(&self.store)).await;
         Plan::new(list.context("cannot list the members, all of which must run")?)
     }
 
@@ -184,24 +173,13 @@ impl Member {
 
     /// The marks, confirmed by a quorum.
     pub(super) async fn marks(&self) -> Result<BTreeSet<Mark>> {
-        let alarms = self.alarm(AlarmAction::Get, 0).await?;
-        let ids = alarms.iter().map(|alarm| alarm.member_id);
-        Ok(ids.filter_map(Mark::from_id).collect())
+        let ids = self.alarm(AlarmAction::Get, 0).await?;
+        Ok(ids.into_iter().filter_map(Mark::from_id).collect())
     }
 
-    async fn alarm(&self, action: AlarmAction, member_id: u64) -> Result<Vec<pb::AlarmMember>> {
-        let request = pb::AlarmRequest {
-            action: action.into(),
-            member_id,
-            alarm: pb::AlarmType::Corrupt.into(),
-        };
-        let call = self
-            .store
-            .call(Retry::Always, request, |channel, request| async move {
-                MaintenanceClient::new(channel).alarm(request).await
-            });
-        let answer = limited(call).await;
-        Ok(answer.context("cannot access the alarms")?.alarms)
+    async fn alarm(&self, action: AlarmAction, member_id: u64) -> Result<Vec<u64>> {
+        let ids = limited(requests::alarm(&self.store, action, member_id)).await;
+        ids.context("cannot access the alarms")
     }
 
     /// Whether the machine holds its lease. A lease changes neither keys nor the revision.

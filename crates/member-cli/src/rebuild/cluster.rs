@@ -5,14 +5,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use catena_api::{
     errors,
-    etcd::etcdserverpb::{
-        self as pb, alarm_request::AlarmAction, cluster_client::ClusterClient,
-        maintenance_client::MaintenanceClient,
-    },
+    etcd::etcdserverpb::{self as pb, alarm_request::AlarmAction, cluster_client::ClusterClient},
 };
 use catena_client::{Error, Remote, Retry};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
+
+use crate::requests;
 
 /// How long a change of the members is repeated. The removal of the leader causes an election.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -60,12 +59,7 @@ impl Cluster {
 
     /// Fails if the leader, which sends the data, is another corrupt member.
     pub(super) async fn check_leader(&self, own: u64) -> Result<()> {
-        let request = pb::StatusRequest {};
-        let status = self
-            .store
-            .call(Retry::Always, request, |channel, request| async move {
-                MaintenanceClient::new(channel).status(request).await
-            });
+        let status = requests::status(&self.store);
         let leader = status.await.context("cannot find the leader")?.leader;
         ensure!(
             [own, 0].contains(&leader) || !self.alarm(AlarmAction::Get, 0).await?.contains(&leader),
@@ -142,27 +136,13 @@ impl Cluster {
 
     /// Lists or clears alarms of the type CORRUPT. Returns their member ids.
     async fn alarm(&self, action: AlarmAction, member_id: u64) -> Result<Vec<u64>> {
-        let request = pb::AlarmRequest {
-            action: action.into(),
-            member_id,
-            alarm: pb::AlarmType::Corrupt.into(),
-        };
-        let answer = self
-            .store
-            .call(Retry::Always, request, |channel, request| async move {
-                MaintenanceClient::new(channel).alarm(request).await
-            });
-        let alarms = answer.await.context("cannot access the alarms")?.alarms;
-        Ok(alarms.iter().map(|alarm| alarm.member_id).collect())
+        let ids = requests::alarm(&self.store, action, member_id).await;
+        ids.context("cannot access the alarms")
     }
 }
 
 async fn list(store: &Remote) -> Result<pb::MemberListResponse> {
-    let request = pb::MemberListRequest { linearizable: true };
-    let listed = store.call(Retry::Always, request, |channel, request| async move {
-        ClusterClient::new(channel).member_list(request).await
-    });
-    listed
+    requests::members(store)
         .await
         .context("cannot list the members, a majority of which must run")
 }
