@@ -169,6 +169,8 @@ impl PeerConnection {
                     shared.observer.peer_answered(*to, took);
                 }
             }
+            // An older release has answered. Monitoring takes rising failures for a member that is down.
+            Err(NetError::Refused(text)) if method::is_unknown_method_refusal(text) => {}
             Err(_) => shared.observer.peer_failed(*to),
         }
         answer
