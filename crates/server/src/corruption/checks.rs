@@ -22,9 +22,8 @@ const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 /// The member id of an alarm whose corrupt member is unknown, as in etcd.
 const UNKNOWN_MEMBER: u64 = 0;
 
-/// Answers the checks of other members, and starts the checks that `config` turns on.
+/// Starts the checks that `config` turns on.
 pub(crate) fn spawn(server: &Arc<Server>, config: &RecoveryConfig) -> Vec<Task> {
-    fingerprint::register_handler(server);
     let advise = advice::log_when_alarmed(server.clone(), config.rebuild_command.clone());
     let mut tasks = vec![server.spawn("corruption-advice", advise)];
     if let Some(interval) = config.periodic_check {

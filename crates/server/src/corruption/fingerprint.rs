@@ -134,7 +134,7 @@ fn hash(reader: &Reader, question: Question) -> Option<u32> {
 }
 
 /// Answers the questions of other members from now on.
-pub(super) fn register_handler(server: &Arc<Server>) {
+pub(crate) fn register_handler(server: &Arc<Server>) {
     let handler = FingerprintHandler {
         server: Arc::downgrade(server),
         permits: Arc::new(Semaphore::new(CONCURRENT_HASHES_MAX)),

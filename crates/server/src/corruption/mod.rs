@@ -22,3 +22,4 @@ mod fingerprint;
 mod verdict;
 
 pub(crate) use checks::{initial_check, spawn};
+pub(crate) use fingerprint::register_handler;

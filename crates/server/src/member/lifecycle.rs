@@ -76,7 +76,7 @@ impl Member {
         connection::raise_descriptor_limit();
         let existing = identity::read(runtime.disk.as_ref(), &config.data_dir)?;
         log_config(&config, &options.tls.urls, existing.is_some());
-        let listeners = Listeners::bind(&config, &options).await?;
+        let mut listeners = Listeners::bind(&config, &options).await?;
         let metrics = ServerMetrics::register(&config).map_err(StartError::metrics)?;
         let consensus = ConsensusRuntime::start();
         let member_runtime = consensus.with_tasks(&runtime);
@@ -88,33 +88,37 @@ impl Member {
         metrics.add_certificates(&options.tls);
         let server = Arc::new(Server::new(config, options, member_runtime, node, metrics));
         peer_gauges::register_handler(&server);
+        // Members that start together need each other's answers for their checks.
+        corruption::register_handler(&server);
+        let peers = listeners::addresses(&listeners.peers);
+        let peer_tasks = listeners::serve_peers(&server, &transport, &mut listeners);
         if let Err(error) = corruption::initial_check(&server, &server.options.recovery).await {
+            drop(peer_tasks);
             server.node.shutdown().await;
             consensus.stop().await;
             return Err(error.into());
         }
         let checks = corruption::spawn(&server, &server.options.recovery);
-        let mut member = Self::serve(server, listeners, &transport, &runtime, consensus);
+        let mut member = Self::serve(server, listeners, peers, &runtime, consensus);
+        member.background.extend(peer_tasks);
         member.background.extend(checks);
         Ok(member)
     }
 
-    /// Starts the background tasks, and serves peers and clients.
+    /// Starts the background tasks, and serves clients.
     fn serve(
         server: Arc<Server>,
-        mut listeners: Listeners,
-        transport: &Arc<Transport>,
+        listeners: Listeners,
+        peers: Vec<SocketAddr>,
         client_runtime: &Runtime,
         consensus: ConsensusRuntime,
     ) -> Self {
         let client_urls = listeners::client_urls(&server.config, &listeners.clients);
         let (server, kv, mut background) = MemberCore::start(server, client_urls).into_parts();
         let clients = listeners::addresses(&listeners.clients);
-        let peers = listeners::addresses(&listeners.peers);
         let (reason_sender, reason) = watch::channel(None);
         background.push(server.spawn("watch-node", watch_node(server.clone(), reason_sender)));
         background.push(server.spawn("level", level::raise(server.clone())));
-        background.extend(listeners::serve_peers(&server, transport, &mut listeners));
         let client_tasks = listeners::serve_clients(&server, listeners, client_runtime);
         Self {
             server,
