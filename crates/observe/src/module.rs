@@ -17,7 +17,6 @@ use crate::{
     Client,
     access::{ingest_key, protect, query_key},
     alerts::{self, Alerts, Objectives, Protocol, Receiver},
-    health::roster::Roster,
     history::{self, History},
     topology, traces,
 };
@@ -175,7 +174,7 @@ impl Module for CollectorModule {
         Ok(match command {
             "topology" => topology::run_command(&client, flags).await?,
             "trace" => traces::run_command(app, &client, flags).await?,
-            "alerts" => alerts::run_command(&client, flags).await?,
+            "alerts" => alerts::run_command(app, &client, flags).await?,
             _ => String::new(),
         })
     }
@@ -192,7 +191,6 @@ async fn start_alerts(
     let stopped = alerts.clone();
     context.after_shutdown(async move { stopped.stop().await });
     context.spawn(alerts.clone().evaluate(app.clone()));
-    context.spawn(Roster::new(app).keep());
     let (webhook, managers) = (settings.get(&WEBHOOK), settings.get(&ALERTMANAGER));
     let webhook = webhook
         .as_deref()

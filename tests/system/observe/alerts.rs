@@ -23,10 +23,10 @@ const OBJECTIVES: &str = "collector:\n  objectives:\n    - latency: 200s\n";
 
 /// The notifications that a webhook has accepted. It refuses the first one.
 #[derive(Clone, Default)]
-pub(super) struct Webhook(Arc<Mutex<Vec<Value>>>);
+pub(crate) struct Webhook(Arc<Mutex<Vec<Value>>>);
 
 impl Webhook {
-    pub(super) async fn start() -> Result<(Self, String)> {
+    pub(crate) async fn start() -> Result<(Self, String)> {
         let (webhook, listener) = (Self::default(), TcpListener::bind("127.0.0.1:0").await?);
         let (url, all) = (
             format!("http://{}/", listener.local_addr()?),

@@ -58,9 +58,25 @@ async fn wait_for_status(catena: &Tool, code: i32, wanted: &[&str]) -> Result<Ve
 }
 
 /// Waits for a notification, and returns the id of its incident.
-async fn notified(webhook: &Webhook, status: &str, part: &str) -> Result<u64> {
+pub(crate) async fn notified(webhook: &Webhook, status: &str, part: &str) -> Result<u64> {
     let id = async || webhook.about(status, part).pop()?["id"].as_u64();
     poll(&format!("{part:?} is {status}"), id).await
+}
+
+/// Waits until a collector has seen the service up.
+pub(crate) async fn expected(chain: &Chain, service: &str) -> Result<()> {
+    let key = format!("/observe/v1/default/services/{service}");
+    let get = format!("etcdctl get {key} --endpoints={}", chain.store.endpoints());
+    let is_stored = async || {
+        chain
+            .catena(&get)
+            .await
+            .ok()?
+            .stdout
+            .contains(&key)
+            .then_some(())
+    };
+    poll(&format!("the collector knows {service}"), is_stored).await
 }
 
 /// Creates the files of three machines, with free ports and a collector on each.
@@ -149,18 +165,21 @@ async fn lost_service_and_its_silence_outlive_the_collector(chain: &mut Chain) -
     add_collector(chain, "first")?;
     chain.add_with("crashes", &["chat"], &["--chat-ttl=3s"])?;
     chain.add("stops", &["inventory"])?;
-    let roster = "etcdctl get --prefix --keys-only /observe/v1/default/services/";
-    let roster = format!("{roster} --endpoints={}", chain.store.endpoints());
-    poll("the collector knows the services", async || {
-        let keys = chain.catena(&roster).await.ok()?.stdout;
-        (keys.contains("/chat") && keys.contains("/catena-inventory")).then_some(())
-    })
-    .await?;
+    expected(chain, "chat").await?;
+    expected(chain, "catena-inventory").await?;
 
+    // An orderly shutdown may be the first half of a restart.
+    let forget = "ctl alerts forget catena-inventory";
+    let refusal = chain.catena(forget).await?.err()?;
+    ensure!(refusal.contains("stop it first"), "{refusal}");
     chain.process("stops")?.signal(Signal::TERM)?;
-    chain
-        .ctl_until("svc ls catena-inventory", |lines| lines.len() == 1)
-        .await?;
+    let stopped = "catena-inventory: no instance is up";
+    notified(&webhook, "firing", stopped).await?;
+    chain.catena(forget).await?.ok()?;
+    notified(&webhook, "resolved", stopped).await?;
+    let refusal = chain.catena(forget).await?.err()?;
+    ensure!(refusal.contains("no service catena-inventory"), "{refusal}");
+
     chain.kill("crashes")?;
     let lost = "chat: no instance is up; the last ran on 127.0.0.1";
     let id = notified(&webhook, "firing", lost).await?;

@@ -1,10 +1,13 @@
 //! `catena ctl alerts`.
 
-use catena_app::module::{
-    clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser},
-    parse, table,
+use catena_app::{
+    App,
+    module::{
+        clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser},
+        parse, table,
+    },
 };
-use catena_middleware::{Error, Result};
+use catena_middleware::{Error, Result, reasons};
 use catena_text::printable;
 use serde::Serialize;
 
@@ -12,7 +15,7 @@ use super::{
     AlertKind, Incident, NewSilence, ObjectiveStatus, Silence,
     text::{advice_lines, cause_lines, time},
 };
-use crate::Client;
+use crate::{Client, health::roster::Roster};
 
 #[rustfmt::skip]
 pub(crate) fn command() -> Command {
@@ -24,6 +27,8 @@ pub(crate) fn command() -> Command {
         .subcommand(Command::new("ls").visible_alias("list").about("List the open and the last resolved incidents; the default"))
         .subcommand(Command::new("show").about("Print the alerts of an incident, and its causes with evidence").arg(id("The incident").required(true)))
         .subcommand(Command::new("close").about("Resolve an incident whose service, process or disk was removed on purpose").arg(id("The incident").required(true)))
+        .subcommand(Command::new("forget").about("Stop expecting a service that was removed on purpose, until it runs again")
+            .arg(Arg::new("service").value_name("SERVICE").required(true).help("Its name in `catena status`")))
         .subcommand(Command::new("objectives").about("List the objectives with their burn rates"))
         .subcommand(Command::new("silences").about("List the silences"))
         .subcommand(Command::new("silence").about("Stop the delivery of matching alerts for some time")
@@ -38,7 +43,7 @@ pub(crate) fn command() -> Command {
         .subcommand(Command::new("unsilence").about("Remove a silence").arg(id("The silence").required(true)))
 }
 
-pub(crate) async fn run_command(client: &Client, flags: &ArgMatches) -> Result<String> {
+pub(crate) async fn run_command(app: &App, client: &Client, flags: &ArgMatches) -> Result<String> {
     let (command, flags) = flags.subcommand().unwrap_or(("ls", flags));
     let id = || flags.get_one("id").copied().unwrap_or(0);
     match command {
@@ -49,6 +54,16 @@ pub(crate) async fn run_command(client: &Client, flags: &ArgMatches) -> Result<S
                 it.id
             )
         }),
+        "forget" => {
+            let service = flags
+                .get_one::<String>("service")
+                .map_or("", String::as_str);
+            forget(&Roster::new(app), service).await?;
+            let forgotten = serde_json::json!({ "forgotten": service });
+            print(flags, &forgotten, |_| {
+                format!("{service} is no longer expected to run")
+            })
+        }
         "objectives" => print(flags, &*client.objectives().await?, objective_table),
         "silences" => print(flags, &*client.silences().await?, silence_table),
         "silence" => print(flags, &client.silence(&new_silence(flags)).await?, |it| {
@@ -61,6 +76,21 @@ pub(crate) async fn run_command(client: &Client, flags: &ArgMatches) -> Result<S
         }
         _ => print(flags, &*client.incidents().await?, incident_table),
     }
+}
+
+/// Needs no collector, because the service may be the last collector.
+async fn forget(roster: &Roster, service: &str) -> Result<()> {
+    let unavailable = |error| Error::of(&reasons::UNAVAILABLE).with_source(error);
+    if roster.is_up(service).await.map_err(unavailable)? {
+        let problem = format!("{service} has an instance that is up: stop it first");
+        return Err(Error::of(&reasons::CONFLICT).with_message(problem));
+    }
+    let missing = || {
+        Error::of(&reasons::NOT_FOUND)
+            .with_message(format!("no service {service} is expected to run"))
+    };
+    let was_expected = roster.forget(service).await.map_err(unavailable)?;
+    was_expected.then_some(()).ok_or_else(missing)
 }
 
 fn print<T: Serialize + ?Sized>(

@@ -201,7 +201,7 @@ impl Alerts {
             // Read before the checks, so that they are not older than the closing of an incident.
             let incidents = self.record.get().incidents;
             let (mut checks, ()) = tokio::join!(
-                services::checks(&self.roster, STORE_TIMEOUT),
+                services::check_and_record(&self.roster, STORE_TIMEOUT),
                 self.coordinate(&mut conditions)
             );
             checks.extend(own_store().checks(now_ms()));

@@ -33,7 +33,7 @@ pub async fn list(
         let mut checks = services::checks(&Roster::new(app), limit * 2 / 3).await;
         if checks
             .iter()
-            .any(|it| it.subject == COLLECTOR || it.state == State::Unknown)
+            .any(|it| [COLLECTOR, ""].contains(&it.subject.as_str()))
         {
             checks.extend(of_collector(collector, deadline).await);
         } else {

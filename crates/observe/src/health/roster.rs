@@ -1,59 +1,93 @@
 //! [`Roster`]: the services that should be running.
 //!
-//! The registry forgets a service with its last instance, so collectors keep a key for each service in
-//! the store. Its value names the machines on which the service was last up.
+//! The registry forgets a service with its last instance, so collectors keep a key for each service
+//! that they have seen up. Its value names the machines on which the service was last up.
 //!
-//! | event in the registry | the key |
-//! |---|---|
-//! | an instance is up | is written |
-//! | the last instance drains, as in an orderly shutdown | is deleted |
-//! | the last instance is down, or disappears without draining | stays, so the service counts as lost |
+//! Only an operator deletes the key. An orderly shutdown does not, because a restart begins in the same
+//! way, and the start that follows may fail.
 //!
-//! All collectors apply these rules, so no event is missed while one of them takes over from another.
+//! Gateways are not registered. Each has a record with a lease in the configuration centre, which
+//! stands for its registration here.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
 };
 
+use bytes::Bytes;
 use catena_app::App;
 use catena_client::{
-    Backoff, Error, Kv, Result, Watcher,
-    follow::{Follower, async_trait, follow},
-    pb::{Event, EventType, KeyValueView, TxnRequest, WatchCreateRequest},
+    Kv, Result,
+    pb::{KeyValueView, TxnRequest},
     request::{self, Operation},
 };
 use catena_registry::{Endpoint, Status};
 use serde::Deserialize;
+use tokio::try_join;
+use tonic::Code;
 
 use crate::KEY_ROOT;
 
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
+/// The name of the gateways in the roster and in the configuration centre.
+pub(super) const GATEWAY: &str = "gateway";
 
 /// The most machines that a key names, so that it rarely changes in a large service.
 const MACHINES_MAX: usize = 5;
 
-/// The keys of the roster and of the registry.
+/// The keys of the roster, of the registry and of the gateways.
 #[derive(Clone)]
 pub(crate) struct Roster {
     kv: Arc<dyn Kv>,
     prefix: String,
     registry_prefix: String,
+    gateway_prefix: String,
 }
 
-/// An instance in the native layout. The other layouts cannot tell a shutdown from a crash.
-#[derive(Deserialize)]
-pub(super) struct Registered {
-    #[serde(default)]
-    pub(super) status: Status,
-    endpoints: Vec<Endpoint>,
-    #[serde(skip)]
+/// What the store has about the services.
+pub(super) struct Listing {
+    pub(super) services: BTreeMap<String, Service>,
+    /// Whether the client has the right to read the records of the gateways.
+    pub(super) has_gateways: bool,
+}
+
+/// A service that has instances, or is in the roster.
+#[derive(Default)]
+pub(super) struct Service {
+    instances: Vec<Instance>,
+    /// Its value in the roster.
+    pub(super) machines: Option<String>,
+}
+
+struct Instance {
+    status: Status,
+    machine: String,
+    key: Bytes,
     revision: i64,
 }
 
-/// The instances by service and key.
-pub(super) type Instances = BTreeMap<String, BTreeMap<Vec<u8>, Registered>>;
+/// The value of an instance in the native layout.
+#[derive(Deserialize)]
+struct Registered {
+    #[serde(default)]
+    status: Status,
+    endpoints: Vec<Endpoint>,
+}
+
+impl Service {
+    /// The status of each instance.
+    pub(super) fn statuses(&self) -> impl Iterator<Item = Status> {
+        self.instances.iter().map(|it| it.status)
+    }
+
+    fn add(&mut self, kv: &KeyValueView, status: Status, machine: &str) {
+        self.instances.push(Instance {
+            status,
+            machine: machine.to_owned(),
+            key: kv.key.clone(),
+            revision: kv.mod_revision,
+        });
+    }
+}
 
 impl Roster {
     pub(crate) fn new(app: &App) -> Self {
@@ -62,142 +96,100 @@ impl Roster {
             kv: app.kv(),
             prefix: format!("/{KEY_ROOT}/v1/{namespace}/services/"),
             registry_prefix: format!("/registry/v1/{namespace}/"),
+            gateway_prefix: format!("/config-listener/v1/{namespace}/{GATEWAY}/"),
         }
     }
 
-    /// Keeps the roster up to date. Never returns.
-    pub(crate) async fn keep(self) {
-        let mut keeper = Keeper {
-            roster: self,
-            instances: Instances::new(),
-        };
-        follow(&mut keeper, BACKOFF).await;
-    }
-
-    /// Removes a service, until an instance of it is up again.
-    pub(crate) async fn forget(&self, service: &str) -> Result<()> {
+    /// Removes a service, until an instance of it is up again. Returns whether it was in the roster.
+    pub(crate) async fn forget(&self, service: &str) -> Result<bool> {
         let delete = request::delete(format!("{}{service}", self.prefix));
-        self.kv.delete_range(delete).await.map(drop)
+        Ok(self.kv.delete_range(delete).await?.deleted > 0)
     }
 
-    /// The machines of each service in the roster.
-    pub(super) async fn machines(&self) -> Result<BTreeMap<String, String>> {
+    /// Whether an instance of the service is up.
+    pub(crate) async fn is_up(&self, service: &str) -> Result<bool> {
+        let found = self.read().await?.services.remove(service);
+        Ok(found.is_some_and(|it| it.statuses().any(|status| status == Status::Up)))
+    }
+
+    pub(super) async fn read(&self) -> Result<Listing> {
+        let gateways = async {
+            match self.below(&self.gateway_prefix).await {
+                Err(error) if error.code() == Code::PermissionDenied => Ok(None),
+                found => found.map(Some),
+            }
+        };
+        let (roster, registered, gateways) = try_join!(
+            self.below(&self.prefix),
+            self.below(&self.registry_prefix),
+            gateways
+        )?;
+        let mut services = BTreeMap::<String, Service>::new();
+        for (name, kv) in roster {
+            services.entry(name).or_default().machines =
+                Some(String::from_utf8_lossy(&kv.value).into_owned());
+        }
+        for (rest, kv) in registered {
+            let value = serde_json::from_slice::<Registered>(&kv.value);
+            if let (Some((name, _id)), Ok(value)) = (rest.rsplit_once('/'), value) {
+                let machine = value.endpoints.first().map_or("", |it| it.host.as_str());
+                let service = services.entry(name.to_owned()).or_default();
+                service.add(&kv, value.status, machine);
+            }
+        }
+        for (id, kv) in gateways.iter().flatten() {
+            // The id is HOST-PORT.
+            let machine = id.rsplit_once('-').map_or(id.as_str(), |it| it.0);
+            let service = services.entry(GATEWAY.to_owned()).or_default();
+            service.add(kv, Status::Up, machine);
+        }
+        Ok(Listing {
+            services,
+            has_gateways: gateways.is_some(),
+        })
+    }
+
+    /// The keys with a prefix, each after the rest of its name.
+    async fn below(&self, prefix: &str) -> Result<Vec<(String, KeyValueView)>> {
         let found = self
             .kv
-            .range(request::get_prefix(self.prefix.clone()))
+            .range(request::get_prefix(prefix.to_owned()))
             .await?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let entries = found
+        let named = |kv: KeyValueView| {
+            let rest = str::from_utf8(kv.key.get(prefix.len()..)?).ok()?.to_owned();
+            Some((rest, kv))
+        };
+        Ok(found
             .kvs
             .iter()
-            .filter_map(|it| Some((text(it.key().get(self.prefix.len()..)?), text(&it.value()))));
-        Ok(entries.collect())
+            .map(|it| it.view())
+            .filter_map(named)
+            .collect())
     }
 
-    /// The registered instances, and the revision of the store.
-    pub(super) async fn instances(&self) -> Result<(Instances, i64)> {
-        let all = request::get_prefix(self.registry_prefix.clone());
-        let (found, mut instances) = (self.kv.range(all).await?, Instances::new());
-        for kv in &found.kvs {
-            self.apply(&mut instances, &kv.view());
-        }
-        Ok((instances, found.header.map_or(0, |it| it.revision)))
-    }
-
-    /// Adds an instance, or removes it if its key has no valid value. Returns its service.
-    fn apply(&self, instances: &mut Instances, kv: &KeyValueView) -> Option<String> {
-        let rest = str::from_utf8(kv.key.get(self.registry_prefix.len()..)?).ok()?;
-        let service = rest.rsplit_once('/')?.0;
-        let own = instances.entry(service.to_owned()).or_default();
-        match serde_json::from_slice::<Registered>(&kv.value) {
-            Ok(instance) => {
-                let revision = kv.mod_revision;
-                own.insert(
-                    kv.key.to_vec(),
-                    Registered {
-                        revision,
-                        ..instance
-                    },
-                )
-            }
-            Err(_) => own.remove(&*kv.key),
-        };
-        if own.is_empty() {
-            instances.remove(service);
-        }
-        Some(service.to_owned())
-    }
-
-    /// Writes or deletes the key of a service, by the rules above.
-    async fn record(&self, service: &str, instances: &Instances) -> Result<()> {
-        let Some(own) = instances.get(service) else {
-            return Ok(());
-        };
-        if own.values().all(|it| it.status == Status::Draining) {
-            return self.forget(service).await;
-        }
-        let up = Vec::from_iter(own.iter().filter(|it| it.1.status == Status::Up));
-        let Some((witness, instance)) = up.first() else {
-            return Ok(());
-        };
-        let endpoints = up.iter().filter_map(|it| it.1.endpoints.first());
-        let machines = BTreeSet::from_iter(endpoints.map(|it| it.host.as_str()));
-        let machines = Vec::from_iter(machines.into_iter().take(MACHINES_MAX)).join(", ");
-        let key = format!("{}{service}", self.prefix);
-        let stored = self.kv.range(request::get(key.clone())).await?;
-        if stored.kvs.first().is_some_and(|it| it.value() == machines) {
-            return Ok(());
-        }
-        // A collector that is behind must not bring back a service that has shut down since.
-        let put = TxnRequest {
-            compare: vec![request::modified_at(witness.to_vec(), instance.revision)],
-            success: vec![request::put(key, machines).op()],
-            failure: Vec::new(),
-        };
-        self.kv.txn(put).await.map(drop)
-    }
-}
-
-struct Keeper {
-    roster: Roster,
-    instances: Instances,
-}
-
-#[async_trait]
-impl Follower for Keeper {
-    async fn start(&mut self) -> Result<Watcher> {
-        let (instances, revision) = self.roster.instances().await?;
-        for service in instances.keys() {
-            self.roster.record(service, &instances).await?;
-        }
-        self.instances = instances;
-        let watch = WatchCreateRequest {
-            start_revision: revision + 1,
-            ..request::watch_prefix(self.roster.registry_prefix.clone())
-        };
-        self.roster.kv.watch(watch).await
-    }
-
-    async fn apply(&mut self, events: Vec<Event>) -> Result<()> {
-        for event in events {
-            let kv = event.kv().map(|it| it.view());
-            let Some(service) = kv.and_then(|kv| self.roster.apply(&mut self.instances, &kv))
-            else {
-                continue;
+    /// Writes the machines of the services that are up, where they have changed.
+    pub(super) async fn record(&self, listing: &Listing) -> Result<()> {
+        for (name, service) in &listing.services {
+            let up = || {
+                service
+                    .instances
+                    .iter()
+                    .filter(|it| it.status == Status::Up)
             };
-            // If an instance dies while the others drain, the service is lost.
-            let remaining = self.instances.get(&service);
-            let has_up =
-                remaining.is_some_and(|all| all.values().any(|it| it.status == Status::Up));
-            if event.kind() == EventType::Put || has_up {
-                self.roster.record(&service, &self.instances).await?;
+            let machines = BTreeSet::from_iter(up().map(|it| it.machine.as_str()));
+            let machines = Vec::from_iter(machines.into_iter().take(MACHINES_MAX)).join(", ");
+            if let Some(witness) = up().next()
+                && service.machines.as_ref() != Some(&machines)
+            {
+                // A collector that is behind must not bring back a service that was removed since.
+                let put = TxnRequest {
+                    compare: vec![request::modified_at(witness.key.clone(), witness.revision)],
+                    success: vec![request::put(format!("{}{name}", self.prefix), machines).op()],
+                    failure: Vec::new(),
+                };
+                self.kv.txn(put).await?;
             }
         }
         Ok(())
-    }
-
-    /// The check of the quorum reports a store that does not answer.
-    fn report(&mut self, error: &Error) {
-        tracing::debug!(%error, "cannot follow the registry");
     }
 }

@@ -119,6 +119,10 @@ impl Service {
             // It shows all keys.
             prefixes.push(String::new());
         }
+        if built_in(self.name.as_str()).is_some_and(|it| it.name() == "collector") {
+            // It checks that a gateway runs.
+            prefixes.push(self.key("config-listener", &format!("{GATEWAY}/")));
+        }
         if self.name.as_str() == SCALER {
             prefixes.push(self.key(catena_observe::KEY_ROOT, "query-key"));
         }
