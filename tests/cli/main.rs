@@ -13,6 +13,7 @@ mod discovery;
 mod documents;
 mod flags;
 mod head_limits;
+mod kubernetes;
 mod local;
 mod local_settings;
 mod log_rotation;

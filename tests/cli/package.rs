@@ -99,6 +99,9 @@ fn packages_contain_the_program_under_all_names() {
             .arg(&control),
     );
     assert!(unpacked.status.success(), "{}", stderr(&unpacked));
+    let fields = fs::read_to_string(control.join("control")).unwrap();
+    let depends = fields.lines().find(|line| line.starts_with("Depends:"));
+    assert!(depends.unwrap().contains("ca-certificates"), "{fields}");
     for script in ["postinst", "prerm"] {
         assert!(control.join(script).exists(), "{script} is missing");
     }

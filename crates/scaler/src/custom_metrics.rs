@@ -32,6 +32,8 @@ const METRICS: [Metric; 3] = [
 pub(crate) struct CustomMetrics {
     pub(crate) collector: Client,
     pub(crate) policies: watch::Receiver<Option<Policies>>,
+    /// The namespace of these services in Kubernetes, which also asks for those of other namespaces.
+    pub(crate) namespace: Option<String>,
     /// The period of rates.
     pub(crate) period: Duration,
 }
@@ -44,7 +46,16 @@ impl CustomMetrics {
         router.route(&path, get(value)).with_state(self)
     }
 
-    async fn total(&self, service: &str, name: &str) -> Result<f64, (StatusCode, String)> {
+    async fn total(
+        &self,
+        namespace: &str,
+        service: &str,
+        name: &str,
+    ) -> Result<f64, (StatusCode, String)> {
+        if let Some(own) = self.namespace.as_ref().filter(|own| *own != namespace) {
+            let text = format!("this scaler has only the metrics of the namespace {own}");
+            return Err((StatusCode::NOT_FOUND, text));
+        }
         let policy = self
             .policies
             .borrow()
@@ -88,7 +99,7 @@ async fn value(
     State(metrics): State<CustomMetrics>,
     Path((namespace, service, name)): Path<(String, String, String)>,
 ) -> Response {
-    match metrics.total(&service, &name).await {
+    match metrics.total(&namespace, &service, &name).await {
         Ok(total) => {
             let item = json!({
                 "describedObject": {"kind": "Service", "apiVersion": "v1", "namespace": namespace, "name": service},

@@ -38,6 +38,8 @@ const START_TIMEOUT: TypedKey<Duration> = Key::duration("start-timeout", "2m", "
 const STOP_TIMEOUT: TypedKey<Duration> = Key::duration("stop-timeout", "30s", "Time for an instance to finish its work after it is drained").typed();
 #[rustfmt::skip]
 const KUBERNETES: TypedKey<bool> = Key::boolean("kubernetes", "Start no processes, and serve the metrics for Kubernetes' autoscaler instead").typed();
+#[rustfmt::skip]
+const KUBERNETES_NAMESPACE: TypedKey<Option<String>> = Key::new("kubernetes-namespace", "NAME", "The only namespace of Kubernetes for which the scaler serves metrics; without it, all").typed();
 
 /// The settings that concern only local processes.
 const PROCESS_SETTINGS: [Key; 4] = [COMMANDS.key, HOST.key, START_TIMEOUT.key, STOP_TIMEOUT.key];
@@ -86,10 +88,14 @@ impl Module for ScalerModule {
             START_TIMEOUT.key,
             STOP_TIMEOUT.key,
             KUBERNETES.key,
+            KUBERNETES_NAMESPACE.key,
         ]
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
+        if settings.get(&KUBERNETES_NAMESPACE).is_some() && !settings.get(&KUBERNETES) {
+            return Err("--scaler-kubernetes-namespace needs --scaler-kubernetes".to_owned());
+        }
         read_commands(settings.get(&COMMANDS)).map(drop)
     }
 
@@ -123,6 +129,7 @@ impl Module for ScalerModule {
         let metrics = CustomMetrics {
             collector: Client::new(app),
             policies: policies.clone(),
+            namespace: settings.get(&KUBERNETES_NAMESPACE),
             period: 2 * settings.get(&INTERVAL),
         };
         let service = Service::new(SCALER).http(metrics.routes());

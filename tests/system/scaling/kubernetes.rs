@@ -4,7 +4,7 @@ use std::{cell::Cell, fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use catena_scaler::{Decider, Metric, Policies, Policy};
-use framework::{RunningTool, Tool, free_port, programs};
+use framework::{RunningTool, Tool, catena_binary, free_port, programs};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -13,6 +13,10 @@ use super::{publish, start_collector};
 use crate::{
     fixture::Chain,
     gateway::{Gateway, items, text},
+    observe::{
+        alerts::Webhook,
+        health::{expected, notified},
+    },
     poll,
 };
 
@@ -144,6 +148,7 @@ impl Kubernetes {
 
 fn read_manifests(dir: &str) -> Result<Vec<Value>> {
     let mut files = Vec::from_iter(fs::read_dir(dir)?.flatten().map(|it| it.path()));
+    files.retain(|it| it.is_file());
     files.sort();
     let mut objects = Vec::new();
     for file in files {
@@ -155,8 +160,8 @@ fn read_manifests(dir: &str) -> Result<Vec<Value>> {
     Ok(objects)
 }
 
-/// No container runs, so the program checks the arguments of each service with the files of its pod.
-async fn check_arguments(chain: &Chain, objects: &[Value]) -> Result<()> {
+/// Writes the Secrets where [`arguments`] expects them.
+fn mount_secrets(chain: &Chain, objects: &[Value]) -> Result<()> {
     for secret in objects.iter().filter(|it| it["kind"] == "Secret") {
         for (name, content) in secret["stringData"].as_object().context("no data")? {
             let folder = chain.path(name.split('.').next().unwrap_or_default());
@@ -164,21 +169,108 @@ async fn check_arguments(chain: &Chain, objects: &[Value]) -> Result<()> {
             fs::write(format!("{folder}/{name}"), text(content))?;
         }
     }
-    for object in objects {
-        let args = &object["spec"]["template"]["spec"]["containers"][0]["args"];
-        if args[0] == "run" {
-            let args = Vec::from_iter(items(args)[1..].iter().map(text)).join(" ");
-            let args = args
-                .replace("/etc/catena/", &chain.path(""))
-                .replace("$(POD_IP)", "127.0.0.1")
-                .replace("$(POD)", "pod");
-            chain
-                .catena(&format!("config explain {args}"))
-                .await?
-                .ok()?;
+    Ok(())
+}
+
+fn container(workload: &Value) -> &Value {
+    &workload["spec"]["template"]["spec"]["containers"][0]
+}
+
+/// The arguments of a container after `run`, for this machine.
+fn arguments(chain: &Chain, container: &Value) -> String {
+    let args = Vec::from_iter(items(&container["args"])[1..].iter().map(text)).join(" ");
+    args.replace("/etc/catena/", &chain.path(""))
+        .replace("sqlite:/data/", &format!("sqlite:{}", chain.path("")))
+        .replace("$(POD_IP)", "127.0.0.1")
+        .replace("$(POD)", "pod")
+}
+
+/// No container runs, so the program checks the arguments of each service with the files of its pod.
+async fn check_arguments(chain: &Chain, objects: &[Value]) -> Result<()> {
+    mount_secrets(chain, objects)?;
+    for container in objects.iter().map(container) {
+        if container["args"][0] == "run" {
+            let command = format!("config explain {}", arguments(chain, container));
+            chain.catena(&command).await?.ok()?;
         }
     }
     Ok(())
+}
+
+/// Runs the container of a workload as a process on this port. Its Secrets have only the key
+/// `collector-webhook`.
+fn run_pod(
+    chain: &Chain,
+    objects: &[Value],
+    name: &str,
+    port: u16,
+    webhook: &str,
+) -> Result<RunningTool> {
+    let is_wanted = |it: &&Value| it["metadata"]["name"] == name && !container(it).is_null();
+    let container = container(objects.iter().find(is_wanted).context("no such workload")?);
+    let mut tool = Tool::new(catena_binary()).leading_arg("run");
+    for variable in items(&container["env"]) {
+        if variable["valueFrom"]["secretKeyRef"]["key"] == "collector-webhook" {
+            tool = tool.env(text(&variable["name"]), webhook);
+        }
+    }
+    let args = arguments(chain, container).replace("0.0.0.0:", "127.0.0.1:");
+    let args = args.replace("127.0.0.1:8080", &format!("127.0.0.1:{port}"));
+    let mut args = Vec::from_iter(args.split(' ').filter(|it| !it.starts_with("--endpoints")));
+    args.extend(match name {
+        "catena-collector" => Some("--collector-resolution=200ms"),
+        "catena-scaler" => Some("--scaler-interval=1s"),
+        _ => None,
+    });
+    tool.env("CATENA_ENDPOINTS", &chain.store.endpoints())
+        .spawn(&args)
+}
+
+/// curl acts as the Ingress controller: it verifies the gateway's certificate, and passes on the public
+/// name and the client's address.
+pub(super) async fn pods_serve_an_ingress_and_deliver_alerts(chain: &mut Chain) -> Result<()> {
+    let (dir, name) = (chain.path("manifests"), "gateway.catena.svc");
+    let flags = "--trusted-proxies 127.0.0.1 --gateway-tls-secret gateway-tls";
+    let command = format!("cluster kubernetes --image catena:1 {flags} --dir {dir}");
+    chain.catena(&command).await?.ok()?;
+    let mut objects = read_manifests(&dir)?;
+    let generated = rcgen::generate_simple_self_signed([name.to_owned()])?;
+    let (certificate, key) = (generated.cert.pem(), generated.signing_key.serialize_pem());
+    let data = json!({"tls.crt": certificate, "tls.key": key, "ca.crt": certificate});
+    objects.push(json!({"kind": "Secret", "stringData": data}));
+    check_arguments(chain, &objects).await?;
+
+    let ((webhook, url), port) = (Webhook::start().await?, free_port());
+    let _collector = run_pod(chain, &objects, "catena-collector", free_port(), &url)?;
+    let gateway = run_pod(chain, &objects, "gateway", port, &url)?;
+    let curl = Tool::new("curl".into())
+        .default_flag("--noproxy", "*")
+        .default_flag("--cacert", &chain.path("ca/ca.crt"))
+        .default_flag("--resolve", &format!("{name}:{port}:127.0.0.1"))
+        .default_flag("--url", &format!("https://{name}:{port}/auth/login"))
+        .default_flag("--json", r#"{"username":"alice","password":"wrong"}"#)
+        .default_flag("--write-out", "%{http_code}");
+    let login_ends_with = async |client: &str, status: &str| {
+        let client = format!("x-forwarded-for: {client}");
+        let output = curl
+            .run(&["-H", "host: shop.example", "-H", &client])
+            .ok()?;
+        output.stdout.ends_with(status).then_some(())
+    };
+    poll("a client has no attempts left", async || {
+        login_ends_with("192.0.2.1", "429").await
+    })
+    .await?;
+    ensure!(
+        login_ends_with("192.0.2.2", "401").await.is_some(),
+        "another client is refused too"
+    );
+
+    expected(chain, "gateway").await?;
+    gateway.terminate().await?;
+    notified(&webhook, "firing", "gateway: no instance is up")
+        .await
+        .map(drop)
 }
 
 pub(super) async fn real_autoscaler_decides_as_the_scaler_does(chain: &mut Chain) -> Result<()> {
@@ -188,7 +280,7 @@ pub(super) async fn real_autoscaler_decides_as_the_scaler_does(chain: &mut Chain
         "cluster kubernetes --image catena:1 --services {services} --scaling {document} --dir {dir}"
     );
     chain.catena(&command).await?.ok()?;
-    let objects = read_manifests(&dir)?;
+    let mut objects = read_manifests(&dir)?;
     chain.catena(&command).await?.ok()?;
     ensure!(
         read_manifests(&dir)? == objects,
@@ -197,30 +289,9 @@ pub(super) async fn real_autoscaler_decides_as_the_scaler_does(chain: &mut Chain
     check_arguments(chain, &objects).await?;
 
     start_collector(chain)?;
-    let tls = ["cert", "key"].map(|it| {
-        format!(
-            "--tls-{it}={}",
-            chain.path(&format!("tls/tls.{}", it.replace("cert", "crt")))
-        )
-    });
-    let auth = format!("--auth={}", chain.path("auth/auth.yaml"));
-    chain.add_with(
-        "scaler",
-        &["scaler"],
-        &[
-            "--scaler-kubernetes=true",
-            "--scaler-interval=1s",
-            &tls[0],
-            &tls[1],
-            &auth,
-        ],
-    )?;
-    let port: u16 = chain
-        .address("scaler", "scaler")
-        .rsplit(':')
-        .next()
-        .context("no port")?
-        .parse()?;
+    let port = free_port();
+    let _scaler = run_pod(chain, &objects, "catena-scaler", port, "")?;
+    objects.extend(read_manifests(&format!("{dir}/cluster-wide"))?);
     let mut kubernetes = Kubernetes::start(chain).await?;
     for mut object in objects {
         // The scaler runs beside the API server instead of in a pod.
@@ -240,6 +311,19 @@ pub(super) async fn real_autoscaler_decides_as_the_scaler_does(chain: &mut Chain
             is_available,
         )
         .await?;
+    let foreign =
+        "/apis/custom.metrics.k8s.io/v1beta2/namespaces/other/services/catena-payment/schedule";
+    let refusal = kubernetes
+        .curl(foreign, &[])
+        .await
+        .err()
+        .context("another namespace has metrics")?;
+    ensure!(
+        refusal
+            .to_string()
+            .contains("only the metrics of the namespace catena"),
+        "{refusal}"
+    );
     kubernetes.start_controllers(chain)?;
 
     let (collector, lag) = (

@@ -7,7 +7,9 @@ use anyhow::Result;
 use framework::case;
 
 use self::{
-    kubernetes::real_autoscaler_decides_as_the_scaler_does,
+    kubernetes::{
+        pods_serve_an_ingress_and_deliver_alerts, real_autoscaler_decides_as_the_scaler_does,
+    },
     processes::{
         instance_that_is_never_up_is_replaced,
         load_takes_a_service_from_two_to_six_instances_and_back,
@@ -18,6 +20,7 @@ use crate::{Case, fixture::Chain};
 
 pub(crate) const CASES: &[Case] = &[
     case!(real_autoscaler_decides_as_the_scaler_does),
+    case!(pods_serve_an_ingress_and_deliver_alerts),
     case!(load_takes_a_service_from_two_to_six_instances_and_back),
     case!(successor_takes_over_the_instances_of_a_command),
     case!(instance_that_is_never_up_is_replaced),

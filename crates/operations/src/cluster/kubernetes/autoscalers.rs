@@ -4,9 +4,13 @@ use catena_scaler::{Metric, Policies, Policy};
 
 pub(super) fn manifests(namespace: &str, policies: &Policies) -> String {
     let mut text = "# The autoscalers, from the policies of the scaler.\n".to_owned();
-    let scaled = policies.0.iter().filter(|policy| policy.min < policy.max);
-    text.extend(scaled.map(|policy| autoscaler(namespace, policy)));
+    text.extend(scaled(policies).map(|policy| autoscaler(namespace, policy)));
     text
+}
+
+/// The policies that get an autoscaler.
+pub(super) fn scaled(policies: &Policies) -> impl Iterator<Item = &Policy> {
+    policies.0.iter().filter(|policy| policy.min < policy.max)
 }
 
 fn autoscaler(namespace: &str, policy: &Policy) -> String {

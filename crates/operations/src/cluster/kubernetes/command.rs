@@ -12,14 +12,18 @@ use catena_member_cli::{
     files::{PRIVATE, write_file},
     server::shell_quoted,
 };
+use catena_middleware::client_address::TrustedProxies;
 use catena_scaler::{Policies, Policy};
 use serde::Deserialize;
 
-use super::{autoscalers, secrets, workloads::Cluster};
+use super::{autoscalers, metrics_api, secrets, workloads::Cluster};
 use crate::{cluster::files::replace_file, modules};
 
 const SECRETS_FILE: &str = "1-secrets.yaml";
 const STORE_FILE: &str = "2-store.yaml";
+
+/// The networks from which clusters take the addresses of their pods.
+const PRIVATE_NETWORKS: &str = "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10";
 
 // A doc comment would replace the help text of the subcommand.
 #[derive(clap::Args, Clone, Debug)]
@@ -44,6 +48,14 @@ pub struct Options {
     /// Members of the store: 1, 3, 5 or 7
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = members)]
     members: u8,
+    /// Networks of the Ingress controller's pods, from which the gateway and the console accept
+    /// X-Forwarded-For, separated by commas; none trusts no proxy
+    #[arg(long, value_name = "NETWORKS", default_value = PRIVATE_NETWORKS, value_parser = networks)]
+    trusted_proxies: String,
+    /// Secret with tls.crt, tls.key and ca.crt for the name gateway.NAMESPACE.svc; the gateway then
+    /// serves only HTTPS
+    #[arg(long, value_name = "NAME", value_parser = dns_label)]
+    gateway_tls_secret: Option<String>,
     /// Directory for the manifests; its secrets are kept if the command runs again
     #[arg(long, value_name = "DIR", default_value = "catena-kubernetes")]
     dir: PathBuf,
@@ -66,6 +78,10 @@ fn image(text: &str) -> Result<String, &'static str> {
         true => Ok(text.to_owned()),
         false => Err("expected the name of an image, such as catena:1"),
     }
+}
+
+fn networks(text: &str) -> Result<String, String> {
+    text.parse::<TrustedProxies>().map(|_| text.to_owned())
 }
 
 fn members(text: &str) -> Result<u8, &'static str> {
@@ -101,6 +117,8 @@ pub(crate) fn write(options: &Options) -> Result<String> {
         image: &options.image,
         members: options.members,
         policies: &policies,
+        trusted_proxies: &options.trusted_proxies,
+        gateway_tls_secret: options.gateway_tls_secret.as_deref(),
     };
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let replicas = format!("  replicas: {}", options.members);
@@ -110,18 +128,8 @@ pub(crate) fn write(options: &Options) -> Result<String> {
         "the store in {} has another number of members, which cannot change: give the same --members, or use another --dir",
         dir.display()
     );
-    let secrets_path = dir.join(SECRETS_FILE);
-    match catena_text::read_file(&secrets_path) {
-        Ok(text) => ensure!(
-            text.lines().any(|line| line == secrets::title(namespace)),
-            "{} is not for the namespace {namespace}: use another --dir",
-            secrets_path.display()
-        ),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            write_file(dir, SECRETS_FILE, &secrets::manifests(namespace)?, PRIVATE)?;
-        }
-        Err(error) => bail!("cannot read {}: {error}", secrets_path.display()),
-    }
+    let secrets = keep_secrets(dir, namespace)?;
+    let metrics_api = metrics_api::write(dir, namespace, &policies, &secrets)?;
     replace_file(dir, STORE_FILE, &cluster.store())?;
     replace_file(
         dir,
@@ -151,11 +159,39 @@ pub(crate) fn write(options: &Options) -> Result<String> {
         }
     };
     Ok(format!(
-        "wrote the manifests to {}, with {} scaling policies; keep {SECRETS_FILE} out of version control. Apply them:\n  kubectl apply -f {}{databases}",
+        "wrote the manifests to {}, with {} scaling policies; keep {SECRETS_FILE} out of version control. Apply them:\n  kubectl apply -f {}{metrics_api}{databases}\n\n\
+         Alerts are delivered when the collectors have a receiver:\n  \
+         kubectl -n {namespace} create secret generic catena-alerts --from-literal=collector-webhook=URL",
         dir.display(),
         policies.0.len(),
         shell_quoted(dir)
     ))
+}
+
+/// Writes the secrets unless they exist, and returns their text.
+fn keep_secrets(dir: &Path, namespace: &str) -> Result<String> {
+    let path = dir.join(SECRETS_FILE);
+    let text = match catena_text::read_file(&path) {
+        Ok(old) => {
+            ensure!(
+                old.lines().any(|line| line == secrets::title(namespace)),
+                "{} is not for the namespace {namespace}: use another --dir",
+                path.display()
+            );
+            let text = secrets::without_metrics_api(&old);
+            if text == old {
+                return Ok(text);
+            }
+            metrics_api::save(dir, namespace, &text)?;
+            text
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            secrets::manifests(namespace)?
+        }
+        Err(error) => bail!("cannot read {}: {error}", path.display()),
+    };
+    write_file(dir, SECRETS_FILE, &text, PRIVATE)?;
+    Ok(text)
 }
 
 fn services(names: &[String]) -> Result<Vec<&'static dyn Module>> {

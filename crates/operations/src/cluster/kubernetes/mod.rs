@@ -5,6 +5,7 @@
 
 mod autoscalers;
 mod command;
+mod metrics_api;
 mod secrets;
 mod workloads;
 

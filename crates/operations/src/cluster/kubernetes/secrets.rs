@@ -1,12 +1,12 @@
 //! The manifests with keys, which are generated once.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use catena_app::auth::AuthSettings;
 use catena_scaler::SCALER;
 use catena_tls::issue::self_signed;
-use serde_json::json;
+use serde::Deserialize;
+use serde_json::{Value, json};
 
-use super::workloads::PORT;
 use crate::cluster::authority::validity;
 
 /// The line by which the file's namespace is recognised.
@@ -19,7 +19,6 @@ pub(super) fn manifests(namespace: &str) -> Result<String> {
     // The API server trusts exactly this certificate, so there is no authority and no expiry to manage.
     let hosts = vec![format!("{SCALER}.{namespace}.svc")];
     let (certificate, key) = self_signed("Catena", hosts, &validity(1000 * 365))?;
-    let bundle = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, &certificate);
     let (certificate, key) = (json!(certificate), json!(key));
     let title = title(namespace);
     Ok(format!(
@@ -43,17 +42,22 @@ type: kubernetes.io/tls
 stringData:
   tls.crt: {certificate}
   tls.key: {key}
----
-apiVersion: apiregistration.k8s.io/v1
-kind: APIService
-metadata: {{name: v1beta2.custom.metrics.k8s.io}}
-spec:
-  group: custom.metrics.k8s.io
-  version: v1beta2
-  groupPriorityMinimum: 100
-  versionPriority: 200
-  service: {{name: {SCALER}, namespace: '{namespace}', port: {PORT}}}
-  caBundle: {bundle}
 "
     ))
+}
+
+/// The scaler's certificate in the manifests, in PEM format.
+pub(super) fn scaler_certificate(manifests: &str) -> Result<String> {
+    let documents = serde_yaml_ng::Deserializer::from_str(manifests);
+    let mut objects = documents.map_while(|document| Value::deserialize(document).ok());
+    let scaler = objects.find(|it| it["kind"] == "Secret" && it["metadata"]["name"] == SCALER);
+    let certificate = scaler.and_then(|it| Some(it["stringData"]["tls.crt"].as_str()?.to_owned()));
+    certificate
+        .with_context(|| format!("the file with the secrets has no Secret {SCALER} with tls.crt"))
+}
+
+/// The manifests without the APIService, which 0.3.0 has put among them.
+pub(super) fn without_metrics_api(manifests: &str) -> String {
+    let documents = manifests.split("---\n");
+    Vec::from_iter(documents.filter(|it| !it.contains("\nkind: APIService\n"))).join("---\n")
 }

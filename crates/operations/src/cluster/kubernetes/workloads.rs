@@ -11,6 +11,12 @@ const STORE: &str = "catena-store";
 
 const PROGRAM: &str = "/usr/local/bin/catena";
 
+/// The most collectors. Alerts are delivered while one of them lives.
+const COLLECTORS_MAX: u8 = 3;
+
+/// An Ingress controller needs some seconds to learn that a pod stops, and sends it requests meanwhile.
+const STOP_DELAY: &str = "preStop: {exec: {command: [sleep, '5']}}";
+
 const CONTAINER_SECURITY: &str =
     "securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
 
@@ -19,6 +25,8 @@ pub(super) struct Cluster<'a> {
     pub(super) image: &'a str,
     pub(super) members: u8,
     pub(super) policies: &'a Policies,
+    pub(super) trusted_proxies: &'a str,
+    pub(super) gateway_tls_secret: Option<&'a str>,
 }
 
 /// A Deployment or a StatefulSet with one container.
@@ -35,6 +43,9 @@ struct Workload<'a> {
     volumes: Vec<(&'a str, String)>,
     init: Option<String>,
     annotations: String,
+    lifecycle: &'a str,
+    /// Whether its Service also has the pods that are not ready.
+    serves_when_not_ready: bool,
     ports: &'a [u16],
     /// The path of the liveness probe, and the scheme of all probes.
     health: (&'a str, &'a str),
@@ -50,6 +61,14 @@ pub(super) fn secret_settings(module: &dyn Module) -> Vec<String> {
     let database = on_server.map(|_| format!("{}-database", module.name()));
     let queue = module.queue().map(|_| "queue-url".to_owned());
     database.into_iter().chain(queue).collect()
+}
+
+/// The variable that takes a setting from a Secret.
+fn from_secret(secret: &str, key: &str, is_optional: bool) -> String {
+    let variable = format!("CATENA_{}", key.to_uppercase().replace('-', "_"));
+    format!(
+        "{{name: {variable}, valueFrom: {{secretKeyRef: {{name: {secret}, key: {key}, optional: {is_optional}}}}}}}"
+    )
 }
 
 impl Cluster<'_> {
@@ -127,12 +146,6 @@ data:
         let (flag, name) = (module.name(), module.registered_name());
         let policy = self.policies.0.iter().find(|it| it.service == name);
         let cpu = policy.and_then(|it| it.targets().find(|target| target.0 == Metric::Cpu));
-        let from_secret = |key: String| {
-            let variable = format!("CATENA_{}", key.to_uppercase().replace('-', "_"));
-            format!(
-                "{{name: {variable}, valueFrom: {{secretKeyRef: {{name: catena-databases, key: {key}}}}}}}"
-            )
-        };
         let endpoints = format!(
             "--endpoints={}",
             self.each_member(|pod| self.member_url(pod, 2379))
@@ -148,8 +161,8 @@ data:
                 format!("--{flag}-listen=0.0.0.0:{PORT}"),
             ],
             variables: secret_settings(module)
-                .into_iter()
-                .map(from_secret)
+                .iter()
+                .map(|key| from_secret("catena-databases", key, false))
                 .collect(),
             volumes: vec![("auth", "secret: {secretName: catena-auth}".to_owned())],
             ports: &[PORT],
@@ -173,10 +186,18 @@ data:
             Some((Placement::Server, _)) | None => {}
         }
         match flag {
-            "console" => add(&[&format!("--console-gateway=http://gateway:{PORT}")]),
+            "gateway" => self.complete_gateway(&mut workload),
+            "console" => self.complete_console(&mut workload),
+            "collector" => {
+                workload.replicas = Some(self.members.min(COLLECTORS_MAX).into());
+                let receivers = ["collector-webhook", "collector-alertmanager"];
+                let variables = receivers.map(|key| from_secret("catena-alerts", key, true));
+                workload.variables.extend(variables);
+            }
             "scaler" => {
                 add(&[
                     "--scaler-kubernetes=true",
+                    &format!("--scaler-kubernetes-namespace={}", self.namespace),
                     "--tls-cert=/etc/catena/tls/tls.crt",
                     "--tls-key=/etc/catena/tls/tls.key",
                 ]);
@@ -187,8 +208,48 @@ data:
         self.workload(&workload)
     }
 
+    fn put_behind_ingress(&self, workload: &mut Workload<'_>) {
+        let proxies = format!("--trusted-proxies={}", self.trusted_proxies);
+        workload.args.push(proxies);
+        workload.lifecycle = STOP_DELAY;
+    }
+
+    fn complete_gateway(&self, workload: &mut Workload<'_>) {
+        self.put_behind_ingress(workload);
+        if let Some(secret) = self.gateway_tls_secret {
+            workload.health.1 = "HTTPS";
+            let source = format!("secret: {{secretName: '{secret}'}}");
+            workload.volumes.push(("tls", source));
+            workload.args.extend([
+                "--gateway-tls-cert=/etc/catena/tls/tls.crt".to_owned(),
+                "--gateway-tls-key=/etc/catena/tls/tls.key".to_owned(),
+            ]);
+        }
+    }
+
+    fn complete_console(&self, workload: &mut Workload<'_>) {
+        self.put_behind_ingress(workload);
+        let Some(secret) = self.gateway_tls_secret else {
+            let gateway = format!("--console-gateway=http://gateway:{PORT}");
+            return workload.args.push(gateway);
+        };
+        let source =
+            format!("secret: {{secretName: '{secret}', items: [{{key: ca.crt, path: ca.crt}}]}}");
+        workload.volumes.push(("ca", source));
+        workload.args.extend([
+            format!(
+                "--console-gateway=https://gateway.{}.svc:{PORT}",
+                self.namespace
+            ),
+            "--console-gateway-ca=/etc/catena/ca/ca.crt".to_owned(),
+        ]);
+    }
+
     fn complete_scaler(&self, workload: &mut Workload<'_>, endpoints: &str, document: &str) {
         workload.health.1 = "HTTPS";
+        // Without the store, the scaler is not ready, but still lists its metrics. Kubernetes needs
+        // that list to delete any namespace.
+        workload.serves_when_not_ready = true;
         workload
             .volumes
             .push(("tls", format!("secret: {{secretName: {}}}", workload.name)));
@@ -231,12 +292,13 @@ data:
             self.namespace
         );
         let labels = format!("{{app.kubernetes.io/name: '{name}'}}");
-        let ports = Vec::from_iter(
-            ports
-                .iter()
-                .map(|port| format!("{{name: tcp-{port}, port: {port}}}")),
-        )
-        .join(", ");
+        // Some Ingress controllers learn from this that they must connect with TLS.
+        let (prefix, protocol) = match workload.health.1 {
+            "HTTPS" => ("https", ", appProtocol: https"),
+            _ => ("tcp", ""),
+        };
+        let port = |port| format!("{{name: {prefix}-{port}, port: {port}{protocol}}}");
+        let ports = Vec::from_iter(ports.iter().map(port)).join(", ");
         let replicas = workload
             .replicas
             .map(|count| format!("  replicas: {count}\n"))
@@ -257,7 +319,10 @@ data:
             ),
             None => (
                 "Deployment",
-                "",
+                match workload.serves_when_not_ready {
+                    true => "  publishNotReadyAddresses: true\n",
+                    false => "",
+                },
                 "  strategy: {rollingUpdate: {maxUnavailable: 0}}\n".to_owned(),
             ),
         };
@@ -326,6 +391,7 @@ spec:
             8,
             &mut volumes().map(|(name, source)| format!("{{name: {name}, {source}}}")),
         );
+        let lifecycle = workload.lifecycle;
         let init = list(8, &mut workload.init.iter().cloned());
         let ((live, scheme), port) = (workload.health, workload.ports[0]);
         let get = |path| {
@@ -355,6 +421,7 @@ spec:
           env:{variables}
           volumeMounts:{mounts}
           {CONTAINER_SECURITY}
+          lifecycle: {{{lifecycle}}}
           resources: {{requests: {{cpu: {millicores:.0}m, memory: 128Mi}}}}
           startupProbe: {{{live}, periodSeconds: 2, failureThreshold: 300}}
           livenessProbe: {{{live}, failureThreshold: 6}}
