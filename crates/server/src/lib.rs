@@ -46,6 +46,7 @@ mod level;
 mod member;
 mod member_options;
 mod metrics;
+mod migration;
 mod reclaim;
 mod recovery_config;
 mod server;
@@ -68,5 +69,7 @@ pub use connection::{MemberTls, TlsUrls, raise_descriptor_limit};
 pub use deprecated::Indoor;
 pub use member::{Member, MemberCore, StartError, StopReason};
 pub use member_options::MemberOptions;
+#[doc(hidden)]
+pub use migration::MIGRATION_TAG;
 pub use recovery_config::RecoveryConfig;
 pub use server::{CLUSTER_VERSION, ETCD_VERSION};

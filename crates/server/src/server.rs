@@ -19,6 +19,7 @@ use crate::{
     error::{engine_error_status, to_status},
     lease::Lessor,
     metrics::ServerMetrics,
+    migration::OldTokens,
     v3rpc::grpc::memory_budget::MemoryBudget,
 };
 
@@ -72,6 +73,7 @@ pub(crate) struct Server {
     pub(crate) reader: Reader,
     pub(crate) lessor: Lessor,
     pub(crate) tokens: TokenCache,
+    pub(crate) old_tokens: OldTokens,
     pub(crate) passwords: PasswordHasher,
     pub(crate) metrics: ServerMetrics,
     /// Memory of incomplete requests.
@@ -103,6 +105,7 @@ impl Server {
         Self {
             lessor: Lessor::default(),
             tokens: TokenCache::default(),
+            old_tokens: OldTokens::new(&reader),
             passwords: PasswordHasher::default(),
             request_memory: MemoryBudget::new(REQUEST_MEMORY_BYTES_MAX),
             response_memory: MemoryBudget::new(RESPONSE_MEMORY_BYTES_MAX),

@@ -1,14 +1,15 @@
 //! `catena migrate` with three members, TLS and passwords, while clients write, watch and hold a
 //! session.
 //!
-//! With `MIGRATION_MEGABYTES`, the cluster first gets so much data, and the session has a TTL of 10
-//! seconds. The test prints the longest pause between two writes:
+//! With `MIGRATION_MEGABYTES`, the cluster first gets so much data. Up to 100 MB, the session then has
+//! a TTL of 10 seconds. The test prints the phases of the pause, and the longest time between two writes:
 //!
 //! ```text
 //! MIGRATION_MEGABYTES=100 tests/run e2e migration::there_and_back --nocapture --test-threads=1
 //! ```
 
 use std::{
+    collections::HashMap,
     env,
     sync::Arc,
     time::{Duration, Instant},
@@ -16,14 +17,20 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use catena_api::errors;
-use catena_client::{Kv, Remote, request};
+use catena_client::{
+    Kv, Remote,
+    pb::{WatchRequest, watch_request::RequestUnion},
+    request,
+};
 use catena_etcdctl::TlsFiles;
 use framework::{
-    Cluster, Member, Migration, RunningTool, Security, Setup, Suite, Target, Tool, eventually,
-    programs::Release, wait_until,
+    Client, Cluster, Member, Migration, RunningTool, Security, Setup, Suite, Target, Tool,
+    eventually, programs::Release, wait_until,
 };
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::{runtime::Runtime, task::JoinHandle, time::sleep};
+use tonic::Code;
 
 use crate::fixture::Etcdctl;
 
@@ -56,14 +63,28 @@ async fn there_and_back(store: &mut Store) -> Result<()> {
     let megabytes = env::var("MIGRATION_MEGABYTES").ok();
     let megabytes: usize = megabytes.map_or(Ok(0), |text| text.parse())?;
     store.fill(megabytes).await?;
-    let ttl = if megabytes > 0 { "10" } else { "300" };
+    let is_short = (1..=100).contains(&megabytes);
+    let ttl = if is_short { "10" } else { "300" };
     let session = store.etcdctl.spawn(&["lock", "--ttl", ttl, "app/lock"])?;
     session.wait_for_output("app/lock/").await?;
-    let watch = ["watch", "--prefix", "app/key/", "--rev", "4"];
-    // With a password, etcd's client may resume its watch with a token of the old cluster, and give up.
-    let watch = store.by_certificate.spawn(&watch)?;
+    let watch_args = ["watch", "--prefix", "app/key/", "--rev", "4"];
+    let watch = store.by_certificate.spawn(&watch_args)?;
+    let old_token = store.raw_client()?.login("root", "secret").await?;
     let writer = Writer::start(store.client("app")?);
     writer.progress().await?;
+    // A member of etcd cancels a new watch if it has not applied the login yet.
+    let with_password = eventually("a watch with a password begins", STEP_TIMEOUT, async || {
+        let watch = store.etcdctl.spawn(&watch_args)?;
+        let has_output = async || {
+            ["app/key/", "canceled"]
+                .into_iter()
+                .find(|it| watch.output().contains(it))
+        };
+        let first = wait_until("the watch has output", STEP_TIMEOUT, has_output).await?;
+        ensure!(first != "canceled", "{}", watch.output());
+        Ok(watch)
+    })
+    .await?;
     // Catena's client ends a watch if the id of the cluster changes.
     let request = request::watch_prefix("app/key/");
     let mut own_watch = store.client("app")?.watch(request).await?;
@@ -75,12 +96,16 @@ async fn there_and_back(store: &mut Store) -> Result<()> {
         let target = if etcd.is_some() { "etcd" } else { "Catena" };
         println!("{output}{megabytes} MB to {target}: writes paused for {pause:.1?}");
         let revision = store.check(&writer, &watch).await?;
-        while etcd.is_none() && own_watch.next().await?.header.revision < revision {}
+        if etcd.is_none() {
+            while own_watch.next().await?.header.revision < revision {}
+            store.check(&writer, &with_password).await?;
+            check_old_token(&store.raw_client()?.with_token(&old_token)?).await?;
+        }
         let refusal = migration.command(0).run(&["--cancel"])?.err()?;
         ensure!(refusal.contains("has accepted writes"), "{refusal}");
     }
     // A session that its client has given up expires within its TTL.
-    sleep(Duration::from_secs(if megabytes > 0 { 15 } else { 0 })).await;
+    sleep(Duration::from_secs(if is_short { 15 } else { 0 })).await;
     let root = store.client("root")?;
     let locks = root.range(request::get_prefix("app/lock/")).await?;
     ensure!(
@@ -92,12 +117,43 @@ async fn there_and_back(store: &mut Store) -> Result<()> {
     Ok(())
 }
 
+/// The first watch with a token of etcd gets the error after which etcd's Go client logs in again.
+async fn check_old_token(client: &Client) -> Result<()> {
+    let watch = async || {
+        let create = RequestUnion::CreateRequest(request::watch_prefix("app/key/"));
+        let request_union = Some(create);
+        let requests = stream::iter([WatchRequest { request_union }]).chain(stream::pending());
+        client
+            .watch()
+            .watch(requests)
+            .await?
+            .into_inner()
+            .message()
+            .await
+    };
+    let first = watch()
+        .await
+        .err()
+        .context("the first stream has no error")?;
+    ensure!(first.code() == Code::Unavailable, "{first}");
+    let reason = watch().await?.context("no response")?.cancel_reason;
+    ensure!(
+        reason.ends_with(errors::INVALID_AUTH_TOKEN.text),
+        "{reason}"
+    );
+    Ok(())
+}
+
 /// M7.
 async fn killed_move_is_cancelled_or_continued(store: &mut Store) -> Result<()> {
     let migration = Migration::new(&store.cluster, None, &store.tls, as_root)?;
     let (first, root) = (migration.command(0), store.client("root")?);
     let put = async || root.put(request::put("key", "value")).await;
     let is_frozen = async || put().await.is_err_and(|error| error.is(errors::CORRUPT));
+
+    let other = store.cluster.members[1].data_dir().display().to_string();
+    let refusal = first.run(&["--check", "--etcd-data-dir", &other])?.err()?;
+    ensure!(refusal.contains("it belongs to member"), "{refusal}");
 
     // Neither a check nor a command on one machine stops the writes.
     first.run(&["--check"])?.ok()?;
@@ -116,6 +172,27 @@ async fn killed_move_is_cancelled_or_continued(store: &mut Store) -> Result<()> 
     drop(running);
     first.run(&["--cancel"])?.ok()?;
     put().await?;
+
+    // A role changes in the last moment, when no command looks. Catena refuses such a change.
+    drop(migration.copy().await?);
+    let endpoint = store.cluster.members[0].endpoint();
+    store
+        .etcdctl
+        .run(&["--endpoints", &endpoint, "role", "add", "last"])?
+        .ok()?;
+    migration.switch(&mut store.cluster)?;
+    store.answers().await?;
+    let refusal = store.etcdctl.run(&["role", "add", "early"])?.err()?;
+    ensure!(refusal.contains("corrupt cluster"), "{refusal}");
+    let refusal = first.run(NO_ARGUMENTS)?.err()?;
+    ensure!(
+        refusal.contains("asked to change users, roles"),
+        "{refusal}"
+    );
+    store.start_etcd_again()?;
+    first.run(&["--cancel"])?.ok()?;
+    store.answers().await?;
+    eventually("etcd accepts writes", STEP_TIMEOUT, put).await?;
 
     // All commands are killed, and Catena is started. Two machines release it, and the third cancels.
     drop(migration.copy().await?);
@@ -156,7 +233,8 @@ async fn killed_move_is_cancelled_or_continued(store: &mut Store) -> Result<()> 
     store.answers().await?;
     let written = eventually("Catena accepts writes", STEP_TIMEOUT, put).await?;
     ensure!(written.header.unwrap_or_default().revision > revision);
-    store.etcdctl.run(&["role", "get", "late"])?.ok().map(drop)
+    store.etcdctl.run(&["role", "get", "late"])?.ok()?;
+    store.etcdctl.run(&["role", "get", "last"])?.ok().map(drop)
 }
 
 fn as_root(member: &Member) -> String {
@@ -216,6 +294,11 @@ impl Store {
         })
     }
 
+    /// A client of the first member that does not log in or repeat requests by itself.
+    fn raw_client(&self) -> Result<Client> {
+        self.cluster.members[0].client()
+    }
+
     fn client(&self, user: &str) -> Result<Remote> {
         let path = |flag: &String| flag.split_once('=').unwrap_or_default().1.to_owned();
         let [cacert, cert, key] = self.tls.each_ref().map(path);
@@ -235,7 +318,11 @@ impl Store {
         use request::Operation;
         let root = self.client("root")?;
         for batch in 0..megabytes * 10 {
-            let value = || (0..1000).map(|_| rand::random()).collect::<Vec<u8>>();
+            let value = || {
+                let mut bytes = vec![0_u8; 1000];
+                rand::fill(&mut bytes[..]);
+                bytes
+            };
             let put = |n| request::put(format!("data/{batch:06}/{n:02}"), value()).op();
             let txn = catena_client::pb::TxnRequest {
                 success: (0..100).map(put).collect(),
@@ -272,20 +359,20 @@ impl Store {
     async fn check(&self, writer: &Writer, watch: &RunningTool) -> Result<i64> {
         let (app, written) = (self.client("app")?, writer.written.lock().clone());
         let stored = app.range(request::get_prefix("app/key/")).await?.kvs;
-        for Written { key, revision, .. } in &written {
-            let found = stored.iter().find(|kv| kv.key() == key.as_bytes());
-            let found = found.map(|kv| kv.view().mod_revision);
-            ensure!(found == Some(*revision), "{key} has revision {found:?}");
-        }
         let keys = stored.iter().map(|kv| framework::message::text(&kv.key()));
         let keys: Vec<String> = keys.collect();
+        let revisions = stored.iter().map(|kv| kv.view().mod_revision);
+        let revisions: HashMap<_, _> = keys.iter().zip(revisions).collect();
+        for Written { key, revision, .. } in &written {
+            let found = revisions.get(key);
+            ensure!(found == Some(revision), "{key} has revision {found:?}");
+        }
         let events = watch
             .wait_for_output(keys.last().context("no key")?)
             .await?;
-        for key in &keys {
-            let count = events.lines().filter(|line| line == key).count();
-            ensure!(count == 1, "the watch has {count} events for {key}");
-        }
+        let events = events.lines().filter(|line| line.starts_with("app/key/"));
+        let events = Vec::from_iter(events.take(keys.len()));
+        ensure!(events == keys, "the watch has other events: {events:?}");
         let refused = app.put(request::put("other", "value")).await;
         ensure!(refused.is_err_and(|error| error.is(errors::PERMISSION_DENIED)));
         Ok(written.last().context("no write")?.revision)

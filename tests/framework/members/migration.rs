@@ -1,6 +1,10 @@
 //! [`Migration`]: `catena migrate` on the machine of each member, and the operator who switches.
 
-use std::{os::unix::fs::symlink, path::PathBuf, time::Duration};
+use std::{
+    os::unix::fs::symlink,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, Result, bail};
 
@@ -49,7 +53,11 @@ impl Migration {
         for member in &cluster.members {
             let data_dir = member.data_dir().with_file_name(name);
             let command = tool.clone().env("CATENA_ENDPOINTS", &endpoint(member));
-            let command = command.default_flag("--copy-timeout", "15m");
+            let mut command = command.default_flag("--copy-timeout", "15m");
+            if etcd.is_none() {
+                command = command
+                    .default_flag("--etcd-data-dir", &member.data_dir().display().to_string());
+            }
             commands.push(command.default_flag("--data-dir", &data_dir.display().to_string()));
             data_dirs.push(data_dir);
         }
@@ -67,10 +75,14 @@ impl Migration {
 
     /// Starts the command on all machines, and waits until each asks for the switch.
     pub async fn copy(&self) -> Result<Vec<RunningTool>> {
-        let started = self.commands.iter().map(|tool| tool.spawn::<&str>(&[]));
-        let running = started.collect::<Result<Vec<_>>>()?;
+        let running = self.spawn()?;
         wait_for_all(&running, "switch now").await?;
         Ok(running)
+    }
+
+    fn spawn(&self) -> Result<Vec<RunningTool>> {
+        let started = self.commands.iter().map(|tool| tool.spawn::<&str>(&[]));
+        started.collect()
     }
 
     /// Kills all members, and starts the new ones with the same flags.
@@ -94,11 +106,30 @@ impl Migration {
         Ok(running.first().map(RunningTool::output).unwrap_or_default())
     }
 
-    /// The whole move. Returns the output on the first machine.
+    /// The whole move. Returns the output on the first machine, and a line with the time that the
+    /// slowest machine took for each phase of the pause.
     pub async fn run(&self, cluster: &mut Cluster) -> Result<String> {
-        let running = self.copy().await?;
+        let running = self.spawn()?;
+        wait_for_all(&running, "writes are stopped").await?;
+        let (mut since, mut phases) = (Instant::now(), Vec::new());
+        let mut end = |phase: &str| {
+            phases.push(format!("{phase} {:.2} s", since.elapsed().as_secs_f64()));
+            since = Instant::now();
+        };
+        wait_for_all(&running, "switch now").await?;
+        end("copy");
         self.switch(cluster)?;
-        Self::complete(running).await
+        end("stop");
+        for (text, phase) in [
+            ("the new member answers", "start and election"),
+            ("has the same data", "comparison"),
+            ("the move is complete", "release"),
+        ] {
+            wait_for_all(&running, text).await?;
+            end(phase);
+        }
+        let output = Self::complete(running).await?;
+        Ok(format!("{output}phases: {}\n", phases.join(", ")))
     }
 }
 

@@ -6,7 +6,7 @@ use tokio::time::sleep;
 use super::{
     directory::{Directory, Phase},
     member::{Member, if_available},
-    plan::{Contents, Plan},
+    plan::{Contents, Original, Plan},
     steps::POLL_PAUSE,
 };
 use crate::print;
@@ -33,7 +33,7 @@ pub(super) async fn run(member: &Member, directory: &Directory) -> Result<()> {
         }
         (Phase::Released(..), _) => return Err(directory.was_released()),
         // Somebody has cleared the alarms of the new cluster by hand.
-        (Phase::Copied(contents), Some(status))
+        (Phase::Copied(Original { contents, .. }), Some(status))
             if !is_old && !status.marks.contains(&plan.frozen()) =>
         {
             freeze_if_unchanged(member, &plan, &contents).await?;

@@ -22,6 +22,10 @@ pub struct MigrateOptions {
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
 
+    /// The data directory of the running etcd, or its wal-dir if it has one; it is only read
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["etcdutl", "cancel"], conflicts_with = "etcdutl")]
+    pub(super) etcd_data_dir: Option<PathBuf>,
+
     /// The client URL of the member on this machine; with authentication, as
     /// https://root:PASSWORD@HOST:PORT
     #[arg(
@@ -121,13 +125,13 @@ async fn resume(earlier: &Move<'_>, phase: Phase) -> Result<bool> {
     let (member, directory, plan) = (earlier.member, earlier.directory, &earlier.plan);
     match phase {
         Phase::Started => return Ok(false),
-        Phase::Copied(contents) => match if_available(member.status().await)? {
-            Some(status) if !plan.is_old(status.member_id) => earlier.finish(contents).await?,
+        Phase::Copied(original) => match if_available(member.status().await)? {
+            Some(status) if !plan.is_old(status.member_id) => earlier.finish(original).await?,
             Some(status) if status.copy_of(plan.machine).is_none() => {
                 directory.give_up(plan)?;
                 return Ok(false);
             }
-            _ => earlier.continue_with(contents).await?,
+            _ => earlier.continue_with(original).await?,
         },
         Phase::Released(contents, id) if member.status().await?.member_id == id => {
             earlier.release(&contents, id).await?;

@@ -2,7 +2,8 @@
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use catena_api::etcd::etcdserverpb::HashKvResponse;
 use catena_raft::{id, restore::Restore};
 use catena_runtime::Runtime;
 use catena_store::{
@@ -15,7 +16,7 @@ use tokio::{process::Command, task::spawn_blocking};
 use super::{
     directory::Directory,
     member::Member,
-    plan::{Contents, Peer, Plan},
+    plan::{Peer, Plan},
     relabel,
 };
 use crate::snapshot::{open_engine, open_file};
@@ -38,20 +39,32 @@ pub(super) async fn create(
     fs::remove_file(&snapshot).with_context(|| format!("cannot remove {}", snapshot.display()))
 }
 
-/// Fails unless Catena's copy has the revision and the hash of the old member.
-pub(super) async fn compare(directory: &Directory, expected: &Contents) -> Result<()> {
-    let copy = directory.copy();
+/// Fails unless Catena's trial copy has the hash that the member had before the snapshot. After a
+/// compaction in between, there is nothing to compare.
+pub(super) async fn compare(directory: &Directory, expected: HashKvResponse) -> Result<()> {
+    let (copy, revision) = (
+        directory.copy(),
+        expected.header.unwrap_or_default().revision,
+    );
+    let compacted = expected.compact_revision.max(0);
     let hashed = spawn_blocking(move || {
         let store = Store::open(open_engine(&copy, Duration::ZERO)?, Options::default())?;
-        let hashed = store.reader().hash_kv(0)?;
-        anyhow::Ok((hashed.revision, hashed.hash))
+        let reader = store.reader();
+        let is_current = reader.revision() == revision;
+        if reader.compacted().max(0) != compacted || !(is_current || revision > compacted) {
+            return Ok(None);
+        }
+        anyhow::Ok(Some(
+            reader.hash_kv(if is_current { 0 } else { revision })?.hash,
+        ))
     });
-    let (revision, hash) = hashed.await?.context("cannot hash the copy")?;
-    ensure!(
-        (revision, hash) == (expected.revision, expected.hash),
-        "the copy has revision {revision} and hash {hash}, but the member has {expected}"
-    );
-    Ok(())
+    match hashed.await?.context("cannot hash the copy")? {
+        Some(hash) if hash != expected.hash => bail!(
+            "the copy has the hash {hash} at revision {revision}, but the member has {}",
+            expected.hash
+        ),
+        _ => Ok(()),
+    }
 }
 
 /// The cluster keeps its id, because clients may end their watches when that id changes.

@@ -21,7 +21,7 @@ use catena_util::private;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
-use super::plan::{Contents, Plan};
+use super::plan::{Contents, Original, Plan};
 
 const PROGRESS: &str = "progress.json";
 
@@ -31,7 +31,7 @@ pub(super) enum Phase {
     /// The machine may have stopped the writes.
     Started,
     /// The data directory is a copy, which has accepted no write.
-    Copied(Contents),
+    Copied(Original),
     /// The new member with this id may have accepted writes.
     Released(Contents, u64),
     /// The copy must never be released.

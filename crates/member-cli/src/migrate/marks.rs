@@ -7,7 +7,8 @@
 //! 0xca7e | kind: 8 bits | machine: 8 bits | checksum: 32 bits
 //! ```
 
-const TAG: [u8; 2] = [0xca, 0x7e];
+use catena_server::MIGRATION_TAG as TAG;
+
 const FROZEN: u8 = 1;
 const COPIED: u8 = 2;
 

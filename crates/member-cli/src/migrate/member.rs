@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io::Write, path::Path, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use catena_api::{
     errors,
     etcd::etcdserverpb::{
@@ -42,6 +42,8 @@ pub(super) struct Status {
     pub(super) member_id: u64,
     pub(super) version: String,
     pub(super) has_leader: bool,
+    /// The index of the last log entry that it has applied.
+    pub(super) applied: u64,
     pub(super) marks: BTreeSet<Mark>,
     /// The alarms that are not marks.
     alarms: Vec<String>,
@@ -92,6 +94,7 @@ impl Member {
             member_id: status.header.as_ref().map_or(0, |header| header.member_id),
             version: status.version.clone(),
             has_leader: status.leader != 0,
+            applied: status.raft_applied_index,
             marks: texts().filter_map(Mark::from_text).collect(),
             alarms: texts().filter(is_alarm).map(str::to_owned).collect(),
         })
@@ -117,17 +120,41 @@ impl Member {
         })
     }
 
-    /// Needs a quorum.
-    pub(super) async fn contents(&self) -> Result<Contents> {
-        // This request is linearizable, so the next two find the member up to date.
-        let auth = self.auth().await?;
+    /// Fails unless the marks also stop changes of users and roles. No role has an empty name.
+    pub(super) async fn check_auth_is_frozen(&self) -> Result<()> {
+        let request = pb::AuthRoleDeleteRequest::default();
+        let call = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                AuthClient::new(channel).role_delete(request).await
+            });
+        match limited(call).await {
+            Err(error) if error.is(errors::CORRUPT) => Ok(()),
+            Err(error) if !error.is(errors::ROLE_NOT_FOUND) => {
+                Err(error).context("cannot access the roles")
+            }
+            _ => bail!(
+                "the member does not stop changes of users and roles: --etcdutl needs Catena 0.4.0 or later"
+            ),
+        }
+    }
+
+    /// The hash of the history of the keys.
+    pub(super) async fn hash(&self) -> Result<pb::HashKvResponse> {
         let request = pb::HashKvRequest { revision: 0 };
         let call = self
             .store
             .call(Retry::Always, request, |channel, request| async move {
                 MaintenanceClient::new(channel).hash_kv(request).await
             });
-        let hashed = call.await.context("cannot get the hash of the keys")?;
+        call.await.context("cannot get the hash of the keys")
+    }
+
+    /// Needs a quorum.
+    pub(super) async fn contents(&self) -> Result<Contents> {
+        // This request is linearizable, so the next two find the member up to date.
+        let auth = self.auth().await?;
+        let hashed = self.hash().await?;
         let listed = limited(self.store.leases()).await;
         let listed = listed.context("cannot list the leases")?.leases;
         let ids = listed.iter().map(|lease| lease.id);

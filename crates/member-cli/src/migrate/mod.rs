@@ -5,12 +5,12 @@
 //!
 //! | step | on each machine | continues when |
 //! |---|---|---|
-//! | rehearse | copies the data while the cluster accepts writes, and deletes the copy | |
+//! | rehearse | copies the data while the cluster accepts writes, compares the hash, and deletes the copy | |
 //! | meet | holds a lease | all machines hold their leases |
 //! | freeze | raises its mark `Frozen`, so the cluster refuses writes | its member has all marks `Frozen` |
-//! | copy | restores a snapshot, compares the hash, raises its mark `Copied` | all marks `Copied` have the same checksum |
+//! | copy | restores a snapshot, raises its mark `Copied` | all marks `Copied` have the same checksum |
 //! | switch | stops the old member, starts the new one | the new member answers |
-//! | release | compares the data again, clears its mark `Frozen` in the new cluster | no mark is left |
+//! | release | compares the data, reads the end of etcd's log (`etcd_log`), clears its mark `Frozen` in the new cluster | no mark is left |
 //!
 //! A mark is an alarm CORRUPT (`marks`). Two rules prevent the loss of writes:
 //!
@@ -26,6 +26,7 @@ mod cancel;
 mod command;
 mod copy;
 mod directory;
+mod etcd_log;
 mod marks;
 mod member;
 mod plan;

@@ -127,6 +127,14 @@ pub(super) struct Contents {
     pub(super) auth: Auth,
 }
 
+/// What the old member had when it was copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Original {
+    pub(super) contents: Contents,
+    /// The copy has all changes of users, roles and members up to this entry of the member's log.
+    pub(super) log_index: u64,
+}
+
 /// The version of the users and roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Auth {

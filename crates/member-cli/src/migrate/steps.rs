@@ -6,22 +6,23 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
     MigrateOptions, cancel, copy,
     directory::{Directory, Phase},
+    etcd_log,
     marks::Mark,
     member::{Member, Status, if_available},
-    plan::{Contents, Plan},
+    plan::{Contents, Original, Plan},
 };
 use crate::{print, shutdown::StopRequests};
 
-/// Pause between two questions to the member while writes are stopped.
+/// Pause between two questions to the member. It is short, because writes may be stopped meanwhile.
 pub(super) const POLL_PAUSE: Duration = Duration::from_millis(25);
-
-/// Pause between two looks for the other machines, which may take minutes to arrive.
-const MEET_PAUSE: Duration = Duration::from_millis(250);
 
 /// After this time without a leader, the other machines are taken to have switched. An election is
 /// shorter.
@@ -47,17 +48,43 @@ impl Move<'_> {
     pub(super) async fn rehearse(&self) -> Result<()> {
         let (own, all) = (self.plan.own().name, self.plan.names(|_| true));
         print(&format!("making a trial copy of {own}, one of {all}"));
-        let start = Instant::now();
-        let copied = self.create_copy().await;
-        let took = start.elapsed();
+        let took = self.try_copy().await;
         self.directory.clean()?;
-        copied?;
+        let took = took?;
         print(&format!("the trial copy took {took:.1?}"));
         ensure!(
             took < self.options.copy_timeout,
             "the copy takes longer than --copy-timeout allows"
         );
         Ok(())
+    }
+
+    /// Returns the time for the part that is repeated while writes are stopped.
+    async fn try_copy(&self) -> Result<Duration> {
+        self.member.auth().await?;
+        let (applied, hashed) = (
+            self.member.status().await?.applied,
+            self.member.hash().await?,
+        );
+        self.has_changes_after(applied).await?;
+        let start = Instant::now();
+        self.create_copy().await?;
+        let took = start.elapsed();
+        // etcdutl 3.5 cannot hash a directory.
+        if self.options.etcdutl.is_none() {
+            copy::compare(self.directory, hashed).await?;
+        }
+        Ok(took)
+    }
+
+    /// Whether etcd may have changed users, roles or members after this entry of its log. Catena
+    /// refuses changes of users and roles during a move.
+    async fn has_changes_after(&self, index: u64) -> Result<bool> {
+        let Some(dir) = self.options.etcd_data_dir.clone() else {
+            return Ok(false);
+        };
+        let id = self.plan.own().id;
+        spawn_blocking(move || etcd_log::has_changes_after(&dir, id, index)).await?
     }
 
     /// All steps after the rehearsal.
@@ -67,8 +94,8 @@ impl Move<'_> {
             self.meet().await?;
             self.in_time(async {
                 self.freeze().await?;
-                let contents = self.copy().await?;
-                self.agree(contents).await
+                let original = self.copy().await?;
+                self.agree(original).await
             })
             .await
         })
@@ -76,25 +103,25 @@ impl Move<'_> {
     }
 
     /// All steps after the copy.
-    pub(super) async fn continue_with(&self, contents: Contents) -> Result<()> {
-        self.switch_after(self.in_time(self.agree(contents))).await
+    pub(super) async fn continue_with(&self, original: Original) -> Result<()> {
+        self.switch_after(self.in_time(self.agree(original))).await
     }
 
     /// Runs the preparation, and then the switch. If the preparation fails or is interrupted, no
     /// member has been stopped, and the move is cancelled.
-    async fn switch_after(&self, prepare: impl Future<Output = Result<Contents>>) -> Result<()> {
+    async fn switch_after(&self, prepare: impl Future<Output = Result<Original>>) -> Result<()> {
         let mut requests = StopRequests::listen_with_hangup()?;
         let prepared = tokio::select! {
             prepared = prepare => prepared,
             _ = requests.next() => Err(anyhow!("interrupted")),
         };
-        let contents = match prepared {
-            Ok(contents) => contents,
+        let original = match prepared {
+            Ok(original) => original,
             Err(error) => return Err(self.withdraw(error).await),
         };
         let switched = async {
-            self.switch(&contents).await?;
-            self.finish(contents).await
+            self.switch(&original.contents).await?;
+            self.finish(original).await
         };
         tokio::select! {
             switched = switched => switched,
@@ -112,7 +139,7 @@ impl Move<'_> {
         }
     }
 
-    async fn in_time(&self, steps: impl Future<Output = Result<Contents>>) -> Result<Contents> {
+    async fn in_time(&self, steps: impl Future<Output = Result<Original>>) -> Result<Original> {
         let copied = timeout(self.options.copy_timeout, steps).await;
         copied.map_err(|_| anyhow!("not all copies were complete within --copy-timeout"))?
     }
@@ -131,7 +158,7 @@ impl Move<'_> {
             if waiting.is_over(self.plan.names(|machine| missing.contains(&machine))) {
                 break;
             }
-            sleep(MEET_PAUSE).await;
+            sleep(POLL_PAUSE).await;
         }
         Ok(())
     }
@@ -161,21 +188,27 @@ impl Move<'_> {
         copy::create(self.member, &self.plan, self.directory, etcdutl).await
     }
 
-    async fn copy(&self) -> Result<Contents> {
-        // The alarm does not stop changes of users, roles and members.
+    /// The copy is compared only after the new member has opened it, because opening it twice would
+    /// make the pause longer.
+    async fn copy(&self) -> Result<Original> {
+        if self.options.etcdutl.is_some() {
+            self.member.check_auth_is_frozen().await?;
+        }
+        // etcd's alarm does not stop changes of users, roles and members.
         let auth = self.member.auth().await?;
         let (contents, ()) = tokio::try_join!(self.member.contents(), self.create_copy())?;
-        // etcdutl 3.5 cannot hash a directory, so etcd's copy is compared only after its start.
-        if self.options.etcdutl.is_none() {
-            copy::compare(self.directory, &contents).await?;
-        }
+        let log_index = self.member.status().await?.applied;
         ensure!(self.member.auth().await? == auth, AUTH_CHANGED);
         ensure!(
             self.member.plan().await? == self.plan,
             "the members have changed during the move"
         );
         self.directory.check_absent()?;
-        self.directory.save(&self.plan, Phase::Copied(contents))?;
+        let original = Original {
+            contents,
+            log_index,
+        };
+        self.directory.save(&self.plan, Phase::Copied(original))?;
         self.directory.install()?;
         self.check_frozen(&self.member.status().await?)?;
         let (machine, checksum) = (self.plan.machine, self.plan.checksum(&contents));
@@ -183,13 +216,13 @@ impl Move<'_> {
             .raise(Mark::Copied { machine, checksum })
             .await?;
         print(&format!("copied {contents}"));
-        Ok(contents)
+        Ok(original)
     }
 
     /// Waits until all machines have equal copies. The others may stop their members before this
     /// member has learnt of the last copy, so the loss of the quorum ends the wait too.
-    async fn agree(&self, contents: Contents) -> Result<Contents> {
-        let checksum = self.plan.checksum(&contents);
+    async fn agree(&self, original: Original) -> Result<Original> {
+        let checksum = self.plan.checksum(&original.contents);
         let mut waiting = Waiting::new("the copies of");
         let mut last_led = Instant::now();
         while last_led.elapsed() < LEADERLESS_TIMEOUT {
@@ -210,7 +243,7 @@ impl Move<'_> {
             }
             sleep(POLL_PAUSE).await;
         }
-        Ok(contents)
+        Ok(original)
     }
 
     /// Runs `--switch` or asks the operator, and waits until the new member answers.
@@ -225,11 +258,7 @@ impl Move<'_> {
                         true => Err(anyhow!(AUTH_CHANGED)),
                         false => self.check_frozen(&status),
                     };
-                    // The data directory stays, because the new member may be about to start.
-                    if let Err(error) = checked {
-                        self.directory.save(&self.plan, Phase::Cancelled)?;
-                        bail!("{error}: run the same command with --cancel");
-                    }
+                    checked.or_else(|error| self.refuse_copy(&error.to_string()))?;
                 }
                 None => {}
             }
@@ -239,6 +268,12 @@ impl Move<'_> {
             }
             sleep(POLL_PAUSE).await;
         }
+    }
+
+    /// Always fails. The data directory stays, because the new member may use it.
+    fn refuse_copy(&self, reason: &str) -> Result<()> {
+        self.directory.save(&self.plan, Phase::Cancelled)?;
+        bail!("{reason}: run the same command with --cancel")
     }
 
     fn start_switch(&self) -> Result<Option<Child>> {
@@ -266,7 +301,9 @@ impl Move<'_> {
     }
 
     /// Compares the data of the new member, and releases it.
-    pub(super) async fn finish(&self, contents: Contents) -> Result<()> {
+    pub(super) async fn finish(&self, original: Original) -> Result<()> {
+        print("the new member answers");
+        let contents = original.contents;
         let ask = async || {
             Ok((
                 self.member.contents().await?,
@@ -278,6 +315,12 @@ impl Move<'_> {
             !self.plan.is_old(id),
             "the old member runs again; {UNFINISHED}"
         );
+        // The new member has the address of the old one, so the old log is complete.
+        let has_changes = self.has_changes_after(original.log_index).await;
+        if has_changes.context(UNFINISHED)? {
+            return self
+                .refuse_copy("etcd was asked to change users, roles or members after the copy");
+        }
         ensure!(
             found == contents,
             "the new member has {found}, but the old one had {contents}: check its --data-dir and \

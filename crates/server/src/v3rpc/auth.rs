@@ -15,7 +15,7 @@ use catena_api::{
 use catena_store::{AuthChange, AuthState, Operation};
 use tonic::{Request, Response, Status};
 
-use crate::{auth::Caller, error::to_status, server::Server};
+use crate::{auth::Caller, error::to_status, migration, server::Server};
 
 type Answer<T> = Result<Response<T>, Status>;
 type Header = Option<pb::ResponseHeader>;
@@ -49,6 +49,10 @@ impl AuthService {
     /// Makes a change, and logs it with the user who made it.
     async fn change(&self, caller: &Caller, change: AuthChange) -> Result<Header, Status> {
         let Self(server) = self;
+        // The other cluster of a move would lack the change.
+        if migration::is_in_progress(&server.reader) {
+            return Err(errors::CORRUPT.into());
+        }
         let identity = server.identify(caller).unwrap_or_default();
         let header = server.change_auth(caller, change.clone()).await?;
         log_change(&change, identity.user());

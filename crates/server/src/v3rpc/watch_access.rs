@@ -42,6 +42,9 @@ async fn check_request(
     match server.authorize(&caller, Operation::Watch(create)).await {
         // The member cannot decide. The client repeats its watches on another member.
         Err(status) if status.code() == Code::Unavailable => Err(status),
+        Err(status) if server.old_tokens.asks_for_new_stream(&caller, &status) => {
+            Err(Status::unavailable(status.message()))
+        }
         checked => Ok((request, Some(checked))),
     }
 }
