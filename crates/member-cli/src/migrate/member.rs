@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeSet, io::Write, path::Path, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use catena_api::{
     errors,
     etcd::etcdserverpb::{
         self as pb, alarm_request::AlarmAction, auth_client::AuthClient,
-        cluster_client::ClusterClient, maintenance_client::MaintenanceClient,
+        maintenance_client::MaintenanceClient,
     },
 };
 use catena_client::{Error, Kv, Options, Remote, Retry};
@@ -18,7 +18,7 @@ use super::{
     marks::Mark,
     plan::{Auth, Contents, Plan, checksum},
 };
-use crate::remote_store::RemoteStore;
+use crate::{remote_store::RemoteStore, requests};
 
 /// Time limit of a small request. A member without a quorum gives up after 7 seconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -42,6 +42,8 @@ pub(super) struct Status {
     pub(super) member_id: u64,
     pub(super) version: String,
     pub(super) has_leader: bool,
+    /// The index of the last log entry that it has applied.
+    pub(super) applied: u64,
     pub(super) marks: BTreeSet<Mark>,
     /// The alarms that are not marks.
     alarms: Vec<String>,
@@ -84,32 +86,22 @@ impl Member {
     }
 
     pub(super) async fn status(&self) -> Result<Status> {
-        let request = pb::StatusRequest {};
-        let call = self
-            .store
-            .call(Retry::Always, request, |channel, request| async move {
-                MaintenanceClient::new(channel).status(request).await
-            });
-        let status = limited(call).await.context("cannot ask the member")?;
+        let status = limited(requests::status(&self.store)).await;
+        let status = status.context("cannot ask the member")?;
         let texts = || status.errors.iter().map(|text| text.trim());
         let is_alarm = |text: &&str| text.contains("alarm:") && Mark::from_text(text).is_none();
         Ok(Status {
             member_id: status.header.as_ref().map_or(0, |header| header.member_id),
             version: status.version.clone(),
             has_leader: status.leader != 0,
+            applied: status.raft_applied_index,
             marks: texts().filter_map(Mark::from_text).collect(),
             alarms: texts().filter(is_alarm).map(str::to_owned).collect(),
         })
     }
 
     pub(super) async fn plan(&self) -> Result<Plan> {
-        let request = pb::MemberListRequest { linearizable: true };
-        let call = self
-            .store
-            .call(Retry::Always, request, |channel, request| async move {
-                ClusterClient::new(channel).member_list(request).await
-            });
-        let list = limited(call).await;
+        let list = limited(requests::members(&self.store)).await;
         Plan::new(list.context("cannot list the members, all of which must run")?)
     }
 
@@ -128,17 +120,41 @@ impl Member {
         })
     }
 
-    /// Needs a quorum.
-    pub(super) async fn contents(&self) -> Result<Contents> {
-        // This request is linearizable, so the next two find the member up to date.
-        let auth = self.auth().await?;
+    /// Fails unless the marks also stop changes of users and roles. No role has an empty name.
+    pub(super) async fn check_auth_is_frozen(&self) -> Result<()> {
+        let request = pb::AuthRoleDeleteRequest::default();
+        let call = self
+            .store
+            .call(Retry::Always, request, |channel, request| async move {
+                AuthClient::new(channel).role_delete(request).await
+            });
+        match limited(call).await {
+            Err(error) if error.is(errors::CORRUPT) => Ok(()),
+            Err(error) if !error.is(errors::ROLE_NOT_FOUND) => {
+                Err(error).context("cannot access the roles")
+            }
+            _ => bail!(
+                "the member does not stop changes of users and roles: --etcdutl needs Catena 0.4.0 or later"
+            ),
+        }
+    }
+
+    /// The hash of the history of the keys.
+    pub(super) async fn hash(&self) -> Result<pb::HashKvResponse> {
         let request = pb::HashKvRequest { revision: 0 };
         let call = self
             .store
             .call(Retry::Always, request, |channel, request| async move {
                 MaintenanceClient::new(channel).hash_kv(request).await
             });
-        let hashed = call.await.context("cannot get the hash of the keys")?;
+        call.await.context("cannot get the hash of the keys")
+    }
+
+    /// Needs a quorum.
+    pub(super) async fn contents(&self) -> Result<Contents> {
+        // This request is linearizable, so the next two find the member up to date.
+        let auth = self.auth().await?;
+        let hashed = self.hash().await?;
         let listed = limited(self.store.leases()).await;
         let listed = listed.context("cannot list the leases")?.leases;
         let ids = listed.iter().map(|lease| lease.id);
@@ -184,24 +200,13 @@ impl Member {
 
     /// The marks, confirmed by a quorum.
     pub(super) async fn marks(&self) -> Result<BTreeSet<Mark>> {
-        let alarms = self.alarm(AlarmAction::Get, 0).await?;
-        let ids = alarms.iter().map(|alarm| alarm.member_id);
-        Ok(ids.filter_map(Mark::from_id).collect())
+        let ids = self.alarm(AlarmAction::Get, 0).await?;
+        Ok(ids.into_iter().filter_map(Mark::from_id).collect())
     }
 
-    async fn alarm(&self, action: AlarmAction, member_id: u64) -> Result<Vec<pb::AlarmMember>> {
-        let request = pb::AlarmRequest {
-            action: action.into(),
-            member_id,
-            alarm: pb::AlarmType::Corrupt.into(),
-        };
-        let call = self
-            .store
-            .call(Retry::Always, request, |channel, request| async move {
-                MaintenanceClient::new(channel).alarm(request).await
-            });
-        let answer = limited(call).await;
-        Ok(answer.context("cannot access the alarms")?.alarms)
+    async fn alarm(&self, action: AlarmAction, member_id: u64) -> Result<Vec<u64>> {
+        let ids = limited(requests::alarm(&self.store, action, member_id)).await;
+        ids.context("cannot access the alarms")
     }
 
     /// Whether the machine holds its lease. A lease changes neither keys nor the revision.
