@@ -181,6 +181,7 @@ fn arguments(chain: &Chain, container: &Value) -> String {
     let args = Vec::from_iter(items(&container["args"])[1..].iter().map(text)).join(" ");
     args.replace("/etc/catena/", &chain.path(""))
         .replace("sqlite:/data/", &format!("sqlite:{}", chain.path("")))
+        .replace("-dir=/data/", &format!("-dir={}", chain.path("")))
         .replace("$(POD_IP)", "127.0.0.1")
         .replace("$(POD)", "pod")
 }
@@ -265,6 +266,13 @@ pub(super) async fn pods_serve_an_ingress_and_deliver_alerts(chain: &mut Chain) 
         login_ends_with("192.0.2.2", "401").await.is_some(),
         "another client is refused too"
     );
+
+    let _backup = run_pod(chain, &objects, "catena-backup", free_port(), &url)?;
+    poll("a backup is saved", async || {
+        let list = chain.catena("backup ls").await.ok()?;
+        list.stdout.contains(".tar.gz").then_some(())
+    })
+    .await?;
 
     expected(chain, "gateway").await?;
     gateway.terminate().await?;

@@ -31,7 +31,7 @@ pub struct Options {
     /// Image with the catena program, as cluster/Dockerfile builds it
     #[arg(long, value_name = "IMAGE", value_parser = image)]
     image: String,
-    /// Built-in services, separated by commas; the collector and the scaler are always included
+    /// Built-in services, separated by commas; the collector, backups and the scaler are always included
     #[arg(
         long,
         value_name = "NAMES",
@@ -195,7 +195,7 @@ fn keep_secrets(dir: &Path, namespace: &str) -> Result<String> {
 }
 
 fn services(names: &[String]) -> Result<Vec<&'static dyn Module>> {
-    let always = ["collector", "scaler"];
+    let always = ["collector", "backup", "scaler"];
     let mut known = modules::all().to_vec();
     known.retain(|it| it.is_local() || always.contains(&it.name()));
     if let Some(name) = names
@@ -232,8 +232,9 @@ fn read_policies(path: &Path, services: &[&dyn Module]) -> Result<(String, Polic
             "{service} is registered as {registered}: use that name"
         );
         ensure!(
-            module.database().map(|it| it.in_cluster) != Some(Placement::Volume),
-            "{service} cannot be scaled: all processes use one instance"
+            module.database().map(|it| it.in_cluster) != Some(Placement::Volume)
+                && name != "backup",
+            "{service} cannot be scaled: each instance has a volume"
         );
         ensure!(
             services.iter().any(|it| it.name() == name),

@@ -194,6 +194,10 @@ data:
                 let variables = receivers.map(|key| from_secret("catena-alerts", key, true));
                 workload.variables.extend(variables);
             }
+            "backup" => {
+                add(&["--backup-dir=/data/backups"]);
+                (workload.replicas, workload.storage) = (Some(2), Some("16Gi"));
+            }
             "scaler" => {
                 add(&[
                     "--scaler-kubernetes=true",
