@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::{
     CertificateError, OtherError, RootCertStore,
-    crypto::ring,
     pki_types::{
         AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
         UnixTime,
@@ -21,6 +20,7 @@ use webpki::{EndEntityCert, KeyUsage};
 
 use crate::{
     der::{self, BOOLEAN, SEQUENCE},
+    ecdsa::ALGORITHMS,
     x509::{ANY_PURPOSE, BASIC_CONSTRAINTS, EXTENSIONS, Fields, POLICIES, PURPOSES},
 };
 
@@ -93,8 +93,7 @@ pub(crate) fn verify(
     else {
         return Err(CertificateError::BadEncoding);
     };
-    let algorithms = ring::default_provider().signature_verification_algorithms;
-    let algorithms = algorithms.all.iter().map(|algorithm| VerifyOriginal {
+    let algorithms = ALGORITHMS.all.iter().map(|algorithm| VerifyOriginal {
         algorithm: *algorithm,
         copy: copy_fields.signed,
         original: original_fields.signed,

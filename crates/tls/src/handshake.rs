@@ -39,9 +39,6 @@ const NO_ALGORITHM: &str =
     "has no cipher suite, curve or signature algorithm in common with this program";
 const NO_PROTOCOL: &str = "has no application protocol (ALPN) in common with this program";
 
-/// The identifier of the signature algorithm ECDSA with SHA-512, which `ring` does not have.
-const ECDSA_SHA_512: &[u8] = b"\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x04";
-
 pub(crate) fn certificate_fault(error: &CertificateError) -> String {
     let fault = match (error, webpki_error(error)) {
         (CertificateError::UnknownIssuer | CertificateError::BadSignature, _) => {
@@ -53,19 +50,10 @@ pub(crate) fn certificate_fault(error: &CertificateError) -> String {
         }
         (CertificateError::Revoked, _) => "is revoked",
         (
-            CertificateError::UnsupportedSignatureAlgorithmContext {
-                signature_algorithm_id,
-                ..
-            },
-            _,
-        ) if signature_algorithm_id == ECDSA_SHA_512 => {
-            "is signed with ECDSA and SHA-512, which is not supported: sign it and its intermediate certificates with SHA-256 or SHA-384"
-        }
-        (
             CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
             _,
-        ) => "uses an algorithm that is not supported, such as SHA-1 or the curve P-521",
+        ) => "uses an algorithm that is not supported, such as SHA-1 or the curve P-224",
         (_, Some(webpki::Error::UnsupportedCriticalExtension)) => {
             "or one of its intermediate certificates has a critical extension that is not supported"
         }

@@ -10,14 +10,14 @@ use tokio_rustls::rustls::{
 
 use crate::{
     FileError, Unusable,
+    ecdsa::p521_key,
     pem::{parse_certificates, parse_key, read_certificates, read_key},
     x509::Fields,
 };
 
 /// Kinds of keys, by an object identifier in the key, with its tag and length. `ring` supports only
 /// the last kind, and only in some sizes.
-const KINDS: [(&[u8], &str); 9] = [
-    (b"\x06\x05\x2b\x81\x04\x00\x23", "the curve P-521"),
+const KINDS: [(&[u8], &str); 8] = [
     (b"\x06\x05\x2b\x81\x04\x00\x21", "the curve P-224"),
     (b"\x06\x05\x2b\x81\x04\x00\x0a", "the curve secp256k1"),
     (b"\x06\x08\x2a\x81\x1c\xcf\x55\x01\x82\x2d", "the curve SM2"),
@@ -87,7 +87,8 @@ fn identity(
 }
 
 fn signing_key(key: &PrivateKeyDer<'_>) -> Result<Arc<dyn SigningKey>, Unusable> {
-    ring::sign::any_supported_type(key).map_err(|_unspecific| {
+    let usual = ring::sign::any_supported_type(key).ok();
+    usual.or_else(|| p521_key(key)).ok_or_else(|| {
         let der = key.secret_der();
         let has = |id: &[u8]| der.windows(id.len()).any(|window| window == id);
         let kind = match key {
@@ -99,7 +100,7 @@ fn signing_key(key: &PrivateKeyDer<'_>) -> Result<Arc<dyn SigningKey>, Unusable>
             None => "the key is damaged, or its type is not supported".to_owned(),
         };
         Unusable::new(format!(
-            "{cause}: use RSA with 2048, 3072 or 4096 bits, P-256, P-384 or Ed25519"
+            "{cause}: use RSA with 2048, 3072 or 4096 bits, P-256, P-384, P-521 or Ed25519"
         ))
     })
 }

@@ -13,6 +13,7 @@
 
 mod context;
 mod der;
+mod ecdsa;
 mod end_entity;
 mod error;
 mod handshake;

@@ -8,7 +8,6 @@ use tokio_rustls::rustls::{
     client::{
         WantsClientCert, WebPkiServerVerifier, danger::ServerCertVerifier, verify_server_name,
     },
-    crypto::ring,
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
         ParsedCertificate, WantsServerCert, WebPkiClientVerifier, danger::ClientCertVerifier,
@@ -17,7 +16,9 @@ use tokio_rustls::rustls::{
 use webpki::KeyUsage;
 
 use crate::{
-    FileError, Unusable, end_entity,
+    FileError, PeerNames, Unusable,
+    ecdsa::provider,
+    end_entity,
     handshake::webpki_error,
     pem::{parse_certificates, read, read_certificates},
     verifier::Verifier,
@@ -56,7 +57,7 @@ pub struct Trust {
 impl Trust {
     /// `roots` must not be empty.
     fn new(certificates: Vec<CertificateDer<'static>>, roots: RootCertStore) -> Self {
-        let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
+        let (roots, provider) = (Arc::new(roots), Arc::new(provider()));
         let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
         let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider);
         Self {
@@ -143,13 +144,16 @@ impl Trust {
                 let usage = KeyUsage::server_auth();
                 end_entity::verify(certificate, intermediates, &self.roots, now, usage)
                     .map_err(|_| refusal)?;
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
+                verify_alternative_name(certificate, name)
             }
             Err(refusal) if has_unusual_extension(certificate, &refusal) => {
                 let usage = KeyUsage::server_auth();
                 end_entity::verify(certificate, intermediates, &self.roots, now, usage)?;
-                let copy = end_entity::normalized(certificate);
-                verify_server_name(&ParsedCertificate::try_from(&copy)?, name)
+                verify_alternative_name(&end_entity::normalized(certificate), name)
+            }
+            // `webpki` checks the name last.
+            Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. })) => {
+                verify_alternative_name(certificate, name)
             }
             Err(refusal) => Err(refusal),
         }
@@ -240,7 +244,7 @@ pub fn unverified_client_config() -> ConfigBuilder<ClientConfig, WantsClientCert
 }
 
 fn client_config(trust: Option<Trust>) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports both versions of TLS")
         .dangerous()
@@ -248,7 +252,7 @@ fn client_config(trust: Option<Trust>) -> ConfigBuilder<ClientConfig, WantsClien
 }
 
 fn server_config(verifier: Arc<Verifier>) -> ConfigBuilder<ServerConfig, WantsServerCert> {
-    ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    ServerConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports both versions of TLS")
         .with_client_cert_verifier(verifier)
@@ -268,6 +272,18 @@ fn has_unusual_extension(certificate: &CertificateDer<'_>, refusal: &Error) -> b
         && end_entity::normalized(certificate)[..] != certificate[..]
 }
 
+/// Checks the alternative names in a certificate. Unlike `webpki`, Go accepts a wildcard before a single
+/// label, such as `*.etcd` for the pods of a StatefulSet.
+fn verify_alternative_name(
+    certificate: &CertificateDer<'_>,
+    name: &ServerName<'_>,
+) -> Result<(), Error> {
+    match verify_server_name(&ParsedCertificate::try_from(certificate)?, name) {
+        Err(_) if PeerNames::of(certificate).is_valid_for(&name.to_str()) => Ok(()),
+        verified => verified,
+    }
+}
+
 /// Checks the name in a certificate. As in OpenSSL, the common name counts if the certificate has no
 /// alternative names, and `*.example.com` matches one label.
 fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
@@ -280,7 +296,7 @@ fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Resul
         (Some(found), Some((_, domain))) => found.eq_ignore_ascii_case(domain),
         _ => found.eq_ignore_ascii_case(&host),
     };
-    match verify_server_name(&ParsedCertificate::try_from(certificate)?, name) {
+    match verify_alternative_name(certificate, name) {
         Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
             presented,
             ..

@@ -5,12 +5,12 @@ use std::{fmt, sync::Arc};
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature},
+    crypto::{verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 
-use crate::{Trust, end_entity::normalized};
+use crate::{Trust, ecdsa::ALGORITHMS, end_entity::normalized};
 
 /// A further check of a trusted certificate and its intermediate certificates.
 pub(crate) type Check =
@@ -22,7 +22,6 @@ pub(crate) struct Verifier {
     trust: Option<Trust>,
     check: Check,
     is_certificate_required: bool,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
@@ -43,7 +42,6 @@ impl Verifier {
             trust,
             is_certificate_required: true,
             check: check.unwrap_or_else(|| Box::new(|_, _| Ok(()))),
-            algorithms: ring::default_provider().signature_verification_algorithms,
         }
     }
 }
@@ -78,7 +76,7 @@ impl ServerCertVerifier for Verifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let certificate = normalized(certificate);
-        verify_tls12_signature(message, &certificate, signature, &self.algorithms)
+        verify_tls12_signature(message, &certificate, signature, &ALGORITHMS)
     }
 
     fn verify_tls13_signature(
@@ -88,11 +86,11 @@ impl ServerCertVerifier for Verifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let certificate = normalized(certificate);
-        verify_tls13_signature(message, &certificate, signature, &self.algorithms)
+        verify_tls13_signature(message, &certificate, signature, &ALGORITHMS)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        ALGORITHMS.supported_schemes()
     }
 }
 
@@ -136,6 +134,6 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        ALGORITHMS.supported_schemes()
     }
 }

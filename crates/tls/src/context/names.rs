@@ -19,7 +19,7 @@ pub struct PeerNames {
 }
 
 impl PeerNames {
-    pub(super) fn of(certificate: &[u8]) -> Self {
+    pub(crate) fn of(certificate: &[u8]) -> Self {
         Fields::parse(certificate).map_or_else(Self::default, |fields| Self {
             common_name: fields.common_name().unwrap_or_default(),
             dns_names: fields.dns_names(),

@@ -7,7 +7,7 @@ use tokio_rustls::rustls::{
     crypto::{CryptoProvider, ring},
 };
 
-use crate::Unusable;
+use crate::{Unusable, ecdsa};
 
 /// The suites of TLS 1.2 that are implemented, by their names in Go.
 #[rustfmt::skip]
@@ -108,7 +108,7 @@ impl Protocols {
     }
 
     pub(super) fn provider(&self) -> Arc<CryptoProvider> {
-        let mut provider = ring::default_provider();
+        let mut provider = ecdsa::provider();
         let suites = &mut provider.cipher_suites;
         suites.retain(|suite| !self.excluded.contains(&suite.suite()));
         Arc::new(provider)

@@ -370,22 +370,6 @@ async fn any_purpose_and_critical_policies_are_accepted_from_both_sides() {
     assert_outcome(&outcome, "not valid for name");
 }
 
-#[tokio::test]
-async fn ecdsa_with_sha_512_is_named_as_the_cause() {
-    // The next byte of the identifier selects the hash function.
-    const ECDSA: &[u8] = b"\x2a\x86\x48\xce\x3d\x04\x03";
-    let root = Authority::new();
-    let identity = root.issue("ann", |_| {});
-    let mut der = crate::read_certificates(&identity.certificate).unwrap()[0].to_vec();
-    let has_other_hash = |id: &[u8]| id.starts_with(ECDSA) && id[7] != 4;
-    while let Some(at) = der.windows(8).position(has_other_hash) {
-        der[at + 7] = 4;
-    }
-    root.write("ann.pem", section("CERTIFICATE", &der));
-    let outcome = handshake(&open(&root.settings(identity)), &open(&root.server())).await;
-    assert_outcome(&outcome, "is signed with ECDSA and SHA-512");
-}
-
 fn expired(params: &mut CertificateParams) {
     for_localhost(params);
     params.not_after = date_time_ymd(2001, 1, 1);

@@ -85,9 +85,9 @@ fn errors_name_the_cause() {
     let (own, other) = (Pair::new("a", &[]), Pair::new("b", &[]));
     let Pair { certificate, key } = &own;
     let with_header = key.replacen("-----\n", "-----\nProc-Type: 4,ENCRYPTED\n", 1);
-    let p521 = section(
+    let p224 = section(
         "EC PRIVATE KEY",
-        b"\x30\x09\xa0\x07\x06\x05\x2b\x81\x04\x00\x23",
+        b"\x30\x09\xa0\x07\x06\x05\x2b\x81\x04\x00\x21",
     );
     let reversed = other.certificate.clone() + certificate;
     let label = |text: &str, old: &str, new: &str| text.replace(old, &format!("{new} {old}"));
@@ -103,7 +103,7 @@ fn errors_name_the_cause() {
             &label(key, "PRIVATE KEY", "OPENSSH"),
             "OpenSSH",
         ),
-        (certificate, &p521, "the curve P-521"),
+        (certificate, &p224, "the curve P-224"),
         (certificate, &other.key, "does not belong"),
         (
             &reversed,

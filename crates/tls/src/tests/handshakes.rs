@@ -9,8 +9,8 @@ use tokio_rustls::{
     rustls::{ClientConfig, pki_types::ServerName},
 };
 
-use super::Pair;
-use crate::{Trust, handshake_failure, parse_identity};
+use super::{Pair, section};
+use crate::{Trust, handshake_failure, parse_identity, pem::parse_certificates};
 
 fn trust(pair: &Pair) -> Trust {
     Trust::parse(pair.certificate.as_bytes()).unwrap()
@@ -37,8 +37,12 @@ fn server(own: &Pair, client: &Pair) -> TlsAcceptor {
 
 /// Connects to `localhost`. Returns the errors of the client and of the server, or empty texts.
 async fn handshake(client: ClientConfig, server: TlsAcceptor) -> [String; 2] {
+    handshake_with("localhost", client, server).await
+}
+
+async fn handshake_with(host: &str, client: ClientConfig, server: TlsAcceptor) -> [String; 2] {
     let (near, far) = duplex(1 << 16);
-    let name = ServerName::try_from("localhost").unwrap();
+    let name = ServerName::try_from(host.to_owned()).unwrap();
     let client = TlsConnector::from(Arc::new(client));
     let (client, server) = tokio::join!(client.connect(name, near), server.accept(far));
     [(client.err(), "the server"), (server.err(), "the client")]
@@ -130,5 +134,34 @@ async fn a_server_names_what_a_client_sent_in_place_of_a_handshake() {
         let error = server(&own, &own).accept(far).await.unwrap_err();
         let error = handshake_failure(&error, "the client");
         assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn curves_hashes_and_wildcards_of_etcd_are_accepted() {
+    const FILE: &str = include_str!("ecdsa.pem");
+    let certificates = parse_certificates(FILE.as_bytes()).unwrap();
+    let pair = |certificates: &[&[u8]]| Pair {
+        certificate: String::from_iter(certificates.iter().map(|it| section("CERTIFICATE", it))),
+        key: FILE.to_owned(),
+    };
+    let (authorities, members) = certificates.split_at(3);
+    let authorities = pair(&Vec::from_iter(authorities.iter().map(|it| &it[..])));
+    let connect = async |host, certificate: &[u8]| {
+        let own = pair(&[certificate]);
+        let client = client(&authorities, Some(&own));
+        handshake_with(host, client, server(&own, &authorities)).await
+    };
+    assert_eq!(members.len(), 5);
+    for member in members {
+        assert_eq!(connect("a.etcd", member).await, ["", ""]);
+        let mut forged = member.to_vec();
+        *forged.last_mut().unwrap() ^= 1;
+        let [error, _] = connect("a.etcd", &forged).await;
+        assert!(error.contains("not signed by a trusted"), "{error}");
+    }
+    for host in ["etcd", "a.b.etcd", "a.other"] {
+        let [error, _] = connect(host, &members[0]).await;
+        assert!(error.contains("not valid for name"), "{host}: {error}");
     }
 }
