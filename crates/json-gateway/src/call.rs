@@ -7,7 +7,10 @@ use futures_util::{FutureExt, StreamExt, stream};
 use http::{HeaderMap, Method, Request, Response, Version};
 use http_body_util::BodyStream;
 use prost_reflect::MethodDescriptor;
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, timeout_at},
+};
 use tonic::{Code, Status, body::Body};
 
 use crate::{
@@ -30,6 +33,18 @@ pub(crate) struct Piece {
     pub(crate) json: String,
     /// Whether it is the last piece of a message.
     pub(crate) ends_message: bool,
+}
+
+/// The content of one HTTP chunk. It holds its permits until the connection has written it.
+struct Chunk {
+    json: String,
+    _permits: Vec<OwnedSemaphorePermit>,
+}
+
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        self.json.as_bytes()
+    }
 }
 
 /// An open call. Dropping it cancels the call.
@@ -109,7 +124,7 @@ impl Call {
                 }
                 return Ok(Some(Piece { json, ends_message }));
             }
-            match self.next_chunk().await? {
+            match self.next_input().await? {
                 Some(chunk) => self.writer.push(chunk),
                 None if self.is_within_message() => {
                     return Err(Status::internal("the response is incomplete"));
@@ -119,7 +134,35 @@ impl Call {
         }
     }
 
-    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Status> {
+    /// The next message of a stream as one chunk, because clients such as etcd3gw parse each chunk.
+    /// Each piece but the first needs a permit. Without one, the message continues in the next chunk.
+    pub(crate) async fn next_chunk(
+        &mut self,
+        piece_permits: &Arc<Semaphore>,
+    ) -> Result<Option<Bytes>, Status> {
+        let Some(Piece { mut json, .. }) = self.next().await? else {
+            return Ok(None);
+        };
+        let mut permits = Vec::new();
+        while self.is_stream
+            && self.is_within_message()
+            && let Ok(permit) = piece_permits.clone().try_acquire_owned()
+            && let Some(piece) = self.next().await?
+        {
+            permits.push(permit);
+            json.push_str(&piece.json);
+        }
+        if permits.is_empty() {
+            return Ok(Some(json.into()));
+        }
+        json.shrink_to_fit();
+        Ok(Some(Bytes::from_owner(Chunk {
+            json,
+            _permits: permits,
+        })))
+    }
+
+    async fn next_input(&mut self) -> Result<Option<Bytes>, Status> {
         let chunk = match self.deadline {
             // `timeout_at` alone never expires if the response is always ready.
             Some(deadline) if deadline <= Instant::now() => return Err(error::deadline_exceeded()),

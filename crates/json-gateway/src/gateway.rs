@@ -7,6 +7,7 @@ use axum::{
     extract::Request,
     response::{IntoResponse, Response},
 };
+use bytes::Bytes;
 use futures_util::{
     StreamExt, TryStreamExt,
     future::BoxFuture,
@@ -24,11 +25,16 @@ use crate::{
 
 const CONTENT_TYPE: &str = "application/json";
 
+/// How many pieces of large messages all streams together can hold, to send each message as one chunk.
+/// This is about 128 MiB, also if clients do not read.
+const JOINED_PIECES_MAX: usize = 512;
+
 /// The JSON gateway of a member.
 pub struct Gateway {
     pub(crate) backend: Box<dyn Backend>,
     pub(crate) json_bytes_max: usize,
     pub(crate) call_permits: Arc<Semaphore>,
+    pub(crate) piece_permits: Arc<Semaphore>,
 }
 
 impl Gateway {
@@ -38,6 +44,7 @@ impl Gateway {
             backend,
             json_bytes_max: limits.json_bytes_max,
             call_permits: Arc::new(Semaphore::new(limits.calls_max.min(Semaphore::MAX_PERMITS))),
+            piece_permits: Arc::new(Semaphore::new(JOINED_PIECES_MAX)),
         }
     }
 
@@ -64,19 +71,19 @@ impl Gateway {
             .boxed();
         let mut call = Call::prepare(&self, rpc, &head.headers, body, Transport::Http).await?;
         // The HTTP status depends on whether the call fails before its first message.
-        let body = match call.next().await {
+        let body = match call.next_chunk(&self.piece_permits).await {
             Err(status) if call.is_stream() => {
                 return Ok(failure(&status, error::stream_line(&status)));
             }
             Err(status) => return Err(status),
             Ok(None) => Body::empty(),
-            Ok(Some(piece)) if piece.ends_message && !call.is_stream() => {
+            Ok(Some(chunk)) if !call.is_within_message() && !call.is_stream() => {
                 // Reads the status, so that the call does not count as cancelled.
                 call.next().await?;
-                Body::from(piece.json)
+                Body::from(chunk)
             }
-            Ok(Some(piece)) => {
-                Body::from_stream(stream::once(ready(Ok(piece.json))).chain(remaining(call)))
+            Ok(Some(chunk)) => {
+                Body::from_stream(stream::once(ready(Ok(chunk))).chain(remaining(self, call)))
             }
         };
         let headers = [
@@ -89,18 +96,19 @@ impl Gateway {
 
 /// The rest of a response that has begun. An error in the middle of a message aborts the response,
 /// so that the client cannot mistake a truncated message for a complete one.
-fn remaining(call: Call) -> BoxStream<'static, Result<String, Status>> {
-    let pieces = stream::unfold(Some(call), |call| async move {
-        let mut call = call?;
-        Some(match call.next().await.transpose()? {
-            Ok(piece) => (Ok(piece.json), Some(call)),
+fn remaining(gateway: Arc<Gateway>, call: Call) -> BoxStream<'static, Result<Bytes, Status>> {
+    let chunks = stream::unfold(Some((gateway, call)), |state| async move {
+        let (gateway, mut call) = state?;
+        let next = call.next_chunk(&gateway.piece_permits).await;
+        Some(match next.transpose()? {
+            Ok(chunk) => (Ok(chunk), Some((gateway, call))),
             Err(status) if call.is_stream() && !call.is_within_message() => {
-                (Ok(error::stream_line(&status)), None)
+                (Ok(error::stream_line(&status).into()), None)
             }
             Err(status) => (Err(status), None),
         })
     });
-    pieces.fuse().boxed()
+    chunks.fuse().boxed()
 }
 
 fn error_response(status: &Status) -> Response {

@@ -15,8 +15,7 @@ use serde_json::Value;
 use tonic::Status;
 
 /// Bytes of JSON after which [`JsonWriter::write`] returns. It bounds the memory of a client that
-/// does not read. Smaller messages are written in one piece, since some clients expect one message
-/// in each HTTP chunk.
+/// does not read.
 pub(crate) const PIECE_BYTES: usize = 256 << 10;
 
 /// Bytes of a value that are encoded at a time. A multiple of three needs no padding.

@@ -20,7 +20,7 @@
 //! | `routes` | the paths, and the descriptors of their RPCs |
 //! | `call` | one gRPC call, with its deadline |
 //! | `metadata` | the headers that are passed on |
-//! | `request`, `splitter` | JSON to protobuf |
+//! | `request`, `splitter`, `spellings` | JSON to protobuf |
 //! | `json_writer` | protobuf to JSON |
 //! | `error` | bodies and HTTP statuses of errors |
 
@@ -32,6 +32,7 @@ mod json_writer;
 mod metadata;
 mod request;
 mod routes;
+mod spellings;
 mod splitter;
 #[cfg(test)]
 mod tests;

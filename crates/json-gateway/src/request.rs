@@ -9,7 +9,7 @@ use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use crate::{ByteStream, Reservation, error, splitter::Splitter};
+use crate::{ByteStream, Reservation, error, spellings, splitter::Splitter};
 
 /// Time to receive a message completely, as for gRPC. Only a stream may pause between messages.
 pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,6 +17,9 @@ pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Estimated memory of a parsed object, which allocates a B-tree node for its fields. The object's
 /// JSON text may be a hundred times smaller.
 const OBJECT_BYTES: usize = 1024;
+
+/// Estimated memory of an element of a list or an object in a tree of JSON.
+const VALUE_BYTES: usize = 128;
 
 /// Reads the messages of one call.
 pub(crate) struct RequestReader {
@@ -114,13 +117,24 @@ impl RequestReader {
     }
 
     fn convert(&mut self, object: &Splitter) -> Result<Bytes, Status> {
-        (self.reservation)(object.text.capacity() + object.objects * OBJECT_BYTES)?;
-        let parsed = DynamicMessage::deserialize_with_options(
-            self.descriptor.clone(),
-            &mut serde_json::Deserializer::from_slice(&object.text),
-            &DeserializeOptions::new().deny_unknown_fields(false),
-        );
-        let message = encode(&parsed.map_err(|error| invalid_json(&error))?);
+        let bytes = object.text.capacity() + object.objects * OBJECT_BYTES;
+        (self.reservation)(bytes)?;
+        let options = DeserializeOptions::new().deny_unknown_fields(false);
+        let descriptor = &self.descriptor;
+        let mut text = serde_json::Deserializer::from_slice(&object.text);
+        let parsed =
+            DynamicMessage::deserialize_with_options(descriptor.clone(), &mut text, &options);
+        // Unusual spellings need a tree of the JSON, so they are tried last.
+        let parsed = parsed.or_else(|error| {
+            let values = object.text.iter().filter(|it| b",[".contains(it)).count();
+            (self.reservation)(2 * bytes + values * VALUE_BYTES)?;
+            let again = serde_json::from_slice(&object.text).and_then(|mut json| {
+                spellings::normalize(descriptor, &mut json);
+                DynamicMessage::deserialize_with_options(descriptor.clone(), json, &options)
+            });
+            again.map_err(|_| invalid_json(&error))
+        });
+        let message = encode(&parsed?);
         (self.reservation)(message.len())?;
         Ok(message)
     }

@@ -218,3 +218,24 @@ async fn large_response_is_converted_as_it_is_read_and_aborted_if_it_fails() {
     assert_eq!(backend.chunks_taken.load(Relaxed), 4);
     assert!(response.into_body().collect().await.is_err());
 }
+
+#[tokio::test]
+async fn large_message_of_a_stream_is_one_chunk_while_there_are_permits() {
+    // A part of a snapshot, with a million bytes in the field `blob`.
+    let head = [0, 0, 0x0f, 0x42, 0x44, 0x1a, 0xc0, 0x84, 0x3d];
+    let (gateway, _) = start(vec![Ok([&head[..], &vec![0; 1_000_000]].concat().into())]);
+    let chunks = async || {
+        let response = post(&gateway, "/v3/maintenance/snapshot", "{}").await;
+        let chunks = response.into_body().into_data_stream();
+        chunks.map(Result::unwrap).collect::<Vec<_>>().await
+    };
+    let whole = chunks().await;
+    assert_eq!(whole.len(), 1);
+    let permits = &gateway.piece_permits;
+    let free = permits.available_permits();
+    permits.forget_permits(free);
+    let parts = chunks().await;
+    assert!(parts.len() > 1 && parts.concat() == whole[0]);
+    drop(whole);
+    assert!(permits.available_permits() > 0);
+}
