@@ -23,6 +23,9 @@ use crate::Issued;
 /// The file with the certificate and its key. One rename replaces both.
 pub const IDENTITY_FILE: &str = "identity.pem";
 
+/// The file with only the certificate. grpc-java cannot read it from a file that also has a key.
+pub const CERTIFICATE_FILE: &str = "certificate.pem";
+
 /// The file with the certificate of the authority.
 pub const AUTHORITY_FILE: &str = "authority.pem";
 
@@ -38,7 +41,8 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Timers stand still while a machine is suspended, so the clock is read at least this often.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
 
-/// A private directory with [`IDENTITY_FILE`] and [`AUTHORITY_FILE`]. Dropping it removes the files.
+/// A private directory with [`IDENTITY_FILE`], [`CERTIFICATE_FILE`] and [`AUTHORITY_FILE`]. Dropping it
+/// removes the files.
 #[derive(Debug)]
 pub struct Credentials {
     directory: TempDir,
@@ -139,6 +143,7 @@ impl Credentials {
         let (public_key, private_key) = generate_key()?;
         let issued = issue(public_key).await?;
         self.replace(AUTHORITY_FILE, &issued.authority)?;
+        self.replace(CERTIFICATE_FILE, &issued.certificate)?;
         self.replace(IDENTITY_FILE, &(issued.certificate + &private_key))?;
         Ok(Duration::from_secs(issued.lifetime_secs.into()))
     }

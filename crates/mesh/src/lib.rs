@@ -21,7 +21,7 @@ mod rules;
 mod token;
 
 pub use control_plane::{CERTIFICATES_PATH, CertificateRequest, ControlPlane, Issued};
-pub use credentials::{AUTHORITY_FILE, Credentials, IDENTITY_FILE};
+pub use credentials::{AUTHORITY_FILE, CERTIFICATE_FILE, Credentials, IDENTITY_FILE};
 pub use documents::Followed;
 pub use member::Member;
 pub use names::{APPLICATION, CONTROL_PLANE, KEY_ROOT, Keys, host_name, identity, service_of};

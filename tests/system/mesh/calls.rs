@@ -163,6 +163,32 @@ pub(super) async fn envoy_and_catena_app_apply_the_same_retries_and_timeouts(
     .await?;
     let stats = http_get(&caller.admin, "/stats?filter=admission_control.rq_rejected").await?;
     ensure!(!stats.body.trim().ends_with(": 0"), "{}", stats.body);
+    // Each method has its own breaker.
+    for _ in 0..20 {
+        for _ in 0..4 {
+            http_get(&envoy, "/fail/always/1000000").await?;
+        }
+        assert_eq!(http_request(&envoy, "POST", "/", "").await?.status, 200);
+    }
+
+    let settings = "upstreams: {shop: {concurrency: 1, breaker: off}}";
+    publish(chain, "_shared", settings).await?;
+    poll("Envoy has the limit", async || {
+        let clusters = http_get(&caller.admin, "/clusters").await.ok()?.body;
+        clusters
+            .contains("shop|http::default_priority::max_requests::1\n")
+            .then_some(())
+    })
+    .await?;
+    // One of the two calls takes the only place, and never ends.
+    let refused = tokio::select! {
+        response = http_get(&envoy, "/slow") => response?,
+        response = http_get(&envoy, "/slow") => response?,
+    };
+    ensure!(
+        refused.status == 503 && refused.body.contains("overflow"),
+        "{refused:?}"
+    );
     Ok(())
 }
 
@@ -196,6 +222,26 @@ pub(super) async fn grpc_clients_call_with_and_without_envoy(chain: &mut Chain) 
     let program = python_program("mesh_grpc_client.py");
     let client = client.spawn(&[&program, "user", "/catena.user.v1.Users/List"])?;
     client.wait_for_output("result: OK").await?;
+    // grpc-java cannot read certificates from a file that also has a key.
+    let print =
+        r#"cat "$(sed -n 's/.*"certificate_file": "\(.*\)".*/\1/p' "$GRPC_XDS_BOOTSTRAP")""#;
+    let shell = [
+        "--url=grpc://127.0.0.1:2",
+        "--sidecar=none",
+        "--",
+        "sh",
+        "-c",
+        print,
+    ];
+    let (_, file) = register(chain, "java", &[])
+        .await?
+        .spawn(&shell)?
+        .wait()
+        .await?;
+    ensure!(
+        file.contains("BEGIN CERTIFICATE") && !file.contains("PRIVATE KEY"),
+        "{file}"
+    );
     publish(
         chain,
         "_shared",

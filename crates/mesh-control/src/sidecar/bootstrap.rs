@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
-use catena_mesh::{AUTHORITY_FILE, Credentials, IDENTITY_FILE};
+use catena_mesh::{AUTHORITY_FILE, CERTIFICATE_FILE, Credentials, IDENTITY_FILE};
 use catena_registry::Instance;
 use serde_json::{Value, json};
 
@@ -48,8 +48,8 @@ fn node(instance: &Instance) -> Value {
 }
 
 pub(super) fn grpc(instance: &Instance, credentials: &Credentials, relay: SocketAddr) -> Value {
-    let [identity, authority] =
-        [IDENTITY_FILE, AUTHORITY_FILE].map(|file| credentials.path(file).display().to_string());
+    let [certificate, identity, authority] = [CERTIFICATE_FILE, IDENTITY_FILE, AUTHORITY_FILE]
+        .map(|file| credentials.path(file).display().to_string());
     json!({
         "node": node(instance),
         "xds_servers": [{
@@ -60,7 +60,7 @@ pub(super) fn grpc(instance: &Instance, credentials: &Credentials, relay: Socket
         "certificate_providers": { CERTIFICATE_PROVIDER: {
             "plugin_name": "file_watcher",
             "config": {
-                "certificate_file": identity,
+                "certificate_file": certificate,
                 "private_key_file": identity,
                 "ca_certificate_file": authority,
                 "refresh_interval": "2s",

@@ -134,7 +134,8 @@ fn cluster(name: String, plan: &CallPlan, policy: LbPolicy) -> Cluster {
         lb_policy: policy.into(),
         circuit_breakers: Some(CircuitBreakers {
             thresholds: vec![Thresholds {
-                max_connections: limit,
+                // At a limit of connections, Envoy would queue calls instead of refusing them.
+                max_connections: number(u32::MAX),
                 max_pending_requests: limit,
                 max_requests: limit,
                 retry_budget: Some(RetryBudget {

@@ -6,26 +6,16 @@ use std::{
     time::Duration,
 };
 
-use catena_app::module::{BreakerPlan, CallPlan};
+use catena_app::module::CallPlan;
 use envoy_types::{
     pb::{
         envoy::{
             config::{
-                core::v3::{Http1ProtocolOptions, RuntimePercent, RuntimeUInt32, TransportSocket},
+                core::v3::{Http1ProtocolOptions, TransportSocket},
                 listener::v3::{ApiListener, Filter, FilterChain, Listener, filter},
             },
             extensions::filters::{
-                http::{
-                    admission_control::v3::{
-                        AdmissionControl,
-                        admission_control::{
-                            EvaluationCriteria, SuccessCriteria,
-                            success_criteria::{GrpcCriteria, HttpCriteria},
-                        },
-                    },
-                    rbac::v3::Rbac,
-                    router::v3::Router,
-                },
+                http::{rbac::v3::Rbac, router::v3::Router},
                 network::http_connection_manager::v3::{
                     HttpConnectionManager, HttpFilter, Rds,
                     http_connection_manager::{
@@ -35,10 +25,7 @@ use envoy_types::{
                     http_filter,
                 },
             },
-            r#type::{
-                matcher::v3::string_matcher::MatchPattern,
-                v3::{Int32Range, Percent},
-            },
+            r#type::matcher::v3::string_matcher::MatchPattern,
         },
         google::protobuf::{Any, BoolValue},
     },
@@ -47,15 +34,10 @@ use envoy_types::{
 
 use super::{
     access::{INBOUND, RBAC_FILTER},
+    breakers,
     resource::{Kind, Resource, ads, duration, socket_address, text_matcher},
     tls,
 };
-
-/// The statuses that are no failure for a breaker: all but 500, 502, 503 and 504.
-const HTTP_SUCCESSES: [(i32, i32); 3] = [(100, 500), (501, 502), (505, 600)];
-
-/// All codes but DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, INTERNAL, UNAVAILABLE and DATA_LOSS.
-const GRPC_SUCCESSES: [u32; 12] = [0, 1, 2, 3, 5, 6, 7, 9, 10, 11, 12, 16];
 
 /// The listener for calls from other services, without an address.
 pub(super) static INBOUND_LISTENER: LazyLock<Arc<Resource>> = LazyLock::new(inbound);
@@ -69,14 +51,14 @@ fn inbound() -> Arc<Resource> {
             uri: true,
             ..SetCurrentClientCertDetails::default()
         }),
-        ..manager(INBOUND, Some(rbac))
+        ..manager(INBOUND, vec![rbac])
     };
     listener(INBOUND, manager, tls::envoy_server())
 }
 
 /// The listener for calls to a service, without an address.
 pub(super) fn outbound(service: &str, plan: &CallPlan) -> Arc<Resource> {
-    listener(service, manager(service, plan.breaker.map(breaker)), None)
+    listener(service, manager(service, breakers::filters(plan)), None)
 }
 
 pub(super) fn at(address: SocketAddr, listener: Arc<Resource>) -> Arc<Resource> {
@@ -92,7 +74,7 @@ pub(super) fn for_grpc(service: &str) -> Arc<Resource> {
     let listener = Listener {
         name: service.to_owned(),
         api_listener: Some(ApiListener {
-            api_listener: Some(pack_any(manager(service, None))),
+            api_listener: Some(pack_any(manager(service, Vec::new()))),
         }),
         ..Listener::default()
     };
@@ -121,7 +103,7 @@ fn listener(
     Resource::new(Kind::Listeners, name, listener)
 }
 
-fn manager(name: &str, filter: Option<HttpFilter>) -> HttpConnectionManager {
+fn manager(name: &str, filters: Vec<HttpFilter>) -> HttpConnectionManager {
     let router = pack_any(Router {
         suppress_envoy_headers: true,
         ..Router::default()
@@ -133,7 +115,7 @@ fn manager(name: &str, filter: Option<HttpFilter>) -> HttpConnectionManager {
             config_source: ads(),
             route_config_name: name.to_owned(),
         })),
-        http_filters: filter.into_iter().chain([router]).collect(),
+        http_filters: filters.into_iter().chain([router]).collect(),
         // By default, Envoy ends a stream that is silent for five minutes.
         stream_idle_timeout: duration(Duration::ZERO),
         server_header_transformation: ServerHeaderTransformation::PassThrough.into(),
@@ -153,38 +135,6 @@ fn manager(name: &str, filter: Option<HttpFilter>) -> HttpConnectionManager {
         }],
         ..HttpConnectionManager::default()
     }
-}
-
-/// Envoy's admission control has the formula of the breaker `sre`.
-fn breaker(plan: BreakerPlan) -> HttpFilter {
-    let window_secs = plan.window.as_secs().max(1);
-    let ranges = HTTP_SUCCESSES.map(|(start, end)| Int32Range { start, end });
-    let successes = SuccessCriteria {
-        http_criteria: Some(HttpCriteria {
-            http_success_status: ranges.into(),
-        }),
-        grpc_criteria: Some(GrpcCriteria {
-            grpc_success_status: GRPC_SUCCESSES.into(),
-        }),
-    };
-    let control = AdmissionControl {
-        evaluation_criteria: Some(EvaluationCriteria::SuccessCriteria(successes)),
-        sampling_window: duration(Duration::from_secs(window_secs)),
-        sr_threshold: Some(RuntimePercent {
-            default_value: Some(Percent {
-                value: (100.0 * (1.0 - plan.failure_ratio)).max(1.0),
-            }),
-            runtime_key: "catena.breaker.success".to_owned(),
-        }),
-        rps_threshold: Some(RuntimeUInt32 {
-            default_value: plan
-                .calls_min
-                .div_ceil(window_secs.try_into().unwrap_or(u32::MAX)),
-            runtime_key: "catena.breaker.rate".to_owned(),
-        }),
-        ..AdmissionControl::default()
-    };
-    http_filter("envoy.filters.http.admission_control", pack_any(control))
 }
 
 fn http_filter(name: &str, config: Any) -> HttpFilter {

@@ -14,6 +14,7 @@
 //! The rules are sent with the routes, because open connections keep the old version of a listener.
 
 mod access;
+mod breakers;
 mod clusters;
 mod endpoints;
 mod listeners;

@@ -26,7 +26,10 @@ use envoy_types::{
     util::pack_any,
 };
 
-use super::resource::{ClientKind, Kind, Resource, duration, number, regex, text_matcher};
+use super::{
+    breakers::{self, HTTP_METHODS, OTHER_METHODS},
+    resource::{ClientKind, Kind, Resource, duration, number, regex, text_matcher},
+};
 
 /// Failures after which an instance has certainly not processed the request.
 const UNPROCESSED: &str = "connect-failure,refused-stream,reset-before-request";
@@ -43,40 +46,31 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
     let mut routes = Vec::new();
-    for (mut matcher, method) in grpc_methods(plan) {
+    let mut add = |caller, matcher, method, breaker: Option<&str>| {
+        for mut route in of_method(service, plan, caller, matcher, method) {
+            if let (Some(breaker), Some(_)) = (breaker, plan.breaker) {
+                breakers::turn_on(breaker, &mut route);
+            }
+            routes.push(route);
+        }
+    };
+    for (mut matcher, method, name) in grpc_methods(plan) {
         matcher.grpc = Some(GrpcRouteMatchOptions {});
-        routes.extend(of_method(
-            service,
-            plan,
-            ClientKind::EnvoyGrpc,
-            matcher,
-            method,
-        ));
+        add(ClientKind::EnvoyGrpc, matcher, method, name);
     }
-    let named = plan.http.iter().map(|(names, method)| {
-        let mut matcher = all_paths();
-        let names = MatchPattern::SafeRegex(regex(&names.join("|")));
-        matcher.headers.push(header_matches(":method", names));
-        (matcher, *method)
-    });
-    for (matcher, method) in named.chain([(all_paths(), plan.other)]) {
-        routes.extend(of_method(
-            service,
-            plan,
-            ClientKind::EnvoyHttp,
-            matcher,
-            method,
-        ));
+    for (matcher, method, breaker) in http_methods(plan) {
+        add(ClientKind::EnvoyHttp, matcher, method, Some(breaker));
     }
     configuration(service, routes)
 }
 
 pub(super) fn for_grpc(service: &str, plan: &CallPlan) -> Arc<Resource> {
-    let routes = |(matcher, method)| of_method(service, plan, ClientKind::Grpc, matcher, method);
+    let routes = |(matcher, method, _)| of_method(service, plan, ClientKind::Grpc, matcher, method);
     configuration(service, grpc_methods(plan).flat_map(routes).collect())
 }
 
-fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan)> {
+/// The methods that the settings name, with their names, and then all others.
+fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan, Option<&str>)> {
     let named = plan.grpc.iter().map(|(name, method)| {
         let path = match name.contains('/') {
             true => PathSpecifier::Path(format!("/{name}")),
@@ -86,9 +80,28 @@ fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan
             path_specifier: Some(path),
             ..RouteMatch::default()
         };
-        (matcher, *method)
+        (matcher, *method, Some(name.as_str()))
     });
-    named.chain([(all_paths(), plan.other)])
+    named.chain([(all_paths(), plan.other, None)])
+}
+
+/// The methods with a breaker or settings of their own, and then all others, each with its breaker.
+fn http_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan, &str)> {
+    let matcher = |pattern| RouteMatch {
+        headers: vec![header_matches(":method", pattern)],
+        ..all_paths()
+    };
+    let usual = HTTP_METHODS.map(|name| {
+        let own = plan.http.iter().find(|(names, _)| names.contains(&name));
+        let method = own.map_or(plan.other, |(_, method)| *method);
+        (matcher(MatchPattern::Exact(name.to_owned())), method, name)
+    });
+    let rare = plan.http.iter().map(move |(names, method)| {
+        let names = MatchPattern::SafeRegex(regex(&names.join("|")));
+        (matcher(names), *method, OTHER_METHODS)
+    });
+    let others = (all_paths(), plan.other, OTHER_METHODS);
+    usual.into_iter().chain(rare).chain([others])
 }
 
 /// A method that must not be repeated has a second route, for requests with an idempotency key.
