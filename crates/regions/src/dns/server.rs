@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{
     rate_limit::{RateLimit, Verdict},
-    zone::{PAYLOAD_MAX, Zone, respond},
+    zone::{Zone, respond},
 };
 use crate::view::View;
 
@@ -105,14 +105,11 @@ impl Server {
 
     /// The response, and the most bytes that the resolver takes over UDP.
     fn respond(&self, query: &[u8], source: IpAddr) -> Option<(Message, usize)> {
-        let response = Message::from_vec(query).ok().and_then(|request| {
-            let response = respond(self.zone.lock().as_ref(), &request, source)?;
-            Some((response, request.max_payload().min(PAYLOAD_MAX).into()))
-        });
+        let response = respond(self.zone.lock().as_ref(), query, source);
         if response.is_none() {
             self.count("invalid");
         }
-        response
+        response.map(|(response, bytes_max)| (response, bytes_max.into()))
     }
 
     fn datagram(&self, query: &[u8], source: IpAddr, verdict: Verdict) -> Option<Vec<u8>> {

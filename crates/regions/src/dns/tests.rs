@@ -41,7 +41,8 @@ fn query(name: &str, kind: RecordType, subnet: Option<&str>) -> Message {
 }
 
 fn ask(zone: &Zone, request: &Message, source: &str) -> Message {
-    let response = respond(Some(zone), request, source.parse().unwrap()).unwrap();
+    let request = request.to_vec().unwrap();
+    let (response, _) = respond(Some(zone), &request, source.parse().unwrap()).unwrap();
     Message::from_vec(&response.to_vec().unwrap()).unwrap()
 }
 
@@ -58,6 +59,15 @@ fn clients_get_the_nearest_region_that_is_up() {
             A,
             "10.1.2.9",
             Some("10.1.7.0/24"),
+            "10.0.0.1",
+            Some(24),
+        ),
+        // This subnet begins with the network of `b`, but is larger.
+        (
+            &[],
+            A,
+            "10.1.2.9",
+            Some("10.1.2.0/23"),
             "10.0.0.1",
             Some(24),
         ),
@@ -142,6 +152,27 @@ fn unsupported_requests_get_their_codes() {
 }
 
 #[test]
+fn malformed_subnets_get_formerr_with_edns() {
+    for (option, code) in [
+        (&[0, 1, 24, 0, 10, 1, 7][..], ResponseCode::NoError),
+        (&[0, 3, 0, 0], ResponseCode::FormErr),
+        (&[0, 1, 33, 0, 10, 1, 7, 0, 0], ResponseCode::FormErr),
+        (&[0, 1, 24, 0, 10, 1], ResponseCode::FormErr),
+        (&[0, 1, 24, 0, 10, 1, 7, 0], ResponseCode::FormErr),
+        (&[0, 1, 23, 0, 10, 1, 7], ResponseCode::FormErr),
+        (&[0, 1, 24, 24, 10, 1, 7], ResponseCode::FormErr),
+        (&[], ResponseCode::FormErr),
+    ] {
+        let mut request = query(NAME, RecordType::A, None);
+        let options = request.edns.insert(Edns::new()).options_mut();
+        options.insert(EdnsOption::Unknown(8, option.to_vec()));
+        let response = ask(&zone(&[]), &request, "10.1.0.9");
+        assert_eq!(response.metadata.response_code, code, "{option:?}");
+        assert!(response.edns.is_some() && response.queries == request.queries);
+    }
+}
+
+#[test]
 fn damaged_queries_get_a_response_or_none() {
     let (zone, mut rng, mut responses) = (zone(&[]), SmallRng::seed_from_u64(1), 0);
     let valid = query(NAME, RecordType::A, Some("10.1.7.0/24"))
@@ -150,11 +181,10 @@ fn damaged_queries_get_a_response_or_none() {
     for _ in 0..5000 {
         let mut bytes = valid.clone();
         bytes[rng.random_range(0..valid.len())] = rng.random();
-        let request = Message::from_vec(&bytes).ok();
-        if let Some(response) =
-            request.and_then(|it| respond(Some(&zone), &it, [10, 1, 0, 9].into()))
+        if let Some((response, _)) = respond(Some(&zone), &bytes, [10, 1, 0, 9].into())
+            && let Ok(response) = response.to_vec()
         {
-            responses += usize::from(response.to_vec().is_ok());
+            responses += 1;
             assert!(
                 respond(Some(&zone), &response, [10, 1, 0, 9].into()).is_none(),
                 "servers would loop"
