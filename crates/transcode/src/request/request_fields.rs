@@ -136,9 +136,7 @@ fn path_parameters(binding: &Binding, path: &[(String, String)]) -> Result<Vec<P
                 "{message} has no field for the path parameter {name:?}"
             ))
         })?;
-        if binding.follows_annotation {
-            parameter.split_list();
-        }
+        parameter.split_list();
         Ok(parameter)
     });
     parameters.collect()
@@ -257,6 +255,15 @@ mod tests {
                 .unwrap_err()
                 .is(&reasons::INVALID_PARAM)
         );
+    }
+
+    #[test]
+    fn lists_in_the_path_have_commas_with_and_without_an_annotation() {
+        let path = [("ratings", "1,2"), ("customer_name", "a,b")];
+        for body_field in [None, Some("")] {
+            let expected = json!({"ratings": [1, 2], "customerName": "a,b"});
+            assert_eq!(message(body_field, "", "", &path).unwrap(), expected);
+        }
     }
 
     #[test]
