@@ -130,6 +130,9 @@ async fn orders_are_listed_in_pages(chain: &mut Chain) -> Result<()> {
     assert_eq!(column(&all, "id"), ids);
     let full = shop.get("/orders?limit=5").await?.data(200)?;
     assert_eq!(full["nextCursor"], "");
+    let description = shop.get("/openapi.json").await?.body;
+    let parameters = description["paths"]["/orders"]["get"]["parameters"].to_string();
+    assert!(parameters.contains("`nextCursor` of the previous page"));
     Ok(())
 }
 

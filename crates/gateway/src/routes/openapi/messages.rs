@@ -110,5 +110,19 @@ pub(super) fn comment(file: &FileDescriptor, path: &[i32]) -> String {
             .or(at.trailing_comments.as_ref())
     });
     let lines = comment.map_or("", |comment| comment.trim()).lines();
-    lines.map(str::trim).collect::<Vec<_>>().join("\n")
+    with_json_names(&lines.map(str::trim).collect::<Vec<_>>().join("\n"), file)
+}
+
+/// Comments name fields as the `.proto` file does, such as `next_cursor`. In JSON, it is `nextCursor`.
+fn with_json_names(comment: &str, file: &FileDescriptor) -> String {
+    let json_name = |name: &str| {
+        let field = file.messages().find_map(|it| it.get_field_by_name(name))?;
+        Some(field.json_name().to_owned())
+    };
+    // Every second part is code.
+    let parts = comment.split('`').enumerate().map(|(index, part)| {
+        let renamed = (index % 2 == 1).then(|| json_name(part)).flatten();
+        renamed.unwrap_or_else(|| part.to_owned())
+    });
+    Vec::from_iter(parts).join("`")
 }
