@@ -41,6 +41,7 @@ const CASES: &[&[Case]] = &[
     orders::upgrade::CASES,
     orders::api::CASES,
     orders::example::CASES,
+    orders::webhooks::CASES,
     observe::monitoring::CASES,
 ];
 

@@ -56,6 +56,8 @@ pub mod validate;
 #[doc(hidden)]
 pub mod web_client;
 #[doc(hidden)]
+pub mod webhook;
+#[doc(hidden)]
 pub mod websocket;
 
 pub use calls::{

@@ -117,8 +117,17 @@ impl WebClient {
         &self,
         request: Request<Bytes>,
     ) -> BoxFuture<'static, Result<StatusCode, String>> {
-        let response = self.send_partial(request, DRAIN_TIMEOUT);
+        let response = self.head_of(request);
         Box::pin(async { Ok(response.await?.status()) })
+    }
+
+    /// Like [`status`](Self::status), but also returns the headers.
+    pub fn head_of(
+        &self,
+        request: Request<Bytes>,
+    ) -> BoxFuture<'static, Result<Response<()>, String>> {
+        let response = self.send_partial(request, DRAIN_TIMEOUT);
+        Box::pin(async { Ok(response.await?.map(drop)) })
     }
 
     /// Like [`send`](Self::send), but returns the start of a body that is too large, breaks off, or

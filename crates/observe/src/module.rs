@@ -11,6 +11,7 @@ use catena_app::{
 };
 use catena_data::{Database, Tables, sqlite_file};
 use catena_exporter::{COLLECTOR, check_url};
+use catena_middleware::webhook::WebhookKeys;
 use catena_util::secrets::without_path;
 
 use crate::{
@@ -30,7 +31,17 @@ const RESOLUTION: TypedKey<Duration> = Key::duration("resolution", "10s", "Lengt
 #[rustfmt::skip]
 const WEBHOOK: TypedKey<Option<String>> = Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(without_path).typed();
 #[rustfmt::skip]
+const WEBHOOK_SECRET: TypedKey<Option<String>> = Key::new("webhook-secret", "SECRET", "Key that signs the requests to --collector-webhook: whsec_ and at least 24 bytes in base64. To rotate it, give the new and the old key, separated by a space")
+    .parse(check_secret).redact(parse::hidden).typed();
+#[rustfmt::skip]
 const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URLS", "Alertmanagers that each get all alerts and silences, separated by commas, such as http://127.0.0.1:9093").parse(check_urls).typed();
+
+fn check_secret(text: &str) -> Result<String, String> {
+    if !text.is_empty() {
+        WebhookKeys::parse(text)?;
+    }
+    Ok(text.to_owned())
+}
 
 fn check_urls(text: &str) -> Result<String, String> {
     let urls: Result<Vec<_>, _> = catena_text::list(text).map(check_url).collect();
@@ -65,10 +76,25 @@ impl Module for CollectorModule {
 
     fn settings(&self) -> Vec<Key> {
         [
-            &[DATABASE.key, RESOLUTION.key, WEBHOOK.key, ALERTMANAGER.key][..],
+            &[
+                DATABASE.key,
+                RESOLUTION.key,
+                WEBHOOK.key,
+                WEBHOOK_SECRET.key,
+                ALERTMANAGER.key,
+            ][..],
             &traces::SETTINGS,
         ]
         .concat()
+    }
+
+    fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
+        match (settings.get(&WEBHOOK), settings.get(&WEBHOOK_SECRET)) {
+            (None, Some(_)) => {
+                Err("--collector-webhook-secret needs --collector-webhook".to_owned())
+            }
+            _ => Ok(()),
+        }
     }
 
     fn tables(&self) -> &'static [&'static str] {
@@ -194,6 +220,10 @@ async fn start_alerts(
     context.spawn(alerts.clone().evaluate(app.clone()));
     context.spawn(Roster::new(app).keep());
     let (webhook, managers) = (settings.get(&WEBHOOK), settings.get(&ALERTMANAGER));
+    let keys = settings
+        .get(&WEBHOOK_SECRET)
+        .map(|it| WebhookKeys::parse(&it));
+    let keys = keys.transpose().map_err(StartError::Setting)?;
     let webhook = webhook
         .as_deref()
         .map(|url| (WEBHOOK.key.name, Protocol::Webhook, url));
@@ -202,7 +232,7 @@ async fn start_alerts(
     for (name, protocol, url) in webhook.into_iter().chain(managers) {
         let unusable =
             |cause| StartError::Setting(format!("cannot use --collector-{name}: {cause}"));
-        let receiver = Receiver::new(protocol, url).map_err(unusable)?;
+        let receiver = Receiver::new(protocol, url, keys.clone()).map_err(unusable)?;
         context.spawn(receiver.deliver(alerts.clone()));
     }
     Ok(alerts)

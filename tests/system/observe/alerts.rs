@@ -3,7 +3,11 @@
 use std::{fs, sync::Arc, time::Duration};
 
 use anyhow::{Result, ensure};
-use axum::{Json, Router, http::StatusCode, routing::post};
+use axum::{
+    Json, Router,
+    http::{HeaderMap, StatusCode},
+    routing::post,
+};
 use framework::{RunningTool, case, free_port, programs};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -32,7 +36,8 @@ impl Webhook {
             format!("http://{}/", listener.local_addr()?),
             webhook.clone(),
         );
-        let receive = async move |Json(body): Json<Value>| {
+        let receive = async move |headers: HeaderMap, Json(mut body): Json<Value>| {
+            body["is_signed"] = headers.contains_key("webhook-signature").into();
             let mut all = all.0.lock();
             if all.is_empty() {
                 all.push(Value::Null);
@@ -107,6 +112,7 @@ async fn dead_service_alerts_until_it_is_back(chain: &mut Chain) -> Result<()> {
     let address = &alertmanager.api.address;
     chain.set("collector-alertmanager", &format!("http://{address}"));
     chain.set("collector-webhook", &url);
+    chain.set("collector-webhook-secret", &"A".repeat(32));
     chain.set("collector-database", &chain.sqlite("collector"));
     chain.set("collector-resolution", "100ms");
     chain.add("collector", &["collector"])?;
@@ -150,6 +156,7 @@ async fn fail_and_recover(
         webhook.incidents("firing").pop()
     });
     let id = &firing.await?["id"];
+    ensure!(webhook.0.lock()[1]["is_signed"] == true);
     alertmanager.wait_for(id, Some("active")).await?;
 
     let silence = format!("alerts silence {id} --author ann --comment known");

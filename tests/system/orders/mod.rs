@@ -7,3 +7,4 @@ pub(crate) mod example;
 pub(crate) mod faults;
 pub(crate) mod servers;
 pub(crate) mod upgrade;
+pub(crate) mod webhooks;

@@ -49,4 +49,5 @@ pub use crate::settings::{
     Key, Setting, SettingValue, Source, TypedKey, Values, keys::CONFIG_KEY_VARIABLE, nearest,
     parse, toml_text, variables,
 };
+pub use catena_registry::channel::retry_after;
 pub use catena_upstream::{BreakerPlan, CallPlan, HashKey, MethodPlan};

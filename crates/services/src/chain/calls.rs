@@ -6,7 +6,7 @@ use bytes::Bytes;
 use catena_middleware::web_client::WebClient;
 use catena_queue::Progress;
 use catena_telemetry::trace::{Attribute, Kind, Operation, Span, SpanContext, SpanKind, Tracer};
-use http::{Request, StatusCode};
+use http::{Request, Response};
 use tokio::{task::JoinSet, time::timeout};
 
 /// The most calls to one server at a time. A query for this many due rows finds work for all free places.
@@ -17,8 +17,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a job waits for a result, before it looks for new work.
 const RESULT_WAIT: Duration = Duration::from_millis(100);
 
-/// The status of a response, or the cause of a failure.
-pub(crate) type Outcome = Result<StatusCode, String>;
+/// The status and the headers of a response, or the cause of a failure.
+pub(crate) type Outcome = Result<Response<()>, String>;
 
 /// The trace of the current span, for a row that a job will work on later.
 pub(crate) fn stored_trace() -> String {
@@ -136,9 +136,10 @@ pub(crate) async fn send(client: WebClient, mut request: Request<Bytes>) -> Outc
             request.headers_mut().insert("traceparent", parent);
         }
     }
-    let outcome = client.status(request).await;
+    let outcome = client.head_of(request).await;
     if let Some(call) = call {
-        call.finish(match &outcome {
+        let status = outcome.as_ref().map(Response::status);
+        call.finish(match &status {
             Ok(status) => Some(status.as_str()).filter(|_| status.is_server_error()),
             Err(_) => Some("UNREACHABLE"),
         });
@@ -157,10 +158,10 @@ mod tests {
         let mut calls = Calls::new(Tracer::default(), "test");
         calls.start(1, (), "", pending());
         for row in 2..5 {
-            calls.start(row, (), "", ready(Ok(StatusCode::OK)));
+            calls.start(row, (), "", ready(Ok(Response::new(()))));
             let results = calls.results().await;
             assert!(
-                matches!(results[..], [Finished { row: ended, outcome: Ok(StatusCode::OK), .. }] if ended == row)
+                matches!(results[..], [Finished { row: ended, outcome: Ok(_), .. }] if ended == row)
             );
             assert!(calls.admits(row) && !calls.admits(1));
         }

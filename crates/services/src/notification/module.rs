@@ -48,8 +48,8 @@ const DATABASE: TypedKey<String> = database_key("sqlite:notifications.db").typed
 const WEBHOOKS: TypedKey<String> = Key::new("webhooks", "URLS", "URLs that get the result of every order, separated by commas")
     .parse(webhooks::check_urls).redact(without_paths).typed();
 #[rustfmt::skip]
-const WEBHOOK_SECRET: TypedKey<String> = Key::new("webhook-secret", "SECRET", "Key that signs webhooks: whsec_ and at least 24 bytes in base64")
-    .parse(|text| webhooks::key(text).map(|_| text.to_owned())).redact(parse::hidden).typed();
+const WEBHOOK_SECRET: TypedKey<String> = Key::new("webhook-secret", "SECRET", "Key that signs webhooks: whsec_ and at least 24 bytes in base64. Give one for all URLs, or one for each, separated by commas. To rotate a key, give the new and the old one, separated by a space")
+    .parse(webhooks::check_secrets).redact(parse::hidden).typed();
 #[rustfmt::skip]
 const RETENTION: TypedKey<Duration> = Key::duration("retention", "720h", "How long notifications are kept, and webhooks are repeated").typed();
 
@@ -88,10 +88,7 @@ impl Module for NotificationModule {
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
-        match settings.get(&WEBHOOKS).is_empty() == settings.get(&WEBHOOK_SECRET).is_empty() {
-            true => Ok(()),
-            false => Err("--notification-webhooks and --notification-webhook-secret belong together: set both, or neither".to_owned()),
-        }
+        webhooks::with_keys(&settings.get(&WEBHOOKS), &settings.get(&WEBHOOK_SECRET)).map(drop)
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
@@ -104,13 +101,14 @@ impl Module for NotificationModule {
                 .counters("catena_webhook_attempts_total", help, &["result"])?;
         attempts.with_label_values(&["failed"]);
         let urls = settings.get(&WEBHOOKS);
-        let urls: Vec<&str> = catena_text::list(&urls).collect();
-        let url_hashes: Vec<_> = urls.iter().copied().map(webhooks::url_hash).collect();
-        for url in &urls {
+        let receivers = webhooks::with_keys(&urls, &settings.get(&WEBHOOK_SECRET));
+        let receivers = receivers.map_err(StartError::Setting)?;
+        let url_hashes = Vec::from_iter(receivers.iter().map(|(url, _)| webhooks::url_hash(url)));
+        for (url, keys) in receivers {
             let receiver = Receiver::new(
                 database.clone(),
                 url,
-                &settings.get(&WEBHOOK_SECRET),
+                keys,
                 attempts.clone(),
                 context.app().tracer(TABLES.owner()),
             );

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use base64::{Engine, prelude::BASE64_STANDARD};
-use catena_data::{Database, FromRow, murmur2, now_ms, row, values};
-use catena_middleware::{Error, Result, web_client::WebClient};
+use catena_app::module::retry_after;
+use catena_data::{Database, FromRow, millis, murmur2, now_ms, row, values};
+use catena_middleware::{Error, Result, web_client::WebClient, webhook::WebhookKeys};
 use catena_queue::{Job, Progress};
 use catena_telemetry::{metrics::prometheus::IntCounterVec, trace::Tracer};
-use http::{Request, Uri, header};
-use ring::hmac;
+use http::{Request, Response, StatusCode, Uri, header};
 
 use crate::chain::{CALLS_MAX, Calls, Finished, retry_due, send, web_url};
 
-const KEY_BYTES_MIN: usize = 24;
+/// The longest `Retry-After` that is followed, so that a wrong one does not let webhooks expire.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// How long a webhook that an instance with other settings has stored can wait for its URL.
 pub(super) const ADOPTION_INTERVAL: Duration = Duration::from_secs(10);
@@ -48,21 +48,29 @@ pub(super) fn check_urls(urls: &str) -> Result<String, String> {
     Ok(urls.to_owned())
 }
 
-/// The key in a secret. An empty secret is not set.
-pub(super) fn key(secret: &str) -> Result<hmac::Key, String> {
-    let bytes = BASE64_STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret));
-    let bytes = bytes
-        .ok()
-        .filter(|bytes| bytes.len() >= KEY_BYTES_MIN || secret.is_empty());
-    let bytes = bytes.ok_or(
-        "expected at least 24 bytes in base64, such as the output of `openssl rand -base64 32`",
-    )?;
-    Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
+pub(super) fn check_secrets(secrets: &str) -> Result<String, String> {
+    catena_text::list(secrets).try_for_each(|it| WebhookKeys::parse(it).map(drop))?;
+    Ok(secrets.to_owned())
 }
 
-fn signature(key: &hmac::Key, id: &str, seconds: i64, body: &[u8]) -> String {
-    let signed = [format!("{id}.{seconds}.").as_bytes(), body].concat();
-    format!("v1,{}", BASE64_STANDARD.encode(hmac::sign(key, &signed)))
+/// Each URL with its keys. `secrets` has one entry for all URLs, or one for each.
+pub(super) fn with_keys<'a>(
+    urls: &'a str,
+    secrets: &str,
+) -> Result<Vec<(&'a str, WebhookKeys)>, String> {
+    let urls = Vec::from_iter(catena_text::list(urls));
+    let keys = catena_text::list(secrets).map(WebhookKeys::parse);
+    let keys = keys.collect::<Result<Vec<_>, _>>()?;
+    if urls.is_empty() != keys.is_empty() {
+        return Err("--notification-webhooks and --notification-webhook-secret belong together: set both, or neither".to_owned());
+    }
+    if keys.len() > 1 && keys.len() != urls.len() {
+        let (keys, urls) = (keys.len(), urls.len());
+        return Err(format!(
+            "--notification-webhook-secret has {keys} entries, but --notification-webhooks has {urls}: give one secret for all URLs, or one for each"
+        ));
+    }
+    Ok(urls.into_iter().zip(keys.into_iter().cycle()).collect())
 }
 
 row! {
@@ -79,7 +87,9 @@ pub(super) struct Receiver {
     database: Database,
     url_hash: u32,
     url: Uri,
-    key: hmac::Key,
+    keys: WebhookKeys,
+    /// No delivery starts before this time, because the receiver has asked for that.
+    paused_until_ms: i64,
     client: WebClient,
     attempts: IntCounterVec,
     /// With the number of earlier failures of each webhook.
@@ -90,18 +100,19 @@ impl Receiver {
     pub(super) fn new(
         database: Database,
         url: &str,
-        secret: &str,
+        keys: WebhookKeys,
         attempts: IntCounterVec,
         tracer: Tracer,
     ) -> Result<Self, String> {
         let url_hash = url_hash(url);
-        let (url, key) = (web_url(url)?, key(secret)?);
+        let url = web_url(url)?;
         let client = WebClient::new(&url)?;
         Ok(Self {
             database,
             url_hash,
             url,
-            key,
+            keys,
+            paused_until_ms: 0,
             client,
             attempts,
             calls: Calls::new(tracer, "deliver webhook"),
@@ -109,20 +120,30 @@ impl Receiver {
     }
 
     fn start_delivery(&mut self, webhook: Webhook) -> Result<()> {
-        let (id, body, seconds) = (webhook.event_id, webhook.body, now_ms() / 1000);
-        let request = Request::post(&self.url)
-            .header(header::CONTENT_TYPE, "application/json")
-            .header(
-                "webhook-signature",
-                signature(&self.key, &id, seconds, &body),
-            )
-            .header("webhook-id", id)
-            .header("webhook-timestamp", seconds)
-            .body(body.into());
+        let request = Request::post(&self.url).header(header::CONTENT_TYPE, "application/json");
+        let request = self.keys.sign(request, &webhook.event_id, &webhook.body);
+        let request = request.body(webhook.body.into());
         let call = send(self.client.clone(), request.map_err(Error::internal)?);
         self.calls
             .start(webhook.id, webhook.failures, &webhook.trace, call);
         Ok(())
+    }
+
+    /// Pauses as a refusal asks. Returns the earliest time for the next attempt of its webhook, which
+    /// also applies after a restart.
+    fn pause_after(&mut self, refusal: &Response<()>) -> i64 {
+        if refusal.status() == StatusCode::GONE && self.paused_until_ms != i64::MAX {
+            self.paused_until_ms = i64::MAX;
+            tracing::error!(
+                host = self.url.host(),
+                "a receiver of webhooks has answered 410 Gone, and gets none until this service restarts; \
+                 correct or remove its URL in --notification-webhooks"
+            );
+        }
+        let pause = retry_after(refusal.headers()).unwrap_or_default();
+        let earliest = now_ms() + millis(pause.min(RETRY_AFTER_MAX));
+        self.paused_until_ms = self.paused_until_ms.max(earliest);
+        earliest
     }
 }
 
@@ -137,7 +158,7 @@ impl Job for Receiver {
             .query(&due, values![self.url_hash, now_ms()])
             .await?;
         for webhook in Webhook::all(&webhooks)? {
-            if self.calls.admits(webhook.id) {
+            if self.paused_until_ms <= now_ms() && self.calls.admits(webhook.id) {
                 self.start_delivery(webhook)?;
             }
         }
@@ -153,9 +174,13 @@ impl Job for Receiver {
             ..
         } in results
         {
+            let mut due_ms = retry_due(failures);
             let cause = match outcome {
-                Ok(status) if status.is_success() => None,
-                Ok(status) => Some(format!("the status is {status}")),
+                Ok(response) if response.status().is_success() => None,
+                Ok(refusal) => {
+                    due_ms = due_ms.max(self.pause_after(&refusal));
+                    Some(format!("the status is {}", refusal.status()))
+                }
                 Err(cause) => Some(cause),
             };
             self.attempts
@@ -168,7 +193,7 @@ impl Job for Receiver {
             if cause.is_some() {
                 let later =
                     "UPDATE order_webhooks SET failures = failures + 1, due_ms = ? WHERE id = ?";
-                tx.execute(later, values![retry_due(failures), id]).await?;
+                tx.execute(later, values![due_ms, id]).await?;
                 last_cause = cause;
             } else {
                 tx.execute("DELETE FROM order_webhooks WHERE id = ?", values![id])
@@ -184,23 +209,5 @@ impl Job for Receiver {
             );
         }
         Ok(Progress::More)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The values are those of the specification's reference libraries.
-    #[test]
-    fn signatures_follow_standard_webhooks() {
-        let key = key("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let signature = signature(
-            &key,
-            "msg_p5jXN8AQM9LWM0D4loKWxJek",
-            1_614_265_330,
-            br#"{"test": 2432232314}"#,
-        );
-        assert_eq!(signature, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }
 }

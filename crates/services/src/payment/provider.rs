@@ -124,6 +124,7 @@ async fn count_attempts(database: &Database, charges: &[Charge]) -> Result<()> {
 
 /// Stores the outcome of a call, and replies to the order service.
 async fn finish(tx: &mut Transaction, mut charge: Charge, outcome: Outcome) -> Result<()> {
+    let outcome = outcome.map(|response| response.status());
     let (order, earlier_reply) = (charge.order_id.to_string(), charge.reply());
     let (failures, mut due_ms) = (std::mem::take(&mut charge.failures), now_ms());
     match (outcome.as_ref().map(StatusCode::as_u16), charge.state) {

@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use catena_middleware::{Error, web_client::WebClient};
+use catena_middleware::{Error, web_client::WebClient, webhook::WebhookKeys};
 use catena_util::secrets::without_path;
-use http::{Method, Request, Response, header};
+use http::{Method, Request, Response, header, request::Builder};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
@@ -28,6 +28,8 @@ pub(crate) struct Receiver {
     protocol: Protocol,
     url: String,
     client: WebClient,
+    /// They sign the notifications of a webhook.
+    keys: Option<WebhookKeys>,
 }
 
 /// Why a delivery has failed. It does not contain the URL, which can be a secret.
@@ -40,13 +42,18 @@ impl From<Error> for Failure {
 }
 
 impl Receiver {
-    pub(crate) fn new(protocol: Protocol, url: &str) -> Result<Self, String> {
+    pub(crate) fn new(
+        protocol: Protocol,
+        url: &str,
+        keys: Option<WebhookKeys>,
+    ) -> Result<Self, String> {
         let client = WebClient::new(&url.parse().map_err(|_| "expected a URL")?)?;
         let url = url.to_owned();
         Ok(Self {
             protocol,
             url,
             client,
+            keys,
         })
     }
 
@@ -80,17 +87,27 @@ impl Receiver {
         accepted(self.send(Method::POST, path, body.to_string()).await?)
     }
 
+    /// Sends a notification to a webhook. `id` is the same if it is sent again.
+    pub(super) async fn notify(&self, id: &str, body: &Value) -> Result<Bytes, Failure> {
+        let (mut request, body) = (Request::post(&self.url), body.to_string());
+        if let Some(keys) = &self.keys {
+            request = keys.sign(request, id, body.as_bytes());
+        }
+        accepted(self.exchange(request, body).await?)
+    }
+
     pub(super) async fn send(
         &self,
         method: Method,
         path: &str,
         body: String,
     ) -> Result<Response<Bytes>, Failure> {
-        let url = match path {
-            "" => self.url.clone(),
-            _ => format!("{}{path}", self.url.trim_end_matches('/')),
-        };
-        let request = Request::builder().method(method).uri(url);
+        let url = format!("{}{path}", self.url.trim_end_matches('/'));
+        self.exchange(Request::builder().method(method).uri(url), body)
+            .await
+    }
+
+    async fn exchange(&self, request: Builder, body: String) -> Result<Response<Bytes>, Failure> {
         let request = request.header(header::CONTENT_TYPE, "application/json");
         let request = request.body(body.into()).map_err(Error::internal)?;
         let response = timeout(TIMEOUT, self.client.send(request)).await;

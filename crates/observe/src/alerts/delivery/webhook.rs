@@ -29,8 +29,11 @@ pub(super) async fn update(receiver: &Receiver, alerts: &Alerts) -> Result<(), F
         lines.extend(advice_lines(&incident.alerts));
         lines.extend(cause_lines(&incident.causes));
         let body = json!({ "status": status, "text": lines.join("\n"), "incident": incident });
+        // Incidents of different systems can have the same number.
+        let (opened, causes) = (incident.opened_ms, next.causes.len());
+        let id = format!("incident-{}-{opened}-{status}-{causes}", incident.id);
         // A notification that the receiver refuses must not hold up the others.
-        match receiver.post("", &body).await {
+        match receiver.notify(&id, &body).await {
             Ok(_) => {
                 alerts
                     .record
