@@ -17,6 +17,7 @@ use tower::{ServiceExt, service_fn};
 use crate::{
     gate::Gate,
     mesh::Guard,
+    module::Visitors,
     plain_errors::{into_envelope, is_plain_error},
     routes::Routers,
 };
@@ -32,6 +33,7 @@ pub(crate) struct Dispatcher {
     pub(crate) gate: Option<Gate>,
     pub(crate) guard: Option<Arc<Guard>>,
     pub(crate) routers: Routers,
+    pub(crate) visitors: Option<Visitors>,
 }
 
 impl Dispatcher {
@@ -56,8 +58,25 @@ impl Dispatcher {
         }
         let identity = match &self.authentication {
             Some(authentication) => match authentication.authenticate(request).await {
+                Ok(None) => {
+                    if let Some(visitors) = &self.visitors
+                        && visitors.is_for_public_route(authentication, request)
+                    {
+                        Box::pin(visitors.vouch_for(authentication, request)).await;
+                    }
+                    None
+                }
                 Ok(identity) => identity,
-                Err(refusal) => return *refusal,
+                Err(refusal) => {
+                    let Some(visitors) = &self.visitors else {
+                        return *refusal;
+                    };
+                    match Box::pin(visitors.admit(authentication, request)).await {
+                        Ok(true) => None,
+                        Ok(false) => return *refusal,
+                        Err(error) => return Protocol::of(request).error_response(error),
+                    }
+                }
             },
             None => None,
         };

@@ -186,6 +186,7 @@ mod tests {
             compression: None,
             gate: None,
             guard: None,
+            visitors: None,
             routers: routes.into_routers(&process).unwrap(),
         };
         router_for(dispatcher.into_handler())

@@ -24,6 +24,7 @@ use crate::{
     dispatcher::Dispatcher,
     gate::Gate,
     mesh::{Guard, Role},
+    module::Visitors,
     routes::Routes,
 };
 
@@ -57,6 +58,7 @@ pub struct Service {
     pub(crate) gate: Option<Gate>,
     pub(crate) mesh_role: Role,
     pub(crate) guard: Option<Arc<Guard>>,
+    pub(crate) visitors: Option<Visitors>,
     pub(crate) before_serving: Option<BeforeServing>,
 }
 
@@ -100,6 +102,7 @@ impl Service {
             gate: None,
             mesh_role: Role::Member,
             guard: None,
+            visitors: None,
             before_serving: None,
         }
     }
@@ -365,6 +368,7 @@ impl Service {
             gate: self.gate,
             guard: self.guard,
             routers: self.routes.into_routers(process)?,
+            visitors: self.visitors,
         };
         let service = chain.layer(Router::new());
         let service = service.with_handler(dispatcher.into_handler());

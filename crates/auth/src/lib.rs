@@ -48,6 +48,8 @@ pub use authenticator::Authenticator;
 pub use identity::Identity;
 pub use login::{Account, Accounts, Tokens};
 pub use middleware::AuthMiddleware;
+#[doc(hidden)]
+pub use middleware::BuiltInRoute;
 pub use reasons::{
     AUTH_NOT_CONFIGURED, AUTH_NOT_READY, LOGIN_FAILED, SCOPE_MISSING, TOKEN_EXPIRED, TOKEN_INVALID,
     TOKEN_MISSING, TOO_MANY_LOGINS,

@@ -17,7 +17,7 @@ use catena_middleware::{
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 
 use crate::{
-    AccessRules, Authenticator, Identity, TOKEN_MISSING, access::Requirement,
+    Access, AccessRules, Authenticator, Identity, TOKEN_MISSING, access::Requirement,
     identity::PublicRequest, revocable_response,
 };
 
@@ -26,6 +26,11 @@ const SCHEME: &str = "Bearer ";
 
 /// The query parameter for browsers, which cannot set headers of WebSockets and event streams.
 const TOKEN_PARAMETER: &str = "access_token=";
+
+/// The extension of a request whose [`RouteRules`] are those of a built-in service's route, and not of a
+/// configured route.
+#[derive(Clone, Copy, Debug)]
+pub struct BuiltInRoute;
 
 impl Authenticator {
     /// Requires authentication for all requests to a router, including those for unknown paths.
@@ -108,6 +113,50 @@ impl AuthMiddleware {
     /// result of [`authenticate`](Self::authenticate).
     pub fn end_when_revoked(&self, response: Response<Body>, identity: Identity) -> Response<Body> {
         revocable_response::end_when_revoked(response, identity, self.authenticator.revoked_ids())
+    }
+
+    /// Whether a public rule that is no catch-all names a request for a built-in route.
+    #[doc(hidden)]
+    pub fn is_public_route(&self, request: &Request<Body>) -> bool {
+        let (method, path) = (request.method(), request.uri().path());
+        let extensions = request.extensions();
+        (extensions.get::<RouteRules>().is_none() || extensions.get::<BuiltInRoute>().is_some())
+            && self.authenticator.with_settings(|settings| {
+                settings.and_then(|it| it.access.find_specific(method, path))
+                    == Some(&Access::Public)
+            })
+    }
+
+    /// Whether the service behind a public route gets a valid token with the request. The handlers for
+    /// users and the chat pass on only the tokens that a rule has required.
+    #[doc(hidden)]
+    pub async fn passes_token_on(&self, request: &mut Request<Body>) -> bool {
+        let token = SentToken::of(request).ok();
+        let token = token.filter(|token| token.header.is_some() && !self.is_operation(request));
+        match token {
+            Some(token) => self.authenticator.verify(token.text).await.is_ok(),
+            None => false,
+        }
+    }
+
+    /// Makes a call public for which a gateway vouches. Returns `false` unless the method belongs to an
+    /// operation with routes, and has no rule that requires a token.
+    #[doc(hidden)]
+    pub fn make_public(&self, request: &mut Request<Body>) -> bool {
+        let is_allowed = self.is_operation(request)
+            && self.authenticator.with_settings(|settings| {
+                let path = request.uri().path();
+                settings.is_some() && !Requirement::of_grpc_method(path, settings).needs_token
+            });
+        if is_allowed {
+            request.extensions_mut().insert(PublicRequest);
+        }
+        is_allowed
+    }
+
+    fn is_operation(&self, request: &Request<Body>) -> bool {
+        let mut operations = self.own.operations().iter();
+        operations.any(|operation| operation.find(request, false).is_some())
     }
 
     /// Returns the sender of the request. `None` if the request needs no token.

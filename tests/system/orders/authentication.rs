@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use catena_api::{
+    inventory::{GetProductRequest, inventory_client::InventoryClient},
     ledger::{AuditRequest, ListEntriesRequest, ledger_client::LedgerClient},
     order::{
         FindOrdersRequest, ListReconciliationsRequest, MoveBucketsRequest, OrderRequest,
@@ -22,6 +23,7 @@ use crate::{
 
 pub(crate) const CASES: &[Case] = &[
     case!(users_reach_only_their_own_data),
+    case!(public_rules_open_their_routes_and_nothing_else),
     case!(another_first_issuer_gets_the_users_only_by_a_command),
     case!(internal_methods_need_the_key_of_the_chain),
 ];
@@ -124,6 +126,69 @@ async fn users_reach_only_their_own_data(chain: &mut Chain) -> Result<()> {
     let foreign = orders.get(request(get.clone(), &bob, None)?).await;
     assert_eq!(code(foreign), Code::NotFound);
     assert_eq!(code(orders.get(get).await), Code::Unauthenticated);
+    Ok(())
+}
+
+async fn public_rules_open_their_routes_and_nothing_else(chain: &mut Chain) -> Result<()> {
+    let file = chain.path("auth.yaml");
+    chain.catena(&format!("ctl auth init {file}")).await?.ok()?;
+    let rules = r#"
+  access:
+    - { path: "/stock/{sku}", public: true }
+    - { path: /products/cake, public: true }
+    - { path: /users, methods: [GET], public: true }
+    - { path: /products, public: true }
+    - { path: /catena.inventory.v1.Inventory/ListProducts, scopes: [admin] }
+    - { path: "/admin/products/{sku}/stock", public: true }
+"#;
+    std::fs::write(&file, std::fs::read_to_string(&file)? + rules)?;
+    chain.set("auth", &file);
+    chain.gateway = client(chain, "root --scope admin").await?;
+    chain.add_with("user", &["user"], &["--user-database=store:"])?;
+    chain.start_together().await?;
+    chain.gateway.add_product("tea", 10).await?;
+    chain.gateway.add_product("cake", 10).await?;
+
+    let (ann, nobody) = (
+        client(chain, "ann").await?,
+        Gateway::at(chain.gateway.address.clone()),
+    );
+    let expired = Gateway {
+        token: Some("expired".to_owned()),
+        ..nobody.clone()
+    };
+    for visitor in [&nobody, &expired, &ann] {
+        for path in ["/stock/tea", "/products/cake", "/users"] {
+            visitor.get_until(path, |_| true).await?;
+        }
+    }
+    for path in ["/products/tea", "/products", "/users/1", "/orders"] {
+        assert_eq!(nobody.get(path).await?.status, 401, "{path}");
+    }
+    let add = nobody.call(
+        "POST",
+        "/admin/products/tea/stock",
+        "",
+        json!({"quantity": 1}),
+    );
+    assert_eq!(add.await?.status, 401);
+
+    let mut inventory = InventoryClient::new(connect(chain.address("all", "inventory")).await?);
+    let cake = GetProductRequest {
+        sku: "cake".to_owned(),
+    };
+    assert_eq!(
+        code(inventory.get_product(cake.clone()).await),
+        Code::Unauthenticated
+    );
+    let mut guessed = Request::new(cake);
+    guessed
+        .metadata_mut()
+        .insert("authorization", "Visitor guess".parse()?);
+    assert_eq!(
+        code(inventory.get_product(guessed).await),
+        Code::PermissionDenied
+    );
     Ok(())
 }
 

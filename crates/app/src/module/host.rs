@@ -13,7 +13,8 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    DocumentResult, Documents, Module, ModuleSettings, Values, log_levels::LogLevels, parse,
+    DocumentResult, Documents, Module, ModuleSettings, Values, Visitors, log_levels::LogLevels,
+    parse,
 };
 use crate::{
     App, RunningService, Service, StartError,
@@ -226,7 +227,8 @@ impl Context<'_> {
         let settings = &self.settings;
         let flag = format!("--{}-listen", self.module.name()).leak();
         let service = service.listen(settings.text(LISTEN.name), flag);
-        let service = service.operations((self.host.operations)(self.module));
+        let mut service = service.operations((self.host.operations)(self.module));
+        service.visitors = Some(Visitors::new(self.app(), self.module.is_entry_point()));
         if self.module.is_entry_point() {
             return Ok(service.without_registration());
         }

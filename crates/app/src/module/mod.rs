@@ -30,6 +30,7 @@ mod review;
 mod settings;
 mod shared_key;
 mod table;
+mod visitors;
 
 pub use catena_config::{Reader, Result as DocumentResult};
 pub use clap;
@@ -41,6 +42,8 @@ pub use review::{KnownNames, Lookup, Names, main_name};
 pub use settings::{ModuleSettings, check, declare};
 pub use shared_key::SharedKey;
 pub use table::table;
+pub use visitors::VISITOR_SCHEME;
+pub(crate) use visitors::Visitors;
 
 pub use crate::mesh::report_certificate;
 #[cfg(feature = "queue")]

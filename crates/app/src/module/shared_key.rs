@@ -50,6 +50,11 @@ impl SharedKey {
         })
     }
 
+    /// The secret when it was last read.
+    pub(super) fn known(&self) -> Option<Bytes> {
+        self.known.lock().clone()
+    }
+
     /// The metadata for gRPC calls.
     pub async fn metadata(&self) -> Result<MetadataMap> {
         let mut metadata = MetadataMap::new();
@@ -73,8 +78,7 @@ impl SharedKey {
                 .is_some_and(|(key, given)| hash(&key).as_ref() == hash(given).as_ref())
         };
         Box::pin(async move {
-            let known = self.known.lock().clone();
-            if matches(known) || (given.is_some() && matches(self.read().await?)) {
+            if matches(self.known()) || (given.is_some() && matches(self.read().await?)) {
                 return Ok(());
             }
             let (owner, header) = (self.owner, self.header);

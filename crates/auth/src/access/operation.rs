@@ -69,7 +69,7 @@ impl Operation {
 
     /// The item of [`requests`](Self::requests) that a request is. A configured route can have the
     /// path of a REST route, but leads to another service.
-    pub(super) fn find<B>(
+    pub(crate) fn find<B>(
         &self,
         request: &Request<B>,
         has_configured_route: bool,

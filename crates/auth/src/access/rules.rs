@@ -95,7 +95,7 @@ impl AccessRules {
         self
     }
 
-    pub(super) fn operations(&self) -> &[Operation] {
+    pub(crate) fn operations(&self) -> &[Operation] {
         &self.operations
     }
 
@@ -108,7 +108,7 @@ impl AccessRules {
     }
 
     /// The rule in the settings for a request, unless it is a catch-all.
-    pub(super) fn find_specific(&self, method: &Method, path: &str) -> Option<&Access> {
+    pub(crate) fn find_specific(&self, method: &Method, path: &str) -> Option<&Access> {
         let entry = self.rules.find(method, path)?;
         entry.is_specific.then_some(&entry.access)
     }

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use axum::{Router, body::Body};
-use catena_app::{App, StartError, module::Context};
+use catena_app::{App, StartError, auth::BuiltInRoute, module::Context};
 use catena_middleware::{
     RequestContext,
     admit::content,
@@ -182,6 +182,7 @@ impl Routing {
         }
         let found = FoundRoute::Annotated(found, self.transcoder.clone());
         request.extensions_mut().insert(found);
+        request.extensions_mut().insert(BuiltInRoute);
         content::postpone(request);
         Some(RouteRules {
             timeout: None,

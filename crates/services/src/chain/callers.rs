@@ -1,6 +1,6 @@
 //! [`Callers`]: decides for which user a request is made.
 
-use catena_app::{App, Identity, auth::Authenticator};
+use catena_app::{App, Identity, auth::Authenticator, module::VISITOR_SCHEME};
 use catena_middleware::{
     Error, Language, Result, reasons,
     validate::{Checker, Field, Rule},
@@ -79,7 +79,9 @@ impl Callers {
     fn identity(&self, request: &Request<()>) -> Result<Option<(Identity, bool)>> {
         // If a service without `--auth` gets a token, the flag was probably forgotten. `Identity::of` below refuses
         // such a request. Accepting it would make every user an administrator.
-        if self.authenticator.is_none() && !request.metadata().contains_key("authorization") {
+        let sent = request.metadata().get("authorization");
+        let token = sent.filter(|it| !it.as_bytes().starts_with(VISITOR_SCHEME.as_bytes()));
+        if self.authenticator.is_none() && token.is_none() {
             return Ok(None);
         }
         let identity = Identity::of(request.extensions())?;

@@ -119,6 +119,9 @@ impl Service {
             // It shows all keys.
             prefixes.push(String::new());
         }
+        if !self.is_gateway && built_in(self.name.as_str()).is_some() {
+            prefixes.push(self.key("auth", "visitor-key"));
+        }
         if self.name.as_str() == SCALER {
             prefixes.push(self.key(catena_observe::KEY_ROOT, "query-key"));
         }
