@@ -14,8 +14,7 @@ use catena_middleware::{
     serve::{ConnectionLimits, ServerHandle, ServerTls, Threads, serve_on},
 };
 use catena_registry::{
-    Endpoint, Instance, RegisterOptions, Registry, RegistryOptions, Scheme, ServiceName,
-    channel::{self, Channel},
+    Endpoint, Instance, RegisterOptions, Registry, RegistryOptions, Scheme, ServiceName, channel,
 };
 use catena_telemetry::{
     metrics::Registry as MetricsRegistry,
@@ -36,8 +35,10 @@ use crate::{
     ProcessState, RunningService, Service, Settings, StartError,
     address::{default_route_address, instance_id, is_loopback, registered_address_and_id},
     authentication::Authentication,
+    clients::Channels,
     gate::Gate,
     mesh::Membership,
+    module::built_in,
     registration::{Registrant, RegistrationCheck, RegistrationHandle},
     resource_gauges::ResourceGauges,
     service::RegistrationSettings,
@@ -66,8 +67,8 @@ pub(crate) struct Inner {
     /// Adds deadline, trace, language and authorization to gRPC calls.
     pub(crate) outbound: Outbound,
     pub(crate) registration_check: RegistrationCheck,
-    /// The channels to other services, for their metrics.
-    pub(crate) channels: Arc<Mutex<Vec<Channel>>>,
+    /// The channels to other services.
+    pub(crate) channels: Arc<Mutex<Channels>>,
     pub(crate) upstreams: Upstreams,
     /// The configuration, once it was read.
     config: OnceCell<Config>,
@@ -128,10 +129,10 @@ impl App {
         let metrics = Arc::new(MetricsRegistry::new()?);
         let registry_metrics = registry.clone();
         metrics.add_writer(move |text| registry_metrics.write_metrics(text));
-        let channels: Arc<Mutex<Vec<Channel>>> = Arc::default();
+        let channels: Arc<Mutex<Channels>> = Arc::default();
         let known_channels = channels.clone();
         metrics.add_writer(move |text| {
-            let channels = known_channels.lock();
+            let channels = known_channels.lock().for_metrics();
             if !channels.is_empty() {
                 channel::write_metrics(&channels, text);
             }
@@ -307,6 +308,9 @@ impl App {
         ServiceName::new(&id)?;
         let mut instance = Instance::new(ServiceName::new(service)?, &id, endpoints);
         own.attributes.apply_to(&mut instance);
+        if settings.is_built_in {
+            built_in::mark(&mut instance);
+        }
         let defaults = RegisterOptions::default();
         let layouts = own.layouts.clone().or(settings.layouts);
         Ok(Registrant {

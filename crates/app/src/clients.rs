@@ -1,5 +1,7 @@
 //! The clients with which a program calls other services.
 
+use std::collections::BTreeMap;
+
 use catena_config::{ConfigOptions, StoreOptions};
 use catena_middleware::{Outbound, Transport};
 use catena_registry::{
@@ -11,8 +13,21 @@ use futures_util::{Stream, StreamExt, future::ready, stream};
 
 use crate::{
     App, ServiceClient, StartError, UpstreamSettings, address::registered_address_and_id,
-    balanced_transport,
+    balanced_transport, module::built_in::Selection,
 };
+
+/// The channels of a program, by service and by whether they reach only a built-in service.
+#[derive(Default)]
+pub(crate) struct Channels(BTreeMap<(ServiceName, bool), Channel>);
+
+impl Channels {
+    /// Metrics have one series for each name. Of two channels, that to the built-in service counts.
+    pub(crate) fn for_metrics(&self) -> Vec<Channel> {
+        let by_name = self.0.iter().map(|((name, _), channel)| (name, channel));
+        let by_name = BTreeMap::from_iter(by_name);
+        by_name.into_values().cloned().collect()
+    }
+}
 
 impl App {
     /// A client of an HTTP service. It finds the instances through the registry, and balances the
@@ -61,22 +76,35 @@ impl App {
     /// `balanced_transport(app.channel("shop")?, &Outbound::new(limit))`. There is one channel for
     /// each service, and `/metrics` includes its metrics.
     pub fn channel(&self, service: &str) -> Result<Channel, StartError> {
-        let service = ServiceName::lenient(service)?;
+        self.channel_to(service, false)
+    }
+
+    /// Like [`channel`](Self::channel), for the built-in service `user` or `chat`. If another service
+    /// has the same name, its instances get no calls.
+    pub fn built_in_channel(&self, service: &str) -> Result<Channel, StartError> {
+        self.channel_to(service, true)
+    }
+
+    fn channel_to(&self, service: &str, is_built_in: bool) -> Result<Channel, StartError> {
+        let key = (ServiceName::lenient(service)?, is_built_in);
         let mut channels = self.inner.channels.lock();
-        if let Some(known) = channels
-            .iter()
-            .find(|channel| *channel.service() == service)
-        {
+        if let Some(known) = channels.0.get(&key) {
             return Ok(known.clone());
         }
+        let service = key.0.clone();
         let upstream = self.upstreams().of(&service);
         let preferences = self.upstreams().preferences(&service);
+        let mut selection = is_built_in.then(Selection::default);
         let instances = self.instances(service.clone());
+        let instances = instances.map(move |change| match &mut selection {
+            Some(selection) => selection.apply(change),
+            None => change,
+        });
         let options = self.options_for(&service);
         let channel = Channel::new(service, instances, None, options)
             .with_preferences(preferences)
             .with_extension(upstream);
-        channels.push(channel.clone());
+        channels.0.insert(key, channel.clone());
         Ok(channel)
     }
 

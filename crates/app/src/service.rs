@@ -72,6 +72,7 @@ pub(crate) struct RegistrationSettings {
     pub(crate) advertise: Option<String>,
     pub(crate) layouts: Option<Vec<Layout>>,
     pub(crate) ttl: Option<Duration>,
+    pub(crate) is_built_in: bool,
     /// A TTL from a source that needs the store. If it yields `None`, `ttl` applies.
     pub(crate) ttl_later: Option<BoxFuture<'static, Option<Duration>>>,
 }

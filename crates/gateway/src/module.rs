@@ -292,7 +292,8 @@ impl GatewayModule {
 #[inline]
 fn own_routes(context: &Context<'_>, features: &LiveFeatures) -> Result<Router, StartError> {
     let app = context.app();
-    let chat_service = balanced_transport(app.channel("chat")?, &Outbound::without_limit());
+    let chat_service =
+        balanced_transport(app.built_in_channel("chat")?, &Outbound::without_limit());
     let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
     let mut groups = vec![Group::Config, Group::Chat, Group::Jobs];
     let mut routes = config_api::router(center.clone(), app.closing())
@@ -325,7 +326,7 @@ fn user_client(
         return Ok((client, users.outbound));
     }
     let (app, outbound) = (context.app(), Outbound::default());
-    let channel = app.channel("user")?;
+    let channel = app.built_in_channel("user")?;
     let problem = "the gateway has no routes, and no instance of the service \"user\" is known yet: publish routes, or start one with \
                    `catena run user`";
     app.assign_check(DISCOVERY_CHECK, NAME);

@@ -229,6 +229,7 @@ impl Context<'_> {
         let service = service.listen(settings.text(LISTEN.name), flag);
         let mut service = service.operations((self.host.operations)(self.module));
         service.visitors = Some(Visitors::new(self.app(), self.module.is_entry_point()));
+        service.registration.is_built_in = true;
         if self.module.is_entry_point() {
             return Ok(service.without_registration());
         }

@@ -17,6 +17,7 @@
 //!
 //! `tests/module/notes` is a small example.
 
+pub mod built_in;
 mod documents;
 pub mod election;
 mod finding;

@@ -1,9 +1,9 @@
 //! `catena ctl svc`: lists services and their instances, and overrides instances.
 
-use std::{collections::BTreeSet, pin::pin};
+use std::{collections::BTreeSet, pin::pin, sync::Arc};
 
 use anyhow::{Result, bail, ensure};
-use catena_app::module::table;
+use catena_app::module::{built_in, table};
 use catena_registry::{
     Discovery, Instance, Override, Registry, ServiceName, Status, discover::UnreadableKey,
 };
@@ -92,9 +92,10 @@ pub(super) async fn run(registry: &Registry, command: Command) -> Result<()> {
 async fn services(registry: &Registry) -> Result<()> {
     let listing = registry.listing().await?;
     let mut rows = vec![["SERVICE", "INSTANCES", "VERSIONS"].map(str::to_owned)];
-    let mut has_versions = false;
+    let (mut has_versions, mut clashes) = (false, Vec::new());
     for service in &listing.services {
         let instances = registry.instances(service).await?.instances;
+        clashes.extend(clash(service, &instances));
         let versions = instances.iter().map(|instance| instance.version.as_str());
         let versions: BTreeSet<_> = versions.filter(|version| !version.is_empty()).collect();
         has_versions |= !versions.is_empty();
@@ -109,6 +110,7 @@ async fn services(registry: &Registry) -> Result<()> {
         rows.iter_mut().for_each(|[.., versions]| versions.clear());
     }
     crate::print(table(&rows).trim_end());
+    clashes.into_iter().for_each(crate::print_to_stderr);
     warn_of(&listing.unreadable);
     if !listing.is_complete {
         crate::print_to_stderr(
@@ -129,8 +131,24 @@ async fn instances(registry: &Registry, service: &ServiceName) -> Result<()> {
         }
     }
     crate::print(table(&rows).trim_end());
+    if let Some(clash) = clash(service, &instances) {
+        crate::print_to_stderr(clash);
+    }
     warn_of(&registry.unreadable_keys(service).await?);
     Ok(())
+}
+
+/// The warning for a name that both a built-in service and another service have.
+fn clash(service: &ServiceName, instances: &[Arc<Instance>]) -> Option<String> {
+    let others = built_in::namesakes(instances).into_iter();
+    let ids = Vec::from_iter(others.map(|instance| cell(&instance.id))).join(", ");
+    (!ids.is_empty()).then(|| {
+        format!(
+            "warning: the name {service} clashes: these instances are not of the built-in service: {ids}. \
+             Built-in routes do not call them, but other callers of {service} reach both services; \
+             rename your service, or do not run the built-in one"
+        )
+    })
 }
 
 fn warn_of(unreadable: &[UnreadableKey]) {
@@ -241,13 +259,18 @@ const COLUMNS: [&str; 6] = ["ID", "ENDPOINTS", "STATE", "VERSION", "ZONE", "LABE
 const BASIC_COLUMNS: usize = 3;
 
 fn has_attributes(instance: &Instance) -> bool {
-    !instance.version.is_empty() || instance.zone.is_some() || !instance.metadata.is_empty()
+    !instance.version.is_empty() || instance.zone.is_some() || labels(instance).next().is_some()
+}
+
+/// The labels that users have set.
+fn labels(instance: &Instance) -> impl Iterator<Item = (&String, &String)> {
+    let labels = instance.metadata.iter();
+    labels.filter(|(name, _)| *name != built_in::LABEL)
 }
 
 fn row(instance: &Instance) -> [String; COLUMNS.len()] {
     let endpoints: Vec<String> = instance.endpoints.iter().map(ToString::to_string).collect();
-    let labels = instance.metadata.iter();
-    let labels: Vec<String> = labels
+    let labels: Vec<String> = labels(instance)
         .map(|(name, value)| format!("{name}={value}"))
         .collect();
     [
