@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     LiveFeatureSettings, LiveFeatures, UserClient, chat, config_api, nacos,
-    routes::{Group, auth, openapi},
+    routes::{Group, auth, openapi, prometheus},
     transcode::{annotated_routes, own_paths},
 };
 
@@ -214,6 +214,7 @@ impl Module for GatewayModule {
             .threads(catena_middleware::serve::Threads::PerCore)
             .limits(limits(settings))
             .without_time_limit(chat::PATH)
+            .without_time_limit(prometheus::PATH)
             .without_time_limit(config_api::PREFIX)
             .without_time_limit(nacos::PREFIX)
             .tls(tls_files(settings).map_err(StartError::Setting)?);
@@ -297,6 +298,7 @@ fn own_routes(context: &Context<'_>, features: &LiveFeatures) -> Result<Router, 
     let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
     let mut groups = vec![Group::Config, Group::Chat, Group::Jobs];
     let mut routes = config_api::router(center.clone(), app.closing())
+        .merge(prometheus::router(app.registry()))
         .merge(chat::router(chat_service, app.closing()));
     if context.settings.get(&NACOS) {
         groups.push(Group::Nacos);

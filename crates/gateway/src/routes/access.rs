@@ -21,6 +21,7 @@ pub(crate) fn rules() -> Vec<(&'static str, Access)> {
         ("/chat", Access::PublicPage),
         ("/chat/page.js", Access::Public),
         ("/v1/config/{*rest}", Access::scope("admin")),
+        (super::prometheus::PATH, Access::scope("metrics")),
         ("/nacos/{*rest}", Access::scope("admin")),
     ]
 }

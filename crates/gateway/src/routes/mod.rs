@@ -9,6 +9,7 @@ pub mod auth;
 mod get_user;
 pub mod openapi;
 mod ping;
+pub mod prometheus;
 mod route;
 mod router;
 mod table;

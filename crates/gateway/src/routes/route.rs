@@ -41,7 +41,8 @@ pub enum Group {
     /// Requests that run in the background. They exist only with
     /// [`LiveFeatures`](crate::LiveFeatures).
     Jobs,
-    /// The configuration centre: [`config_api::router`](crate::config_api::router).
+    /// The configuration centre and the registry: [`config_api::router`](crate::config_api::router) and
+    /// [`prometheus::router`](crate::routes::prometheus::router).
     Config,
     /// Logins: [`auth::router`](crate::routes::auth::router). They exist only with authentication.
     Login,

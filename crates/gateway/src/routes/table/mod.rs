@@ -9,7 +9,9 @@ mod nacos;
 mod process;
 mod users;
 
-pub(crate) use {chat::*, config::*, documentation::*, jobs::*, login::*, users::*};
+pub(crate) use {
+    chat::*, config::*, documentation::*, jobs::*, login::*, process::PROMETHEUS_TARGETS, users::*,
+};
 
 use super::DocumentedRoute;
 
@@ -49,6 +51,7 @@ table! {
     process::HEALTHZ,
     process::READYZ,
     process::METRICS,
+    process::PROMETHEUS_TARGETS,
     jobs::READ_JOB,
     documentation::OPENAPI,
     documentation::DOCS,

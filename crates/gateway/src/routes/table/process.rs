@@ -1,9 +1,10 @@
-//! Health and metrics. The middleware serves them.
+//! Health and metrics. The middleware serves those of the process.
 
 use serde_json::{Value, json};
 
 use crate::routes::{
-    openapi::schema::{map_of, object, text},
+    openapi::schema::{list_of, map_of, object, text},
+    prometheus,
     route::{Content, DocumentedResponse, DocumentedRoute, Group},
 };
 
@@ -42,6 +43,26 @@ pub(crate) static METRICS: DocumentedRoute = DocumentedRoute {
     )],
     ..DocumentedRoute::new(Group::Process, "GET", "/metrics", "metrics for Prometheus")
 };
+
+pub(crate) static PROMETHEUS_TARGETS: DocumentedRoute = DocumentedRoute {
+    responses: &[DocumentedResponse::new(
+        200,
+        "one target group for each instance",
+        Some(Content::Json(target_groups)),
+    )],
+    ..DocumentedRoute::new(
+        Group::Config,
+        "GET",
+        prometheus::PATH,
+        "the instances of all services, for Prometheus' HTTP service discovery",
+    )
+};
+
+fn target_groups() -> Value {
+    list_of(object(
+        json!({"targets": list_of(text()), "labels": map_of(text())}),
+    ))
+}
 
 fn health() -> Value {
     object(json!({"status": text(), "checks": map_of(text())}))
