@@ -1,8 +1,8 @@
 //! The whole system as real processes: a store, a gateway and the built-in services.
 //!
 //! The name of each test begins with its subject: [`orders`], [`observe`], [`console`], [`mesh`],
-//! [`regions`] or [`scaling`]. `tests/run system mesh::` runs one subject. The subjects share one
-//! program, so that the tests of one run while those of another wait.
+//! [`regions`], [`scaling`] or [`own_services`]. `tests/run system mesh::` runs one subject. The subjects
+//! share one program, so that the tests of one run while those of another wait.
 
 mod console;
 mod fixture;
@@ -11,6 +11,7 @@ mod load;
 mod mesh;
 mod observe;
 mod orders;
+mod own_services;
 mod regions;
 mod scaling;
 
@@ -42,6 +43,7 @@ const CASES: &[&[Case]] = &[
     orders::api::CASES,
     orders::example::CASES,
     orders::webhooks::CASES,
+    own_services::CASES,
     observe::monitoring::CASES,
 ];
 
@@ -74,6 +76,7 @@ fn main() -> ExitCode {
     }
     let mut suite = Suite::from_args();
     regions::add(&mut suite);
+    own_services::add(&mut suite);
     orders::servers::add(&mut suite);
     observe::skywalking::add(&mut suite);
     for case in CASES.concat() {

@@ -1,4 +1,4 @@
-//! Programs that are built from Go modules below `tests/peers`.
+//! Programs that are built from Go modules below `tests/peers`, and the example of the manual.
 
 use std::{
     fmt, fs, io,
@@ -8,7 +8,9 @@ use std::{
 
 use super::{
     Tool,
-    install::{MissingProgram, files_with_extension, install_once, peers_dir, run_install_command},
+    install::{
+        MissingProgram, files_with_extension, install_once, peers_dir, root, run_install_command,
+    },
 };
 
 /// A Go library that registers service instances in etcd. `tests/peers/registry/peer` describes the
@@ -119,6 +121,22 @@ pub fn grpc_gateway() -> Result<PathBuf, MissingProgram> {
     });
     let dir = built.map_err(|error| MissingProgram::new("grpc-gateway", error))?;
     Ok(dir.join("grpc-gateway"))
+}
+
+/// Returns the service in `docs/examples/go`, building it if necessary.
+pub fn go_example() -> Result<Tool, MissingProgram> {
+    let module = root().join("docs/examples/go");
+    let built = pin(&module).and_then(|pin| {
+        install_once("go-example", &pin, |dir| {
+            let mut go = Command::new("go");
+            go.current_dir(&module)
+                .args(["build", "-trimpath", "-buildvcs=false", "-o"])
+                .arg(dir.join("greeter"));
+            run_install_command(go, "go")
+        })
+    });
+    let dir = built.map_err(|error| MissingProgram::new("the example in Go", error))?;
+    Ok(Tool::new(dir.join("greeter")))
 }
 
 /// The checksums of a Go module's dependencies and all its sources, up to one folder deep.
