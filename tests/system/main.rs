@@ -1,8 +1,8 @@
 //! The whole system as real processes: a store, a gateway and the built-in services.
 //!
 //! The name of each test begins with its subject: [`cluster`], [`backup`], [`orders`], [`observe`],
-//! [`console`], [`mesh`], [`regions`] or [`scaling`]. `tests/run system mesh::` runs one subject. The
-//! subjects share one program, so that the tests of one run while those of another wait.
+//! [`console`], [`mesh`], [`regions`], [`scaling`] or [`own_services`]. `tests/run system mesh::` runs one
+//! subject. The subjects share one program, so that the tests of one run while those of another wait.
 
 mod backup;
 mod cluster;
@@ -14,6 +14,7 @@ mod mesh;
 mod network;
 mod observe;
 mod orders;
+mod own_services;
 mod regions;
 mod scaling;
 
@@ -45,6 +46,8 @@ const CASES: &[&[Case]] = &[
     orders::upgrade::CASES,
     orders::api::CASES,
     orders::example::CASES,
+    orders::webhooks::CASES,
+    own_services::CASES,
     observe::monitoring::CASES,
 ];
 
@@ -78,6 +81,7 @@ fn main() -> ExitCode {
     let mut suite = Suite::from_args();
     cluster::add(&mut suite);
     regions::add(&mut suite);
+    own_services::add(&mut suite);
     orders::servers::add(&mut suite);
     observe::skywalking::add(&mut suite);
     for case in CASES.concat() {

@@ -24,6 +24,7 @@ use crate::{
     dispatcher::Dispatcher,
     gate::Gate,
     mesh::{Guard, Role},
+    module::Visitors,
     routes::Routes,
 };
 
@@ -57,6 +58,7 @@ pub struct Service {
     pub(crate) gate: Option<Gate>,
     pub(crate) mesh_role: Role,
     pub(crate) guard: Option<Arc<Guard>>,
+    pub(crate) visitors: Option<Visitors>,
     pub(crate) before_serving: Option<BeforeServing>,
 }
 
@@ -70,6 +72,7 @@ pub(crate) struct RegistrationSettings {
     pub(crate) advertise: Option<String>,
     pub(crate) layouts: Option<Vec<Layout>>,
     pub(crate) ttl: Option<Duration>,
+    pub(crate) is_built_in: bool,
     /// A TTL from a source that needs the store. If it yields `None`, `ttl` applies.
     pub(crate) ttl_later: Option<BoxFuture<'static, Option<Duration>>>,
 }
@@ -100,6 +103,7 @@ impl Service {
             gate: None,
             mesh_role: Role::Member,
             guard: None,
+            visitors: None,
             before_serving: None,
         }
     }
@@ -365,6 +369,7 @@ impl Service {
             gate: self.gate,
             guard: self.guard,
             routers: self.routes.into_routers(process)?,
+            visitors: self.visitors,
         };
         let service = chain.layer(Router::new());
         let service = service.with_handler(dispatcher.into_handler());

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     LiveFeatureSettings, LiveFeatures, UserClient, chat, config_api, nacos,
-    routes::{Group, auth, openapi},
+    routes::{Group, auth, openapi, prometheus},
     transcode::{annotated_routes, own_paths},
 };
 
@@ -214,6 +214,7 @@ impl Module for GatewayModule {
             .threads(catena_middleware::serve::Threads::PerCore)
             .limits(limits(settings))
             .without_time_limit(chat::PATH)
+            .without_time_limit(prometheus::PATH)
             .without_time_limit(config_api::PREFIX)
             .without_time_limit(nacos::PREFIX)
             .tls(tls_files(settings).map_err(StartError::Setting)?);
@@ -292,10 +293,12 @@ impl GatewayModule {
 #[inline]
 fn own_routes(context: &Context<'_>, features: &LiveFeatures) -> Result<Router, StartError> {
     let app = context.app();
-    let chat_service = balanced_transport(app.channel("chat")?, &Outbound::without_limit());
+    let chat_service =
+        balanced_transport(app.built_in_channel("chat")?, &Outbound::without_limit());
     let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
     let mut groups = vec![Group::Config, Group::Chat, Group::Jobs];
     let mut routes = config_api::router(center.clone(), app.closing())
+        .merge(prometheus::router(app.registry()))
         .merge(chat::router(chat_service, app.closing()));
     if context.settings.get(&NACOS) {
         groups.push(Group::Nacos);
@@ -325,7 +328,7 @@ fn user_client(
         return Ok((client, users.outbound));
     }
     let (app, outbound) = (context.app(), Outbound::default());
-    let channel = app.channel("user")?;
+    let channel = app.built_in_channel("user")?;
     let problem = "the gateway has no routes, and no instance of the service \"user\" is known yet: publish routes, or start one with \
                    `catena run user`";
     app.assign_check(DISCOVERY_CHECK, NAME);

@@ -17,6 +17,7 @@
 //!
 //! `tests/module/notes` is a small example.
 
+pub mod built_in;
 mod documents;
 pub mod election;
 mod finding;
@@ -30,6 +31,7 @@ mod review;
 mod settings;
 mod shared_key;
 mod table;
+mod visitors;
 
 pub use catena_config::{Reader, Result as DocumentResult};
 pub use clap;
@@ -41,6 +43,8 @@ pub use review::{KnownNames, Lookup, Names, main_name};
 pub use settings::{ModuleSettings, check, declare};
 pub use shared_key::SharedKey;
 pub use table::table;
+pub use visitors::VISITOR_SCHEME;
+pub(crate) use visitors::Visitors;
 
 pub use crate::mesh::report_certificate;
 #[cfg(feature = "queue")]
@@ -49,4 +53,5 @@ pub use crate::settings::{
     Key, Setting, SettingValue, Source, TypedKey, Values, keys::CONFIG_KEY_VARIABLE, nearest,
     parse, toml_text, variables,
 };
+pub use catena_registry::channel::retry_after;
 pub use catena_upstream::{BreakerPlan, CallPlan, HashKey, MethodPlan};

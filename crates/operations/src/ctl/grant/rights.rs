@@ -123,6 +123,9 @@ impl Service {
             // It checks that a gateway runs.
             prefixes.push(self.key("config-listener", &format!("{GATEWAY}/")));
         }
+        if !self.is_gateway && built_in(self.name.as_str()).is_some() {
+            prefixes.push(self.key("auth", "visitor-key"));
+        }
         if self.name.as_str() == SCALER {
             prefixes.push(self.key(catena_observe::KEY_ROOT, "query-key"));
         }
