@@ -2,8 +2,8 @@
 //! does not block the others.
 //!
 //! Each breaker is a filter of the listener that is off, and the routes of its method turn it on. Envoy
-//! cannot create a filter for a method at its first call. So gRPC methods that the settings do not name
-//! have no breaker, and rare HTTP methods share one.
+//! cannot create a filter for a method at its first call. So the gRPC methods that the settings do not
+//! name share one breaker, and rare HTTP methods share another.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -40,6 +40,9 @@ pub(super) const HTTP_METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELE
 /// Stands for all other HTTP methods. No method has this name.
 pub(super) const OTHER_METHODS: &str = "*";
 
+/// Stands for the gRPC methods that the settings do not name.
+pub(super) const OTHER_GRPC_METHODS: &str = "*/*";
+
 /// The statuses that are no failure for a breaker: all but 500, 502, 503 and 504.
 const HTTP_SUCCESSES: [(i32, i32); 3] = [(100, 500), (501, 502), (505, 600)];
 
@@ -52,7 +55,11 @@ pub(super) fn filters(plan: &CallPlan) -> Vec<HttpFilter> {
         return Vec::new();
     };
     let mut methods = BTreeSet::from_iter(plan.grpc.iter().map(|(name, _)| name.as_str()));
-    methods.extend(HTTP_METHODS.into_iter().chain([OTHER_METHODS]));
+    methods.extend(
+        HTTP_METHODS
+            .into_iter()
+            .chain([OTHER_METHODS, OTHER_GRPC_METHODS]),
+    );
     let filter = |method| HttpFilter {
         name: filter_name(method),
         disabled: true,

@@ -27,7 +27,7 @@ use envoy_types::{
 };
 
 use super::{
-    breakers::{self, HTTP_METHODS, OTHER_METHODS},
+    breakers::{self, HTTP_METHODS, OTHER_GRPC_METHODS, OTHER_METHODS},
     resource::{ClientKind, Kind, Resource, duration, number, regex, text_matcher},
 };
 
@@ -46,9 +46,9 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
     let mut routes = Vec::new();
-    let mut add = |caller, matcher, method, breaker: Option<&str>| {
+    let mut add = |caller, matcher, method, breaker: &str| {
         for mut route in of_method(service, plan, caller, matcher, method) {
-            if let (Some(breaker), Some(_)) = (breaker, plan.breaker) {
+            if plan.breaker.is_some() {
                 breakers::turn_on(breaker, &mut route);
             }
             routes.push(route);
@@ -59,7 +59,7 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
         add(ClientKind::EnvoyGrpc, matcher, method, name);
     }
     for (matcher, method, breaker) in http_methods(plan) {
-        add(ClientKind::EnvoyHttp, matcher, method, Some(breaker));
+        add(ClientKind::EnvoyHttp, matcher, method, breaker);
     }
     configuration(service, routes)
 }
@@ -69,8 +69,8 @@ pub(super) fn for_grpc(service: &str, plan: &CallPlan) -> Arc<Resource> {
     configuration(service, grpc_methods(plan).flat_map(routes).collect())
 }
 
-/// The methods that the settings name, with their names, and then all others.
-fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan, Option<&str>)> {
+/// The methods that the settings name, and then all others, each with its breaker.
+fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan, &str)> {
     let named = plan.grpc.iter().map(|(name, method)| {
         let path = match name.contains('/') {
             true => PathSpecifier::Path(format!("/{name}")),
@@ -80,9 +80,9 @@ fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan
             path_specifier: Some(path),
             ..RouteMatch::default()
         };
-        (matcher, *method, Some(name.as_str()))
+        (matcher, *method, name.as_str())
     });
-    named.chain([(all_paths(), plan.other, None)])
+    named.chain([(all_paths(), plan.other, OTHER_GRPC_METHODS)])
 }
 
 /// The methods with a breaker or settings of their own, and then all others, each with its breaker.
