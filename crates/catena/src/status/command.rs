@@ -10,12 +10,14 @@ use catena_app::{
 use catena_client::Remote;
 use catena_observe::{
     Client,
-    health::{self, Check, State},
+    health::{self, Check, Quorum, State},
 };
 use catena_text::{printable, trim};
 use catena_util::now_ms;
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use tokio::time::Instant;
 
-use super::RemoteProbe;
+use super::{RemoteProbe, probe::read_quorum};
 use crate::remote_store::{RemoteStore, TlsFiles};
 
 /// The time for all checks, so that the command ends within 5 s.
@@ -91,18 +93,37 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
     let settings = Settings::new("catena")
         .namespace(namespace)
         .services_ca(authority);
-    let app = App::with_store(Arc::new(client.clone()), settings)?;
+    let deadline = Instant::now() + TIME_LIMIT;
+    let mut probe = RemoteProbe::new(store.clone(), client.clone());
+    let state = tokio::spawn(async move { probe.read(TIME_LIMIT).await });
+    let member = first_with_quorum(&store).await.unwrap_or(client);
+    let app = App::with_store(Arc::new(member), settings)?;
     let of_store = async {
-        let mut checks = RemoteProbe::new(store, client)
-            .read(TIME_LIMIT)
-            .await
-            .checks(now_ms());
+        let mut checks = state.await.unwrap_or_default().checks(now_ms());
         let file = options.tls.cert.as_str();
         let expiry = catena_tls::expiry(Path::new(file));
         checks.extend(expiry.map(|end| Check::certificate((file, ""), end as f64, now_ms())));
         checks
     };
-    Ok(health::list(&app, &Client::new(&app), of_store, TIME_LIMIT).await)
+    let left = deadline.saturating_duration_since(Instant::now());
+    Ok(health::list(&app, &Client::new(&app), of_store, left).await)
+}
+
+/// The client of the member that first serves a linearizable read. A client of all endpoints could
+/// wait at a member that runs, but has no leader.
+async fn first_with_quorum(store: &RemoteStore) -> Option<Remote> {
+    let deadline = Instant::now() + CONNECT_TIMEOUT;
+    let members = store.endpoints.iter();
+    let members = members.filter_map(|endpoint| store.member(endpoint).connect().ok());
+    let mut reads = FuturesUnordered::from_iter(members.map(async |member| {
+        let quorum = read_quorum(&member, true, deadline).await;
+        (quorum == Quorum::Confirmed).then_some(member)
+    }));
+    loop {
+        if let Some(member) = reads.next().await? {
+            return Some(member);
+        }
+    }
 }
 
 /// Variables without a value count as not set.

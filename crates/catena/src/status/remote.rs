@@ -102,7 +102,10 @@ impl RemoteProbe {
                 ..StoreState::default()
             };
         }
+        // A member gets its URLs when it first starts.
+        let has_all_urls = self.members.iter().all(|it| !it.client_urls.is_empty());
         let stray = |reply: &Reply| match &reply.contact {
+            _ if !has_all_urls => None,
             Contact::Fails(error) if !self.members.iter().any(|it| reply.is_at_url_of(it)) => {
                 Some((reply.url.clone(), error.clone()))
             }
@@ -157,7 +160,10 @@ fn judge(member: &pb::Member, replies: &[Reply]) -> MemberState {
     let advertised = member.client_urls.first().map(String::as_str);
     let (address, contact) = match find(replies, member) {
         Some(reply) => (Some(reply.url.as_str()), reply.contact.clone()),
-        None if advertised.is_none() => (None, Contact::Fails("it has never started".to_owned())),
+        None if advertised.is_none() => (
+            None,
+            Contact::Fails("it has never joined this cluster".to_owned()),
+        ),
         None => {
             let reason =
                 "that URL leads to another member, or has another scheme than the endpoints";

@@ -32,7 +32,7 @@ impl Shared for Record {
         serde_json::to_string(&(Vec::from_iter(incidents), &self.webhook)).unwrap_or_default()
     }
 
-    /// Collectors on both sides of a partition give their next incidents the same id. These become one
+    /// Collectors on both sides of a partition can give their incidents the same id. These become one
     /// incident, so that receivers get the end of each id that they know.
     fn merge(&mut self, other: &Self) {
         for incident in &other.incidents {

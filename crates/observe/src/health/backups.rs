@@ -182,6 +182,8 @@ impl Reports {
                 State::Warning,
                 "start `catena run backup` on several machines, in the processes of their services",
             ),
+            None if self.interval_ms().is_some() => Check::new("backup", "", "the first one is due")
+                .with(State::Warning, "wait for some seconds"),
             None => Check::new("backup", "", "--backup-interval is off; `catena backup` saves one"),
         }];
         checks.extend(self.problems.values().map(failure));

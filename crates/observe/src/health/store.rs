@@ -12,14 +12,14 @@ use crate::alerts::{AlertKind, REACHED, STORE};
 /// stay below it.
 const QUOTA_WARNING: f64 = 0.7;
 
-const START_MEMBER: &str = "start the member there, or make that address reachable; if its machine is lost, remove it with \
-    `etcdctl member remove`";
+const START_MEMBER: &str = "start the member there, or read its log and check the network; if its data is lost, or from another \
+    backup, replace it with `catena cluster replace HOST` or `catena rebuild`";
 const CORRECT_ENDPOINT: &str = "start the member there, open its port in the firewall, or correct --endpoints, and for TLS --cacert, \
     --cert and --key; `catena up` and `catena dev` start a store on this machine";
 const START_STORE: &str =
     "start the store, or correct --endpoints, and for TLS --cacert, --cert and --key";
 const RESTORE_QUORUM: &str = "a majority of the members must run and reach each other: start the others, or check the network. If the \
-    majority is lost for good, restore a snapshot";
+    majority is lost for good, continue with one member (--force-new-cluster), or restore a backup";
 const LOG_IN: &str = "the store requires a valid login: write the endpoints as https://USER:PASSWORD@HOST:PORT in CATENA_ENDPOINTS";
 const COMPACT: &str = "a full store refuses writes: start the members with --auto-compaction-retention 1h, or run `etcdctl compaction \
     REVISION`; then run `etcdctl defrag --cluster`. If the live data needs the space, raise --quota-backend-bytes";

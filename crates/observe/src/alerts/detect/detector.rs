@@ -34,6 +34,10 @@ const ALERTS_MAX: usize = 50;
 const QUIET: i64 = SHORT;
 const OUTAGE_QUIET: i64 = 3;
 
+/// A collector without a quorum leaves room for the ids that the majority gives out meanwhile.
+/// Incidents with the same id would be merged later.
+const ID_STEP_WITHOUT_QUORUM: u64 = 100;
+
 /// Causes are ranked again every `RANKING_STEP` buckets, until the newest alert of an incident is
 /// `RANKING_TIME` buckets old. Later figures show the recovery rather than the fault.
 const RANKING_STEP: i64 = 10;
@@ -215,8 +219,17 @@ impl Detector {
             publications,
             clock,
         };
+        let id_step = match self.failures.lacks_quorum() {
+            true => ID_STEP_WITHOUT_QUORUM,
+            false => 1,
+        };
         for finding in self.new_findings(incidents) {
-            add(incidents, &finding.alert, diagnosis.causes(&[finding]));
+            add(
+                incidents,
+                &finding.alert,
+                diagnosis.causes(&[finding]),
+                id_step,
+            );
         }
         for incident in incidents.iter_mut().filter(|it| self.is_developing(it)) {
             let firing = incident.alerts.iter().filter(|it| it.is_firing());
@@ -279,8 +292,8 @@ impl Detector {
 }
 
 /// Adds an alert to a related open incident, or opens one.
-fn add(incidents: &mut Vec<Incident>, alert: &Alert, causes: Vec<Cause>) {
-    let id = incidents.last().map_or(1, |it| it.id + 1);
+fn add(incidents: &mut Vec<Incident>, alert: &Alert, causes: Vec<Cause>, id_step: u64) {
+    let id = incidents.last().map_or(0, |it| it.id) + id_step;
     let open = incidents.iter_mut().filter(|it| it.resolved_ms.is_none());
     let mut open: Vec<_> = open.collect();
     let is_full = open.len() >= OPEN_MAX;

@@ -57,6 +57,10 @@ impl Failures {
         })
     }
 
+    pub(super) fn lacks_quorum(&self) -> bool {
+        self.is_failing(&(AlertKind::Quorum, STORE.to_owned(), String::new()))
+    }
+
     /// The values and limits of the checks that have them.
     pub(super) fn usages(&self) -> impl Iterator<Item = (AlertKey, (f64, f64))> {
         let checks = self.checks.iter();
@@ -95,7 +99,7 @@ impl Failures {
         };
         self.is_failing(&alert.key())
             || is_unknown(&alert.key())
-            || self.is_failing(&key(AlertKind::Quorum, STORE))
+            || self.lacks_quorum()
             || is_unknown(&key(AlertKind::Service, ""))
             || is_unknown(&key(alert.kind, ""))
             || self.is_failing(&key(AlertKind::Service, &alert.service))

@@ -345,3 +345,14 @@ fn nothing_is_resolved_without_a_quorum_or_without_the_registry() {
         assert_eq!(firing(&system), [""; 0]);
     }
 }
+
+#[test]
+fn incident_without_a_quorum_leaves_the_next_ids_to_the_majority() {
+    let mut system = warm(15);
+    system.checks = store(Quorum::Lost, &[]);
+    system.run(3);
+    assert_eq!(
+        Vec::from_iter(system.incidents.iter().map(|it| it.id)),
+        [100]
+    );
+}
