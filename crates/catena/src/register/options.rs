@@ -8,7 +8,7 @@ use catena_middleware::lifecycle::PROPAGATION;
 use catena_registry::{
     Endpoint, Instance, RegisterOptions, RegistryOptions, ServiceName, Status, WEIGHT_DEFAULT,
     WEIGHT_MAX,
-    channel::{Roots, TlsOptions},
+    channel::{Identity, Roots, TlsOptions},
     config::is_valid_name,
 };
 use catena_telemetry::log::{Format, LogConfig};
@@ -87,6 +87,14 @@ pub(crate) struct Options {
     /// Certificate authority for health checks over TLS, in PEM format [default: those of the system]
     #[arg(long, env = "CATENA_SERVICES_CA", value_name = "FILE")]
     services_ca: Option<String>,
+
+    /// Client certificate for health checks of a program that requires one, in PEM format
+    #[arg(long, env = "CATENA_SERVICES_CERT", value_name = "FILE")]
+    services_cert: Option<String>,
+
+    /// Key of the certificate in --services-cert, in PEM format
+    #[arg(long, env = "CATENA_SERVICES_KEY", value_name = "FILE")]
+    services_key: Option<String>,
 
     /// Time for callers to notice that the instance is draining [default: 2s]
     #[arg(long, env = "CATENA_DRAIN_DELAY", value_name = "TIME")]
@@ -209,6 +217,15 @@ impl Options {
         let text = self.health_interval.as_deref();
         let interval = parse("--health-interval", text, interval)?;
         let roots = parse("--services-ca", self.services_ca.as_deref(), roots)?;
+        let files = [&self.services_cert, &self.services_key].map(|it| given(it.as_deref()));
+        let identity = match files {
+            [Some(certificates), Some(key)] => Some(Identity {
+                certificates: certificates.into(),
+                key: key.into(),
+            }),
+            [None, None] => None,
+            _ => bail!("--services-cert and --services-key belong together"),
+        };
         Ok(HealthCheck {
             method: method.unwrap_or_else(|| Method::default_for(endpoint.scheme)),
             endpoint,
@@ -216,6 +233,7 @@ impl Options {
             certificate: None,
             tls: TlsOptions {
                 roots: roots.unwrap_or_default(),
+                identity,
                 ..TlsOptions::default()
             },
         })
