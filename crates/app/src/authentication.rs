@@ -12,7 +12,7 @@ use catena_config::{Config, ConfigOptions, Keyring, Reader, StoreOptions, Watche
 use serde::de::IgnoredAny;
 use tokio::sync::OnceCell;
 
-use crate::{App, StartError, app::CONFIG_TIMEOUT};
+use crate::{App, Settings, StartError, app::CONFIG_TIMEOUT};
 
 /// The table with the settings, in a file or document.
 const TABLE: &str = "auth";
@@ -70,6 +70,23 @@ impl AuthSource {
             keys,
             ..ConfigOptions::default()
         }
+    }
+}
+
+impl Settings {
+    /// Fails if the file of `--auth` would stop the start.
+    #[doc(hidden)]
+    pub async fn check_auth_file(&self) -> Result<(), StartError> {
+        if let Some(AuthSource::File(path)) = self.auth.clone() {
+            let options = ConfigOptions {
+                files: vec![path.clone()],
+                keys: self.keyring.clone(),
+                ..ConfigOptions::default()
+            };
+            let config = Config::open(options).await?;
+            config.watch_with(Arc::new(move |reader| check_file(&path, reader)))?;
+        }
+        Ok(())
     }
 }
 

@@ -56,7 +56,13 @@ pub(crate) fn main(config: &ConfigCommand) -> Result<ExitCode> {
     if let StoreSettings::Embedded(member) = &settings.store {
         check_member(&member.server)?;
     }
+    check_auth_file(&settings)?;
     Ok(ExitCode::SUCCESS)
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn check_auth_file(settings: &RunSettings) -> Result<()> {
+    Ok(settings.app.check_auth_file().await?)
 }
 
 /// Checks the initial cluster, unless the member has data, which says to what cluster it belongs.
