@@ -187,6 +187,41 @@ fn update_applies_the_description_to_all_machines_or_to_none() {
 }
 
 #[test]
+fn update_refuses_what_would_stop_machines_or_leave_orders_behind() {
+    let (cluster, _) = Cluster::init(" --orders-on 10.0.0.2");
+    let (description, auth) = (
+        cluster.read("cluster.toml"),
+        cluster.read("admin/auth.yaml"),
+    );
+    for (rule, cause) in [
+        ("scope: [a]", "did you mean scopes"),
+        ("methods: [GTE]", "GTE"),
+    ] {
+        let rules = format!("{auth}  access: [{{ path: /shop, {rule} }}]\n");
+        cluster.write("admin/auth.yaml", &rules);
+        cluster.refuses("update", cause);
+    }
+    cluster.write("admin/auth.yaml", &auth);
+    for (setting, cause) in [
+        ("member.force-new-cluster = true", "set it for one machine"),
+        (
+            "gateway.listen = '10.0.0.1:443'",
+            "cannot listen on the address of 10.0.0.1",
+        ),
+    ] {
+        cluster.write(
+            "cluster.toml",
+            &format!("{description}[settings]\n{setting}\n"),
+        );
+        cluster.refuses("update", cause);
+    }
+    let moved = description.replace("on = \"10.0.0.2", "on = \"10.0.0.1");
+    cluster.write("cluster.toml", &moved);
+    cluster.refuses("update", "the orders are in SQLite files on 10.0.0.2");
+    cluster.succeed("update --force");
+}
+
+#[test]
 fn changes_by_hand_are_never_undone() {
     let (cluster, _) = Cluster::init("");
     for (file, place) in [
@@ -217,16 +252,18 @@ fn move_keeps_comments_orders_and_the_settings_of_each_machine() {
     cluster.succeed("move --hosts 10.0.0.2,10.0.0.9");
     assert!(cluster.read("cluster.toml").contains("# A comment."));
     cluster.assert_has(
-        "10.0.0.2",
+        "10.0.0.9",
         &["zone a", "member.initial-cluster-state existing"],
     );
-    cluster.assert_has("10.0.0.9", &["order.listen 10.0.0.9:2391"]);
+    cluster.assert_has("10.0.0.2", &["order.listen 10.0.0.2:2391"]);
     assert!(
         cluster
             .read("admin/env")
             .contains("https://10.0.0.2:2379,https://10.0.0.9:2379")
     );
     assert!(!cluster.path("machines/10.0.0.1").exists());
+    cluster.succeed("move --hosts 10.0.0.9");
+    cluster.assert_has("10.0.0.9", &["order.listen 10.0.0.9:2391"]);
 }
 
 #[test]

@@ -145,6 +145,11 @@ async fn machine_joins_and_leaves(site: &Site) -> Result<()> {
     site.run("ssh root@10.0.0.1 systemctl kill catena-member")?
         .ok()?;
     site.succeeds("catena etcdctl put beside learner").await?;
+    site.prints(
+        "catena cluster replace 10.0.0.1",
+        "10.0.0.5:2380 has never started",
+    )
+    .await?;
     site.run("ssh root@10.0.0.1 systemctl enable catena-member")?
         .ok()?;
 

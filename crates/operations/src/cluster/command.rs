@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use catena_member_cli::server::shell_quoted;
 
 use super::{
@@ -37,6 +37,9 @@ pub enum ClusterCommand {
     },
     /// Write the folders again, after a change of cluster.toml, admin/auth.yaml or files/
     Update {
+        /// Also if the order chain leaves the machine that has its SQLite files
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         options: Options,
     },
@@ -67,7 +70,7 @@ pub enum ClusterCommand {
     ///
     /// Only files change. The authority, the clients and the programs stay the same.
     Move {
-        /// Names or IP addresses of the machines, separated by commas; the first takes the place of the first old one, and so on
+        /// Names or IP addresses of the machines, separated by commas; each new one takes the place of an old one that is not listed, in order
         #[arg(long, value_name = "HOSTS", value_delimiter = ',', required = true)]
         hosts: Vec<String>,
         #[command(flatten)]
@@ -153,7 +156,7 @@ pub struct Options {
 pub fn main(command: &ClusterCommand) -> Result<ExitCode> {
     let report = match command {
         ClusterCommand::Init { system, options } => init(&system.description()?, options),
-        ClusterCommand::Update { options } => update(options),
+        ClusterCommand::Update { force, options } => update(*force, options),
         ClusterCommand::Add { host, options } => machines::add(&host.parse()?, options),
         ClusterCommand::Remove { host, options } => machines::remove(&host.parse()?, options),
         ClusterCommand::Replace {
@@ -200,12 +203,13 @@ fn init(description: &Description, Options { dir, days }: &Options) -> Result<St
 /// The plan for a description with the present hosts.
 fn plan_for_same_hosts(directory: &Directory, description: Description) -> Result<Plan<'_>> {
     let (listed, existing) = (&description.hosts, directory.hosts_with_folders()?);
-    let mut all = listed.iter().chain(&existing);
-    if let Some(host) = all.find(|host| listed.contains(host) != existing.contains(host)) {
-        anyhow::bail!(
-            "{host} is only in one of `hosts` in cluster.toml and the folder `machines`: \
-             change the machines with `catena cluster add`, `remove`, `replace` or `move`"
+    if let Some(host) = listed.iter().find(|host| !existing.contains(host)) {
+        bail!(
+            "{host} is in `hosts`, but has no folder: undo the change, and use `catena cluster add`, `replace` or `move`"
         );
+    }
+    if let Some(host) = existing.iter().find(|host| !listed.contains(host)) {
+        bail!("{host} has a folder, but is not in `hosts`: run `catena cluster remove {host}`");
     }
     let plan = Plan::new(directory, description, directory.token()?)?;
     plan.check_edits()?;
@@ -213,9 +217,12 @@ fn plan_for_same_hosts(directory: &Directory, description: Description) -> Resul
     Ok(plan)
 }
 
-fn update(Options { dir, days }: &Options) -> Result<String> {
+fn update(force: bool, Options { dir, days }: &Options) -> Result<String> {
     let directory = Directory::open(dir)?;
     let plan = plan_for_same_hosts(&directory, directory.description()?)?;
+    if !force {
+        plan.check_orders_stay()?;
+    }
     Ok(match &plan.write(*days)?[..] {
         [] => "no folder has changed".to_owned(),
         changed => instructions::restart(changed),

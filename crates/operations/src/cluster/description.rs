@@ -16,6 +16,8 @@ use super::{
 
 pub(super) const DESCRIPTION_FILE: &str = "cluster.toml";
 
+const FORCE_NEW_CLUSTER: &str = "member.force-new-cluster";
+
 /// Where the order chain keeps its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Orders {
@@ -95,7 +97,8 @@ hosts = {}
         host::check_cluster(&hosts)?;
         let listed = |text: &str, place: &str| {
             let host: Host = text.parse().with_context(|| place.to_owned())?;
-            let problem = format!("{place} names {host}, which is not one of the hosts");
+            let problem =
+                format!("{place} names {host}, which is not one of the hosts: change or delete it");
             ensure!(hosts.contains(&host), problem);
             Ok(host)
         };
@@ -105,6 +108,10 @@ hosts = {}
             (None, Some(host)) => Orders::On(listed(host.get_ref(), "orders-on")?),
             (Some(_), Some(_)) => return Err(anyhow!("set database or orders-on, not both")),
         };
+        ensure!(
+            file.settings.get(FORCE_NEW_CLUSTER).is_none(),
+            "force-new-cluster would make each machine a cluster of its own: set it for one machine"
+        );
         let machines = file.machines.into_iter();
         let machines = machines.map(|(host, own)| Ok((listed(&host, "[machines]")?, own)));
         for (index, program) in file.programs.iter().enumerate() {
@@ -130,6 +137,12 @@ hosts = {}
     /// The description with other hosts. Each pair in `moves` names the machine that takes over
     /// the settings and the orders of another one.
     pub(super) fn with_hosts(&self, hosts: &[Host], moves: &[(&Host, &Host)]) -> Result<Self> {
+        ensure!(
+            self.machines
+                .iter()
+                .all(|(_, own)| own.get(FORCE_NEW_CLUSTER).is_none()),
+            "first delete force-new-cluster from {DESCRIPTION_FILE}, run `catena cluster update`, and restart that machine"
+        );
         let mut edits = vec![(self.spans.0.clone(), quoted_list(hosts))];
         for (old, new) in moves {
             if let Some(span) = &self.spans.1

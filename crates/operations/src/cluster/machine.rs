@@ -49,11 +49,11 @@ pub(super) const AUTH_FILE: &str = "auth.yaml";
 pub(super) const UNIT_FILE: &str = "catena-member.service";
 pub(super) const UNIT: &str = include_str!("catena-member.service");
 
-/// Where the unit expects the folder.
-pub(super) const INSTALLED_AT: &str = "/etc/catena-member";
+/// Where the unit of a machine expects its folder.
+pub const INSTALLED_AT: &str = "/etc/catena-member";
 
 /// Where the unit keeps all data.
-pub(super) const STATE_DIR: &str = "/var/lib/catena-member";
+pub const STATE_DIR: &str = "/var/lib/catena-member";
 
 /// The text of the settings file.
 pub(super) fn settings_file(host: &Host, settings: &Settings) -> String {

@@ -3,7 +3,7 @@
 //! Each checks its plan, changes the members, and only then writes files. So the same command
 //! continues after a failure.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::{
     command::Options,
@@ -36,11 +36,12 @@ pub(super) async fn add(host: &Host, Options { dir, days }: &Options) -> Result<
     for problem in plan.spare_edited_settings()? {
         crate::print_to_stderr(format_args!("warning: {host} lacks a change: {problem}"));
     }
+    plan.check_orders_stay()?;
     plan.check_settings(check_by_program)?;
     members::add(&directory.store(&without(&hosts, host))?, host).await?;
     let steps = steps(&plan.write(*days)?, Some(host));
     Ok(format!(
-        "added {host} to the cluster; it is a learner until it has started and caught up\n\n{steps}"
+        "added {host} to the cluster; it counts towards the quorum when it has started and caught up\n\n{steps}"
     ))
 }
 
@@ -55,6 +56,7 @@ pub(super) async fn remove(host: &Host, Options { dir, days }: &Options) -> Resu
     );
     let hosts = without(&description.hosts, host);
     let plan = checked(&directory, description.with_hosts(&hosts, &[])?)?;
+    plan.check_orders_stay()?;
     members::remove(&directory.store(&hosts)?, host).await?;
     directory.retire(host)?;
     Ok(format!(
@@ -82,16 +84,26 @@ pub(super) async fn replace(old: &Host, new: &Host, options: &Options) -> Result
         "the member on {old} is running: if this is the right machine, first run `systemctl stop catena-member` there"
     );
     let store = directory.store(&others)?;
+    plan.check_orders_stay()?;
+    members::ensure_others_have_started(&store, [old, new]).await?;
     members::remove(&store, old).await?;
-    members::add(&store, new).await?;
+    let added = members::add(&store, new).await;
+    added.with_context(|| format!("{old} is removed; to continue, run the command again"))?;
     directory.retire(old)?;
     let changed = plan.write(options.days)?;
-    let mut report = format!("replaced {old} by {new}, which gets its data from the others\n\n");
-    if old == new {
-        report.push_str(&format!(
-            "If the machine still has data of the store, first run there:\n  \
+    let mut report = match old == new {
+        true => format!(
+            "{old} will rejoin with an empty store\n\n\
+             If the machine still has data of the store, first run there:\n  \
              mv {STATE_DIR}/data {STATE_DIR}/data.old\n\n"
-        ));
+        ),
+        false => format!("replaced {old} by {new}, which gets its data from the others\n\n"),
+    };
+    let programs = plan.folders.iter().filter(|it| !it.is_machine());
+    for Folder { unit, .. } in programs.filter(|it| it.host == *old && old != new) {
+        report += &format!(
+            "{unit} is still on {old}: change its URL in {DESCRIPTION_FILE}, and run `catena cluster update`.\n\n"
+        );
     }
     if plan.description.orders == Orders::On(new.clone()) {
         report.push_str(&format!(
@@ -106,7 +118,16 @@ pub(super) async fn replace(old: &Host, new: &Host, options: &Options) -> Result
 pub(super) fn move_to(hosts: &[Host], Options { dir, days }: &Options) -> Result<String> {
     let directory = Directory::open(dir)?;
     let description = directory.description()?;
-    let moves = Vec::from_iter(description.hosts.iter().zip(hosts));
+    let leaving = description.hosts.iter().filter(|it| !hosts.contains(it));
+    let coming = hosts.iter().filter(|it| !description.hosts.contains(it));
+    let mut moves = Vec::from_iter(leaving.zip(coming));
+    // The backup has the orders, so any machine can get them.
+    if let (Orders::On(old), Some(first)) = (&description.orders, hosts.first())
+        && !hosts.contains(old)
+        && moves.iter().all(|(from, _)| *from != old)
+    {
+        moves.push((old, first));
+    }
     let plan = checked(&directory, description.with_hosts(hosts, &moves)?)?;
     let old = directory.hosts_with_folders()?;
     for host in old.iter().filter(|host| !hosts.contains(host)) {

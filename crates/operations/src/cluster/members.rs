@@ -5,10 +5,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use catena_api::{
     errors,
-    etcd::{etcdserverpb as pb, etcdserverpb::cluster_client::ClusterClient},
+    etcd::etcdserverpb::{
+        self as pb, alarm_request::AlarmAction, cluster_client::ClusterClient,
+        maintenance_client::MaintenanceClient,
+    },
 };
 use catena_client::{Error, Remote, Retry};
 use catena_member_cli::remote_store::RemoteStore;
@@ -46,10 +49,26 @@ pub(super) async fn add(store: &RemoteStore, host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// Removes the member, unless it is removed already.
+/// Fails if another member has never started, because the store then refuses to add one.
+pub(super) async fn ensure_others_have_started(store: &RemoteStore, own: [&Host; 2]) -> Result<()> {
+    let members = repeat(store, async |remote| list(remote, true).await).await;
+    let members = members.with_context(|| format!("the cluster at {store} has no quorum"))?;
+    let unstarted = members.iter().filter(|member| member.name.is_empty());
+    let mut urls = unstarted.flat_map(|member| &member.peer_urls);
+    match urls.find(|url| own.iter().all(|host| host.url(PEER_PORT) != **url)) {
+        Some(url) => bail!("the member at {url} has never started: first start it, or remove it"),
+        None => Ok(()),
+    }
+}
+
+/// Removes the member, unless it is removed already. Also clears its alarms, which stop all writes.
 pub(super) async fn remove(store: &RemoteStore, host: &Host) -> Result<()> {
     let url = host.url(PEER_PORT);
-    let removed = repeat(store, async |remote| remove_if_present(remote, &url).await).await;
+    let removed = repeat(store, async |remote| {
+        remove_if_present(remote, &url).await?;
+        clear_alarms_of_removed(remote).await
+    })
+    .await;
     removed.with_context(|| {
         format!("cannot remove {host} from the cluster at {store}: a majority of the members must run, before and afterwards")
     })
@@ -147,4 +166,25 @@ async fn remove_if_present(remote: &Remote, url: &str) -> Result<(), Error> {
         ClusterClient::new(channel).member_remove(request).await
     });
     removed.await.map(drop)
+}
+
+async fn clear_alarms_of_removed(remote: &Remote) -> Result<(), Error> {
+    let call = |request| {
+        remote.call(Retry::Always, request, |channel, request| async move {
+            MaintenanceClient::new(channel).alarm(request).await
+        })
+    };
+    let members = list(remote, true).await?;
+    for alarm in call(pb::AlarmRequest::default()).await?.alarms {
+        // The id 0 says that the corrupt member is unknown.
+        if alarm.member_id != 0 && members.iter().all(|it| it.id != alarm.member_id) {
+            let request = pb::AlarmRequest {
+                action: AlarmAction::Deactivate.into(),
+                member_id: alarm.member_id,
+                alarm: alarm.alarm,
+            };
+            call(request).await?;
+        }
+    }
+    Ok(())
 }

@@ -35,3 +35,4 @@ mod tests;
 pub use authority::{Authority, CA, Holder, MEMBER_NAME, ROOT, VALIDITY_DAYS};
 pub use command::{ClusterCommand, main};
 pub use files::{client_variables, create_folder, replace_file};
+pub use machine::{INSTALLED_AT, STATE_DIR};

@@ -11,12 +11,13 @@ use anyhow::{Context, Result, ensure};
 
 use super::{
     authority::{CA, Holder},
-    description::{DESCRIPTION_FILE, Description},
+    description::{DESCRIPTION_FILE, Description, from_toml},
     directory::{ADMIN, Directory, PROGRAMS, endpoints},
     files::{create_folder, entries, replace_file},
     generated::{self, Files},
     host::Host,
     machine::{self, AUTH_FILE, SETTINGS_FILE, UNIT, UNIT_FILE},
+    settings::Settings,
 };
 
 /// The directory with further files that each machine gets, such as a public certificate.
@@ -72,6 +73,13 @@ impl<'a> Plan<'a> {
                 ports.push((format!("the program {}", program.name), program.port()?));
             }
             check_ports(host, &ports)?;
+            for other in description.hosts.iter().filter(|other| *other != host) {
+                if let Some(name) = settings.listens_on(other) {
+                    anyhow::bail!(
+                        "{host} cannot listen on the address of {other}: set {name} for one machine, or to :PORT"
+                    );
+                }
+            }
             folders.push(Folder {
                 path: directory.machine_folder(host),
                 host: host.clone(),
@@ -117,6 +125,24 @@ impl<'a> Plan<'a> {
             let settings = machine::settings(&self.description, host, &overrides, token)?;
             replace_file(trial.path(), SETTINGS_FILE, &settings.to_toml(""))?;
             check(trial.path()).with_context(|| format!("invalid settings for {host}"))?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a machine would stop using its SQLite files with orders.
+    pub(super) fn check_orders_stay(&self) -> Result<()> {
+        for folder in self.folders.iter().filter(|folder| folder.is_machine()) {
+            let old = generated::read(&folder.path.join(SETTINGS_FILE))?.unwrap_or_default();
+            let has_files = |text: &str| {
+                let settings: Settings = from_toml(text).unwrap_or_default();
+                settings.get("order.listen").is_some() && settings.get("order.database").is_none()
+            };
+            let host = &folder.host;
+            ensure!(
+                !has_files(&old) || has_files(&folder.files[SETTINGS_FILE]),
+                "the orders are in SQLite files on {host}, and would stay there. To move them to another machine, \
+                 stop {host}, and copy its *.db and *.db-wal files, apart from traces.db. Then, or to begin without orders, add --force"
+            );
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ const ENV_FILE: &str = "env";
 pub struct Program {
     /// Name of the service
     pub(super) name: String,
-    /// Where callers reach the program: https:// or grpcs://, and HOST:PORT
+    /// Where callers reach the program: https://, grpcs://, or without TLS http:// or grpc://, and HOST:PORT
     #[arg(long)]
     url: String,
     /// Health check, as for `catena register`: a path for HTTP GET, tcp or grpc
@@ -114,6 +114,8 @@ impl Program {
             ("CERT", client.certificate_file()),
             ("KEY", client.key_file()),
             ("SERVICES_CA", CA),
+            ("SERVICES_CERT", client.certificate_file()),
+            ("SERVICES_KEY", client.key_file()),
             ("TLS_CERT", server.certificate_file()),
             ("TLS_KEY", server.key_file()),
         ];

@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, fmt};
 use anyhow::{Result, bail};
 use toml::{Table, Value};
 
+use super::host::Host;
+
 /// The table whose keys are chosen by users, and so keep their letter case.
 const LABELS: &str = "labels";
 
@@ -31,6 +33,13 @@ impl Settings {
     pub(super) fn listen_ports(&self) -> impl Iterator<Item = (String, u16)> {
         let addresses = self.0.iter().filter(|(name, _)| name.contains(".listen"));
         addresses.filter_map(|(name, value)| Some((name.clone(), port_of(value.as_str()?)?)))
+    }
+
+    /// A setting that has the address of this host to listen on.
+    pub(super) fn listens_on(&self, host: &Host) -> Option<String> {
+        let mut ports = self.listen_ports();
+        let found = ports.find(|(name, port)| self.text(name) == Some(&host.with_port(*port)));
+        found.map(|(name, _)| name)
     }
 
     pub(super) fn retain(&mut self, keeps: impl Fn(&str, &Value) -> bool) {
@@ -89,7 +98,9 @@ impl TryFrom<Table> for Settings {
                 .iter()
                 .any(|it| it.is_table() || it.is_array() || it.is_datetime())
             {
-                bail!("{name}: expected a text, a number, true, false, or a list of these");
+                bail!(
+                    r#"{name}: expected a text, a number, true, false, or a list of these; a host needs quotes: [machines."10.0.0.1"]"#
+                );
             }
             match settings.0.insert(name.clone(), value) {
                 Some(_) => bail!("{name} is set twice"),
