@@ -19,6 +19,7 @@ use crate::{
 };
 
 pub(crate) const CASES: &[Case] = &[
+    case!(full_store_can_be_saved),
     case!(lost_machine_of_the_orders_fails_the_backup_until_it_is_restored),
     case!(backup_under_load_is_restored_on_new_addresses),
 ];
@@ -103,7 +104,7 @@ impl Machine {
             .flatten()
             .flatten();
         let mut paths = Vec::from_iter(entries.map(|it| it.path().display().to_string()));
-        paths.retain(|it| it.ends_with(".tar.gz"));
+        paths.retain(|it| it.ends_with(".tar.gz") && !it.ends_with("latest.tar.gz"));
         paths.sort();
         paths
     }
@@ -264,4 +265,26 @@ async fn lost_machine_of_the_orders_fails_the_backup_until_it_is_restored(
     chain.wait_until_ready().await?;
     assert_eq!(chain.gateway.available().await?, 7);
     notified(&webhook, "resolved", text).await.map(drop)
+}
+
+async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
+    let flags = "--backup-interval=1s --quota-backend-bytes=2000000";
+    let [machine] = machines(chain, ["127.0.0.1"], flags);
+    let _running = machine.start()?;
+    chain.wait_until_ready().await?;
+    machine.wait_for("backup ls", ".tar.gz").await?;
+    let value = "v".repeat(100_000);
+    for number in 0..100 {
+        let put = machine
+            .catena(&format!("etcdctl put {number} {value}"))
+            .await?;
+        if put.stderr.contains("space exceeded") {
+            break;
+        }
+    }
+    machine.wait_for("etcdctl alarm list", "NOSPACE").await?;
+    // Scheduled backups become due meanwhile, and the store refuses their lock.
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    let save = format!("backup {}", chain.path(""));
+    machine.wait_for(&save, "orders.db").await.map(drop)
 }

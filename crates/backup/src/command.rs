@@ -18,7 +18,10 @@ use catena_etcdctl::{print, print_to_stderr, table::humanized};
 use catena_member_cli::remote_store::{RemoteStore, TlsFiles};
 use catena_observe::health::backups::{Backups, Instance};
 use catena_text::{printable, trim};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::{Instant, sleep},
+};
 
 use crate::{
     archive::{self, Manifest},
@@ -102,10 +105,12 @@ pub async fn save_to(
     until_interrupted(save(file, connection, modules)).await
 }
 
-/// Lets a command delete its temporary files after Ctrl-C.
+/// Lets a command delete its temporary files after Ctrl-C or SIGTERM.
 async fn until_interrupted(command: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
+    let mut termination = signal(SignalKind::terminate())?;
     tokio::select! {
         result = Box::pin(command) => result,
+        _ = termination.recv() => Err(anyhow!("terminated")),
         Ok(()) = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
     }
 }
@@ -121,6 +126,11 @@ async fn save(
             ensure!(
                 !file.exists(),
                 "{} exists: name another file",
+                file.display()
+            );
+            ensure!(
+                file.to_string_lossy().contains(['.', '/']),
+                "{0} is no subcommand: to save a backup with this name, write ./{0}",
                 file.display()
             );
             (file.parent().unwrap_or(file), file.file_name())
@@ -143,10 +153,29 @@ async fn save(
             sources.save(work.path()).await?
         }
     };
-    let default = file_name(manifest.created_ms, manifest.missing.is_empty());
-    let path = dir.join(name.unwrap_or(default.as_ref()));
+    let path = match name {
+        Some(name) => dir.join(name),
+        None => unused_name(dir, &manifest),
+    };
+    ensure!(
+        !path.exists(),
+        "{} exists: name another file",
+        path.display()
+    );
     directory::publish(&saved, &path)?;
     Ok(report(&path, &manifest))
+}
+
+/// A path with the time of the backup, or with a later second if that one is taken.
+fn unused_name(dir: &Path, manifest: &Manifest) -> PathBuf {
+    let mut time_ms = manifest.created_ms;
+    loop {
+        let path = dir.join(file_name(time_ms, manifest.missing.is_empty()));
+        if !path.exists() {
+            return path;
+        }
+        time_ms += 1000;
+    }
 }
 
 /// Fetches a new backup from the instance with the most databases. `None` if no such instance answers.
@@ -249,7 +278,7 @@ fn report(path: &Path, manifest: &Manifest) -> ExitCode {
         return ExitCode::SUCCESS;
     };
     print_to_stderr(format_args!(
-        "catena: INCOMPLETE: {lack}: their machine must run, with the service `backup` in their process"
+        "catena: INCOMPLETE: {lack}: their machine must run, with the service `backup` in their process, which cannot start while the store has the alarm NOSPACE"
     ));
     ExitCode::FAILURE
 }

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use catena_etcdctl::table::humanized;
-use catena_util::private;
+use catena_util::{now_ms, private};
 use tempfile::TempDir;
 
 use crate::archive::time;
@@ -30,6 +30,12 @@ const INCOMPLETE_KEPT: usize = 3;
 /// The newest backups that are kept even if the disk is too full for the next one.
 const KEPT_MIN: usize = 2;
 
+/// How far the clocks of the machines may differ.
+const CLOCK_SKEW_MS: i64 = 600_000;
+
+/// The link to the last complete backup.
+const LATEST: &str = "latest.tar.gz";
+
 /// The name of a backup, such as `catena-20270131T120000Z.tar.gz`.
 pub(crate) fn file_name(created_ms: i64, is_complete: bool) -> String {
     let end = if is_complete { END } else { INCOMPLETE_END };
@@ -46,20 +52,26 @@ pub(crate) fn is_backup(name: &str) -> bool {
     shape(name) == shape(&file_name(0, is_complete(name)))
 }
 
-/// The names that a retention of `keep` complete backups keeps.
+/// The names that a retention of `keep` complete backups keeps. Names from the future have a retention
+/// of their own, because it is not known whose clock is wrong.
 pub(crate) fn retained<'a>(
     names: impl Iterator<Item = &'a String>,
     keep: usize,
 ) -> BTreeSet<&'a String> {
-    let (complete, mut others): (BTreeSet<_>, BTreeSet<_>) = names.partition(|it| is_complete(it));
+    let soon = file_name(now_ms() + CLOCK_SKEW_MS, true);
+    let (future, names): (BTreeSet<_>, BTreeSet<_>) = names.partition(|it| **it > soon);
+    let (complete, mut others): (BTreeSet<_>, BTreeSet<_>) =
+        names.into_iter().partition(|it| is_complete(it));
     others.retain(|it| Some(it) > complete.last());
-    let others = others.into_iter().rev().take(INCOMPLETE_KEPT);
-    complete
-        .into_iter()
-        .rev()
-        .take(keep)
-        .chain(others)
-        .collect()
+    let (future, future_others) = future.into_iter().partition(|it| is_complete(it));
+    let groups = [
+        (complete, keep),
+        (others, INCOMPLETE_KEPT),
+        (future, keep),
+        (future_others, INCOMPLETE_KEPT),
+    ];
+    let newest = |(names, count): (BTreeSet<_>, _)| names.into_iter().rev().take(count);
+    groups.into_iter().flat_map(newest).collect()
 }
 
 /// A private folder in `dir`, which is deleted when it is dropped.
@@ -130,6 +142,18 @@ impl Directory {
         old.try_for_each(|name| self.remove(name))
     }
 
+    /// Makes the link name this backup, if the machine has it.
+    pub(crate) fn link_latest(&self, name: &str) -> Result<()> {
+        let link = self.path.join(LATEST);
+        let is_current = fs::read_link(&link).is_ok_and(|old| old == Path::new(name));
+        if is_current || !self.list().contains_key(name) {
+            return Ok(());
+        }
+        let work = self.work_folder()?;
+        std::os::unix::fs::symlink(name, work.path().join(LATEST))?;
+        publish(&work.path().join(LATEST), &link)
+    }
+
     fn remove(&self, name: &str) -> Result<()> {
         let path = self.path.join(name);
         fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))
@@ -173,6 +197,14 @@ impl Directory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn backups_from_the_future_do_not_replace_present_ones() {
+        let days = [-3, -2, -1, 30, 31, 32];
+        let names = days.map(|day| file_name(now_ms() + day * 86_400_000, true));
+        let kept = Vec::from_iter(retained(names.iter(), 2));
+        assert_eq!(kept, [1, 2, 4, 5].map(|at| &names[at]));
+    }
 
     #[test]
     fn incomplete_backups_do_not_replace_complete_ones() {

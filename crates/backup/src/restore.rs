@@ -50,7 +50,7 @@ pub struct RestoreOptions {
     #[arg(long)]
     databases_only: bool,
 
-    /// For a cluster that has run since an earlier restore of this or a newer backup: a higher number than then, the same on all machines
+    /// To restore again after a restored cluster has run: 2, then 3 and so on, the same on all machines
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..), conflicts_with = "databases_only")]
     attempt: u16,
 }
@@ -107,7 +107,8 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
         let old =
             old.with_context(|| format!("cannot restore the member in {}", first.display()))?;
         print(&format!(
-            "restored the member; the cluster's id is {id:x}, which must be the same on all machines"
+            "restored the member in {}; the cluster's id is {id:x}, which must be the same on all machines",
+            first.display()
         ));
         old.iter().for_each(|it| print_old(it));
     }

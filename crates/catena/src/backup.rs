@@ -2,10 +2,11 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use catena_backup::{Connection, Machine, RestoreOptions};
 
 use crate::{
+    cluster::{INSTALLED_AT, STATE_DIR},
     modules,
     run::{self, RunOptions, settings::StoreSettings},
 };
@@ -36,9 +37,9 @@ enum Command {
     },
     /// Replace the data of this machine by that of a backup
     ///
-    /// Run it on each stopped machine. After the backup, it takes the same arguments as `catena run`,
-    /// to find the names, addresses and paths. The old data is moved aside. After a failure, run the
-    /// same command again.
+    /// Run it on each stopped machine. Give it the same arguments as `catena run` there, such as
+    /// catena.toml and --state-dir. The old data is moved aside. After a failure, run the same command
+    /// again.
     Restore {
         #[command(flatten)]
         options: RestoreOptions,
@@ -56,6 +57,11 @@ pub(crate) fn main(options: &Options) -> Result<ExitCode> {
         Some(Command::Verify { file }) => catena_backup::verify(file),
         Some(Command::Restore { options, run }) => {
             let settings = run::read_values(run)?.settings()?;
+            let is_installed = std::env::current_dir()?.ends_with(&INSTALLED_AT[1..]);
+            ensure!(
+                !is_installed || settings.values.given("state-dir").is_some(),
+                "the unit of this folder keeps its data elsewhere: add --state-dir {STATE_DIR}"
+            );
             let machine = Machine {
                 member: match &settings.store {
                     StoreSettings::Embedded(member) => Some(member),

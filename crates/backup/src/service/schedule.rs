@@ -12,9 +12,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow};
+use catena_api::errors::NO_SPACE;
 use catena_app::{Discovery, ServiceName};
 use catena_client::{
-    Session, SessionOptions,
+    Error, Session, SessionOptions,
     pb::{PutRequest, TxnRequest},
     request::{self, Operation},
 };
@@ -25,7 +26,11 @@ use catena_util::{millis, now_ms};
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::{Client, client::url_of, module::Saver};
+use super::{
+    Client,
+    client::url_of,
+    module::{Saver, key},
+};
 use crate::{
     archive,
     databases::Databases,
@@ -124,10 +129,17 @@ impl Scheduler {
             ttl_secs: TTL_SECS,
             lease: 0,
         };
+        // A full store could not create it later.
+        key(&app).value().await?;
         let session = Session::open(app.kv(), options).await?;
         let mut published = None;
         let error = loop {
-            if let Err(error) = self.round(session.lease(), &mut published).await {
+            // A full store would refuse a new session, and `catena backup` needs the key of this one.
+            if let Err(error) = self.round(session.lease(), &mut published).await
+                && !error
+                    .downcast_ref()
+                    .is_some_and(|it: &Error| it.is(NO_SPACE))
+            {
                 break error;
             }
             tokio::select! {
@@ -152,13 +164,17 @@ impl Scheduler {
         };
         let reports = self.keys.read().await?;
         if self.should_save(&reports, &databases, interval_ms) && self.lock(lease).await? {
-            // Another instance may have saved one before this one got the lock.
-            if self.keys.read().await?.schedule == reports.schedule {
-                let schedule = self.save(reports.schedule.clone(), interval_ms).await?;
-                self.publish(&databases, lease, published).await?;
-                self.put(SCHEDULE, &schedule, 0).await?;
-            }
-            self.delete(LOCK).await?;
+            let saved = async {
+                // Another instance may have saved one before this one got the lock.
+                if self.keys.read().await?.schedule == reports.schedule {
+                    let schedule = self.save(reports.schedule.clone(), interval_ms).await?;
+                    self.publish(&databases, lease, published).await?;
+                    self.put(SCHEDULE, &schedule, 0).await?;
+                }
+                anyhow::Ok(())
+            };
+            let saved = saved.await;
+            self.delete(LOCK).await.and(saved)?;
         }
         if !self.copies.must_wait() {
             self.copy(&reports).await?;
@@ -317,6 +333,7 @@ impl Scheduler {
     async fn copy_next(&self, reports: &Reports) -> Result<()> {
         let (directory, own) = (&self.saver.directory, &self.own.files);
         let last = reports.schedule.as_ref().map_or("", |it| &it.file);
+        directory.link_latest(last)?;
         directory.prune(self.keep, last)?;
         let all = reports.instances.values().flat_map(|it| it.files.keys());
         let all = BTreeSet::from_iter(all.filter(|it| is_backup(it)));

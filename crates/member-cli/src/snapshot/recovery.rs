@@ -88,7 +88,8 @@ impl Recovery {
             ensure!(
                 i64::from(attempt) >= needed || config.data_dir.join(NOT_STARTED).exists(),
                 "this member has run since an earlier restore, so clients may know the revisions \
-                 that this restore would use: add --attempt {needed} on all machines"
+                 that this restore would use: add --attempt {needed} on all machines. If a majority of \
+                 the machines runs with the right backup, replace this member instead"
             );
         }
         Ok(Self {
