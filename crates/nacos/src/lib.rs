@@ -26,16 +26,11 @@
 //! Writes are HTML forms, which any web page can send. Therefore the gateway's middleware refuses
 //! requests from browsers here, and the routes are only served if they are enabled.
 
-mod audience;
-mod client;
-mod documents;
+mod config;
 pub mod error;
-mod headers;
-mod listener;
 mod naming;
 mod params;
-mod router;
 pub mod routes;
 
+pub use config::{PREFIX, router};
 pub use naming::naming_router;
-pub use router::{PREFIX, router};

@@ -14,8 +14,10 @@ use catena_middleware::{
 use catena_text::boolean;
 use http::HeaderMap;
 
-use super::router::Nacos;
-use crate::error::{ApiError, Result};
+use crate::{
+    config::Nacos,
+    error::{ApiError, Result},
+};
 
 /// The group that clients use by default. Its documents belong to the application [`DEFAULT_APP`].
 /// So do those of the group `default_group`, because version 0.1.0 stored them there.

@@ -15,10 +15,12 @@ use super::{
     audience::{Audience, BETA_RULE, optional},
     client::Client,
     headers::{self, md5},
-    params::{Params, refused},
     router::Nacos,
 };
-use crate::error::Result;
+use crate::{
+    error::Result,
+    params::{Params, refused},
+};
 
 pub(super) async fn get(
     State(nacos): State<Nacos>,

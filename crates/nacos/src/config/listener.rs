@@ -31,10 +31,12 @@ use tokio::time::timeout;
 use super::{
     client::Client,
     headers::{md5, url_encode},
-    params::{Params, refused},
     router::Nacos,
 };
-use crate::error::Result;
+use crate::{
+    error::Result,
+    params::{Params, refused},
+};
 
 const FIELD_END: char = '\u{2}';
 const ENTRY_END: char = '\u{1}';

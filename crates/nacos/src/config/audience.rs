@@ -12,10 +12,12 @@ use catena_config::{DocumentName, DocumentVersion, Format, GrayMatch, GrayRule};
 
 use super::{
     client::{Client, parse_address},
-    params::{Params, refused},
     router::Nacos,
 };
-use crate::error::{ApiError, Result};
+use crate::{
+    error::{ApiError, Result},
+    params::{Params, refused},
+};
 
 /// The rule of beta publications.
 pub(super) const BETA_RULE: &str = "nacos:beta";

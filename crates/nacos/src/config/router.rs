@@ -23,10 +23,10 @@ const WAITING_MAX: usize = 1024;
 
 /// The state of the handlers.
 #[derive(Clone)]
-pub(super) struct Nacos {
+pub(crate) struct Nacos {
     pub(super) center: ConfigCenter,
     /// The namespace for clients that use the default one.
-    pub(super) public: Arc<str>,
+    pub(crate) public: Arc<str>,
     pub(super) waiting: Arc<Semaphore>,
     pub(super) closing: CancellationToken,
 }
