@@ -216,6 +216,15 @@ impl Service {
         self
     }
 
+    /// For routes below a path whose handlers check tokens themselves. Rules in the settings for
+    /// authentication still apply.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn checked_by_handlers(mut self, prefix: &'static str) -> Self {
+        self.access = self.access.checked_by_handlers(prefix);
+        self
+    }
+
     /// Adds operations of built-in services, whose REST routes and gRPC methods share their access rules.
     #[doc(hidden)]
     #[must_use]

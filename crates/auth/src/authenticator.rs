@@ -12,10 +12,11 @@ use catena_config::Keyring;
 use catena_middleware::{Error, Result};
 use catena_redis::Redis;
 use futures_util::future::BoxFuture;
+use http::Method;
 use jsonwebtoken::jwk::JwkSet;
 
 use crate::{
-    AUTH_NOT_READY, AuthSettings, Identity, TOKEN_EXPIRED, TOKEN_INVALID,
+    AUTH_NOT_READY, Access, AuthSettings, Identity, TOKEN_EXPIRED, TOKEN_INVALID,
     login::Logins,
     remote_keys::RemoteKeys,
     revocations::{RevocationId, Revocations},
@@ -71,6 +72,12 @@ impl Authenticator {
         let state = self.state()?;
         let first = state.settings.issuers.first();
         Ok(first.is_some_and(|issuer| issuer.name == identity.issuer()))
+    }
+
+    /// The rule in the settings for a request, for handlers that check tokens themselves.
+    #[doc(hidden)]
+    pub fn configured_access(&self, method: &Method, path: &str) -> Result<Option<Access>> {
+        Ok(self.state()?.settings.access.find(method, path).cloned())
     }
 
     /// Shares verified tokens with other processes through Redis. While the published keys of an

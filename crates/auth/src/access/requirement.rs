@@ -21,6 +21,8 @@ struct Rules<'a> {
     own: &'a AccessRules,
     common: &'a AccessRules,
     has_configured_route: bool,
+    /// Whether the path has a handler that checks tokens itself.
+    is_checked_by_handler: bool,
 }
 
 impl Requirement {
@@ -37,6 +39,7 @@ impl Requirement {
             own,
             common,
             has_configured_route: request.extensions().get::<RouteRules>().is_some(),
+            is_checked_by_handler: own.is_checked_by_handler(request.uri().path()),
         };
         // The rules in `common` that have capitals are public, so they demand nothing.
         let has_capitals =
@@ -91,6 +94,8 @@ impl Rules<'_> {
         let allows_public = !self.has_configured_route;
         let configured = self.settings.map(|settings| (&settings.access, true));
         let defaults = [(self.own, allows_public), (self.common, allows_public)];
+        let has_defaults = self.has_configured_route || !self.is_checked_by_handler;
+        let defaults = defaults.into_iter().filter(|_| has_defaults);
         for (rules, allows_public) in configured.into_iter().chain(defaults) {
             let found = rules.find_all(spelling);
             let found = found.filter(|rule| allows_public || matches!(rule, Access::Token { .. }));
@@ -99,7 +104,9 @@ impl Rules<'_> {
                 return found.for_each(demand);
             }
         }
-        demand(&Access::Token { scopes: Vec::new() });
+        if has_defaults {
+            demand(&Access::Token { scopes: Vec::new() });
+        }
     }
 
     /// Adds the rules in the settings for the other paths of the request's operation. They only add

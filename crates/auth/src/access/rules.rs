@@ -51,6 +51,8 @@ pub struct AccessRules {
     operations: Vec<Operation>,
     /// The rules that were read from settings.
     configured: CheckedRules<Rule>,
+    /// The prefix of the paths whose handlers check tokens themselves.
+    checked_by_handlers: Option<&'static str>,
 }
 
 #[derive(Clone, Debug)]
@@ -93,6 +95,25 @@ impl AccessRules {
     pub fn with_operations(mut self, operations: Vec<Operation>) -> Self {
         self.operations.extend(operations);
         self
+    }
+
+    /// Leaves the check of tokens to the program's own handlers below a path. The rules still apply
+    /// to configured routes there.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn checked_by_handlers(mut self, prefix: &'static str) -> Self {
+        self.checked_by_handlers = Some(prefix);
+        self
+    }
+
+    pub(super) fn is_checked_by_handler(&self, path: &str) -> bool {
+        self.checked_by_handlers
+            .is_some_and(|prefix| path.starts_with(prefix))
+    }
+
+    /// The rule for a request.
+    pub(crate) fn find(&self, method: &Method, path: &str) -> Option<&Access> {
+        self.rules.find(method, path).map(|entry| &entry.access)
     }
 
     pub(super) fn operations(&self) -> &[Operation] {
@@ -250,8 +271,8 @@ impl<'de> Deserialize<'de> for AccessRules {
         }
         Ok(Self {
             rules,
-            operations: Vec::new(),
             configured,
+            ..Self::default()
         })
     }
 }

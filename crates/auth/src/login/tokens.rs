@@ -9,7 +9,8 @@ use catena_middleware::{Error, RequestContext, Result};
 use tracing::warn;
 
 use super::{
-    Account,
+    Account, Logins,
+    accounts::AccountVersion,
     sessions::{RefreshOutcome, Session, public_id},
     store_error,
 };
@@ -54,17 +55,31 @@ impl Authenticator {
         let settings = self.settings()?;
         let login = login_settings(&settings)?;
         let logins = self.logins();
-        let client = address.map(network);
-        let attempt = logins.attempts.check(&(name.to_lowercase(), client));
-        if let Err(wait) = attempt {
-            return Err(Error::of(&TOO_MANY_LOGINS).with_retry_after(wait));
-        }
-        let account = logins.accounts.check(name, password).await?;
-        let (account, version) = account.ok_or_else(|| Error::of(&LOGIN_FAILED))?;
+        let (account, version) = logins
+            .attempt(&attempt_key(name, address), name, password)
+            .await?;
         let sessions = &logins.sessions;
         let session = sessions.start(&account.name, version, login.refresh_ttl);
         let session = session.await.map_err(store_error)?;
         issue(&settings, login, account, session)
+    }
+
+    /// Returns an access token and its TTL, for programs that log in again instead of refreshing
+    /// their tokens. No session is stored. Only failed attempts count towards the limit, because
+    /// many programs on one machine can share an account.
+    #[doc(hidden)]
+    pub async fn log_in_without_session(
+        &self,
+        name: &str,
+        password: String,
+        address: Option<IpAddr>,
+    ) -> Result<(String, Duration)> {
+        let settings = self.settings()?;
+        let ttl = login_settings(&settings)?.access_ttl;
+        let (logins, key) = (self.logins(), attempt_key(name, address));
+        let (account, _version) = logins.attempt(&key, name, password).await?;
+        logins.attempts.charge(&key, -1.0);
+        Ok((settings.sign(&account.name, &account.scopes, ttl)?, ttl))
     }
 
     /// Exchanges a refresh token for new tokens. If the token was used before, its session ends,
@@ -147,6 +162,27 @@ impl Authenticator {
         let ended = self.logins().sessions.end(session).await;
         ended.map_err(store_error)
     }
+}
+
+impl Logins {
+    /// Counts an attempt to log in, and checks its password.
+    async fn attempt(
+        &self,
+        key: &(String, Option<IpAddr>),
+        name: &str,
+        password: String,
+    ) -> Result<(Account, AccountVersion)> {
+        if let Err(wait) = self.attempts.check(key) {
+            return Err(Error::of(&TOO_MANY_LOGINS).with_retry_after(wait));
+        }
+        let account = self.accounts.check(name, password).await?;
+        account.ok_or_else(|| Error::of(&LOGIN_FAILED))
+    }
+}
+
+/// The key by which attempts to log in are counted.
+fn attempt_key(name: &str, address: Option<IpAddr>) -> (String, Option<IpAddr>) {
+    (name.to_lowercase(), address.map(network))
 }
 
 /// Before the settings changed, another issuer can have signed tokens of a session.
