@@ -62,6 +62,8 @@ pub use documents::{
     Identity, Layer, LayerValue, Meta, NAME_BYTES_MAX, SHARED, is_valid_name,
 };
 pub use error::{Error, Result, Violation};
+#[doc(hidden)]
+pub use listener::NACOS_LISTENER;
 pub use listener::{ListenerOutcome, ListenerState};
 pub use options::{ConfigOptions, StoreOptions, environment};
 pub use seal::{Keyring, SealError};

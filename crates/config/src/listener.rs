@@ -37,6 +37,11 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// Time limit for deleting the record at shutdown.
 pub(crate) const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The beginning of the ids of Nacos' clients. Unlike other listeners, they use only some documents
+/// of an application.
+#[doc(hidden)]
+pub const NACOS_LISTENER: &str = "nacos2-";
+
 /// The state of a document at an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListenerState {

@@ -15,7 +15,7 @@ use crate::{
     AppName, DocumentName, DocumentVersion, Error, Format, ListenerState, Meta, Result, SHARED,
     Violation,
     documents::{KeyKind, sha256},
-    listener::ListenerRecord,
+    listener::{ListenerRecord, NACOS_LISTENER},
 };
 
 /// The most retries of reading keys at one revision while the store compacts its history.
@@ -125,7 +125,8 @@ impl ConfigCenter {
     /// received the document.
     ///
     /// For a document of a profile, these are all instances of the application. For a document of
-    /// `_shared`, they are all instances of the namespace, named `{application}/{instance}`.
+    /// `_shared`, they are all instances of the namespace, named `{application}/{instance}`. Clients of
+    /// Nacos are included only if they listen to the document.
     pub async fn document_listeners(
         &self,
         name: &DocumentName,
@@ -137,10 +138,31 @@ impl ConfigCenter {
         };
         let prefix = name.app().listeners_prefix();
         let response = self.kv.range(request::get_prefix(prefix.clone())).await?;
-        Ok(parse_by_name(&response, prefix.len(), |value| {
+        let mut states = parse_by_name(&response, prefix.len(), |value| {
             let mut record: ListenerRecord = serde_json::from_slice(value).ok()?;
             Some(record.remove(&entry))
-        }))
+        });
+        states.retain(|instance, state| {
+            let id = instance.rsplit('/').next().unwrap_or_default();
+            state.is_some() || !id.starts_with(NACOS_LISTENER)
+        });
+        Ok(states)
+    }
+
+    /// The names of all documents of a namespace.
+    #[doc(hidden)]
+    pub async fn document_names(&self, ns: &str) -> Result<Vec<DocumentName>> {
+        let prefix = AppName::new(ns, SHARED)?.namespace_prefix(KeyKind::Document);
+        let keys = RangeRequest {
+            keys_only: true,
+            ..request::get_prefix(prefix.clone())
+        };
+        let keys = parse_by_name(&self.kv.range(keys).await?, prefix.len(), |_| Some(()));
+        let names = keys.keys().filter_map(|key| {
+            let (app, doc) = key.split_once('/')?;
+            DocumentName::new(ns, app, doc).ok()
+        });
+        Ok(names.collect())
     }
 
     /// Reads a document's keys, all at the returned revision.

@@ -2,10 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use catena_client::{Watcher, request};
+use catena_client::{
+    Watcher,
+    follow::{WatchItem, watch_items},
+    request,
+};
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 
 use super::ConfigCenter;
-use crate::{AppName, Result, documents::KeyKind};
+use crate::{AppName, DocumentName, Result, documents::KeyKind};
 
 /// Reports the names of documents whose content or gray rules have changed. Dropping it ends the
 /// watch.
@@ -28,6 +36,19 @@ impl ConfigCenter {
             documents: self.kv.watch(request::watch_prefix(documents)).await?,
             gray_rules: self.kv.watch(request::watch_prefix(gray_rules)).await?,
         })
+    }
+
+    /// Watches the content of one document and its gray rules, from now on.
+    #[doc(hidden)]
+    pub async fn watch_content(
+        &self,
+        name: &DocumentName,
+    ) -> Result<BoxStream<'static, WatchItem>> {
+        let document = request::watch(name.key(KeyKind::Document));
+        let gray_rules = request::watch_prefix(name.prefix(KeyKind::Gray));
+        let document = watch_items(self.kv.watch(document).await?);
+        let gray_rules = watch_items(self.kv.watch(gray_rules).await?);
+        Ok(stream::select(document, gray_rules).boxed())
     }
 }
 

@@ -65,16 +65,23 @@ impl AppName {
         format!("{}/v1/{}/{}/", kind.root(), self.ns, self.app)
     }
 
+    /// The prefix of all keys of a kind in the application's namespace.
+    pub(crate) fn namespace_prefix(&self, kind: KeyKind) -> String {
+        format!("{}/v1/{}/", kind.root(), self.ns)
+    }
+
     /// The prefix of the records of all instances that may use this application's documents.
     pub(crate) fn listeners_prefix(&self) -> String {
-        let namespace = format!("{}/v1/{}/", KeyKind::Listener.root(), self.ns);
+        let namespace = self.namespace_prefix(KeyKind::Listener);
         match self.app.split('@').next() {
             Some(SHARED) | None => namespace,
             Some(application) => format!("{namespace}{application}/"),
         }
     }
 
-    pub(crate) fn listener_key(&self, instance: &str) -> Result<String> {
+    /// The key of the record of an instance that uses this application's documents.
+    #[doc(hidden)]
+    pub fn listener_key(&self, instance: &str) -> Result<String> {
         check_name("instance", instance)?;
         Ok(format!("{}{instance}", self.prefix(KeyKind::Listener)))
     }
