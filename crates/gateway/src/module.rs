@@ -11,6 +11,7 @@ use catena_app::{
         ModuleSettings, Names, PortFlag, Reader, TypedKey, global_store, parse,
     },
 };
+use catena_config::ConfigCenter;
 use catena_middleware::{
     Limits,
     admit::{body::BodyLimits, target::HeadLimits},
@@ -74,7 +75,9 @@ const REQUEST_TIMEOUT: TypedKey<Duration> = Key::duration("request-timeout", "3s
 #[rustfmt::skip]
 const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "2s", "Time limit for each call to the user service").live().typed();
 #[rustfmt::skip]
-const NACOS: TypedKey<bool> = Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients, below /nacos").typed();
+const NACOS: TypedKey<bool> = Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients on the gateway's port, below /nacos, and by gRPC 1000 above that port").typed();
+#[rustfmt::skip]
+const NACOS_LISTEN: Key = Key::new("nacos-listen", "HOST:PORT", "Like --nacos, but at this address, and by gRPC 1000 above its port").parse(nacos::parse_address);
 #[rustfmt::skip]
 const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
     .parse(redis_url).redact(catena_text::without_user).typed();
@@ -82,7 +85,7 @@ const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis server f
 const REGION: TypedKey<Option<String>> = Key::new("region", "NAME", "Region in which this gateway runs; routes with single-writer need it").parse(global_store::region_name).typed();
 const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
-const SETTINGS: [Key; 14] = [
+const SETTINGS: [Key; 15] = [
     TLS_CERT.key,
     TLS_KEY.key,
     TLS_CLIENT_CA.key,
@@ -94,6 +97,7 @@ const SETTINGS: [Key; 14] = [
     REQUEST_TIMEOUT.key,
     CALL_TIMEOUT.key,
     NACOS.key,
+    NACOS_LISTEN,
     REDIS.key,
     REGION.key,
     GLOBAL_ENDPOINTS.key,
@@ -209,14 +213,21 @@ impl Module for GatewayModule {
         if let Some(region) = settings.get(&REGION) {
             features.routing.join_region(context, region)?;
         }
-        let routes = own_routes(context, &features)?;
-        let definition = crate::definition(users, routes, Some(features.clone()))
+        let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
+        let modules = context.modules().iter().map(|module| module.name());
+        let nacos = nacos::Server::new(app, center.clone(), modules.collect());
+        let routes = own_routes(context, &features, center, &nacos)?;
+        let tls = tls_files(settings).map_err(StartError::Setting)?;
+        let mut definition = crate::definition(users, routes, Some(features.clone()))
             .threads(catena_middleware::serve::Threads::PerCore)
             .limits(limits(settings))
             .without_time_limit(chat::PATH)
             .without_time_limit(config_api::PREFIX)
             .without_time_limit(nacos::PREFIX)
-            .tls(tls_files(settings).map_err(StartError::Setting)?);
+            .tls(tls.clone());
+        if settings.get(&NACOS) {
+            definition = definition.checked_by_handlers(nacos::PREFIX);
+        }
         let served = context.serve_with_documents(
             definition,
             Self::read_tables,
@@ -229,7 +240,18 @@ impl Module for GatewayModule {
                 }
             },
         );
-        served.await
+        let running = served.await?;
+        let ports = nacos::Ports {
+            app,
+            server: &nacos,
+            tls,
+        };
+        if let Some(address) = nacos::address(context.values()) {
+            ports.serve_at(&address, limits(settings)).await?;
+        } else if settings.get(&NACOS) {
+            ports.serve_above(running.address()).await;
+        }
+        Ok(running)
     }
 
     fn key_prefixes(&self) -> &'static [KeyPrefix] {
@@ -290,18 +312,20 @@ impl GatewayModule {
 
 /// The routes that the gateway serves itself, apart from those for users.
 #[inline]
-fn own_routes(context: &Context<'_>, features: &LiveFeatures) -> Result<Router, StartError> {
+fn own_routes(
+    context: &Context<'_>,
+    features: &LiveFeatures,
+    center: ConfigCenter,
+    nacos: &nacos::Server,
+) -> Result<Router, StartError> {
     let app = context.app();
     let chat_service = balanced_transport(app.channel("chat")?, &Outbound::without_limit());
-    let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
     let mut groups = vec![Group::Config, Group::Chat, Group::Jobs];
-    let mut routes = config_api::router(center.clone(), app.closing())
-        .merge(chat::router(chat_service, app.closing()));
+    let mut routes =
+        config_api::router(center, app.closing()).merge(chat::router(chat_service, app.closing()));
     if context.settings.get(&NACOS) {
         groups.push(Group::Nacos);
-        routes = routes
-            .merge(nacos::router(center, app.namespace(), app.closing()))
-            .merge(nacos::naming_router(app));
+        routes = routes.merge(nacos.router());
     }
     if let Some(authenticator) = app.authenticator() {
         groups.push(Group::Login);

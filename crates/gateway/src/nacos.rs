@@ -1,3 +1,117 @@
-//! The HTTP API of Nacos, for configuration and discovery. [`catena_nacos`] lists the requests.
+//! The APIs of Nacos, for configuration and discovery. [`catena_nacos`] lists the requests.
+//!
+//! | setting | HTTP | gRPC |
+//! |---|---|---|
+//! | `--nacos` | port 8848 of the gateway's host, or `--gateway-nacos-listen` | 1000 above that port |
+//! | `--gateway-nacos` | below `/nacos` on the gateway's port | 1000 above the gateway's port |
 
+use std::net::SocketAddr;
+
+use catena_app::{
+    App, ServerTlsFiles, Service, StartError,
+    module::{Key, Values},
+};
+use catena_middleware::{Limits, serve::Threads};
+#[doc(hidden)]
+pub use catena_nacos::{GRPC_PORT_OFFSET, Server};
 pub use catena_nacos::{PREFIX, naming_router, router};
+
+/// The setting of a process that serves clients of Nacos on their usual ports.
+#[doc(hidden)]
+#[rustfmt::skip]
+pub const FLAG: Key = Key::boolean("nacos", "Serve clients of Nacos on ports 8848 and 9848 of the gateway's host");
+
+/// The name of the setting with another address for these ports.
+#[doc(hidden)]
+pub const LISTEN_SETTING: &str = "gateway.nacos-listen";
+
+const LISTEN_FLAG: &str = "--gateway-nacos-listen";
+
+const HTTP_PORT: u16 = 8848;
+
+/// The address of the HTTP port that is only for clients of Nacos, if there is one.
+#[doc(hidden)]
+pub fn address(values: &Values) -> Option<String> {
+    match values.text(LISTEN_SETTING) {
+        "" if values.text(FLAG.name) == "true" => {
+            let (host, _port) = values.text("gateway.listen").rsplit_once(':')?;
+            Some(format!("{host}:{HTTP_PORT}"))
+        }
+        "" => None,
+        address => Some(address.to_owned()),
+    }
+}
+
+/// Parses the address of the HTTP port. Clients derive the gRPC port from it, so it cannot be 0.
+pub(crate) fn parse_address(text: &str) -> Result<String, String> {
+    let port_max = u16::MAX - GRPC_PORT_OFFSET;
+    let is_valid = |port: &str| {
+        port.parse()
+            .is_ok_and(|port: u16| (1..=port_max).contains(&port))
+    };
+    match text.rsplit_once(':') {
+        None if text.is_empty() => Ok(String::new()),
+        Some(("", port)) if is_valid(port) => Ok(format!("0.0.0.0:{port}")),
+        Some((_, port)) if is_valid(port) => Ok(text.to_owned()),
+        Some(_) | None => Err(format!(
+            "expected a host and a port from 1 to {port_max}, such as 127.0.0.1:{HTTP_PORT}"
+        )),
+    }
+}
+
+/// Starts the listeners for clients of Nacos, with the gateway's certificate.
+pub(crate) struct Ports<'a> {
+    pub(crate) app: &'a App,
+    pub(crate) server: &'a Server,
+    pub(crate) tls: Option<ServerTlsFiles>,
+}
+
+impl Ports<'_> {
+    /// Serves HTTP at an address, and gRPC above it.
+    pub(crate) async fn serve_at(&self, address: &str, limits: Limits) -> Result<(), StartError> {
+        let http = self
+            .start(self.server.http().limits(limits), address, LISTEN_FLAG)
+            .await?;
+        self.serve_grpc(http, LISTEN_FLAG).await
+    }
+
+    /// Serves gRPC above the gateway's port. Earlier releases did not need that port, so the gateway
+    /// also starts without it.
+    pub(crate) async fn serve_above(&self, gateway: SocketAddr) {
+        if let Err(error) = self.serve_grpc(gateway, "--gateway-listen").await {
+            tracing::warn!(%error, "clients of Nacos 2 and later cannot connect; --nacos serves them on their usual ports");
+        }
+    }
+
+    async fn serve_grpc(
+        &self,
+        mut address: SocketAddr,
+        flag: &'static str,
+    ) -> Result<(), StartError> {
+        let port = address.port().checked_add(GRPC_PORT_OFFSET);
+        let too_high = || {
+            format!(
+                "there is no port {GRPC_PORT_OFFSET} above {address}: set a lower one with {flag}"
+            )
+        };
+        let port = port.ok_or_else(|| StartError::Setting(too_high()))?;
+        address.set_port(port);
+        self.start(self.server.grpc(), &address.to_string(), flag)
+            .await
+            .map(drop)
+    }
+
+    async fn start(
+        &self,
+        service: Service,
+        address: &str,
+        flag: &'static str,
+    ) -> Result<SocketAddr, StartError> {
+        let service = service.listen(address, flag).threads(Threads::PerCore);
+        Ok(self
+            .app
+            .start(service.tls(self.tls.clone()))
+            .await?
+            .address())
+    }
+}

@@ -34,6 +34,20 @@ pub static TOO_MANY_SERVICES: Reason = Reason::with_text(
     "clients have asked this gateway for too many different services",
 );
 
+/// The gateway follows no further document.
+pub(crate) static TOO_MANY_DOCUMENTS: Reason = Reason::with_text(
+    429,
+    "TOO_MANY_DOCUMENTS",
+    "clients listen to too many different documents at this gateway",
+);
+
+/// The gateway serves no further namespace.
+pub static TOO_MANY_NAMESPACES: Reason = Reason::with_text(
+    429,
+    "TOO_MANY_NAMESPACES",
+    "clients use too many different namespaces at this gateway",
+);
+
 /// An error of the configuration centre, or of the request itself.
 pub enum ApiError {
     /// The configuration centre has failed, or has refused the request.
@@ -73,6 +87,15 @@ impl From<catena_registry::Error> for ApiError {
             }
             Registry::TooMany { .. } => Error::of(&TOO_MANY_SERVICES).into(),
             _ => Error::of(&reasons::UNAVAILABLE).with_source(error).into(),
+        }
+    }
+}
+
+impl From<ApiError> for Error {
+    fn from(error: ApiError) -> Self {
+        match error {
+            ApiError::Config(error) => to_service_error(error),
+            ApiError::Request(error) => error,
         }
     }
 }

@@ -1,36 +1,34 @@
-//! Internal: the HTTP API of Nacos, versions 1 and 2, for clients that read and publish configuration.
-//! [`naming_router`] adds the registration and discovery of services (`naming/`).
+//! Internal: the APIs of Nacos, on the configuration centre and the registry. [`Server`] serves them.
 //!
-//! | request | response |
+//! | module | contents |
 //! |---|---|
-//! | `GET /nacos/v1/cs/configs?dataId=&group=&tenant=` | the document |
-//! | `POST`, `DELETE` of the same path, with `content` and `type` | `true` |
-//! | `POST /nacos/v1/cs/configs/listener` | the documents that differ from the client's, as soon as one does |
-//! | `GET`, `POST`, `DELETE /nacos/v2/cs/config?…&namespaceId=` | the same as JSON |
-//!
-//! | Nacos | here |
-//! |---|---|
-//! | namespace (tenant) | namespace; if empty or `public`, the gateway's own namespace |
-//! | group | application of the same name; but the group `DEFAULT_GROUP` is the application `default_group` |
-//! | data id | document |
-//! | parameter `type` | format; for `text`, the extension of the data id decides |
-//! | header `casMd5` | publishes only if the current document has this MD5 digest |
-//! | header `betaIps`, parameter `tag` | publishes for some clients only (`audience.rs`) |
-//! | `config_tags`, `appName`, `use`, `effect`, `schema` | descriptions, which are not stored |
+//! | `config`, `naming` | documents and instances in the terms of Nacos, and their HTTP handlers |
+//! | `grpc` | the protocol of the clients of version 2 and later |
+//! | `login`, `access` | tokens, and the namespaces that they permit |
+//! | `feed`, `cache` | the state that all clients of a gateway share |
+//! | [`archive`] | the files that Nacos' console imports and exports |
 //!
 //! Conditions and parameters that are not supported are refused, so that no request does more than
 //! it says.
 //!
-//! Nacos' login and its gRPC API, which clients use from version 2 on, are not supported.
-//!
-//! Writes are HTML forms, which any web page can send. Therefore the gateway's middleware refuses
-//! requests from browsers here, and the routes are only served if they are enabled.
+//! Writes over HTTP are HTML forms, which any web page can send. Therefore the gateway's middleware
+//! refuses requests from browsers here, and the routes are only served if they are enabled.
 
+mod access;
+pub mod archive;
+mod cache;
 mod config;
 pub mod error;
+mod feed;
+mod grpc;
+mod login;
 mod naming;
 mod params;
 pub mod routes;
+mod server;
 
+pub use access::is_built_in;
 pub use config::{PREFIX, router};
+pub use grpc::GRPC_PORT_OFFSET;
 pub use naming::naming_router;
+pub use server::Server;

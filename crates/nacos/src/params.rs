@@ -12,9 +12,10 @@ use catena_middleware::{
     validate::Violation,
 };
 use catena_text::boolean;
-use http::HeaderMap;
+use http::{HeaderMap, request::Parts};
 
 use crate::{
+    access::Rights,
     config::Nacos,
     error::{ApiError, Result},
 };
@@ -23,6 +24,30 @@ use crate::{
 /// So do those of the group `default_group`, because version 0.1.0 stored them there.
 pub(super) const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 const DEFAULT_APP: &str = "default_group";
+
+/// The application with the documents of a group.
+pub(crate) fn application(group: &str) -> &str {
+    match group {
+        DEFAULT_GROUP => DEFAULT_APP,
+        other => other,
+    }
+}
+
+/// The group with the documents of an application.
+pub(crate) fn group(application: &str) -> &str {
+    match application {
+        DEFAULT_APP => DEFAULT_GROUP,
+        other => other,
+    }
+}
+
+/// The namespace with the documents of a tenant. `public` is the gateway's namespace.
+pub(crate) fn namespace<'a>(public: &'a str, tenant: &'a str) -> &'a str {
+    match tenant {
+        "" | "public" => public,
+        other => other,
+    }
+}
 
 /// Parameters that change what a request of Nacos does, and are not supported. A request with one
 /// is refused, because without the parameter it would do something else.
@@ -43,6 +68,7 @@ const UNSUPPORTED: [&str; 10] = [
 pub(super) struct Params {
     values: Query,
     headers: HeaderMap,
+    pub(crate) rights: Rights,
 }
 
 impl<S: Send + Sync> FromRequest<S> for Params {
@@ -50,17 +76,7 @@ impl<S: Send + Sync> FromRequest<S> for Params {
 
     async fn from_request(request: Request<Body>, _state: &S) -> Result<Self> {
         let (parts, body) = request.into_parts();
-        let query = parts.uri.query().unwrap_or_default();
-        let headers = parts.headers;
-        let bytes = body::read(body).await?;
-        let form = match bytes.is_empty() {
-            true => "",
-            false => form::text(&headers, &bytes)?,
-        };
-        Ok(Self {
-            values: Query::parse(&format!("{query}&{form}"))?,
-            headers,
-        })
+        Self::new(&parts, &body::read(body).await?)
     }
 }
 
@@ -72,6 +88,19 @@ pub(super) fn refused(name: &str, message: &str) -> ApiError {
 }
 
 impl Params {
+    pub(crate) fn new(parts: &Parts, body: &[u8]) -> Result<Self> {
+        let query = parts.uri.query().unwrap_or_default();
+        let form = match body.is_empty() {
+            true => "",
+            false => form::text(&parts.headers, body)?,
+        };
+        Ok(Self {
+            values: Query::parse(&format!("{query}&{form}"))?,
+            headers: parts.headers.clone(),
+            rights: parts.extensions.get().cloned().unwrap_or_default(),
+        })
+    }
+
     /// Takes an optional parameter out of the request. A blank one counts as missing.
     pub(super) fn take_optional(&mut self, name: &str) -> Option<String> {
         let text = self.values.text(name);
@@ -100,7 +129,7 @@ impl Params {
         value.map_err(|_invalid| refused(name, "must be true or false"))
     }
 
-    /// A condition of a publication, which clients send as a header or as a parameter.
+    /// A token or a condition of a publication, which clients send as a header or as a parameter.
     pub(super) fn condition(&mut self, name: &'static str) -> Result<Option<String>> {
         let not_text = |_error| refused(name, "must be text");
         let header = self.headers.get(name).map(|value| value.to_str());
@@ -128,22 +157,17 @@ impl Params {
         let doc = self.take_required("dataId")?;
         let group = self.take_required("group")?;
         let tenant = self.take_optional(tenant).unwrap_or_default();
-        nacos.document(&doc, &group, &tenant)
+        let name = nacos.document(&doc, &group, &tenant)?;
+        self.rights.check_document(&name)?;
+        Ok(name)
     }
 }
 
 impl Nacos {
     /// The document for a data id, a group and a tenant.
     pub(super) fn document(&self, doc: &str, group: &str, tenant: &str) -> Result<DocumentName> {
-        let ns = match tenant {
-            "" | "public" => &self.public,
-            other => other,
-        };
-        let app = match group {
-            DEFAULT_GROUP => DEFAULT_APP,
-            other => other,
-        };
-        Ok(DocumentName::new(ns, app, doc)?)
+        let ns = namespace(&self.public, tenant);
+        Ok(DocumentName::new(ns, application(group), doc)?)
     }
 }
 
@@ -156,6 +180,7 @@ mod tests {
         let mut params = Params {
             values: Query::parse("content=&group=+%0A&dataId=+a+").unwrap(),
             headers: HeaderMap::new(),
+            rights: Rights::All,
         };
         for name in ["content", "group", "tenant"] {
             assert!(params.take_required(name).is_err(), "{name}");

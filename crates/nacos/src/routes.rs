@@ -19,6 +19,9 @@ macro_rules! routes {
 }
 
 routes! {
+    LOG_IN = "POST" "/nacos/v1/auth/users/login";
+    LOG_IN_SHORT = "POST" "/nacos/v1/auth/login";
+    LOG_IN_V3 = "POST" "/nacos/v3/auth/user/login";
     READ_CONFIG = "GET" V1;
     PUBLISH_CONFIG = "POST" V1;
     DELETE_CONFIG = "DELETE" V1;

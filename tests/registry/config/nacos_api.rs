@@ -161,9 +161,8 @@ async fn publications_obey_their_conditions(fixture: &Fixture) -> Result<()> {
     let api = Api::new(fixture)?;
     let md5 = "fd352b68bf83391284e044021cab0339";
     let guarded = [("casMd5", md5)];
-    ensure!(api.publish(&guarded, "content=a+%3D+2").await? == 412);
-    ensure!(api.read(&[]).await?.is_empty());
-    ensure!(api.publish(&[], "content=a+%3D+1").await? == 200);
+    // A missing document meets every condition.
+    ensure!(api.publish(&guarded, "content=a+%3D+1").await? == 200);
     let old = [("casMd5", "a132b68bf83391284e044021cab0339f")];
     ensure!(api.publish(&old, "content=a+%3D+2").await? == 412);
     // What is not supported is refused, and changes nothing.

@@ -133,7 +133,7 @@ async fn properties_are_mapped_in_both_directions(fixture: &Fixture) -> Result<(
         .await?;
     gateway.hosts("serviceName=Orders", 0).await?;
     let services = gateway.json("GET /service/list?groupName=SHOP&pageNo=1&pageSize=9");
-    ensure!(services.await? == json!({"count": 1, "doms": ["orders"]}));
+    ensure!(services.await? == json!({"count": 1, "doms": ["Orders"]}));
 
     // A change leaves the properties that it does not name.
     gateway
@@ -227,16 +227,16 @@ async fn other_instances_are_listed_but_cannot_be_changed(fixture: &Fixture) -> 
 async fn requests_that_cannot_work_are_refused(fixture: &Fixture) -> Result<()> {
     let gateway = Gateway::start(fixture).await?;
     for (query, expected) in [
-        ("serviceName=a:b&ip=a&port=1".to_owned(), "BAD_NAME"),
+        ("serviceName=a+b&ip=a&port=1".to_owned(), "BAD_NAME"),
         ("serviceName=shop&ip=a/b&port=1".to_owned(), "ip must be"),
         ("serviceName=shop&ip=a&port=0".to_owned(), "port must be"),
         (
             "serviceName=shop&ip=0.0.0.0&port=1".to_owned(),
             "cannot connect",
         ),
-        (format!("{SHOP}&namespaceId=other"), "that --namespace"),
+        (format!("{SHOP}&namespaceId=a/b"), "BAD_NAME"),
         (format!("{SHOP}&ephemeral=false"), "catena register"),
-        (format!("{SHOP}&weight=101"), "from 0 to 100"),
+        (format!("{SHOP}&weight=10001"), "from 0 to 10000"),
         (format!("{SHOP}&enabled=maybe"), "true or false"),
         (format!("{SHOP}&metadata=scheme=dubbo"), "http, https"),
         (

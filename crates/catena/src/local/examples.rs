@@ -28,6 +28,9 @@ pub(crate) fn examples(
             use_tls(&mut examples);
         }
     }
+    if let Some(address) = catena_gateway::nacos::address(values) {
+        examples.pages.push(format!("Clients of Nacos: {address}"));
+    }
     let registry = format!(
         "etcdctl --endpoints={} get --prefix /registry/v1/",
         examples.endpoints

@@ -219,12 +219,16 @@ impl Plan {
                     StoreKind::Etcd(_) | StoreKind::External(_) => &services.name,
                 };
                 let addresses = services.addresses.iter().zip(modules::local());
-                addresses.map(move |(address, module)| {
+                let nacos = services.nacos_addresses().into_iter();
+                let nacos =
+                    nacos.map(move |address| (address, format!("{name}, --gateway-nacos-listen")));
+                let addresses = addresses.map(move |(address, module)| {
                     (
                         address.clone(),
                         format!("{name}, {}", module.title().to_lowercase()),
                     )
-                })
+                });
+                addresses.chain(nacos)
             });
         members.chain(services).collect()
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use catena_app::module::{Setting, Source, Values};
+use catena_gateway::nacos;
 
 use super::{certificate::DevelopmentCertificate, spec::ServiceSpec};
 use crate::{
@@ -57,6 +58,15 @@ pub(super) fn flags(values: &Values) -> impl Iterator<Item = String> {
 /// Changes the values that two processes cannot share.
 fn make_unique(values: &mut Values, index: u8) -> Result<()> {
     let number = index + 1;
+    if let Some(first) = nacos::address(values) {
+        let own = Address::parse(&first)?.of_instance(index)?.to_string();
+        values.set(
+            nacos::LISTEN_SETTING,
+            &own,
+            Source::Flag,
+            "--gateway-nacos-listen",
+        );
+    }
     let mut change = |name: &str, change: &dyn Fn(&str) -> Result<String>| -> Result<()> {
         if let Some(given) = values.given(name).filter(|it| !it.text.is_empty()).cloned() {
             values.set(name, &change(&given.text)?, Source::Flag, &given.origin);

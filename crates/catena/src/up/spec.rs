@@ -3,6 +3,7 @@
 use std::{fmt, path::PathBuf};
 
 use catena_app::module::Values;
+use catena_gateway::nacos;
 use catena_runtime::{Disk, SystemDisk};
 
 use super::{certificate::DevelopmentCertificate, services};
@@ -52,6 +53,16 @@ impl ServiceSpec {
             .iter()
             .position(|module| module.is_entry_point());
         gateway.map(|index| self.url(index)).unwrap_or_default()
+    }
+
+    /// The HTTP and the gRPC address of `--nacos`, if it is set.
+    pub(super) fn nacos_addresses(&self) -> Vec<Address> {
+        let http = nacos::address(&self.values).and_then(|it| Address::parse(&it).ok());
+        let both = http.map(|http| {
+            let port = http.port.saturating_add(nacos::GRPC_PORT_OFFSET);
+            [http.clone(), Address { port, ..http }]
+        });
+        both.into_iter().flatten().collect()
     }
 
     /// The command that calls the gateway.

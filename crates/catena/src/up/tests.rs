@@ -308,6 +308,7 @@ fn each_process_gets_its_own_address_id_and_cache_file() {
         "--user-id=ann",
         "--cache-file=cache/known.json",
         "--gateway-nacos",
+        "--nacos",
     ];
     let plan = Plan::new(&with_flags(dir.path(), &flags)).unwrap();
     assert_eq!(plan.services[1].url(1), "grpc://127.0.0.1:7001");
@@ -318,6 +319,7 @@ fn each_process_gets_its_own_address_id_and_cache_file() {
         "--user-id=ann-2",
         "--cache-file=cache/known-2.json",
         "--gateway-nacos=true",
+        "--gateway-nacos-listen=127.0.0.1:8849",
     ] {
         assert!(args.iter().any(|found| found == word), "{word} in {args:?}");
     }

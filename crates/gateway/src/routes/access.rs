@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use catena_app::{Access, auth::Operation, module::Module};
+use catena_nacos::routes::{LOG_IN, LOG_IN_SHORT, LOG_IN_V3};
 use http::Method;
 
 use super::matches;
@@ -21,6 +22,9 @@ pub(crate) fn rules() -> Vec<(&'static str, Access)> {
         ("/chat", Access::PublicPage),
         ("/chat/page.js", Access::Public),
         ("/v1/config/{*rest}", Access::scope("admin")),
+        (LOG_IN.path, Access::Public),
+        (LOG_IN_SHORT.path, Access::Public),
+        (LOG_IN_V3.path, Access::Public),
         ("/nacos/{*rest}", Access::scope("admin")),
     ]
 }

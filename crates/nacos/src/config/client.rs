@@ -1,6 +1,7 @@
 //! Which client reads a document.
 
 use std::{
+    collections::BTreeMap,
     convert::Infallible,
     net::{IpAddr, SocketAddr},
 };
@@ -9,11 +10,15 @@ use axum::extract::FromRequestParts;
 use catena_middleware::observe::Peer;
 use http::{HeaderMap, request::Parts};
 
-/// The properties by which beta and tagged publications select clients.
-pub(super) struct Client {
-    pub(super) address: Option<IpAddr>,
+/// The properties by which gray rules select clients.
+#[derive(Default)]
+pub(crate) struct Client {
+    pub(crate) address: Option<IpAddr>,
     /// The tag that the client sends with every request, in the header `Vipserver-Tag`.
-    pub(super) tag: Option<String>,
+    pub(crate) tag: Option<String>,
+    /// Its id among the listeners, and its labels. Only clients with a connection have them.
+    pub(crate) id: Option<String>,
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 impl<S: Sync> FromRequestParts<S> for Client {
@@ -24,6 +29,7 @@ impl<S: Sync> FromRequestParts<S> for Client {
         Ok(Self {
             address: address(&parts.headers, peer),
             tag: header(&parts.headers, "vipserver-tag").map(str::to_owned),
+            ..Self::default()
         })
     }
 }
@@ -39,7 +45,7 @@ fn address(headers: &HeaderMap, peer: Option<SocketAddr>) -> Option<IpAddr> {
 }
 
 /// Parses an address, which may have a port.
-pub(super) fn parse_address(text: &str) -> Option<IpAddr> {
+pub(crate) fn parse_address(text: &str) -> Option<IpAddr> {
     let text = text.trim();
     let address = text.parse().ok();
     let address = address.or_else(|| text.parse().ok().map(|socket: SocketAddr| socket.ip()));

@@ -29,7 +29,7 @@ pub(super) async fn get(
 ) -> Result<Response> {
     let name = params.document(&nacos, "tenant")?;
     let tag = params.take_optional("tag");
-    let version = nacos.read(&name, &client, tag.as_deref()).await?;
+    let version = nacos.read(&name).await?.of(&client, tag.as_deref());
     Ok(match version {
         Some(version) => (headers::of(&name, &version), version.content).into_response(),
         // The text that Nacos sends. Because of the extension, it is not converted to the JSON that
@@ -48,7 +48,7 @@ pub(super) async fn get_json(
 ) -> Result<Response> {
     let name = params.document(&nacos, "namespaceId")?;
     let tag = params.take_optional("tag");
-    let version = nacos.read(&name, &client, tag.as_deref()).await?;
+    let version = nacos.read(&name).await?.of(&client, tag.as_deref());
     Ok(match version {
         Some(version) => {
             let body = success(String::from_utf8_lossy(&version.content).into());
@@ -66,7 +66,7 @@ pub(super) async fn get_json(
 
 pub(super) async fn publish(State(nacos): State<Nacos>, mut params: Params) -> Result<Response> {
     let name = params.document(&nacos, "tenant")?;
-    publish_document(&nacos, &name, params).await?;
+    nacos.publish(&name, Publication::take(params)?).await?;
     Ok("true".into_response())
 }
 
@@ -75,52 +75,82 @@ pub(super) async fn publish_json(
     mut params: Params,
 ) -> Result<Response> {
     let name = params.document(&nacos, "namespaceId")?;
-    publish_document(&nacos, &name, params).await?;
+    nacos.publish(&name, Publication::take(params)?).await?;
     Ok(success(true.into()))
 }
 
-async fn publish_document(nacos: &Nacos, name: &DocumentName, mut params: Params) -> Result<()> {
-    let audience = Audience::parse(&mut params)?;
-    let expected_md5 = params.condition("casMd5")?;
-    let content = params.take_required("content")?;
-    let format = params
-        .take_optional("type")
-        .and_then(|kind| format_of_type(&kind, name.doc()));
-    if let Some((rule, matches)) = audience.into_rule() {
-        if expected_md5.is_some() {
-            return Err(refused("casMd5", "cannot be combined with betaIps or tag"));
-        }
-        let gray = GrayRule {
-            priority: 0,
-            matches,
-            format,
-            content,
-        };
-        return publish_for_some(nacos, name, &rule, &gray).await;
+/// A request to publish a document.
+pub(crate) struct Publication {
+    pub(crate) audience: Audience,
+    pub(crate) expected_md5: Option<String>,
+    pub(crate) content: String,
+    /// Nacos' name of the format.
+    pub(crate) kind: Option<String>,
+    pub(crate) author: Option<String>,
+    pub(crate) comment: Option<String>,
+}
+
+impl Publication {
+    fn take(mut params: Params) -> Result<Self> {
+        let author = params.take_optional("src_user");
+        Ok(Self {
+            audience: Audience::parse(&mut params)?,
+            expected_md5: params.condition("casMd5")?,
+            content: params.take_required("content")?,
+            kind: params.take_optional("type"),
+            author: author.or_else(|| params.take_optional("srcUser")),
+            comment: params.take_optional("desc"),
+        })
     }
-    let author = params.take_optional("src_user");
-    let author = author.or_else(|| params.take_optional("srcUser"));
-    let change = Change {
-        content: content.into(),
-        format,
-        author: author.unwrap_or_default(),
-        comment: params.take_optional("desc").unwrap_or_default(),
-    };
-    let is_expected = |content: Option<&[u8]>| match &expected_md5 {
-        Some(expected) => {
-            content.is_some_and(|content| md5(content).eq_ignore_ascii_case(expected))
+}
+
+impl Nacos {
+    pub(crate) async fn publish(&self, name: &DocumentName, request: Publication) -> Result<()> {
+        let format = request
+            .kind
+            .and_then(|kind| format_of_type(&kind, name.doc()));
+        if let Some((rule, matches)) = request.audience.into_rule() {
+            if request.expected_md5.is_some() {
+                return Err(refused("casMd5", "cannot be combined with betaIps or tag"));
+            }
+            let gray = GrayRule {
+                priority: 0,
+                matches,
+                format,
+                content: request.content,
+            };
+            return publish_for_some(self, name, &rule, &gray).await;
         }
-        None => true,
-    };
-    nacos.center.publish_if(name, change, is_expected).await?;
-    Ok(())
+        let change = Change {
+            content: request.content.into(),
+            format,
+            author: request.author.unwrap_or_default(),
+            comment: request.comment.unwrap_or_default(),
+        };
+        // As in Nacos, a missing document meets every condition. Dubbo creates its documents so.
+        let is_expected = |content: Option<&[u8]>| match (content, &request.expected_md5) {
+            (Some(content), Some(expected)) => md5(content).eq_ignore_ascii_case(expected),
+            (None, _) | (_, None) => true,
+        };
+        self.center.publish_if(name, change, is_expected).await?;
+        Ok(())
+    }
+
+    /// Deletes a document, or only one of its gray rules. Succeeds if it does not exist.
+    pub(crate) async fn delete(&self, name: &DocumentName, rule: Option<String>) -> Result<()> {
+        let deleted = match rule {
+            Some(rule) => self.center.remove_gray_rule(name, &rule).await,
+            None => self.center.delete(name, ExpectedVersion::Any).await,
+        };
+        optional(deleted).map(drop)
+    }
 }
 
 /// The format for a type of Nacos. Types that Catena does not have are plain text.
 ///
 /// The client for Java sends `text` unless the program sets a type, even for `order.yaml`. So with
 /// `text`, the extension of the data id decides. `None` is the same as a request without a type.
-fn format_of_type(kind: &str, doc: &str) -> Option<Format> {
+pub(crate) fn format_of_type(kind: &str, doc: &str) -> Option<Format> {
     match kind.to_ascii_lowercase().as_str() {
         "text" => Format::of_file(doc),
         "yml" => Some(Format::Yaml),
@@ -184,11 +214,7 @@ async fn delete_document(
         Some((rule, _)) => Some(rule),
         None => is_beta.then(|| BETA_RULE.to_owned()),
     };
-    let deleted = match rule {
-        Some(rule) => nacos.center.remove_gray_rule(&name, &rule).await,
-        None => nacos.center.delete(&name, ExpectedVersion::Any).await,
-    };
-    optional(deleted).map(drop)
+    nacos.delete(&name, rule).await
 }
 
 fn success(data: serde_json::Value) -> Response {

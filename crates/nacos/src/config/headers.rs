@@ -6,10 +6,10 @@ use catena_config::{DocumentName, Format};
 use catena_telemetry::log::timestamp;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
-use super::audience::{Audience, ClientVersion};
+use super::{audience::Audience, versions::ClientVersion};
 
 /// The MD5 digest of a document in hexadecimal.
-pub(super) fn md5(content: &[u8]) -> String {
+pub(crate) fn md5(content: &[u8]) -> String {
     use md5::{Digest, Md5};
     catena_util::hex(&Md5::digest(content))
 }
@@ -23,7 +23,7 @@ pub(super) fn of(name: &DocumentName, version: &ClientVersion) -> HeaderMap {
         }
     };
     add("content-type", "text/plain;charset=UTF-8");
-    add("content-md5", &md5(&version.content));
+    add("content-md5", &version.md5);
     add("config-type", config_type(name.doc(), version.format));
     add("cache-control", "no-cache,no-store");
     if version.at_ms > 0 {
@@ -39,7 +39,7 @@ pub(super) fn of(name: &DocumentName, version: &ClientVersion) -> HeaderMap {
 
 /// Nacos' name of a format. Nacos also has formats that are plain text here; they are recognised by
 /// the file extension.
-fn config_type(doc: &str, format: Format) -> &'static str {
+pub(crate) fn config_type(doc: &str, format: Format) -> &'static str {
     let extension = doc.rsplit_once('.').map(|(_, extension)| extension);
     match (format, extension) {
         (Format::Text, Some("xml")) => "xml",

@@ -28,11 +28,7 @@ use futures_util::future::{select_all, try_join_all};
 use http::HeaderMap;
 use tokio::time::timeout;
 
-use super::{
-    client::Client,
-    headers::{md5, url_encode},
-    router::Nacos,
-};
+use super::{client::Client, headers::url_encode, router::Nacos};
 use crate::{
     error::Result,
     params::{Params, refused},
@@ -78,6 +74,9 @@ pub(super) async fn listen(
     mut params: Params,
 ) -> Result<Response> {
     let documents = parse(&nacos, &params.take_required("Listening-Configs")?)?;
+    for document in &documents {
+        params.rights.check_document(&document.name)?;
+    }
     let wait = wait_time(&headers)?;
     let no_wait = headers.get("long-pulling-timeout-no-hangup");
     if no_wait.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true")) {
@@ -180,8 +179,8 @@ async fn changed(
 
 /// Whether the current content of a document differs from the client's.
 async fn has_changed(nacos: &Nacos, client: &Client, document: &ClientDocument) -> Result<bool> {
-    let version = nacos.read(&document.name, client, None).await?;
-    let current = version.map(|version| md5(&version.content));
+    let version = nacos.read(&document.name).await?.of(client, None);
+    let current = version.map(|version| version.md5);
     Ok(current.unwrap_or_default() != document.md5)
 }
 

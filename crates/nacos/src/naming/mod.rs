@@ -1,4 +1,4 @@
-//! The naming calls of Nacos' HTTP API, version 1, on Catena's registry.
+//! Services and instances in the terms of Nacos, and version 1 of their HTTP API.
 //!
 //! | request below `/nacos/v1/ns` | effect |
 //! |---|---|
@@ -16,16 +16,24 @@
 //! |---|---|
 //! | `names` | namespaces, groups, service names and instance ids |
 //! | `properties` | weights, clusters and metadata, in both directions |
+//! | `hosts`, `services` | the instances of a service, and the services of a group |
 //! | `registration`, `discovery` | the handlers that write, and those that read |
 //! | `store` | the keys and their leases |
 //!
-//! Nacos also pushes changes over UDP. Here, clients only poll.
+//! Nacos also pushes changes over UDP. Here, clients of the HTTP API only poll.
 
 mod discovery;
+mod hosts;
 mod names;
 mod properties;
 mod registration;
 mod router;
+mod services;
 mod store;
 
+pub(crate) use hosts::{Filter, Hosts};
+pub(crate) use names::{Api, Service, registry_namespace};
+pub(crate) use properties::described_instance;
 pub use router::naming_router;
+pub(crate) use router::{NAMESPACES_MAX, Naming};
+pub(crate) use services::{Page, check_selector};

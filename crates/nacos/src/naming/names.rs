@@ -4,81 +4,176 @@
 //! |---|---|
 //! | `Orders` in `DEFAULT_GROUP` | the service `orders` |
 //! | `Orders` in the group `SHOP` | the service `shop.orders` |
-//! | the instance at `10.0.0.3:80` | the id `nacos-10.0.0.3-80` |
+//! | `providers:demo.Greeter::` | the service `providers-demo.greeter-HASH` |
+//! | the instance at `10.0.0.3:80` | the id `nacos-10.0.0.3-80`; over gRPC, `nacos2-10.0.0.3-80` |
 //!
-//! Because of the prefix of the id, clients cannot change instances that registered in other ways.
+//! An instance has the client's spelling of its service in the label [`NAME_LABEL`]. Because of the
+//! prefix of the id, clients cannot change instances that registered in other ways.
 
 use catena_app::instance_id;
-use catena_config::is_valid_name;
+use catena_config::{AppName, SHARED, is_valid_name};
 use catena_middleware::error::Error;
 use catena_registry::{Endpoint, Instance, Scheme, ServiceName};
 
 use super::router::Naming;
 use crate::{
+    access::Rights,
+    config::md5,
     error::Result,
     params::{DEFAULT_GROUP, Params, refused},
 };
 
 /// Separates the group from the name of a service.
-const SEPARATOR: &str = "@@";
+pub(super) const SEPARATOR: &str = "@@";
+
+/// The label with `GROUP@@NAME`, as the client has written it.
+pub(super) const NAME_LABEL: &str = "nacos.service";
+
+/// The longest group and the longest name of a service, as in Nacos.
+const GROUP_BYTES_MAX: usize = 128;
+const NAME_BYTES_MAX: usize = 512;
+
+/// The characters that stay of a name that the registry does not allow. With the hash, they fit into
+/// a valid name.
+const READABLE_CHARS_MAX: usize = 100;
+
+/// The API of a request.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Api {
+    /// Names that have the same name in the registry are one service, as in earlier releases.
+    Http,
+    /// Each spelling is a service of its own, as in Nacos.
+    Grpc,
+}
 
 /// The service of a request.
-pub(super) struct Service {
-    /// The name in the registry.
-    pub(super) name: ServiceName,
-    /// The group, as the client has written it.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Service {
+    /// The namespace and the name in the registry.
+    pub(crate) namespace: String,
+    pub(crate) name: ServiceName,
+    /// The group and the name, as the client has written them. Clients recognise responses by them.
     pub(super) group: String,
-    /// `GROUP@@NAME`, as the client has written it. Clients recognise responses by it.
-    pub(super) grouped_name: String,
+    pub(super) written_name: String,
+    pub(super) api: Api,
 }
 
 impl Service {
     /// Parses `NAME`, or `GROUP@@NAME`, whose group takes precedence over `group`.
-    fn parse(text: &str, group: &str) -> Result<Self> {
+    pub(crate) fn parse(namespace: String, group: &str, text: &str, api: Api) -> Result<Self> {
         let (group, name) = text.split_once(SEPARATOR).unwrap_or((group, text));
-        let mapped = group_prefix(group) + &name.to_ascii_lowercase();
-        if !is_valid_name(&mapped) {
-            let message = "the group and the name of a service must have 1 to 128 letters, digits, \
-                           '-', '.' and '_' together, with a letter or digit first and last";
+        let group = or_default_group(group);
+        let is_valid = |text: &str, bytes_max| {
+            (1..=bytes_max).contains(&text.len())
+                && !text.contains(SEPARATOR)
+                && !text.contains(|c: char| c.is_whitespace() || c.is_control())
+        };
+        if !is_valid(group, GROUP_BYTES_MAX) || !is_valid(name, NAME_BYTES_MAX) {
+            let message = format!(
+                "the name of a service must have 1 to {NAME_BYTES_MAX} bytes, and its group up to \
+                 {GROUP_BYTES_MAX}, without spaces and {SEPARATOR:?}"
+            );
             return Err(Error::new(400, "BAD_NAME", message).into());
         }
+        let mut mapped = group_prefix(group) + &name.to_ascii_lowercase();
+        if !is_valid_name(&mapped) {
+            mapped = with_hash(&mapped, &format!("{group}{SEPARATOR}{name}"));
+        }
         Ok(Self {
+            namespace,
             name: ServiceName::new(&mapped)?,
             group: group.to_owned(),
-            grouped_name: format!("{group}{SEPARATOR}{name}"),
+            written_name: name.to_owned(),
+            api,
         })
+    }
+
+    /// `GROUP@@NAME`.
+    pub(super) fn grouped_name(&self) -> String {
+        format!("{}{SEPARATOR}{}", self.group, self.written_name)
     }
 
     /// An instance of the service, with default properties.
     pub(super) fn instance_at(&self, endpoint: Endpoint) -> Instance {
         let id = format!("nacos-{}", instance_id(&endpoint.address()));
-        Instance::new(self.name.clone(), &id, vec![endpoint])
+        let mut instance = Instance::new(self.name.clone(), &id, vec![endpoint]);
+        let labels = &mut instance.metadata;
+        labels.insert(NAME_LABEL.to_owned(), self.grouped_name());
+        instance
+    }
+
+    /// The id of an instance that a client registers over gRPC.
+    ///
+    /// It differs from the id over HTTP, where a change revokes the lease of the instance: over gRPC,
+    /// instances share their lease. Nacos distinguishes instances at one address by their spelling of
+    /// the service and by their cluster, so the id has a hash of these, unless they are the usual ones.
+    pub(super) fn connected_id(&self, address: &str, cluster: Option<&str>) -> String {
+        let id = format!("nacos2-{}", instance_id(address));
+        let is_usual = self.group == DEFAULT_GROUP && self.written_name == self.name.as_str();
+        if is_usual && cluster.is_none() && is_valid_name(&id) {
+            return id;
+        }
+        let cluster = cluster.unwrap_or_default();
+        with_hash(&id, &format!("{} {address} {cluster}", self.grouped_name()))
     }
 }
 
+/// A valid name that resembles `text`, and is unique to `original`. It must be the same in every
+/// release.
+fn with_hash(text: &str, original: &str) -> String {
+    let readable: String = instance_id(text).chars().take(READABLE_CHARS_MAX).collect();
+    let hash = md5(original.as_bytes());
+    let name = format!("{}-{}", readable.trim_matches(['-', '.']), &hash[..8]);
+    name.trim_start_matches('-').to_owned()
+}
+
+/// The namespace of the registry for a namespace of Nacos. `public` is the gateway's namespace.
+pub(crate) fn registry_namespace(public: &str, name: &str) -> Result<String> {
+    if ["", "public", public]
+        .iter()
+        .any(|own| own.eq_ignore_ascii_case(name))
+    {
+        return Ok(public.to_owned());
+    }
+    // The same names are valid as for documents.
+    AppName::new(name, SHARED)?;
+    Ok(match is_valid_name(name) {
+        true => name.to_owned(),
+        false => with_hash(name, name),
+    })
+}
+
 impl Naming {
-    /// The service of a request.
-    pub(super) fn service(&self, params: &mut Params) -> Result<Service> {
-        let group = self.group(params)?;
-        Service::parse(&params.take_required("serviceName")?, &group)
+    /// The namespace in the registry, if the request may use it.
+    pub(crate) fn namespace(&self, name: &str, rights: &Rights) -> Result<String> {
+        let namespace = registry_namespace(self.app.namespace(), name)?;
+        rights.check_registry(&namespace)?;
+        Ok(namespace)
     }
 
-    /// The group of a request. Fails if the request is for another namespace, in which the routes
-    /// of this gateway would not find the instance.
-    pub(super) fn group(&self, params: &mut Params) -> Result<String> {
-        let own = &*self.namespace;
-        if let Some(namespace) = params.take_optional("namespaceId")
-            && !namespace.eq_ignore_ascii_case("public")
-            && !namespace.eq_ignore_ascii_case(own)
-        {
-            let message = format!(
-                "must be empty, \"public\" or {own:?}: for another namespace, start a gateway with \
-                 that --namespace"
-            );
-            return Err(refused("namespaceId", &message));
-        }
-        let group = params.take_optional("groupName");
-        Ok(group.unwrap_or_else(|| DEFAULT_GROUP.to_owned()))
+    /// The service of an HTTP request.
+    pub(super) fn service(&self, params: &mut Params) -> Result<Service> {
+        let (namespace, group) = self.group(params)?;
+        Service::parse(
+            namespace,
+            &group,
+            &params.take_required("serviceName")?,
+            Api::Http,
+        )
+    }
+
+    /// The namespace and the group of an HTTP request.
+    pub(super) fn group(&self, params: &mut Params) -> Result<(String, String)> {
+        let namespace = params.take_optional("namespaceId").unwrap_or_default();
+        let group = params.take_optional("groupName").unwrap_or_default();
+        Ok((self.namespace(&namespace, &params.rights)?, group))
+    }
+}
+
+pub(super) fn or_default_group(group: &str) -> &str {
+    match group {
+        "" => DEFAULT_GROUP,
+        group => group,
     }
 }
 
@@ -120,12 +215,31 @@ mod tests {
             ("SHOP@@Orders", DEFAULT_GROUP, Some("shop.orders")),
             ("orders", "SHOP_GROUP", Some("shop_group.orders")),
             ("SHOP@@", DEFAULT_GROUP, None),
-            ("a/b", DEFAULT_GROUP, None),
-            ("orders", "../x", None),
+            ("a b", DEFAULT_GROUP, None),
+            ("A@@b@@c", DEFAULT_GROUP, None),
+            (
+                "providers:demo.Greeter::",
+                "",
+                Some("providers-demo.greeter-5b167248"),
+            ),
+            ("orders", "../x", Some("x.orders-88566851")),
+            ("订单", "", Some("179b51f7")),
         ] {
-            let name = Service::parse(text, group).ok().map(|service| service.name);
+            let service = Service::parse(String::new(), group, text, Api::Grpc);
+            let name = service.ok().map(|service| service.name);
             assert_eq!(name.as_ref().map(ServiceName::as_str), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn namespaces_that_differ_in_case_stay_apart() {
+        let of = |name| registry_namespace("prod", name).ok();
+        for name in ["", "public", "PROD"] {
+            assert_eq!(of(name).as_deref(), Some("prod"));
+        }
+        assert_eq!(of("dev").as_deref(), Some("dev"));
+        assert!(of("Dev").is_some_and(|name| name.starts_with("dev-")));
+        assert_eq!(of("a/b"), None);
     }
 
     #[test]

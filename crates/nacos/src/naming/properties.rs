@@ -2,7 +2,7 @@
 //!
 //! | Nacos | here |
 //! |---|---|
-//! | weight 1.0 | weight 100 |
+//! | weight 1.0 | weight 100; a weight without an exact equivalent is also the label `nacos.weight` |
 //! | `healthy` | the status is up |
 //! | cluster | the label `nacos.cluster`, unless it is `DEFAULT` |
 //! | metadata | labels; `version`, `zone`, `scheme` and `secure` also set these properties |
@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, time::Duration};
 use catena_registry::{Endpoint, Instance, Scheme, Status, WEIGHT_DEFAULT, WEIGHT_MAX};
 use serde_json::{Value, json};
 
-use super::names::Service;
+use super::names::{NAME_LABEL, Service, endpoint};
 use crate::{
     error::Result,
     params::{Params, refused},
@@ -20,6 +20,13 @@ use crate::{
 
 const CLUSTER_LABEL: &str = "nacos.cluster";
 const DEFAULT_CLUSTER: &str = "DEFAULT";
+const WEIGHT_LABEL: &str = "nacos.weight";
+
+/// The labels that are not metadata for clients.
+const OWN_LABELS: [&str; 3] = [CLUSTER_LABEL, NAME_LABEL, WEIGHT_LABEL];
+
+/// The largest weight in Nacos.
+const NACOS_WEIGHT_MAX: f64 = 10_000.0;
 
 /// The keys in the metadata with which a client sets its times, in milliseconds.
 const INTERVAL_KEY: &str = "preserved.heart.beat.interval";
@@ -32,7 +39,7 @@ const TIME_MS_MAX: u64 = 3_600_000;
 #[derive(Debug, Default)]
 pub(super) struct Properties {
     cluster: Option<String>,
-    weight: Option<u32>,
+    weight: Option<f64>,
     enabled: Option<bool>,
     healthy: Option<bool>,
     metadata: Option<BTreeMap<String, String>>,
@@ -41,13 +48,7 @@ pub(super) struct Properties {
 impl Properties {
     /// Takes the properties out of the parameters of a request.
     pub(super) fn take(params: &mut Params) -> Result<Self> {
-        if params.take_boolean("ephemeral")? == Some(false) {
-            return Err(refused(
-                "ephemeral",
-                "must be true, because the gateway does not probe instances: send beats, or let \
-                 `catena register` check the instance",
-            ));
-        }
+        check_ephemeral(params.take_boolean("ephemeral")?)?;
         let weight = params.take_optional("weight").map(|text| weight(&text));
         let text = params.take_optional("metadata");
         Ok(Self {
@@ -73,21 +74,32 @@ impl Properties {
 
     /// Sets these properties of the instance, and leaves the others.
     pub(super) fn apply(&self, mut instance: Instance) -> Result<Instance> {
-        let old_cluster = instance.metadata.remove(CLUSTER_LABEL);
         if let Some(metadata) = &self.metadata {
             let scheme = scheme(metadata)?;
             let endpoints = instance.endpoints.iter_mut();
             endpoints.for_each(|endpoint| endpoint.scheme = scheme);
             instance.version = metadata.get("version").cloned().unwrap_or_default();
             instance.zone = metadata.get("zone").cloned();
-            instance.metadata.clone_from(metadata);
+            instance.metadata.retain(|key, _| is_own_label(key));
+            let labels = metadata.clone().into_iter();
+            instance
+                .metadata
+                .extend(labels.filter(|(key, _)| !is_own_label(key)));
         }
-        // The client for Python sends `None` if no cluster is set.
-        let is_named = |name: &String| !matches!(name.as_str(), "" | "None" | DEFAULT_CLUSTER);
-        if let Some(cluster) = self.cluster.clone().or(old_cluster).filter(is_named) {
-            instance.metadata.insert(CLUSTER_LABEL.to_owned(), cluster);
+        let mut set_label = |label: &str, value: Option<String>| match value {
+            Some(value) => instance.metadata.insert(label.to_owned(), value),
+            None => instance.metadata.remove(label),
+        };
+        if let Some(cluster) = &self.cluster {
+            // The client for Python sends `None` if no cluster is set.
+            let is_named = !matches!(cluster.as_str(), "" | "None" | DEFAULT_CLUSTER);
+            set_label(CLUSTER_LABEL, is_named.then(|| cluster.clone()));
         }
-        instance.weight = self.weight.unwrap_or(instance.weight);
+        if let Some(weight) = self.weight {
+            let is_exact = from_registry(to_registry(weight)) == weight;
+            set_label(WEIGHT_LABEL, (!is_exact).then(|| weight.to_string()));
+            instance.weight = to_registry(weight);
+        }
         instance.enabled = self.enabled.unwrap_or(instance.enabled);
         instance.status = match self.healthy {
             Some(true) => Status::Up,
@@ -96,6 +108,39 @@ impl Properties {
         };
         Ok(instance)
     }
+}
+
+/// The instance in a request over gRPC.
+pub(crate) fn described_instance(service: &Service, json: &Value) -> Result<Instance> {
+    check_ephemeral(json["ephemeral"].as_bool())?;
+    let [host, port] = ["ip", "port"].map(|name| scalar(&json[name]).unwrap_or_default());
+    let endpoint = endpoint(&host, &port)?;
+    let address = endpoint.address();
+    let properties = Properties {
+        cluster: scalar(&json["clusterName"]),
+        enabled: json["enabled"].as_bool(),
+        healthy: json["healthy"].as_bool(),
+        ..Properties::of_beat(json)?
+    };
+    let mut instance = properties.apply(service.instance_at(endpoint))?;
+    let cluster = instance.metadata.get(CLUSTER_LABEL).map(String::as_str);
+    instance.id = service.connected_id(&address, cluster);
+    Ok(instance)
+}
+
+fn check_ephemeral(is_ephemeral: Option<bool>) -> Result<()> {
+    match is_ephemeral {
+        Some(true) | None => Ok(()),
+        Some(false) => Err(refused(
+            "ephemeral",
+            "must be true, because the gateway does not probe instances: register an ephemeral \
+             instance, or let `catena register` check the instance",
+        )),
+    }
+}
+
+fn is_own_label(key: &str) -> bool {
+    OWN_LABELS.contains(&key)
 }
 
 /// How often a client sends beats, and for how long a beat keeps its instance registered.
@@ -142,7 +187,13 @@ pub(super) fn cluster(instance: &Instance) -> &str {
 /// An instance with one of its endpoints, as Nacos describes it.
 pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) -> Value {
     let mut metadata = instance.metadata.clone();
-    metadata.remove(CLUSTER_LABEL);
+    metadata.retain(|key, _| !is_own_label(key));
+    // An operator may have overridden the weight.
+    let written = instance
+        .metadata
+        .get(WEIGHT_LABEL)
+        .and_then(|text| weight(text).ok());
+    let written = written.filter(|weight| to_registry(*weight) == instance.weight);
     let scheme = endpoint.scheme;
     for (key, value) in [
         ("version", Some(instance.version.as_str())),
@@ -158,11 +209,11 @@ pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) 
     let is_healthy = instance.status == Status::Up;
     json!({
         "instanceId": instance.id,
-        "serviceName": service.grouped_name,
+        "serviceName": service.grouped_name(),
         "clusterName": cluster(instance),
         "ip": endpoint.host,
         "port": endpoint.port,
-        "weight": f64::from(instance.weight) / f64::from(WEIGHT_DEFAULT),
+        "weight": written.unwrap_or(from_registry(instance.weight)),
         "healthy": is_healthy,
         // The name of `healthy` in older clients.
         "valid": is_healthy,
@@ -181,14 +232,20 @@ pub(super) fn scalar(value: &Value) -> Option<String> {
     }
 }
 
-/// Converts a weight. A positive weight stays positive.
-fn weight(text: &str) -> Result<u32> {
-    let scale = f64::from(WEIGHT_DEFAULT);
-    let weight = text.trim().parse().ok().map(|weight: f64| weight * scale);
-    match weight.filter(|weight| (0.0..=f64::from(WEIGHT_MAX)).contains(weight)) {
-        Some(weight) => Ok((weight.round() as u32).max(u32::from(weight > 0.0))),
-        None => Err(refused("weight", "must be a number from 0 to 100")),
-    }
+fn weight(text: &str) -> Result<f64> {
+    let weight = text.trim().parse().ok();
+    let weight = weight.filter(|weight| (0.0..=NACOS_WEIGHT_MAX).contains(weight));
+    weight.ok_or_else(|| refused("weight", "must be a number from 0 to 10000"))
+}
+
+/// Converts a weight of Nacos. A positive weight stays positive.
+fn to_registry(weight: f64) -> u32 {
+    let scaled = (weight * f64::from(WEIGHT_DEFAULT)).round() as u32;
+    scaled.clamp(u32::from(weight > 0.0), WEIGHT_MAX)
+}
+
+fn from_registry(weight: u32) -> f64 {
+    f64::from(weight) / f64::from(WEIGHT_DEFAULT)
 }
 
 /// Parses metadata in one of the two forms that Nacos accepts: JSON, or `a=b,c=d`.
@@ -259,12 +316,13 @@ mod tests {
             ("0.0001", Some(1)),
             ("0", Some(0)),
             ("100", Some(10_000)),
-            ("100.5", None),
+            ("200", Some(10_000)),
+            ("10001", None),
             ("-1", None),
             ("NaN", None),
             ("heavy", None),
         ] {
-            assert_eq!(weight(text).ok(), expected, "{text}");
+            assert_eq!(weight(text).ok().map(to_registry), expected, "{text}");
         }
     }
 

@@ -7,9 +7,10 @@ use catena_util::now_ms;
 use serde_json::{Value, json};
 
 use super::{
-    names::{endpoint, take_endpoint},
+    names::{Service, endpoint, take_endpoint},
     properties::{Heartbeat, Properties, scalar},
     router::Naming,
+    store::Store,
 };
 use crate::{
     error::{INSTANCE_NOT_FOUND, Result},
@@ -27,10 +28,11 @@ pub(super) async fn register(
     State(naming): State<Naming>,
     mut params: Params,
 ) -> Result<&'static str> {
-    let target = take_target(&naming, &mut params)?;
+    let (store, service) = take_service(&naming, &mut params)?;
+    let target = service.instance_at(take_endpoint(&mut params)?);
     let instance = Properties::take(&mut params)?.apply(target)?;
     let replace = |stored| Ok(Some(with_epoch(instance.clone(), stored)));
-    naming.store.change(&instance, replace).await?;
+    store.change(&instance, replace).await?;
     Ok(OK)
 }
 
@@ -38,13 +40,14 @@ pub(super) async fn update(
     State(naming): State<Naming>,
     mut params: Params,
 ) -> Result<&'static str> {
-    let target = take_target(&naming, &mut params)?;
+    let (store, service) = take_service(&naming, &mut params)?;
+    let target = service.instance_at(take_endpoint(&mut params)?);
     let properties = Properties::take(&mut params)?;
     let apply = |stored: Option<Instance>| stored.map(|old| properties.apply(old)).transpose();
-    match naming.store.change(&target, apply).await? {
+    match store.change(&target, apply).await? {
         Some(_changed) => Ok(OK),
         None => Err(Error::of(&INSTANCE_NOT_FOUND)
-            .with_message("no client of Nacos has registered this instance")
+            .with_message("no client has registered this instance over HTTP; `catena ctl svc` changes any instance")
             .into()),
     }
 }
@@ -53,18 +56,20 @@ pub(super) async fn deregister(
     State(naming): State<Naming>,
     mut params: Params,
 ) -> Result<&'static str> {
-    let target = take_target(&naming, &mut params)?;
-    naming.store.delete(&target).await?;
+    let (store, service) = take_service(&naming, &mut params)?;
+    let target = service.instance_at(take_endpoint(&mut params)?);
+    store.delete(&target).await?;
     Ok(OK)
 }
 
 /// As in Nacos, a beat makes its instance healthy. A beat that describes an unknown instance
 /// registers it: the clients for Go, Node and Python ignore the code of the response.
 pub(super) async fn beat(State(naming): State<Naming>, mut params: Params) -> Result<Json<Value>> {
+    let (store, service) = take_service(&naming, &mut params)?;
     let description = params.take_optional("beat");
     let target = match &description {
-        Some(json) => described_instance(&naming, &mut params, json)?,
-        None => take_target(&naming, &mut params)?,
+        Some(json) => described_instance(&service, json)?,
+        None => service.instance_at(take_endpoint(&mut params)?),
     };
     let renew = |stored: Option<Instance>| {
         Ok(match stored {
@@ -77,7 +82,7 @@ pub(super) async fn beat(State(naming): State<Naming>, mut params: Params) -> Re
                 .then(|| with_epoch(target.clone(), None)),
         })
     };
-    let (code, heartbeat) = match naming.store.change(&target, renew).await? {
+    let (code, heartbeat) = match store.change(&target, renew).await? {
         Some(instance) => (BEAT_ACCEPTED, Heartbeat::of(&instance)?),
         None => (BEAT_UNKNOWN, Heartbeat::DEFAULT),
     };
@@ -89,17 +94,22 @@ pub(super) async fn beat(State(naming): State<Naming>, mut params: Params) -> Re
     })))
 }
 
-/// The instance that a request is about, with default properties.
-fn take_target(naming: &Naming, params: &mut Params) -> Result<Instance> {
-    Ok(naming.service(params)?.instance_at(take_endpoint(params)?))
+/// The service that a request changes, and the instances of its namespace.
+fn take_service(naming: &Naming, params: &mut Params) -> Result<(Store, Service)> {
+    let service = naming.service(params)?;
+    params.rights.check_registration(service.name.as_str())?;
+    Ok((
+        Store::new(naming.app.kv(), service.namespace.clone()),
+        service,
+    ))
 }
 
 /// The instance in the JSON of a beat.
-fn described_instance(naming: &Naming, params: &mut Params, json: &str) -> Result<Instance> {
+fn described_instance(service: &Service, json: &str) -> Result<Instance> {
     let beat = serde_json::from_str(json).ok().filter(Value::is_object);
     let beat = beat.ok_or_else(|| refused("beat", "must be a JSON object"))?;
     let [host, port] = ["ip", "port"].map(|name| scalar(&beat[name]).unwrap_or_default());
-    let instance = naming.service(params)?.instance_at(endpoint(&host, &port)?);
+    let instance = service.instance_at(endpoint(&host, &port)?);
     Properties::of_beat(&beat)?.apply(instance)
 }
 

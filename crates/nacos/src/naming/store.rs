@@ -23,15 +23,19 @@ const NAMESPACE_INSTANCES_MAX: i64 = 10_000;
 /// How often a change is tried while other requests change the same instance.
 const ATTEMPTS_MAX: usize = 8;
 
-/// The instances of one namespace that clients of Nacos have registered.
-#[derive(Clone)]
+/// The prefix of all instances of a namespace in the native layout.
+pub(super) fn namespace_prefix(namespace: &str) -> String {
+    format!("/registry/v1/{namespace}/")
+}
+
+/// The instances of one namespace that clients have registered over HTTP.
 pub(super) struct Store {
     kv: Arc<dyn Kv>,
-    namespace: Arc<str>,
+    namespace: String,
 }
 
 impl Store {
-    pub(super) fn new(kv: Arc<dyn Kv>, namespace: Arc<str>) -> Self {
+    pub(super) fn new(kv: Arc<dyn Kv>, namespace: String) -> Self {
         Self { kv, namespace }
     }
 
@@ -105,8 +109,7 @@ impl Store {
 
     async fn check_limits(&self, service: &ServiceName) -> Result<()> {
         let of_service = Layout::Native.prefix(&self.namespace, service);
-        let of_namespace = of_service.strip_suffix(&format!("{service}/"));
-        let of_namespace = of_namespace.unwrap_or(&of_service).to_owned();
+        let of_namespace = namespace_prefix(&self.namespace);
         for (what, prefix, limit) in [
             ("service", of_service, SERVICE_INSTANCES_MAX),
             ("namespace", of_namespace, NAMESPACE_INSTANCES_MAX),

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result};
 
 /// Creates a file that only its owner can read. An existing file is left alone.
-pub(super) fn create_private_file(path: &Path, text: &str) -> Result<()> {
+pub(super) fn create_private_file(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
     let shown = path.display();
     let opened = catena_util::private::create_file(path);
     let mut file = opened.map_err(|error| {
@@ -18,7 +18,7 @@ pub(super) fn create_private_file(path: &Path, text: &str) -> Result<()> {
         };
         anyhow::Error::new(error).context(message)
     })?;
-    file.write_all(text.as_bytes())
+    file.write_all(content.as_ref())
         .and_then(|()| file.sync_all())
         .with_context(|| format!("cannot write {shown}"))
 }

@@ -56,6 +56,7 @@ pub(super) fn defaults() -> Settings {
 pub(crate) fn all_settings() -> Values {
     let mut values = Values::default();
     values.declare("", "Instance", SERVICES);
+    values.declare("", "Instance", catena_gateway::nacos::FLAG);
     defaults().declare_process(&mut values);
     values.declare("", "Store", REGISTRY);
     values.declare("", "Store", ENABLE_STORE_AUTH);

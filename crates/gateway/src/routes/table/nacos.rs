@@ -1,11 +1,12 @@
 //! The API for Nacos clients. Nacos' own documentation describes it in detail.
 
+use catena_app::auth::TOO_MANY_LOGINS;
 use catena_middleware::{
     error::{Reason, reasons},
     fixed_route::FixedRoute,
 };
 use catena_nacos::{
-    error::{INSTANCE_NOT_FOUND, TOO_MANY_INSTANCES, TOO_MANY_SERVICES},
+    error::{INSTANCE_NOT_FOUND, TOO_MANY_INSTANCES, TOO_MANY_NAMESPACES, TOO_MANY_SERVICES},
     routes,
 };
 use serde_json::{Value, json};
@@ -14,6 +15,10 @@ use crate::routes::{
     openapi::schema::{any, integer, list_of, map_of, object, partial_object, text},
     route::{Content, DocumentedResponse, DocumentedRoute, Group, Parameter},
 };
+
+pub(crate) static LOG_IN: DocumentedRoute = login(routes::LOG_IN);
+pub(crate) static LOG_IN_SHORT: DocumentedRoute = login(routes::LOG_IN_SHORT);
+pub(crate) static LOG_IN_V3: DocumentedRoute = login(routes::LOG_IN_V3);
 
 pub(crate) static READ_CONFIG: DocumentedRoute = DocumentedRoute {
     parameters: &[DATA_ID, GROUP, TENANT, TAG],
@@ -124,7 +129,12 @@ pub(crate) static READ_INSTANCE: DocumentedRoute = DocumentedRoute {
         "the instance",
         Some(Content::Json(host)),
     )],
-    errors: &[&BAD_NAME, &INSTANCE_NOT_FOUND, &TOO_MANY_SERVICES],
+    errors: &[
+        &BAD_NAME,
+        &INSTANCE_NOT_FOUND,
+        &TOO_MANY_NAMESPACES,
+        &TOO_MANY_SERVICES,
+    ],
     ..route(routes::READ_INSTANCE, "read an instance")
 };
 
@@ -167,7 +177,7 @@ pub(crate) static LIST_INSTANCES: DocumentedRoute = DocumentedRoute {
             object(json!({"name": text(), "hosts": list_of(host())}))
         })),
     )],
-    errors: &[&BAD_NAME, &TOO_MANY_SERVICES],
+    errors: &[&BAD_NAME, &TOO_MANY_NAMESPACES, &TOO_MANY_SERVICES],
     ..route(routes::LIST_INSTANCES, "list the instances of a service")
 };
 
@@ -185,6 +195,7 @@ pub(crate) static LIST_SERVICES: DocumentedRoute = DocumentedRoute {
             object(json!({"count": integer(), "doms": list_of(text())}))
         })),
     )],
+    errors: &[&BAD_NAME, &TOO_MANY_NAMESPACES],
     ..route(routes::LIST_SERVICES, "list services")
 };
 
@@ -200,6 +211,30 @@ pub(crate) static READ_NAMING_STATUS: DocumentedRoute = DocumentedRoute {
 const fn route(route: FixedRoute, about: &'static str) -> DocumentedRoute {
     DocumentedRoute::new(Group::Nacos, route.method, route.path, about)
 }
+
+const fn login(path: FixedRoute) -> DocumentedRoute {
+    DocumentedRoute {
+        body: Some(Content::Form(|| {
+            object(json!({"username": text(), "password": text()}))
+        })),
+        responses: TOKEN,
+        errors: LOGIN_ERRORS,
+        ..route(path, "log in with a name and a password")
+    }
+}
+
+static TOKEN: &[DocumentedResponse] = &[DocumentedResponse::new(
+    200,
+    "a token for the parameter `accessToken`, and its TTL in seconds",
+    Some(Content::Json(|| {
+        object(json!({"accessToken": text(), "tokenTtl": integer()}))
+    })),
+)];
+
+static LOGIN_ERRORS: &[&Reason] = &[
+    &Reason::with_text(403, "LOGIN_FAILED", "the name or the password is wrong"),
+    &TOO_MANY_LOGINS,
+];
 
 const DATA_ID: Parameter = Parameter::query("dataId", "the document", text).required();
 const GROUP: Parameter = Parameter::query("group", "the application", text).required();
@@ -223,7 +258,7 @@ static INSTANCE_PARAMETERS: &[Parameter] = &[
     IP,
     PORT,
     Parameter::query("clusterName", "the cluster of the instance", text),
-    Parameter::query("weight", "its share of calls, from 0 to 100", number),
+    Parameter::query("weight", "its share of calls, from 0 to 10000", number),
     Parameter::query("enabled", "whether it may be called", boolean),
     Parameter::query(
         "healthy",

@@ -16,7 +16,7 @@ use catena_registry::config::{
 use catena_telemetry::log::timestamp;
 use catena_text::printable;
 
-use super::{gray, schema, seal, verdict};
+use super::{archive, gray, schema, seal, verdict};
 
 /// Formats of a document.
 pub(super) const FORMATS: [&str; 5] = ["toml", "yaml", "json", "properties", "text"];
@@ -116,6 +116,10 @@ pub(in crate::ctl) enum Command {
         /// The application
         app: String,
     },
+    /// Publish the documents in an archive of Nacos' console
+    Import(archive::Import),
+    /// Write the documents of the namespace to an archive that Nacos' console can import
+    Export(archive::Export),
     /// Give a new version of a document to some instances first (gray release)
     #[command(subcommand)]
     Gray(gray::Command),
@@ -268,6 +272,8 @@ pub(in crate::ctl) async fn run(
         Command::Listeners { app } => {
             listeners(center, &application(center, namespace, &app).await?).await
         }
+        Command::Import(command) => archive::import(center, namespace, command).await,
+        Command::Export(command) => archive::export(center, namespace, command).await,
         Command::Gray(command) => gray::run(center, namespace, command).await,
         Command::Schema(command) => schema::run(center, namespace, command).await,
         // `ctl` has handled these commands already, since they need no store.

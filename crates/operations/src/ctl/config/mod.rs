@@ -1,6 +1,7 @@
 //! `catena ctl config`: configuration documents, their versions, and the instances that follow
 //! them.
 
+mod archive;
 mod document;
 mod gray;
 mod schema;

@@ -1,0 +1,213 @@
+//! Who may use which namespace.
+//!
+//! | scope of a token | permits |
+//! |---|---|
+//! | `admin` | everything |
+//! | `nacos:dev` | reading and writing in the namespace `dev` |
+//! | `nacos-read:dev` | reading in this namespace |
+//! | `nacos:*`, `nacos-read:*` | the same in all namespaces |
+//!
+//! A rule for the path in the settings for authentication replaces `admin`. The rule applies to gRPC
+//! too: each request counts as the HTTP request with the same effect.
+//!
+//! The gateway's middleware cannot do these checks, because clients send their token in a form or in
+//! a message, and the rights depend on its parameters.
+
+use std::sync::Arc;
+
+use axum::{
+    body::Body,
+    extract::{Request, State},
+    middleware::Next,
+    response::Response,
+};
+use catena_app::{
+    Access, Identity,
+    auth::{Authenticator, SCOPE_MISSING, TOKEN_INVALID, TOKEN_MISSING},
+};
+use catena_config::{DocumentName, SHARED};
+use catena_middleware::{admit::body, error::Error};
+use http::{HeaderMap, HeaderValue, Method, header};
+
+use crate::{
+    error::Result,
+    naming::registry_namespace,
+    params::{Params, namespace},
+    routes::LISTEN_TO_CONFIGS,
+};
+
+const ADMIN: &str = "admin";
+const WRITE: &str = "nacos:";
+const READ: &str = "nacos-read:";
+const ALL_NAMESPACES: &str = "*";
+
+/// The parameter or header in which clients of Nacos send their token.
+pub(crate) const TOKEN: &str = "accessToken";
+
+/// The beginning of the names that are reserved for built-in services.
+const RESERVED_PREFIX: &str = "catena-";
+
+/// Whether Catena's own programs read the documents of an application. They can contain keys and
+/// access rules. `modules` are the names of the built-in services.
+pub fn is_built_in(application: &str, modules: &[&str]) -> bool {
+    let name = application.split('@').next().unwrap_or_default();
+    ["auth", "catena", SHARED].contains(&name)
+        || name.starts_with(RESERVED_PREFIX)
+        || modules.contains(&name)
+}
+
+/// Checks tokens.
+pub(crate) struct Guard {
+    pub(crate) authenticator: Authenticator,
+    /// The gateway's namespace.
+    pub(crate) public: Arc<str>,
+    /// The names of the built-in services.
+    pub(crate) modules: Vec<&'static str>,
+}
+
+/// The names that one request may use.
+#[derive(Clone, Default)]
+pub(crate) enum Rights {
+    #[default]
+    All,
+    /// These namespaces, as the scopes name them, without the data of built-in services.
+    Namespaces(Arc<Guard>, Vec<String>),
+}
+
+impl Guard {
+    /// The rights of a request to one of the [routes](crate::routes).
+    pub(crate) async fn rights(
+        self: &Arc<Self>,
+        method: &Method,
+        path: &str,
+        token: Option<&str>,
+    ) -> std::result::Result<Rights, Error> {
+        let required = match self.authenticator.configured_access(method, path)? {
+            Some(Access::Public | Access::PublicPage) => return Ok(Rights::All),
+            Some(Access::Token { scopes }) => Some(scopes),
+            None => None,
+        };
+        let token = token.ok_or_else(|| Error::of(&TOKEN_MISSING))?;
+        let identity = self.authenticator.verify(token).await?;
+        let is_admin = identity.has_scope(ADMIN);
+        let is_limited = !is_admin && namespaces(&identity, false).next().is_some();
+        let is_admitted = match &required {
+            Some(scopes) => scopes.is_empty() || scopes.iter().any(|it| identity.has_scope(it)),
+            None => is_admin || is_limited,
+        };
+        if !is_admitted {
+            let scopes = required.map_or_else(|| ADMIN.to_owned(), |scopes| scopes.join(" "));
+            return Err(Error::of(&SCOPE_MISSING).with_metadata("scope", scopes));
+        }
+        let is_write = !method.is_safe() && path != LISTEN_TO_CONFIGS.path;
+        Ok(match is_limited {
+            true => {
+                let names = namespaces(&identity, is_write).map(str::to_owned);
+                Rights::Namespaces(self.clone(), names.collect())
+            }
+            false => Rights::All,
+        })
+    }
+
+    /// Whether a token that was accepted earlier has been revoked, or has lost its key.
+    pub(crate) async fn is_revoked(&self, token: &str) -> bool {
+        let verified = self.authenticator.verify(token).await;
+        verified.is_err_and(|error| error.is(&TOKEN_INVALID))
+    }
+}
+
+/// The namespaces in which a token may write, or read.
+fn namespaces(identity: &Identity, is_write: bool) -> impl Iterator<Item = &str> {
+    identity.scopes().iter().filter_map(move |scope| {
+        let read_only = scope.strip_prefix(READ).filter(|_| !is_write);
+        scope.strip_prefix(WRITE).or(read_only)
+    })
+}
+
+impl Rights {
+    pub(crate) fn check_document(&self, name: &DocumentName) -> Result<()> {
+        let Self::Namespaces(guard, names) = self else {
+            return Ok(());
+        };
+        let app = name.app();
+        if is_built_in(app.app(), &guard.modules) {
+            return Err(reserved(app.app()));
+        }
+        check(names, app.ns(), |name| {
+            namespace(&guard.public, name) == app.ns()
+        })
+    }
+
+    /// Checks a namespace of the registry.
+    pub(crate) fn check_registry(&self, ns: &str) -> Result<()> {
+        match self {
+            Self::All => Ok(()),
+            Self::Namespaces(guard, names) => check(names, ns, |name| {
+                registry_namespace(&guard.public, name).is_ok_and(|name| name == ns)
+            }),
+        }
+    }
+
+    /// Checks the name of a service that the request changes.
+    pub(crate) fn check_registration(&self, service: &str) -> Result<()> {
+        match self {
+            Self::Namespaces(..) if service.starts_with(RESERVED_PREFIX) => Err(reserved(service)),
+            Self::All | Self::Namespaces(..) => Ok(()),
+        }
+    }
+}
+
+fn check(names: &[String], ns: &str, is_same: impl Fn(&str) -> bool) -> Result<()> {
+    if names.iter().any(|it| it == ALL_NAMESPACES || is_same(it)) {
+        return Ok(());
+    }
+    let message = format!(
+        "the account may not do this in the namespace {ns}: writing needs the scope {WRITE}{ns}, and reading {READ}{ns}"
+    );
+    Err(Error::of(&SCOPE_MISSING).with_message(message).into())
+}
+
+fn reserved(name: &str) -> crate::error::ApiError {
+    let message = format!("{name} belongs to a built-in service, and needs the scope {ADMIN}");
+    Error::of(&SCOPE_MISSING).with_message(message).into()
+}
+
+/// The middleware of the HTTP routes. It adds the [`Rights`] to a request, and [`Params`] applies
+/// them.
+pub(crate) async fn authorize(
+    State(guard): State<Arc<Guard>>,
+    request: Request,
+    next: Next,
+) -> Result<Response> {
+    let (mut parts, content) = request.into_parts();
+    let content = body::read(content).await?;
+    let bearer = bearer(&parts.headers).map(str::to_owned);
+    let is_nacos_token = bearer.is_none();
+    let token = match bearer {
+        Some(token) => Some(token),
+        None => Params::new(&parts, &content)?.condition(TOKEN)?,
+    };
+    let rights = guard.rights(&parts.method, parts.uri.path(), token.as_deref());
+    let rights = rights.await.map_err(|error| match error.code() {
+        // Clients of Nacos log in again after this status.
+        401 if is_nacos_token && token.is_some() => {
+            Error::new(403, error.reason().to_owned(), error.message().to_owned())
+        }
+        401 => {
+            let challenge = (header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            error.with_headers(HeaderMap::from_iter([challenge]))
+        }
+        _ => error,
+    })?;
+    parts.extensions.insert(rights);
+    Ok(next
+        .run(Request::from_parts(parts, Body::from(content)))
+        .await)
+}
+
+/// The token in the header `Authorization`.
+fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = value.trim().split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}

@@ -1,0 +1,144 @@
+//! The archives that Nacos' console imports and exports.
+//!
+//! An archive is a ZIP file. Each document is the file `GROUP/DATA_ID`. Since Nacos 1.4.2, the file
+//! `.metadata.yml` has the types and descriptions of the documents.
+
+mod zip;
+
+use std::io;
+
+use catena_config::{AppName, Change, DocumentName};
+use serde::{Deserialize, Serialize};
+
+use self::zip::invalid;
+use crate::{
+    config::{config_type, format_of_type},
+    params::{application, group},
+};
+
+const METADATA_FILE: &str = ".metadata.yml";
+
+/// The largest archive, and the most bytes of its files together. All of them are kept in memory.
+pub const BYTES_MAX: usize = 256 << 20;
+
+#[derive(Default, Deserialize, Serialize)]
+struct Metadata {
+    metadata: Vec<Description>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Description {
+    data_id: String,
+    group: String,
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    desc: Option<String>,
+}
+
+/// The documents of an archive, with their names in a namespace.
+pub fn read(archive: &[u8], namespace: &str) -> io::Result<Vec<(DocumentName, Change)>> {
+    let files = zip::read(archive, BYTES_MAX)?;
+    let Metadata { metadata } = match files.iter().find(|(path, _)| path == METADATA_FILE) {
+        Some((_, yaml)) => serde_yaml_ng::from_slice(yaml)
+            .map_err(|error| invalid(format!("{METADATA_FILE} is not valid: {error}")))?,
+        None => Metadata::default(),
+    };
+    let mut documents = Vec::new();
+    // The others are directories and metadata, also that of macOS.
+    let is_document = |path: &str| {
+        let is_hidden = path.starts_with('.') && !path.contains('/');
+        !(is_hidden || path.ends_with('/') || path.starts_with("__MACOSX/"))
+    };
+    for (path, content) in files.into_iter().filter(|(path, _)| is_document(path)) {
+        let Some((group, doc)) = path.split_once('/').filter(|(_, doc)| !doc.contains('/')) else {
+            return Err(invalid(format!(
+                "the file {path:?} is not named GROUP/DATA_ID"
+            )));
+        };
+        let name = AppName::new(namespace, application(group)).and_then(|app| app.document(doc));
+        let described = metadata
+            .iter()
+            .find(|it| it.group == group && it.data_id == doc);
+        let change = Change {
+            content: content.into(),
+            format: described.and_then(|it| format_of_type(it.kind.as_deref()?, doc)),
+            comment: described.and_then(|it| it.desc.clone()).unwrap_or_default(),
+            ..Change::default()
+        };
+        documents.push((name.map_err(|error| invalid(error.to_string()))?, change));
+    }
+    Ok(documents)
+}
+
+/// An archive with these documents.
+pub fn write(documents: &[(DocumentName, Change)]) -> io::Result<Vec<u8>> {
+    let (mut files, mut metadata) = (Vec::new(), Vec::new());
+    for (name, change) in documents {
+        let (group, doc) = (group(name.app().app()), name.doc());
+        files.push((format!("{group}/{doc}"), &change.content[..]));
+        metadata.push(Description {
+            data_id: doc.to_owned(),
+            group: group.to_owned(),
+            kind: Some(
+                change
+                    .format
+                    .map_or("text", |it| config_type(doc, it))
+                    .to_owned(),
+            ),
+            desc: Some(change.comment.clone()),
+        });
+    }
+    let metadata = serde_yaml_ng::to_string(&Metadata { metadata }).map_err(io::Error::other)?;
+    files.push((METADATA_FILE.to_owned(), metadata.as_bytes()));
+    zip::write(&files)
+}
+
+#[cfg(test)]
+mod tests {
+    use catena_config::Format;
+
+    use super::*;
+
+    fn example() -> Vec<(DocumentName, Change)> {
+        let change = Change {
+            content: "a: 1".into(),
+            format: Some(Format::Yaml),
+            comment: "the first".to_owned(),
+            ..Change::default()
+        };
+        vec![(
+            DocumentName::new("dev", "default_group", "订单").unwrap(),
+            change,
+        )]
+    }
+
+    #[test]
+    fn documents_keep_their_names_formats_and_comments() {
+        let archive = write(&example()).unwrap();
+        assert_eq!(
+            zip::read(&archive, BYTES_MAX).unwrap()[0].0,
+            "DEFAULT_GROUP/订单"
+        );
+        assert_eq!(read(&archive, "dev").unwrap(), example());
+    }
+
+    #[test]
+    fn damaged_archive_is_refused_or_has_the_same_content() {
+        let archive = write(&example()).unwrap();
+        for at in 0..archive.len() {
+            assert!(read(&archive[..at], "dev").is_err(), "{at}");
+            let mut damaged = archive.clone();
+            damaged[at] ^= 0xff;
+            for (_, change) in read(&damaged, "dev").unwrap_or_default() {
+                assert_eq!(change.content, "a: 1", "{at}");
+            }
+        }
+    }
+
+    #[test]
+    fn files_are_limited_after_decompression() {
+        let archive = zip::write(&[("a/b".to_owned(), &[0; 1001][..])]).unwrap();
+        assert!(zip::read(&archive, 1000).is_err() && zip::read(&archive, 1001).is_ok());
+    }
+}

@@ -1,0 +1,157 @@
+//! [`Hosts`]: the instances of a service, as clients get them.
+//!
+//! Each instance is converted to JSON once for each change, however many clients ask for it.
+//!
+//! Clients drop a list whose `lastRefTime` is not higher than that of their last one. The time is that
+//! of the clock, and not a revision of the store: clients keep lists on disk, also from a real Nacos
+//! and from a store that has since been restored.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_middleware::error::{Error, reasons};
+use catena_registry::{Discovery, Instance, Registry, Scheme, Status};
+use catena_util::now_ms;
+use serde_json::{Value, json};
+use tokio::{sync::watch, time::sleep};
+
+use super::{
+    names::{Api, NAME_LABEL, Service},
+    properties::{cluster, host},
+    router::Naming,
+};
+use crate::{error::Result, feed::Feed};
+
+/// The shortest time between two lists of a service. When many instances start together, subscribers
+/// get a few lists, and not one for each instance.
+const UPDATE_INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// The pause before the registry is asked again to follow a service.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often clients poll over HTTP, in milliseconds. They must notice a draining instance within the
+/// two seconds for which it waits.
+const POLL_INTERVAL_MS: u32 = 1000;
+
+/// The same for clients that get pushes, as in Nacos.
+const PUSHED_POLL_INTERVAL_MS: u32 = 10_000;
+
+/// The instances of a service at one time.
+pub(crate) struct Hosts {
+    /// All instances, however their clients have spelt the service.
+    pub(super) instances: Arc<[Arc<Instance>]>,
+    /// The instances that clients get, with their JSON.
+    listed: Vec<(Arc<Instance>, String)>,
+    /// The fields of the JSON that describe the service.
+    header: String,
+    /// Higher than the `lastRefTime` of all earlier lists.
+    at_ms: i64,
+}
+
+/// The instances that a client asks for.
+#[derive(Clone, Copy)]
+pub(crate) struct Filter<'a> {
+    /// Separated by commas; empty for all clusters.
+    pub(crate) clusters: &'a str,
+    pub(crate) is_healthy_only: bool,
+}
+
+impl Hosts {
+    fn new(service: &Service, instances: Arc<[Arc<Instance>]>) -> Self {
+        let grouped_name = service.grouped_name();
+        let is_listed = |instance: &&Arc<Instance>| {
+            let spelling = instance.metadata.get(NAME_LABEL);
+            instance.enabled
+                && (service.api == Api::Http || spelling.is_none_or(|it| *it == grouped_name))
+        };
+        // In Nacos, an instance has one address, and most clients call it over HTTP.
+        let listed = instances.iter().filter(is_listed).filter_map(|instance| {
+            let endpoint = instance.endpoint(&[Scheme::Http, Scheme::Https]);
+            let endpoint = endpoint.or(instance.endpoints.first())?;
+            Some((
+                instance.clone(),
+                host(service, instance, endpoint).to_string(),
+            ))
+        });
+        let listed = listed.collect();
+        let (name, interval) = match service.api {
+            Api::Http => (json!(grouped_name), POLL_INTERVAL_MS),
+            Api::Grpc => (json!(service.written_name), PUSHED_POLL_INTERVAL_MS),
+        };
+        let group = json!(service.group);
+        Self {
+            instances,
+            listed,
+            header: format!(
+                r#""name":{name},"groupName":{group},"cacheMillis":{interval},"checksum":"""#
+            ),
+            at_ms: 0,
+        }
+    }
+
+    /// Nacos' `serviceInfo`, in JSON.
+    pub(crate) fn service_info(&self, filter: Filter<'_>) -> String {
+        let listed = self.listed.iter().filter(|(instance, _)| {
+            let mut wanted = catena_text::list(filter.clusters);
+            (!filter.is_healthy_only || instance.status == Status::Up)
+                && (filter.clusters.is_empty() || wanted.any(|name| name == cluster(instance)))
+        });
+        let hosts: Vec<&str> = listed.map(|(_, json)| json.as_str()).collect();
+        format!(
+            r#"{{{},"clusters":{},"lastRefTime":{},"hosts":[{}]}}"#,
+            self.header,
+            Value::from(filter.clusters),
+            self.at_ms.max(now_ms()),
+            hosts.join(",")
+        )
+    }
+}
+
+impl Feed<Hosts> {
+    /// Reads the instances. Fails if they are unknown: a client would replace the instances that it
+    /// knows with an empty list.
+    pub(crate) fn hosts<R>(&self, read: impl FnOnce(&Hosts) -> R) -> Result<R> {
+        Ok(self
+            .read(read)
+            .ok_or_else(|| Error::of(&reasons::UNAVAILABLE))?)
+    }
+}
+
+impl Naming {
+    /// Follows a service.
+    pub(crate) fn follow(&self, service: &Service) -> Result<Arc<Feed<Hosts>>> {
+        self.feeds.get_or_create(service, || {
+            let (registry, service) = (self.registry(&service.namespace)?, service.clone());
+            Ok(Feed::start(|state| async move {
+                while let Err(error @ catena_registry::Error::TooMany { .. }) =
+                    follow(&registry, &service, &state).await
+                {
+                    tracing::warn!(%error, service = %service.name, "cannot follow a service for clients of Nacos");
+                    sleep(RETRY_PAUSE).await;
+                }
+            }))
+        })
+    }
+}
+
+async fn follow(
+    registry: &Registry,
+    service: &Service,
+    state: &watch::Sender<Option<Hosts>>,
+) -> catena_registry::Result<()> {
+    let mut watcher = registry.watch(&service.name).await?;
+    loop {
+        let change = watcher.next().await?;
+        let is_same = |hosts: &Hosts| Arc::ptr_eq(&hosts.instances, &change.all);
+        if (!change.synced && change.all.is_empty()) || state.borrow().as_ref().is_some_and(is_same)
+        {
+            continue;
+        }
+        let mut hosts = Hosts::new(service, change.all);
+        // The clock is read while no client can read the former list.
+        state.send_modify(|state| {
+            hosts.at_ms = state.as_ref().map_or(0, |old| old.at_ms).max(now_ms()) + 1;
+            *state = Some(hosts);
+        });
+        sleep(UPDATE_INTERVAL_MIN).await;
+    }
+}

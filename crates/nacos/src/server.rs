@@ -1,0 +1,74 @@
+//! [`Server`]: everything that a gateway serves to clients of Nacos.
+
+use std::sync::Arc;
+
+use axum::{Router, middleware::from_fn_with_state};
+use catena_app::{App, Service};
+use catena_config::ConfigCenter;
+
+use crate::{
+    PREFIX,
+    access::{Guard, authorize},
+    config::Nacos,
+    grpc, login,
+    naming::Naming,
+};
+
+/// The HTTP routes and the gRPC service, with their shared state.
+pub struct Server {
+    app: App,
+    documents: Nacos,
+    naming: Naming,
+    /// `None` without authentication.
+    guard: Option<Arc<Guard>>,
+}
+
+impl Server {
+    /// `modules` are the names of the built-in services, whose documents only administrators may use.
+    pub fn new(app: &App, center: ConfigCenter, modules: Vec<&'static str>) -> Self {
+        let guard = app.authenticator().map(|authenticator| Guard {
+            authenticator,
+            public: app.namespace().into(),
+            modules,
+        });
+        Self {
+            app: app.clone(),
+            documents: Nacos::new(center, app.namespace(), app.closing()),
+            naming: Naming::new(app),
+            guard: guard.map(Arc::new),
+        }
+    }
+
+    /// The HTTP routes. They check tokens themselves, so their service should be
+    /// [`checked_by_handlers`](Service::checked_by_handlers) below [`PREFIX`].
+    pub fn router(&self) -> Router {
+        let mut router = self
+            .documents
+            .clone()
+            .router()
+            .merge(self.naming.clone().router());
+        if let Some(guard) = &self.guard {
+            router = router.route_layer(from_fn_with_state(guard.clone(), authorize));
+        }
+        router.merge(login::router(self.app.authenticator()))
+    }
+
+    /// A service with only the HTTP routes.
+    pub fn http(&self) -> Service {
+        Service::new("nacos")
+            .http(self.router())
+            .forms_below(PREFIX)
+            .without_time_limit(PREFIX)
+            .checked_by_handlers(PREFIX)
+            .without_registration()
+    }
+
+    /// The service for clients of version 2 and later. They expect it [`GRPC_PORT_OFFSET`] above the
+    /// port of the HTTP routes.
+    ///
+    /// [`GRPC_PORT_OFFSET`]: crate::GRPC_PORT_OFFSET
+    pub fn grpc(&self) -> Service {
+        let (documents, naming) = (self.documents.clone(), self.naming.clone());
+        grpc::service(&self.app, documents, naming, self.guard.clone())
+    }
+}
