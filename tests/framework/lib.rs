@@ -21,7 +21,7 @@ pub mod suite;
 mod wait;
 
 pub use client::{
-    Client, HttpResponse, Load, WatchStream, format_events, http_get, http_request,
+    Client, HttpResponse, Load, NacosClient, WatchStream, format_events, http_get, http_request,
     http_request_with, message, prefix_end, verify_acknowledged,
 };
 pub use members::{

@@ -13,6 +13,7 @@ mod config;
 mod discovery;
 mod fixture;
 mod kv;
+mod nacos_grpc;
 mod outages;
 mod registration;
 
@@ -46,6 +47,8 @@ const SHARED: &[&[Case]] = &[
     config::http_api::CASES,
     config::nacos::CASES,
     config::nacos_api::CASES,
+    nacos_grpc::naming::CASES,
+    nacos_grpc::config::CASES,
 ];
 
 /// Further cases on the shared store, which run on one kind for each implementation.
@@ -55,6 +58,9 @@ const SHARED_ONCE: &[&[Case]] = &[
     config::websocket::CASES,
     config::nacos_clients::CASES,
     registration::nacos::CLIENT_CASES,
+    nacos_grpc::naming::SLOW_CASES,
+    nacos_grpc::config::COMMAND_CASES,
+    nacos_grpc::access::CASES,
     config::nginx::CASES,
 ];
 
@@ -70,7 +76,7 @@ const COMPLETE_HISTORY: &[&[Case]] = &[
 ];
 
 /// Further cases with their own store, which run on one kind for each implementation.
-const DEDICATED_ONCE: &[&[DedicatedCase]] = &[outages::calls::CASES];
+const DEDICATED_ONCE: &[&[DedicatedCase]] = &[outages::calls::CASES, nacos_grpc::outage::CASES];
 
 fn main() -> ExitCode {
     let mut suite = Suite::with_threads(CONCURRENT_CASES);
