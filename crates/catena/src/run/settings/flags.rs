@@ -60,6 +60,7 @@ pub(crate) fn all_settings() -> Values {
     let mut values = Values::default();
     values.declare("", "Instance", SERVICES);
     values.declare("", "Instance", STATE_DIR);
+    values.declare("", "Instance", catena_gateway::nacos::FLAG);
     defaults().declare_process(&mut values);
     values.declare("", "Store", REGISTRY);
     values.declare("", "Store", ENABLE_STORE_AUTH);
