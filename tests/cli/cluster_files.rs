@@ -85,7 +85,7 @@ impl Cluster {
 
 #[test]
 fn init_says_what_the_loss_of_a_machine_costs() {
-    let (cluster, printed) = Cluster::init(" --orders-on DB.example");
+    let (cluster, printed) = Cluster::init(" --orders-on DB.example --nacos");
     assert!(
         printed.contains("only on db.example") && printed.contains("Alerts reach nobody"),
         "{printed}"
@@ -95,6 +95,7 @@ fn init_says_what_the_loss_of_a_machine_costs() {
         "order.advertise db.example:2391",
     ];
     cluster.assert_has("db.example", &chain);
+    cluster.assert_has("10.0.0.1", &["nacos true"]);
     assert!(
         !cluster
             .read("machines/10.0.0.1/catena.toml")

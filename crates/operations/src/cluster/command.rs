@@ -120,6 +120,9 @@ pub struct System {
     /// Alertmanagers that each get all alerts, separated by commas
     #[arg(long, value_name = "URLS", value_delimiter = ',')]
     alertmanager: Vec<String>,
+    /// Serve clients of Nacos on ports 8848 and 9848
+    #[arg(long)]
+    nacos: bool,
 }
 
 impl System {
@@ -136,6 +139,9 @@ impl System {
         }
         if !self.alertmanager.is_empty() {
             settings.set("collector.alertmanager", self.alertmanager.clone());
+        }
+        if self.nacos {
+            settings.set("nacos", true);
         }
         Description::new(&hosts(&self.hosts)?, &orders, &settings, &[])
     }
