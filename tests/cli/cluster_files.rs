@@ -196,7 +196,7 @@ fn update_refuses_what_would_stop_machines_or_leave_orders_behind() {
     );
     for (rule, cause) in [
         ("scope: [a]", "did you mean scopes"),
-        ("methods: [GTE]", "GTE"),
+        ("methods: [GTE]", "a method is unknown"),
     ] {
         let rules = format!("{auth}  access: [{{ path: /shop, {rule} }}]\n");
         cluster.write("admin/auth.yaml", &rules);
