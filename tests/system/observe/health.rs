@@ -145,7 +145,8 @@ async fn secure_cluster_reports_a_dead_member_and_a_lost_quorum(chain: &Chain) -
 
     second.signal(Signal::CONT)?;
     let _third = start(3)?;
-    notified(&webhook, "resolved", dead).await?;
+    // An alert has the last finding of its check, which can be that the member has no leader yet.
+    notified(&webhook, "resolved", "store 127.0.0.3: ").await?;
     notified(&webhook, "resolved", "no quorum").await?;
     wait_for_status(&admin, 0, &healthy).await.map(drop)
 }

@@ -39,12 +39,12 @@ async fn receivers_have_their_own_secrets_and_pauses(chain: &mut Chain) -> Resul
     let receive = async move |Path(status): Path<u16>, headers: HeaderMap, body: String| {
         let headers = headers
             .iter()
-            .map(|(name, it)| (name.as_str(), it.to_str().unwrap()));
+            .map(|(name, it)| (name.as_str(), it.to_str().unwrap_or_default()));
         let request = json!([body, BTreeMap::from_iter(headers)]);
         all.lock().entry(status).or_default().push(request);
         let pause = if status == 429 { "3000" } else { "0" };
         (
-            StatusCode::from_u16(status).unwrap(),
+            StatusCode::from_u16(status).unwrap_or_default(),
             [("retry-after", pause)],
         )
     };

@@ -229,7 +229,7 @@ fn run_pod(
 
 /// curl acts as the Ingress controller: it verifies the gateway's certificate, and passes on the public
 /// name and the client's address.
-pub(super) async fn pods_serve_an_ingress_and_deliver_alerts(chain: &mut Chain) -> Result<()> {
+pub(super) async fn pods_serve_an_ingress_and_deliver_alerts(chain: &Chain) -> Result<()> {
     let (dir, name) = (chain.path("manifests"), "gateway.catena.svc");
     let flags = "--trusted-proxies 127.0.0.1 --gateway-tls-secret gateway-tls";
     let command = format!("cluster kubernetes --image catena:1 {flags} --dir {dir}");

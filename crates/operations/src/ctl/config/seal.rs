@@ -53,7 +53,7 @@ pub(in crate::ctl) fn run(namespace: &str, command: Command) -> Result<()> {
     match command {
         Command::Key { file } => {
             let key = Keyring::generate();
-            create_private_file(&file, &format!("{key}\n"))?;
+            create_private_file(&file, format!("{key}\n"))?;
             let id = key.split(':').next().unwrap_or_default();
             crate::print(&format!("{}: created key {id}", file.display()));
         }
