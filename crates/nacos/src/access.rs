@@ -23,7 +23,7 @@ use axum::{
 };
 use catena_app::{
     Access, Identity,
-    auth::{Authenticator, SCOPE_MISSING, TOKEN_INVALID, TOKEN_MISSING},
+    auth::{Authenticator, SCOPE_MISSING, TOKEN_MISSING},
 };
 use catena_config::{DocumentName, SHARED};
 use catena_middleware::{admit::body, error::Error};
@@ -107,12 +107,6 @@ impl Guard {
             }
             false => Rights::All,
         })
-    }
-
-    /// Whether a token that was accepted earlier has been revoked, or has lost its key.
-    pub(crate) async fn is_revoked(&self, token: &str) -> bool {
-        let verified = self.authenticator.verify(token).await;
-        verified.is_err_and(|error| error.is(&TOKEN_INVALID))
     }
 }
 

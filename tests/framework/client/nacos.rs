@@ -10,7 +10,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Streaming, client::Grpc, transport::Channel};
+use tonic::{Code, Request, Streaming, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
 /// Time limit for a push, on a busy machine.
@@ -117,12 +117,18 @@ impl NacosClient {
         Ok(response)
     }
 
-    /// The next push, which is not acknowledged. `None` if the server has ended the stream.
+    /// The next push, which is not acknowledged. `None` if the server has ended the stream with
+    /// the error after which all clients connect again.
     pub async fn next_push(&mut self) -> Result<Option<Value>> {
         let push = timeout(PUSH_TIMEOUT, self.pushes.message()).await;
-        push.context("no push arrives")??
-            .map(Payload::into_json)
-            .transpose()
+        match push.context("no push arrives")? {
+            Err(status) if status.code() == Code::Unavailable => Ok(None),
+            push => Ok(Some(
+                push?
+                    .context("the stream ends without an error")?
+                    .into_json()?,
+            )),
+        }
     }
 
     /// Acknowledges pushes until one is the expected one, and returns it.

@@ -113,7 +113,9 @@ async fn end_of_a_former_connection_keeps_the_new_registration(fixture: &Fixture
         .context("registered")?
         .lease;
     ensure!(fixture.ttl(lease).await? > 0);
-    ensure!(current.call("HealthCheck", json!({})).await?["errorCode"] == 301);
+    for (kind, code) in [("ServiceList", 301), ("HealthCheck", 503)] {
+        ensure!(current.call(kind, json!({})).await?["errorCode"] == code);
+    }
     Ok(())
 }
 

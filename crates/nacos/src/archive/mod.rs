@@ -123,6 +123,23 @@ mod tests {
         assert_eq!(read(&archive, "dev").unwrap(), example());
     }
 
+    /// Nacos 3.1.0 has exported this file.
+    #[test]
+    fn archive_of_nacos_is_read() {
+        let documents = read(include_bytes!("exported.zip"), "dev").unwrap();
+        let found = documents
+            .iter()
+            .map(|(name, change)| (name.to_string(), change.format));
+        let expected = [
+            ("dev/default_group/a.yaml", Format::Yaml),
+            ("dev/Shop/com.x:B", Format::Json),
+            ("dev/Shop/c.xml", Format::Text),
+        ];
+        assert!(found.eq(expected.map(|(name, format)| (name.to_owned(), Some(format)))));
+        assert_eq!(documents[0].1.content, "a: 1\n---\nb: 值");
+        assert_eq!(documents[0].1.comment, "hi");
+    }
+
     #[test]
     fn damaged_archive_is_refused_or_has_the_same_content() {
         let archive = write(&example()).unwrap();

@@ -10,7 +10,10 @@ use std::{
     time::Duration,
 };
 
-use catena_app::instance_id;
+use catena_app::{
+    auth::{TOKEN_EXPIRED, TOKEN_INVALID},
+    instance_id,
+};
 use catena_config::NACOS_LISTENER;
 use catena_registry::Ulid;
 use catena_util::now_ms;
@@ -61,7 +64,7 @@ pub(super) struct Connection {
     pub(super) services: Mutex<HashMap<(Service, String), ServiceSubscription>>,
     pub(super) documents: Mutex<HashMap<Document, DocumentSubscription>>,
     pub(super) records: Arc<ListenerRecords>,
-    /// The last token that was accepted.
+    /// The last token that was accepted, until it expires.
     pub(super) token: Mutex<Option<String>>,
     silent_checks: AtomicU32,
 }
@@ -145,12 +148,24 @@ impl Connection {
             self.outbox
                 .try_push("ClientDetectionRequest", &Fields::default());
         }
+        silent_checks < SILENT_CHECKS_MAX + 2 && !self.is_revoked(state).await
+    }
+
+    /// Whether the last token has been revoked, or has lost its key.
+    async fn is_revoked(&self, state: &State) -> bool {
         let token = self.token.lock().clone();
-        let is_revoked = match state.guard.as_ref().zip(token) {
-            Some((guard, token)) => guard.is_revoked(&token).await,
-            None => false,
+        let Some((guard, token)) = state.guard.as_ref().zip(token) else {
+            return false;
         };
-        !is_revoked && silent_checks < SILENT_CHECKS_MAX + 2
+        let Err(error) = guard.authenticator.verify(&token).await else {
+            return false;
+        };
+        // A client that only stays registered sends no new token. It must keep its connection when the
+        // key of its expired token is deleted.
+        if error.is(&TOKEN_EXPIRED) {
+            self.token.lock().take_if(|last| *last == token);
+        }
+        error.is(&TOKEN_INVALID)
     }
 }
 

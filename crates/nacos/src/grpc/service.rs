@@ -15,7 +15,7 @@ use catena_middleware::{
     observe::Peer,
 };
 use catena_util::now_ms;
-use futures_util::{future::BoxFuture, stream};
+use futures_util::{StreamExt, future::BoxFuture, stream};
 use http::Method;
 use tokio::{sync::mpsc, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -156,10 +156,12 @@ fn open_stream(
     let closing = state.app.closing().child_token();
     let task = connection::serve(state, peer, messages, Outbox(outbox));
     let task = AbortOnDropHandle::new(tokio::spawn(closing.run_until_cancelled_owned(task)));
-    Box::pin(stream::unfold(
-        (pushes, task),
-        |(mut pushes, task)| async move { Some((Ok(pushes.recv().await?), (pushes, task))) },
-    ))
+    let pushes = stream::unfold((pushes, task), |(mut pushes, task)| async move {
+        Some((Ok(pushes.recv().await?), (pushes, task)))
+    });
+    // The client for Python connects again only after an error.
+    let end = Status::unavailable("the gateway has closed the connection");
+    pushes.chain(stream::iter([Err(end)])).boxed()
 }
 
 /// A request of a client that has a stream.
@@ -188,7 +190,14 @@ async fn respond(state: &State, peer: SocketAddr, payload: Payload) -> Payload {
         return check_server(state, peer);
     }
     let Some(connection) = find_connection(state, peer).await else {
-        return Payload::error(UNKNOWN_CONNECTION, "the connection has no stream");
+        // For the clients for Go and Python, a health check with a code from 300 to 399 has succeeded.
+        let is_health_check = payload.kind() == "HealthCheckRequest";
+        let code = if is_health_check {
+            503
+        } else {
+            UNKNOWN_CONNECTION
+        };
+        return Payload::error(code, "the connection has no stream");
     };
     connection.mark_alive();
     let call = &Call {
