@@ -3,7 +3,7 @@
 //! The proxy listens on all addresses, so it only starts in a network namespace of the test's own.
 
 use std::{
-    env, fs,
+    fs,
     net::Ipv4Addr,
     path::PathBuf,
     process::{Command, Stdio},
@@ -16,15 +16,12 @@ use tokio::net::TcpStream;
 
 use super::{
     DatabaseServer, MissingProgram, RunningTool, Tool, database::install_mysql, install_once,
-    peers_dir, run_install_command,
+    peers_dir, rerun_in_network_namespace, run_install_command,
 };
 use crate::{free_port, wait_until};
 
 /// Time limit for the proxy to start, on a busy machine.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(180);
-
-/// Set for a test that runs in its own network namespace.
-const ISOLATED: &str = "CATENA_TEST_ISOLATED";
 
 /// A running proxy. Dropping it kills the process.
 #[derive(Debug)]
@@ -40,23 +37,13 @@ impl ShardingProxy {
     /// Other programs than MySQL and the proxy must be installed before. The error can be a
     /// [`MissingProgram`].
     pub fn isolate(test: &str) -> Result<bool> {
-        if env::var_os(ISOLATED).is_some() {
-            return Ok(true);
-        }
         install_mysql()?;
         install()?;
-        let in_namespace = || {
-            let mut unshare = Command::new("unshare");
-            unshare.args(["--map-root-user", "--net", "sh", "-c"]);
-            unshare.args([r#"ip link set lo up && exec "$@""#, "sh"]);
-            unshare
+        let Some(mut command) = rerun_in_network_namespace()? else {
+            return Ok(true);
         };
-        run_install_command(in_namespace(), "unshare and ip")
-            .map_err(|error| MissingProgram::new("a network namespace", error))?;
-        let output = in_namespace()
-            .arg(env::current_exe()?)
+        let output = command
             .args(["--exact", test])
-            .env(ISOLATED, "1")
             .stdin(Stdio::null())
             .output()?;
         let printed =
@@ -70,7 +57,10 @@ impl ShardingProxy {
 
     /// Starts a proxy for a new, empty database of `mysql`. Needs [`isolate`](Self::isolate).
     pub async fn start(mysql: &DatabaseServer) -> Result<Self> {
-        ensure!(env::var_os(ISOLATED).is_some(), "call `isolate` first");
+        ensure!(
+            rerun_in_network_namespace()?.is_none(),
+            "call `isolate` first"
+        );
         let (dir, port, url) = (tempfile::tempdir()?, free_port(), mysql.create_database()?);
         let (_, database) = url.rsplit_once('/').context("the URL names a database")?;
         for name in ["server.yaml", "config-shop.yaml", "logback.xml"] {

@@ -1,0 +1,8 @@
+server.address: 127.0.0.1
+server.port: 8090
+spring:
+  application.name: shop
+  config.import: optional:nacos:shop.yaml
+  cloud.nacos:
+    server-addr: 127.0.0.1:8848
+    discovery.ip: 127.0.0.1

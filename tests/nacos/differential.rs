@@ -1,0 +1,188 @@
+//! The same random requests to Nacos and to Catena, over gRPC. `NACOS_SEED` selects other requests.
+//!
+//! Both servers apply changes to their lists with a delay, so the response to a read is compared until
+//! it is the same. [`essence`] leaves out the fields that differ by design; docs/nacos.md lists them.
+
+use std::{env, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use framework::{NacosClient, Tool, eventually, http_request, programs::NacosServer};
+use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, PASSWORD, USER};
+
+const STEPS: usize = 300;
+const CONNECTIONS: usize = 3;
+
+/// Time limit for the lists to agree, on a busy machine.
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The MD5 digest of `rate: 1`.
+const FIRST_MD5: &str = "75404dfe019838a5131426180a0ec77d";
+
+/// A connection to each server.
+struct Pair {
+    nacos: NacosClient,
+    catena: NacosClient,
+}
+
+impl Pair {
+    async fn connect(token: &str) -> Result<Self> {
+        let nacos = NacosClient::connect(
+            NacosServer::GRPC,
+            json!({"source": "sdk", "module": "naming"}),
+        )
+        .await?;
+        let mut catena = NacosClient::connect(
+            "127.0.0.1:9848",
+            json!({"source": "sdk", "module": "naming"}),
+        )
+        .await?;
+        catena.token = Some(token.to_owned());
+        Ok(Self { nacos, catena })
+    }
+
+    async fn compare(&self, kind: &str, request: &Value) -> Result<()> {
+        let nacos = essence(self.nacos.call(kind, request.clone()).await?);
+        let catena = essence(self.catena.call(kind, request.clone()).await?);
+        ensure!(
+            nacos == catena,
+            "{kind} {request}\n Nacos: {nacos}\nCatena: {catena}"
+        );
+        Ok(())
+    }
+}
+
+pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
+    let seed = env::var("NACOS_SEED").map_or(Ok(1), |text| text.parse())?;
+    let mut rng = SmallRng::seed_from_u64(seed);
+    let _nacos = NacosServer::start(&java).await?;
+    let _cluster = Cluster::start(1).await?;
+    let login = format!("/nacos/v1/auth/users/login?username={USER}&password={PASSWORD}");
+    let login = http_request(&Cluster::address(0), "POST", &login, "").await?;
+    let login: Value = serde_json::from_str(&login.body)?;
+    let token = login["accessToken"].as_str().context("a token")?;
+    let mut pairs = Vec::new();
+    for _ in 0..CONNECTIONS {
+        pairs.push(Pair::connect(token).await?);
+    }
+    for step in 0..STEPS {
+        let index = rng.random_range(0..CONNECTIONS);
+        if rng.random_ratio(1, 25) {
+            pairs[index] = Pair::connect(token).await?;
+        }
+        let ((kind, change), reads) = match rng.random() {
+            true => change_of_instances(&mut rng, index),
+            false => change_of_document(&mut rng),
+        };
+        let compared = async {
+            pairs[index].compare(kind, &change).await?;
+            for (kind, read) in &reads {
+                eventually("the same response", AGREEMENT_TIMEOUT, async || {
+                    pairs[index].compare(kind, read).await
+                })
+                .await?;
+            }
+            anyhow::Ok(())
+        };
+        compared
+            .await
+            .with_context(|| format!("seed {seed}, step {step}: {kind} {change}"))?;
+    }
+    Ok(())
+}
+
+/// The type of a request, and its JSON.
+type Request = (&'static str, Value);
+
+fn pick<T: Copy>(rng: &mut SmallRng, values: &[T]) -> T {
+    *values.choose(rng).expect("there are values")
+}
+
+/// A change, and the reads that show its effect. Each connection has its own address.
+fn change_of_instances(rng: &mut SmallRng, connection: usize) -> (Request, [Request; 2]) {
+    let instance = |rng: &mut SmallRng, port: u16| {
+        json!({
+            "ip": format!("10.0.0.{connection}"),
+            "port": port,
+            "weight": pick(rng, &[1.0, 0.333, 0.0, 250.0]),
+            "healthy": rng.random_ratio(4, 5),
+            "enabled": rng.random_ratio(4, 5),
+            "ephemeral": true,
+            "clusterName": pick(rng, &["DEFAULT", "East"]),
+            "metadata": pick(rng, &[&json!({}), &json!({"version": "2", "a": ""})]),
+        })
+    };
+    let place = json!({
+        "namespace": pick(rng, &["public", "Dev"]),
+        "groupName": pick(rng, &["DEFAULT_GROUP", "Shop"]),
+        "serviceName": pick(rng, &["orders", "Orders", "providers:demo.Greeter::"]),
+    });
+    let (mut change, mut query) = (place.clone(), place);
+    let (kind, action) = pick(
+        rng,
+        &[
+            ("Instance", "registerInstance"),
+            ("Instance", "deregisterInstance"),
+            ("BatchInstance", "batchRegisterInstance"),
+        ],
+    );
+    change["type"] = action.into();
+    change["instance"] = instance(rng, 1);
+    change["instances"] = (1..=rng.random_range(1..4))
+        .map(|port| instance(rng, port))
+        .collect();
+    let all = query.clone();
+    query["cluster"] = pick(rng, &["", "East", "East,DEFAULT"]).into();
+    query["healthyOnly"] = rng.random::<bool>().into();
+    (
+        (kind, change),
+        [("ServiceQuery", all), ("ServiceQuery", query)],
+    )
+}
+
+fn change_of_document(rng: &mut SmallRng) -> (Request, [Request; 2]) {
+    let document = json!({
+        "tenant": pick(rng, &["public", "Dev"]),
+        "group": pick(rng, &["DEFAULT_GROUP", "Shop"]),
+        "dataId": pick(rng, &["a.yaml", "com.example:B"]),
+    });
+    let (mut change, mut listened) = (document.clone(), document.clone());
+    change["content"] = pick(rng, &["rate: 1", "rate: 2\r\n", "名: 值"]).into();
+    change["casMd5"] = pick(rng, &["", "", "0", FIRST_MD5]).into();
+    change["additionMap"] = json!({"type": "yaml"});
+    listened["md5"] = pick(rng, &["", FIRST_MD5]).into();
+    let listen = json!({"listen": true, "configListenContexts": [listened]});
+    let kind = pick(rng, &["ConfigPublish", "ConfigPublish", "ConfigRemove"]);
+    (
+        (kind, change),
+        [("ConfigQuery", document), ("ConfigBatchListen", listen)],
+    )
+}
+
+/// The fields of a response that must be the same.
+fn essence(response: Value) -> Value {
+    let fields = |value: &Value, names: &str| -> Value {
+        names
+            .split(' ')
+            .map(|name| (name, value[name].clone()))
+            .collect()
+    };
+    let info = &response["serviceInfo"];
+    let hosts = info["hosts"].as_array().into_iter().flatten();
+    let hosts = hosts.map(|host| {
+        fields(
+            host,
+            "ip port weight healthy enabled ephemeral clusterName serviceName metadata",
+        )
+    });
+    let mut hosts = Vec::from_iter(hosts);
+    hosts.sort_by_key(Value::to_string);
+    json!({
+        "response": fields(&response, "kind resultCode success type content md5 contentType changedConfigs"),
+        "isMissing": response["errorCode"] == 300,
+        "service": fields(info, "name groupName"),
+        "hosts": hosts,
+    })
+}

@@ -1,0 +1,116 @@
+//! The real clients of Nacos 2 and 3 on `catena up --nacos`, and a comparison with Nacos itself.
+//!
+//! The suite takes minutes, so it runs only when it is named:
+//!
+//! ```text
+//! tests/run nacos
+//! ```
+//!
+//! The programs are installed into `target/peers`. That needs Java 17 with Maven, Go, and python3 with
+//! pip. Each case then runs in a network namespace of its own, with the usual ports.
+
+mod clients;
+mod cluster;
+mod differential;
+mod frameworks;
+mod program;
+
+use std::{
+    process::{Command, ExitCode, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Result, ensure};
+use framework::{
+    Suite, Tool,
+    programs::{MissingProgram, NacosServer, rerun_in_network_namespace},
+    with_time_limit,
+};
+
+use crate::program::Library;
+
+/// Time limit of a case.
+const TIME_LIMIT: Duration = Duration::from_secs(900);
+
+/// Time limit of one step of a case, on a busy machine.
+const STEP_TIMEOUT: Duration = Duration::from_secs(300);
+
+type Installed = Result<Tool, MissingProgram>;
+
+fn main() -> ExitCode {
+    let mut suite = Suite::with_threads(1);
+    for library in Library::ALL {
+        let name = format!("clients::{library:?}::completes_a_session").to_lowercase();
+        add(
+            &mut suite,
+            &name,
+            move || library.install(),
+            move |tool| clients::completes_a_session(library, tool),
+        );
+    }
+    let all = || Library::ALL.map(Library::install).into_iter().collect();
+    add(
+        &mut suite,
+        "clients::calls_outlive_the_leader_and_the_quorum",
+        all,
+        clients::calls_outlive_the_leader_and_the_quorum,
+    );
+    add(
+        &mut suite,
+        "frameworks::spring_cloud_alibaba",
+        frameworks::install_spring,
+        frameworks::spring_cloud_alibaba,
+    );
+    add(
+        &mut suite,
+        "frameworks::dubbo",
+        frameworks::install_dubbo,
+        frameworks::dubbo,
+    );
+    add(
+        &mut suite,
+        "differential::same_responses_as_nacos",
+        NacosServer::install,
+        differential::same_responses_as_nacos,
+    );
+    suite.run()
+}
+
+/// Adds a case, which gets the programs that `install` returns.
+fn add<T, F: Future<Output = Result<()>>>(
+    suite: &mut Suite,
+    name: &str,
+    install: impl FnOnce() -> Result<T, MissingProgram> + Send + 'static,
+    case: impl FnOnce(T) -> F + Send + 'static,
+) {
+    let test = name.to_owned();
+    suite.add(name.to_owned(), move || {
+        let programs = install()?;
+        if let Some(command) = rerun_in_network_namespace()? {
+            return run_case(command, &test);
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        runtime.block_on(with_time_limit(TIME_LIMIT, case(programs)))
+    });
+}
+
+/// Runs a case in another process of this program.
+fn run_case(mut command: Command, test: &str) -> Result<()> {
+    let output = command
+        // The programs live briefly, so they start faster without the optimising compiler.
+        .env(
+            "JAVA_TOOL_OPTIONS",
+            "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
+        )
+        .args(["--exact", test])
+        .stdin(Stdio::null())
+        .output()?;
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure!(
+        output.status.success() && printed.contains(" 1 passed"),
+        "{printed}"
+    );
+    Ok(())
+}
