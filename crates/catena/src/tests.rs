@@ -56,8 +56,8 @@ several ways, strongest first:
 An unknown flag or key is refused, and an unknown `CATENA_` variable gives a warning. `catena config explain` prints every value and its
 source. A change of `ttl` in a document applies at the next start.
 
-`services`, `registry` and `enable-store-auth` are only for `catena run`, whose default language is `zh`; in your own programs it is `en`. With
-`--registry embedded`, the flags of `catena server` work too, also as `ETCD_` variables and in the table `[member]`.
+`services`, `nacos`, `registry` and `enable-store-auth` are only for `catena run`, whose default language is `zh`; in your own programs it is `en`.
+With `--registry embedded`, the flags of `catena server` work too, also as `ETCD_` variables and in the table `[member]`.
 ";
 
 #[test]
