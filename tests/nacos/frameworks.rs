@@ -16,7 +16,7 @@ use crate::{
 pub(crate) fn install_spring() -> Installed {
     maven_project(
         "nacos-spring",
-        &root().join("examples/spring-cloud-alibaba"),
+        &root().join("docs/examples/spring-cloud-alibaba"),
         &[],
     )
 }
