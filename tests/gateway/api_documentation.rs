@@ -280,6 +280,21 @@ async fn naming_routes_of_nacos_need_the_scope_admin() {
     }
 }
 
+/// The handlers below `/nacos` check tokens themselves, but they do not see these requests.
+#[tokio::test]
+async fn configured_route_below_nacos_needs_the_scope_admin() {
+    let gateway = FullGateway::with_authentication().await;
+    gateway.set_routes(serde_json::json!([{"path": "/nacos/{*rest}", "service": "shop"}]));
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
+    let token = gateway.log_in("shop", &["nacos:*"]).await;
+    for (headers, status) in [(&[][..], 401), (&[("authorization", token.as_str())], 403)] {
+        let response = client
+            .call_with("GET", "/nacos/v1/ns/service/list", headers, "")
+            .await;
+        assert_eq!(response.status, status, "{response:?}");
+    }
+}
+
 /// The requests are generated from the description.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn generated_requests_get_described_responses() {

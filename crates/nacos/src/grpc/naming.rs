@@ -37,6 +37,10 @@ const CLUSTERS_BYTES_MAX: usize = 1024;
 /// clock of its former gateway was ahead, or may have replaced a push with the older response.
 const REPEAT_AFTER: Duration = Duration::from_secs(10);
 
+/// How long a request waits for the first read of a service while the store is reachable. After the
+/// start of a gateway, clients ask for all their services at once.
+const FIRST_READ_WAIT: Duration = Duration::from_secs(8);
+
 /// The fields of all requests for naming.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -154,14 +158,14 @@ pub(super) async fn subscribe(call: &Call<'_>) -> Result<Fields> {
             subscriptions.insert(key, subscription);
         }
     }
-    service_info(&feed, request.filter()).await
+    service_info(call, &feed, request.filter()).await
 }
 
 pub(super) async fn query(call: &Call<'_>) -> Result<Fields> {
     let request: Request = call.payload.parse()?;
     let service = request.service(call, &call.rights(LIST_INSTANCES).await?)?;
     let feed = call.state.naming.follow(&service)?;
-    service_info(&feed, request.filter()).await
+    service_info(call, &feed, request.filter()).await
 }
 
 pub(super) async fn list(call: &Call<'_>) -> Result<Fields> {
@@ -183,8 +187,12 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Fields> {
         .with("serviceNames", names))
 }
 
-async fn service_info(feed: &Feed<Hosts>, filter: Filter<'_>) -> Result<Fields> {
-    let _unknown = timeout(STORE_WAIT, feed.known()).await;
+async fn service_info(call: &Call<'_>, feed: &Feed<Hosts>, filter: Filter<'_>) -> Result<Fields> {
+    let limit = match call.state.app.registry().is_store_up() {
+        true => FIRST_READ_WAIT,
+        false => STORE_WAIT,
+    };
+    let _unknown = timeout(limit, feed.known()).await;
     feed.hosts(|hosts| fields(hosts, filter))
 }
 

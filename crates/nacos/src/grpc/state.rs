@@ -18,7 +18,7 @@ use crate::{
     naming::{NAMESPACES_MAX, Naming},
 };
 
-/// How long a request waits for the store. Clients give up after three seconds.
+/// How long a request waits for the store. Most clients give up after three seconds.
 pub(super) const STORE_WAIT: Duration = Duration::from_secs(2);
 
 /// The most connections. A program has one for naming, and one for configuration.
