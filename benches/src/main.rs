@@ -19,6 +19,7 @@
 //! - [`collector`]: the collector under a stream of spans;
 //! - [`proxy`]: the gateway compared with nginx, HAProxy, Envoy and grpc-gateway;
 //! - [`mesh`]: the control plane of the mesh with many proxies;
+//! - [`nacos`]: clients of Nacos, on Catena and on Nacos;
 //! - [`causes`]: the ranking of the causes of incidents;
 //! - [`report`]: ratios, tables and plots.
 //!
@@ -52,6 +53,7 @@ mod micro;
 mod causes;
 mod etcd_benchmark;
 mod mesh;
+mod nacos;
 mod proxy;
 mod services;
 
@@ -63,8 +65,8 @@ use mimalloc::MiMalloc;
 
 use crate::{
     command::{
-        Causes, EtcdBenchmark, Full, Growth, Mesh, Micro, One, Orders, Proxy, Quick, Scenarios,
-        Services, Spans,
+        Causes, EtcdBenchmark, Full, Growth, Mesh, Micro, Nacos, One, Orders, Proxy, Quick,
+        Scenarios, Services, Spans,
     },
     scratch::Scratch,
 };
@@ -113,6 +115,8 @@ enum Command {
     /// Control plane of the mesh with 1,000 services and 2,000 simulated proxies, about 2 minutes;
     /// writes the report to benches/results
     Mesh(Mesh),
+    /// Catena compared with the server of Nacos, at 1,000 connections; writes the report to benches/results
+    Nacos(Nacos),
     /// Ranking of causes on a directory of labelled faults; writes the report to benches/results
     Causes(Causes),
     /// Runs the servers for `services`
@@ -143,6 +147,7 @@ fn main() -> Result<()> {
         Command::Orders(orders) => orders.run(),
         Command::Spans(spans) => spans.run(),
         Command::Mesh(mesh) => mesh.run(),
+        Command::Nacos(nacos) => nacos.run(),
         Command::Proxy(proxy) => proxy.run(),
         Command::Causes(causes) => causes.run(),
         Command::ServicesServer(implementation) => services::serve(implementation),
