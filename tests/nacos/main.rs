@@ -1,11 +1,5 @@
 //! The real clients of Nacos 2 and 3 on `catena up --nacos`, and a comparison with Nacos itself.
 //!
-//! The suite takes minutes, so it runs only when it is named:
-//!
-//! ```text
-//! tests/run nacos
-//! ```
-//!
 //! The programs are installed into `target/peers`. That needs Java 17 with Maven, Go, and python3 with
 //! pip. Each case then runs in a network namespace of its own, with the usual ports.
 
@@ -38,7 +32,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(300);
 type Installed = Result<Tool, MissingProgram>;
 
 fn main() -> ExitCode {
-    let mut suite = Suite::with_threads(1);
+    let mut suite = Suite::from_args();
     for library in Library::ALL {
         let name = format!("clients::{library:?}::completes_a_session").to_lowercase();
         add(

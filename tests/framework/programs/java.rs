@@ -33,6 +33,7 @@ pub fn maven_project(
             run_install_command(mvn, "mvn")?;
             let mut javac = Command::new("javac");
             javac
+                .args(["-Xlint:all,-classfile,-path", "-Werror"])
                 .args(["-parameters", "-proc:none", "-cp"])
                 .arg(dir.join("*"))
                 .arg("-d")

@@ -78,6 +78,10 @@ struct EventFilter {
 
 impl EventFilter {
     fn admits(self, metadata: &Metadata<'_>) -> bool {
+        // openraft warns there when a request ends after its caller has stopped waiting.
+        if metadata.target().ends_with("::oneshot_responder") {
+            return false;
+        }
         let lowest = match line::is_library(metadata) {
             true => self.level.min(Level::WARN),
             false => self.level,
