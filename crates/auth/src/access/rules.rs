@@ -281,12 +281,6 @@ impl<'de> Deserialize<'de> for AccessRules {
 mod tests {
     use super::*;
 
-    impl AccessRules {
-        fn find(&self, method: &Method, path: &str) -> Option<&Access> {
-            self.rules.find(method, path).map(|entry| &entry.access)
-        }
-    }
-
     fn rules() -> AccessRules {
         serde_json::from_str(
             r#"[

@@ -78,7 +78,7 @@ async def main():
     while line := (await asyncio.to_thread(sys.stdin.readline)).strip():
         try:
             say("", await execute(config, naming, server.server_port, *line.split(" ", 3)))
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001 (the test reads each failure)
             say("error: ", repr(error))
 
 
