@@ -140,7 +140,14 @@ async fn renewed_certificate_is_served(site: &Site) -> Result<()> {
 }
 
 async fn machine_joins_and_leaves(site: &Site) -> Result<()> {
-    site.succeeds("catena cluster add 10.0.0.5").await?;
+    // The running machines need a new folder only for the change that was waiting.
+    let change = r#"printf '[machines."10.0.0.2"]\nzone = "b"\n' >> catena-cluster/cluster.toml"#;
+    site.run(change)?.ok()?;
+    let steps = site.succeeds("catena cluster add 10.0.0.5").await?;
+    ensure!(
+        steps.matches("systemctl restart catena-member").count() == 1,
+        "{steps}"
+    );
     // Two of three votes are a quorum; two of four would not be.
     site.run("ssh root@10.0.0.1 systemctl kill catena-member")?
         .ok()?;

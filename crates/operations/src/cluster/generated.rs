@@ -32,14 +32,15 @@ pub(super) fn edited(folder: &Path, files: &Files) -> Result<Vec<PathBuf>> {
     Ok(edited)
 }
 
-/// Writes the files that differ, and returns whether there were any. Settings can have passwords,
-/// so all files are private.
+/// Writes the files that differ, and returns whether a running machine needs them. Settings can have
+/// passwords, so all files are private.
 pub(super) fn write(folder: &Path, files: &Files) -> Result<bool> {
     let mut has_changed = false;
     for (name, new) in files {
-        if read(&folder.join(name))?.as_ref() != Some(new) {
+        let old = read(&folder.join(name))?;
+        if old.as_ref() != Some(new) {
             write_file(folder, name, new, PRIVATE)?;
-            has_changed = true;
+            has_changed |= old.is_none_or(|old| lasting_lines(&old).ne(lasting_lines(new)));
         }
     }
     let checksums = files
@@ -47,6 +48,11 @@ pub(super) fn write(folder: &Path, files: &Files) -> Result<bool> {
         .map(|(name, text)| (name.clone(), checksum(text)));
     record(folder, &checksums.collect())?;
     Ok(has_changed)
+}
+
+/// A member ignores the settings of the initial cluster once it has data.
+fn lasting_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter(|it| !it.starts_with("initial-cluster"))
 }
 
 /// Stores checksums, by the names of the files.

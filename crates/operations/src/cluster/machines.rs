@@ -61,7 +61,8 @@ pub(super) async fn remove(host: &Host, Options { dir, days }: &Options) -> Resu
     directory.retire(host)?;
     Ok(format!(
         "removed {host} from the cluster\n\nIf the machine still exists, run there:\n  \
-         systemctl disable --now catena-member && rm -r /etc/catena-member {STATE_DIR}\n\n{}",
+         systemctl disable --now catena-member && rm -r /etc/catena-member\n\
+         Its data and its backups are in {STATE_DIR}.\n\n{}",
         steps(&plan.write(*days)?, None)
     ))
 }
@@ -166,18 +167,21 @@ fn without(hosts: &[Host], host: &Host) -> Vec<Host> {
     hosts.iter().filter(|it| *it != host).cloned().collect()
 }
 
-/// What to do with the changed folders. Running members ignore their list of the first members.
+/// What to do with the changed folders. Those of other machines have changes that were waiting for
+/// `update`, and those of programs have new endpoints.
 fn steps(changed: &[&Folder], new: Option<&Host>) -> String {
-    let (mut machines, programs): (Vec<_>, Vec<_>) = changed.iter().partition(|it| it.is_machine());
-    machines.retain(|folder: &&Folder| Some(&folder.host) == new);
-    let start = match machines.is_empty() {
-        true => String::new(),
-        false => instructions::start(&machines) + "\n\n",
+    let is_new = |it: &&Folder| it.is_machine() && Some(&it.host) == new;
+    let (added, others): (Vec<_>, Vec<_>) = changed.iter().copied().partition(is_new);
+    let others = match others.is_empty() {
+        true => "The other machines need no change.".to_owned(),
+        false => format!(
+            "Other folders have changed too. {}",
+            instructions::restart(&others)
+        ),
     };
-    format!(
-        "{start}The other machines need no restart. admin/env has the new endpoints.{}",
-        new_endpoints(&programs)
-    )
+    let start = instructions::start(&added);
+    let steps = format!("{start}\n\n{others}\n\nadmin/env has the new endpoints.");
+    steps.trim_start().to_owned()
 }
 
 fn new_endpoints(programs: &[&Folder]) -> String {

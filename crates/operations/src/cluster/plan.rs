@@ -187,7 +187,7 @@ impl<'a> Plan<'a> {
         )
     }
 
-    /// Writes the description and all folders. Returns the folders that have changed.
+    /// Writes the description and all folders. Returns the folders that must be copied.
     pub(super) fn write(&self, days: u32) -> Result<Vec<&Folder>> {
         (self.directory).save(&self.description, self.token.as_deref())?;
         let mut changed = Vec::new();
