@@ -179,7 +179,10 @@ pub(crate) async fn authorize(
     let is_nacos_token = bearer.is_none();
     let token = match bearer {
         Some(token) => Some(token),
-        None => Params::new(&parts, &content)?.condition(TOKEN)?,
+        // The handler refuses an invalid body, but only after the token was accepted.
+        None => Params::new(&parts, &content)
+            .or_else(|_| Params::new(&parts, &[]))?
+            .condition(TOKEN)?,
     };
     let rights = guard.rights(&parts.method, parts.uri.path(), token.as_deref());
     let rights = rights.await.map_err(|error| match error.code() {

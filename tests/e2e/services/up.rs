@@ -207,9 +207,9 @@ async fn services_survive_the_kill_of_any_up_process(f: &Fixture<'_>) -> Result<
     }
     let (code, printed) = up.running.interrupt().await?;
     ensure!(code == 0, "{printed}");
-    // The eight services of each process deregistered before the store lost its quorum.
+    // The nine services of each process deregistered before the store lost its quorum.
     let logs = logs(&up.dir.path().join("data"))?;
-    ensure!(logs.matches("\"deregistered\"").count() == 24, "{logs}");
+    ensure!(logs.matches("\"deregistered\"").count() == 27, "{logs}");
     for late in [
         "expires with its lease",
         "cannot mark this instance as draining",
