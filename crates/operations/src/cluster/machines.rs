@@ -26,7 +26,7 @@ pub(super) async fn add(host: &Host, Options { dir, days }: &Options) -> Result<
         "{} exists already: to give the machine an empty data directory, run `catena cluster replace {host}`",
         folder.display()
     );
-    // Before there was `remove`, users removed a member with etcdctl, and deleted its folder.
+    // A host without a folder was removed by hand, with etcdctl.
     let mut hosts = description.hosts.clone();
     hosts.retain(|it| it == host || directory.machine_folder(it).exists());
     if !hosts.contains(host) {
