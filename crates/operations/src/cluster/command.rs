@@ -286,7 +286,7 @@ fn renew(Options { dir, days }: &Options) -> Result<String> {
     Ok(format!(
         "renewed for {days} days:\n{}\n\
          Copy the file of each machine to {INSTALLED_AT} on that machine, and the files of each program \
-         and client to them. No restart is needed.",
+         and client to them. The machines need no restart; restart programs that read the files only once.",
         lines.collect::<Vec<_>>().concat()
     ))
 }
