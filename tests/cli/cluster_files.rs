@@ -175,7 +175,8 @@ fn update_applies_the_description_to_all_machines_or_to_none() {
     let from_windows = format!("\u{feff}{valid}{common}{own}").replace('\n', "\r\n");
     cluster.write("cluster.toml", &from_windows);
     cluster.write("files/notes.txt", "shared");
-    cluster.succeed("update");
+    let steps = cluster.succeed("update");
+    assert_eq!(steps.matches(" &&\n").count(), 5, "{steps}");
     cluster.assert_has("10.0.0.2", &["gateway.request-timeout 5s"]);
     cluster.assert_has(
         "db.example",

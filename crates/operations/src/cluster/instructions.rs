@@ -47,17 +47,18 @@ pub(super) fn start(folders: &[&Folder]) -> String {
     }
 }
 
-/// How to apply changed folders.
+/// How to apply changed folders. The steps are one command, so that a machine that fails to start
+/// leaves the others running.
 pub(super) fn restart(folders: &[&Folder]) -> String {
     let step = |folder: &&Folder| {
         let (copy, Folder { host, unit, .. }) = (copies(&[folder]), folder);
-        format!("{copy}  ssh root@{host} 'systemctl daemon-reload && systemctl restart {unit}'\n")
+        let copy = copy.trim_end();
+        format!(
+            "{copy} &&\n  ssh root@{host} 'systemctl daemon-reload && systemctl restart {unit}'"
+        )
     };
-    let steps: String = folders.iter().map(step).collect();
-    format!(
-        "Copy these folders, and restart one after the other:\n{}",
-        steps.trim_end()
-    )
+    let steps = Vec::from_iter(folders.iter().map(step)).join(" &&\n");
+    format!("Copy these folders, and restart one after the other:\n{steps}")
 }
 
 /// The command that restores a backup on a machine.
