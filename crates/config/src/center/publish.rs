@@ -39,8 +39,9 @@ const TEXT_BYTES_MAX: usize = 4096;
 /// request. By default a store accepts requests of up to 1.5 MiB.
 pub const PUBLISHED_BYTES_MAX: usize = 700 * 1024;
 
-/// The most documents of one application. Each of its processes keeps all of them in memory.
-const DOCUMENTS_MAX: usize = 256;
+/// The most documents of one application. Most teams that come from Nacos have all their documents in
+/// one group, and Dubbo publishes several for each interface.
+const DOCUMENTS_MAX: usize = 10_000;
 
 /// What a publisher expects to replace. Any other current version is an [`Error::Conflict`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
