@@ -8,16 +8,13 @@ use rustix::process::Signal;
 use tokio::time::sleep;
 
 use crate::{
-    STEP_TIMEOUT,
+    OUTAGE, STEP_TIMEOUT,
     cluster::Cluster,
     program::{Library, Program},
 };
 
 /// The MD5 digest of `rate: 1`.
 const FIRST_MD5: &str = "75404dfe019838a5131426180a0ec77d";
-
-/// Longer than the lease of a gateway, so that instances that nobody has taken over are gone.
-const OUTAGE: Duration = Duration::from_secs(50);
 
 pub(crate) async fn completes_a_session(library: Library, tool: Tool) -> Result<()> {
     let cluster = Cluster::start(1).await?;
@@ -73,7 +70,7 @@ pub(crate) async fn completes_a_session(library: Library, tool: Tool) -> Result<
 
 pub(crate) async fn calls_outlive_the_leader_and_the_quorum(tools: Vec<Tool>) -> Result<()> {
     let cluster = Cluster::start(3).await?;
-    let addresses = [0, 1, 2].map(Cluster::address).join(",");
+    let addresses = cluster.addresses();
     cluster.ctl("config put SHOP rates.yaml -", "rate: 1")?;
     let mut programs = Vec::new();
     // Clients choose their gateway at random. With two of each, the leader almost always has some.

@@ -23,6 +23,11 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn start(members: usize) -> Result<Self> {
+        Self::start_with(members, "").await
+    }
+
+    /// `flags` are further flags of `up`.
+    pub(crate) async fn start_with(members: usize, flags: &str) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let path = dir.path().display();
         let catena = Tool::new(catena_binary());
@@ -30,9 +35,9 @@ impl Cluster {
             .run(&["ctl", "auth", "init", &format!("{path}/auth.yaml")])?
             .ok()?;
         let up = format!(
-            "up --nacos --members {members} --auth {path}/auth.yaml --data-dir {path}/data"
+            "up --nacos --members {members} --auth {path}/auth.yaml --data-dir {path}/data {flags}"
         );
-        let up = catena.spawn(&Vec::from_iter(up.split(' ')))?;
+        let up = catena.spawn(&Vec::from_iter(up.split_whitespace()))?;
         let printed = eventually("`up` is ready", STEP_TIMEOUT, async || {
             let printed = up.output();
             ensure!(
@@ -71,6 +76,11 @@ impl Cluster {
     /// The address of a member for clients of Nacos.
     pub(crate) fn address(index: usize) -> String {
         format!("127.0.0.1:{}", 8848 + index)
+    }
+
+    /// The addresses of all members, as clients take them.
+    pub(crate) fn addresses(&self) -> String {
+        Vec::from_iter((0..self.pids.len()).map(Self::address)).join(",")
     }
 
     pub(crate) async fn leader(&self) -> Result<usize> {

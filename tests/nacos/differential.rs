@@ -1,19 +1,32 @@
 //! The same random requests to Nacos and to Catena, over gRPC. `NACOS_SEED` selects other requests.
 //!
 //! Both servers apply changes to their lists with a delay, so the response to a read is compared until
-//! it is the same. [`essence`] leaves out the fields that differ by design; docs/nacos.md lists them.
+//! it is the same. So are the last pushes to a subscriber of all services.
+//! [`essence`] leaves out the fields that differ by design; docs/nacos.md lists them.
 
-use std::{env, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
 use framework::{NacosClient, Tool, eventually, http_request, programs::NacosServer};
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use serde_json::{Value, json};
+use tokio::{sync::watch, task::JoinSet};
 
 use crate::cluster::{Cluster, PASSWORD, USER};
 
 const STEPS: usize = 300;
 const CONNECTIONS: usize = 3;
+
+/// Pushes and lists of services are compared after this many steps, because Nacos delays each push.
+const CHECK_INTERVAL: usize = 30;
+
+const NAMESPACES: [&str; 2] = ["public", "Dev"];
+const GROUPS: [&str; 2] = ["DEFAULT_GROUP", "Shop"];
+const SERVICES: [&str; 3] = ["orders", "Orders", "providers:demo.Greeter::"];
 
 /// Time limit for the lists to agree, on a busy machine.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,6 +65,58 @@ impl Pair {
         );
         Ok(())
     }
+
+    /// Of the services that Nacos lists, Catena lists those that have instances.
+    async fn compare_services(&self, namespace: &str, group: &str) -> Result<()> {
+        let request =
+            json!({"namespace": namespace, "groupName": group, "pageNo": 1, "pageSize": 100});
+        let list = async |client: &NacosClient| -> Result<BTreeSet<&str>> {
+            let response = client.ok("ServiceList", request.clone()).await?;
+            let names = response["serviceNames"].as_array().context("names")?;
+            Ok(SERVICES
+                .into_iter()
+                .filter(|name| names.contains(&json!(name)))
+                .collect())
+        };
+        let (nacos, catena) = (list(&self.nacos).await?, list(&self.catena).await?);
+        ensure!(
+            catena.is_subset(&nacos),
+            "{request}: {catena:?}, but in Nacos {nacos:?}"
+        );
+        for name in nacos.difference(&catena) {
+            let query = json!({"namespace": namespace, "groupName": group, "serviceName": name});
+            let found = essence(self.nacos.ok("ServiceQuery", query).await?);
+            ensure!(found["hosts"] == json!([]), "Catena does not list {found}");
+        }
+        Ok(())
+    }
+}
+
+/// The instances in the last push of each service that has any.
+type Pushed = watch::Sender<BTreeMap<String, Value>>;
+
+/// Subscribes to all services of a namespace. The returned future records the pushes.
+async fn subscribe(
+    mut client: NacosClient,
+    namespace: &'static str,
+    pushed: Pushed,
+) -> Result<impl Future<Output = ()>> {
+    for group in GROUPS {
+        for name in SERVICES {
+            let request = json!({"namespace": namespace, "groupName": group, "serviceName": name, "subscribe": true});
+            client.ok("SubscribeService", request).await?;
+        }
+    }
+    let record = move |push: &Value| {
+        let push = essence(push.clone());
+        let service = format!("{namespace} {}", push["service"]);
+        pushed.send_modify(|pushed| match push["hosts"] == json!([]) {
+            true => drop(pushed.remove(&service)),
+            false => drop(pushed.insert(service, push["hosts"].clone())),
+        });
+        true
+    };
+    Ok(async move { while client.push(&record).await.is_ok() {} })
 }
 
 pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
@@ -67,7 +132,15 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
     for _ in 0..CONNECTIONS {
         pairs.push(Pair::connect(token).await?);
     }
-    for step in 0..STEPS {
+    let (from_nacos, from_catena) = (Pushed::default(), Pushed::default());
+    let mut subscribers = JoinSet::new();
+    for namespace in NAMESPACES {
+        let Pair { nacos, catena } = Pair::connect(token).await?;
+        subscribers.spawn(subscribe(nacos, namespace, from_nacos.clone()).await?);
+        subscribers.spawn(subscribe(catena, namespace, from_catena.clone()).await?);
+    }
+    let mut has_pushes = false;
+    for step in 1..=STEPS {
         let index = rng.random_range(0..CONNECTIONS);
         if rng.random_ratio(1, 25) {
             pairs[index] = Pair::connect(token).await?;
@@ -84,12 +157,32 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
                 })
                 .await?;
             }
+            if step % CHECK_INTERVAL == 0 {
+                eventually(
+                    "the same pushes and services",
+                    AGREEMENT_TIMEOUT,
+                    async || {
+                        let (nacos, catena) =
+                            (from_nacos.borrow().clone(), from_catena.borrow().clone());
+                        ensure!(nacos == catena, " Nacos: {nacos:?}\nCatena: {catena:?}");
+                        for namespace in NAMESPACES {
+                            for group in GROUPS {
+                                pairs[index].compare_services(namespace, group).await?;
+                            }
+                        }
+                        Ok(())
+                    },
+                )
+                .await?;
+                has_pushes |= !from_nacos.borrow().is_empty();
+            }
             anyhow::Ok(())
         };
         compared
             .await
             .with_context(|| format!("seed {seed}, step {step}: {kind} {change}"))?;
     }
+    ensure!(has_pushes, "no push was compared");
     Ok(())
 }
 
@@ -115,9 +208,9 @@ fn change_of_instances(rng: &mut SmallRng, connection: usize) -> (Request, [Requ
         })
     };
     let place = json!({
-        "namespace": pick(rng, &["public", "Dev"]),
-        "groupName": pick(rng, &["DEFAULT_GROUP", "Shop"]),
-        "serviceName": pick(rng, &["orders", "Orders", "providers:demo.Greeter::"]),
+        "namespace": pick(rng, &NAMESPACES),
+        "groupName": pick(rng, &GROUPS),
+        "serviceName": pick(rng, &SERVICES),
     });
     let (mut change, mut query) = (place.clone(), place);
     let (kind, action) = pick(
@@ -144,8 +237,8 @@ fn change_of_instances(rng: &mut SmallRng, connection: usize) -> (Request, [Requ
 
 fn change_of_document(rng: &mut SmallRng) -> (Request, [Request; 2]) {
     let document = json!({
-        "tenant": pick(rng, &["public", "Dev"]),
-        "group": pick(rng, &["DEFAULT_GROUP", "Shop"]),
+        "tenant": pick(rng, &NAMESPACES),
+        "group": pick(rng, &GROUPS),
         "dataId": pick(rng, &["a.yaml", "com.example:B"]),
     });
     let (mut change, mut listened) = (document.clone(), document.clone());

@@ -17,7 +17,7 @@ use std::{
 use anyhow::{Result, ensure};
 use framework::{
     Suite, Tool,
-    programs::{MissingProgram, NacosServer, rerun_in_network_namespace},
+    programs::{MissingProgram, NacosServer, Release, rerun_in_network_namespace},
     with_time_limit,
 };
 
@@ -28,6 +28,9 @@ const TIME_LIMIT: Duration = Duration::from_secs(900);
 
 /// Time limit of one step of a case, on a busy machine.
 const STEP_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Longer than the lease of a gateway, so that instances that nobody has taken over are gone.
+const OUTAGE: Duration = Duration::from_secs(50);
 
 type Installed = Result<Tool, MissingProgram>;
 
@@ -51,15 +54,21 @@ fn main() -> ExitCode {
     );
     add(
         &mut suite,
-        "frameworks::spring_cloud_alibaba",
+        "frameworks::spring_example_on_catena",
         frameworks::install_spring,
-        frameworks::spring_cloud_alibaba,
+        |java| frameworks::spring_example(java, String::new()),
     );
     add(
         &mut suite,
-        "frameworks::dubbo",
-        frameworks::install_dubbo,
-        frameworks::dubbo,
+        "frameworks::spring_example_on_etcd",
+        || Ok((frameworks::install_spring()?, Release::V37.programs()?)),
+        |(java, etcd)| frameworks::spring_example(java, format!("--etcd {}", etcd.etcd.display())),
+    );
+    add(
+        &mut suite,
+        "frameworks::calls_of_spring_and_dubbo_outlive_the_leader",
+        || Ok((frameworks::install_spring()?, frameworks::install_dubbo()?)),
+        |(spring, dubbo)| frameworks::calls_outlive_the_leader(spring, dubbo),
     );
     add(
         &mut suite,

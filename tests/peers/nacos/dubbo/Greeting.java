@@ -23,6 +23,9 @@ public class Greeting {
     ReferenceConfig<Greeter> reference = new ReferenceConfig<>();
     reference.setInterface(Greeter.class);
     reference.setCheck(false);
+    // A repeated call would hide a failure. The time limit is for a busy machine.
+    reference.setRetries(0);
+    reference.setTimeout(60_000);
     dubbo.reference(reference).start();
     while (true) {
       try {

@@ -1,5 +1,6 @@
 server.address: 127.0.0.1
 server.port: 8090
+gateway.url: http://127.0.0.1:8080
 spring:
   application.name: shop
   config.import: optional:nacos:shop.yaml
