@@ -2,7 +2,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use base64::{Engine, prelude::BASE64_STANDARD};
+use base64::{
+    Engine,
+    prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD},
+};
 use http::request::Builder;
 use ring::hmac;
 
@@ -16,7 +19,8 @@ impl WebhookKeys {
     /// Reads one or more secrets, separated by spaces. The error does not quote them.
     pub fn parse(secrets: &str) -> Result<Self, String> {
         let key = |secret: &str| {
-            let bytes = BASE64_STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret));
+            let text = secret.strip_prefix("whsec_").unwrap_or(secret);
+            let bytes = BASE64_STANDARD_NO_PAD.decode(text.trim_end_matches('='));
             let bytes = bytes.ok().filter(|bytes| bytes.len() >= KEY_BYTES_MIN)?;
             Some(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
         };
@@ -61,6 +65,8 @@ mod tests {
         assert_eq!(signatures(old), expected);
         let both = format!("{} {expected}", signatures(&new));
         assert_eq!(signatures(&format!("{new} {old}")), both);
+        let unpadded = "A".repeat(43);
+        assert_eq!(signatures(&unpadded), signatures(&format!("{unpadded}=")));
         for secrets in ["", " ", "whsec_YQ==", &format!("{old} ?")] {
             assert!(WebhookKeys::parse(secrets).is_err(), "{secrets}");
         }

@@ -12,6 +12,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(instances_last_as_long_as_their_connection),
     case!(end_of_a_former_connection_keeps_the_new_registration),
     case!(names_namespaces_and_properties_stay_as_written),
+    case!(unusual_instances_are_listed_as_in_nacos),
+    case!(own_service_hides_its_built_in_namesake),
 ];
 
 /// Cases that wait for a renewal of the lease.
@@ -219,4 +221,51 @@ async fn instances_return_after_their_lease_is_lost(fixture: &Fixture) -> Result
             .context("it is missing")
     })
     .await
+}
+
+async fn unusual_instances_are_listed_as_in_nacos(fixture: &Fixture) -> Result<()> {
+    let gateway = Gateway::start(fixture).await?;
+    let mut client = gateway.connect().await?;
+    let refused = client.call("Instance", registration("shop", 0)).await?;
+    ensure!(
+        refused["kind"] == "InstanceResponse" && refused["errorCode"] == 400,
+        "{refused}"
+    );
+
+    let instances = json!([
+        {"ip": "127.0.0.1", "port": 1, "weight": 1.0, "metadata": {"protocol": "dubbo"}},
+        {"ip": "127.0.0.1", "port": 1, "weight": 1.0, "metadata": {"protocol": "tri"}},
+        {"ip": "[0:0:0:0:0:0:0:1]", "port": 2, "weight": 1.0, "metadata": {"scheme": "tcp", "secure": ""}},
+        {"ip": "Shop.Example", "port": 3, "weight": 20_000.0, "metadata": {}},
+    ]);
+    let batch =
+        json!({"serviceName": "shop", "type": "batchRegisterInstance", "instances": instances});
+    client.ok("BatchInstance", batch).await?;
+    client.ok("SubscribeService", subscription("shop")).await?;
+    let is_whole = |push: &Value| ports(push).is_some_and(|ports| ports.len() == 4);
+    let push = client.push(is_whole).await?;
+    let hosts = push["serviceInfo"]["hosts"].as_array().context("hosts")?;
+    for instance in instances.as_array().context("instances")? {
+        let weight = instance["weight"].as_f64().map(|it| it.min(10_000.0));
+        let is_same = |host: &Value| {
+            ["ip", "port", "metadata"]
+                .iter()
+                .all(|name| host[name] == instance[name])
+                && host["weight"].as_f64() == weight
+        };
+        ensure!(hosts.iter().any(is_same), "{instance} in {push}");
+    }
+    Ok(())
+}
+
+async fn own_service_hides_its_built_in_namesake(fixture: &Fixture) -> Result<()> {
+    let gateway = Gateway::start(fixture).await?;
+    let (built_in, mut own) = (gateway.connect().await?, gateway.connect().await?);
+    let mut request = registration("user", 1);
+    request["instance"]["metadata"] = json!({"catena-built-in": "true"});
+    built_in.ok("Instance", request).await?;
+    own.ok("SubscribeService", subscription("user")).await?;
+    pushed_ports(&mut own, &[1]).await?;
+    own.ok("Instance", registration("user", 2)).await?;
+    pushed_ports(&mut own, &[2]).await.map(drop)
 }

@@ -238,7 +238,7 @@ async fn requests_that_cannot_work_are_refused(fixture: &Fixture) -> Result<()> 
         (format!("{SHOP}&ephemeral=false"), "catena register"),
         (format!("{SHOP}&weight=10001"), "from 0 to 10000"),
         (format!("{SHOP}&enabled=maybe"), "true or false"),
-        (format!("{SHOP}&metadata=scheme=dubbo"), "http, https"),
+        (format!("{SHOP}&metadata=secure=maybe"), "true or false"),
         (
             format!("{SHOP}&metadata=preserved.heart.beat.timeout=9999999"),
             "1 to 3600000",

@@ -5,7 +5,7 @@
 
 mod zip;
 
-use std::io;
+use std::{collections::HashMap, io};
 
 use catena_config::{AppName, Change, DocumentName};
 use serde::{Deserialize, Serialize};
@@ -44,11 +44,14 @@ pub fn read(archive: &[u8], namespace: &str) -> io::Result<Vec<(DocumentName, Ch
             .map_err(|error| invalid(format!("{METADATA_FILE} is not valid: {error}")))?,
         None => Metadata::default(),
     };
-    let mut documents = Vec::new();
+    let (mut documents, mut paths) = (Vec::new(), HashMap::new());
     // The others are directories and metadata, also that of macOS.
     let is_document = |path: &str| {
         let is_hidden = path.starts_with('.') && !path.contains('/');
-        !(is_hidden || path.ends_with('/') || path.starts_with("__MACOSX/"))
+        !(is_hidden
+            || path.ends_with('/')
+            || path.starts_with("__MACOSX/")
+            || path.ends_with("/.DS_Store"))
     };
     for (path, content) in files.into_iter().filter(|(path, _)| is_document(path)) {
         let Some((group, doc)) = path.split_once('/').filter(|(_, doc)| !doc.contains('/')) else {
@@ -66,7 +69,13 @@ pub fn read(archive: &[u8], namespace: &str) -> io::Result<Vec<(DocumentName, Ch
             comment: described.and_then(|it| it.desc.clone()).unwrap_or_default(),
             ..Change::default()
         };
-        documents.push((name.map_err(|error| invalid(error.to_string()))?, change));
+        let name = name.map_err(|error| invalid(error.to_string()))?;
+        if let Some(other) = paths.insert(name.clone(), path.clone()) {
+            return Err(invalid(format!(
+                "the files {other:?} and {path:?} would both be the document {name}"
+            )));
+        }
+        documents.push((name, change));
     }
     Ok(documents)
 }
@@ -151,6 +160,19 @@ mod tests {
                 assert_eq!(change.content, "a: 1", "{at}");
             }
         }
+    }
+
+    #[test]
+    fn files_of_macos_are_skipped_and_two_files_for_one_document_are_refused() {
+        let read = |paths: [&str; 2]| {
+            read(
+                &zip::write(&paths.map(|it| (it.to_owned(), &b"1"[..]))).unwrap(),
+                "dev",
+            )
+        };
+        assert_eq!(read(["A/b", "A/.DS_Store"]).unwrap().len(), 1);
+        let error = read(["DEFAULT_GROUP/b", "default_group/b"]).unwrap_err();
+        assert!(error.to_string().contains("would both be"), "{error}");
     }
 
     #[test]

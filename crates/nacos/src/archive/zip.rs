@@ -22,7 +22,10 @@ pub(super) fn read(archive: &[u8], bytes_max: usize) -> io::Result<Vec<(String, 
         let name = String::from_utf8(file.name_raw().to_vec());
         let name = name.map_err(|_other| invalid("a name is not in UTF-8"))?;
         let mut content = Vec::new();
-        let size = file.take(room as u64 + 1).read_to_end(&mut content).map_err(unreadable)?;
+        let size = file
+            .take(room as u64 + 1)
+            .read_to_end(&mut content)
+            .map_err(unreadable)?;
         let too_large = || invalid(format!("its files have more than {bytes_max} bytes"));
         room = room.checked_sub(size).ok_or_else(too_large)?;
         files.push((name, content));

@@ -22,7 +22,7 @@ use crate::{
     access::Rights,
     error::Result,
     feed::Feed,
-    naming::{Api, Filter, Hosts, Page, Service, check_selector, described_instance},
+    naming::{Api, Filter, Hosts, Page, Service, check_selector, described_instances},
     params::refused,
     routes::{DEREGISTER_INSTANCE, LIST_INSTANCES, LIST_SERVICES, REGISTER_INSTANCE},
 };
@@ -110,8 +110,8 @@ pub(super) async fn register(call: &Call<'_>) -> Result<Fields> {
     let rights = call.rights(route).await?;
     let service = request.service(call, &rights)?;
     rights.check_registration(service.name.as_str())?;
-    let entries = instances.iter().map(|json| {
-        let mut instance = described_instance(&service, json)?;
+    let instances = described_instances(&service, instances)?;
+    let entries = instances.into_iter().map(|mut instance| {
         (instance.epoch, instance.registered_at_ms) = call.connection.epoch;
         let key = Layout::Native.key(&service.namespace, &instance, 0);
         Ok((key, instance.to_native_value()?))

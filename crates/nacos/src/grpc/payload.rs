@@ -73,8 +73,9 @@ impl Payload {
     /// The response to a request that has failed. `kind` is the type of its usual response.
     ///
     /// Clients log in again, or report a refused publication, only if the response has the usual type.
-    /// In all other cases that type would harm: the client for Go takes it for an empty list of
-    /// instances, and does not fall back to its saved documents.
+    /// After the other type, the client for Java also leaves its connection, which cannot help with a
+    /// refused instance. In all other cases the usual type would harm: the client for Go takes it for an
+    /// empty list of instances, and does not fall back to its saved documents.
     pub(super) fn of_error(kind: &str, error: &Error) -> Self {
         let violations = error
             .violations()
@@ -86,6 +87,7 @@ impl Payload {
         match error.code() {
             401 | 403 => Self::failure(kind, 403, &message),
             code @ (412 | 413 | 422) => Self::failure(kind, code, &message),
+            400 if kind.ends_with("InstanceResponse") => Self::failure(kind, 400, &message),
             code => Self::error(code, &message),
         }
     }

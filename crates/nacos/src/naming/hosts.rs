@@ -8,6 +8,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use catena_app::module::built_in;
 use catena_middleware::error::{Error, reasons};
 use catena_registry::{Discovery, Instance, Registry, Scheme, Status};
 use catena_util::now_ms;
@@ -58,9 +59,12 @@ pub(crate) struct Filter<'a> {
 impl Hosts {
     fn new(service: &Service, instances: Arc<[Arc<Instance>]>) -> Self {
         let grouped_name = service.grouped_name();
+        // Clients that ask for their own service `user` must not get the built-in one too.
+        let has_namesakes = !built_in::namesakes(&instances).is_empty();
         let is_listed = |instance: &&Arc<Instance>| {
             let spelling = instance.metadata.get(NAME_LABEL);
             instance.enabled
+                && !(has_namesakes && instance.metadata.contains_key(built_in::LABEL))
                 && (service.api == Api::Http || spelling.is_none_or(|it| *it == grouped_name))
         };
         // In Nacos, an instance has one address, and most clients call it over HTTP.

@@ -33,7 +33,7 @@ mod store;
 
 pub(crate) use hosts::{Filter, Hosts};
 pub(crate) use names::{Api, Service, registry_namespace};
-pub(crate) use properties::described_instance;
+pub(crate) use properties::described_instances;
 pub use router::naming_router;
 pub(crate) use router::{NAMESPACES_MAX, Naming};
 pub(crate) use services::{Page, check_selector};

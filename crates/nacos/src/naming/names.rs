@@ -120,7 +120,7 @@ impl Service {
 
 /// A valid name that resembles `text`, and is unique to `original`. It must be the same in every
 /// release.
-fn with_hash(text: &str, original: &str) -> String {
+pub(super) fn with_hash(text: &str, original: &str) -> String {
     let readable: String = instance_id(text).chars().take(READABLE_CHARS_MAX).collect();
     let hash = md5(original.as_bytes());
     let name = format!("{}-{}", readable.trim_matches(['-', '.']), &hash[..8]);

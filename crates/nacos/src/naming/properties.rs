@@ -5,14 +5,18 @@
 //! | weight 1.0 | weight 100; a weight without an exact equivalent is also the label `nacos.weight` |
 //! | `healthy` | the status is up |
 //! | cluster | the label `nacos.cluster`, unless it is `DEFAULT` |
+//! | `ip` | the host in lower case, without brackets; over gRPC, another spelling is the label `nacos.ip` |
 //! | metadata | labels; `version`, `zone`, `scheme` and `secure` also set these properties |
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
 
 use catena_registry::{Endpoint, Instance, Scheme, Status, WEIGHT_DEFAULT, WEIGHT_MAX};
 use serde_json::{Value, json};
 
-use super::names::{NAME_LABEL, Service, endpoint};
+use super::names::{NAME_LABEL, Service, endpoint, with_hash};
 use crate::{
     error::Result,
     params::{Params, refused},
@@ -20,10 +24,11 @@ use crate::{
 
 const CLUSTER_LABEL: &str = "nacos.cluster";
 const DEFAULT_CLUSTER: &str = "DEFAULT";
+const IP_LABEL: &str = "nacos.ip";
 const WEIGHT_LABEL: &str = "nacos.weight";
 
 /// The labels that are not metadata for clients.
-const OWN_LABELS: [&str; 3] = [CLUSTER_LABEL, NAME_LABEL, WEIGHT_LABEL];
+const OWN_LABELS: [&str; 4] = [CLUSTER_LABEL, IP_LABEL, NAME_LABEL, WEIGHT_LABEL];
 
 /// The largest weight in Nacos.
 const NACOS_WEIGHT_MAX: f64 = 10_000.0;
@@ -63,7 +68,14 @@ impl Properties {
 
     /// The properties in the JSON of a beat.
     pub(super) fn of_beat(beat: &Value) -> Result<Self> {
-        let weight = scalar(&beat["weight"]).map(|text| weight(&text));
+        // Nacos refuses a larger weight only in a parameter.
+        let is_large = beat["weight"]
+            .as_f64()
+            .is_some_and(|it| it > NACOS_WEIGHT_MAX);
+        let weight = scalar(&beat["weight"]).map(|text| match is_large {
+            true => Ok(NACOS_WEIGHT_MAX),
+            false => weight(&text),
+        });
         Ok(Self {
             cluster: scalar(&beat["cluster"]),
             weight: weight.transpose()?,
@@ -110,12 +122,27 @@ impl Properties {
     }
 }
 
-/// The instance in a request over gRPC.
-pub(crate) fn described_instance(service: &Service, json: &Value) -> Result<Instance> {
+/// The instances in a request over gRPC. Several can have one address, such as those of Dubbo's
+/// protocols on one port.
+pub(crate) fn described_instances(service: &Service, all: &[Value]) -> Result<Vec<Instance>> {
+    let mut earlier: HashMap<String, usize> = HashMap::new();
+    let instances = all.iter().map(|json| {
+        let mut instance = described_instance(service, json)?;
+        let count = earlier.entry(instance.id.clone()).or_default();
+        *count += 1;
+        if *count > 1 {
+            instance.id = with_hash(&instance.id, &format!("{} {count}", instance.id));
+        }
+        Ok(instance)
+    });
+    instances.collect()
+}
+
+fn described_instance(service: &Service, json: &Value) -> Result<Instance> {
     check_ephemeral(json["ephemeral"].as_bool())?;
     let [host, port] = ["ip", "port"].map(|name| scalar(&json[name]).unwrap_or_default());
     let endpoint = endpoint(&host, &port)?;
-    let address = endpoint.address();
+    let (address, is_respelt) = (endpoint.address(), endpoint.host != host);
     let properties = Properties {
         cluster: scalar(&json["clusterName"]),
         enabled: json["enabled"].as_bool(),
@@ -125,6 +152,10 @@ pub(crate) fn described_instance(service: &Service, json: &Value) -> Result<Inst
     let mut instance = properties.apply(service.instance_at(endpoint))?;
     let cluster = instance.metadata.get(CLUSTER_LABEL).map(String::as_str);
     instance.id = service.connected_id(&address, cluster);
+    // Spring Cloud builds a URI from the text, so it needs its brackets back.
+    if is_respelt {
+        instance.metadata.insert(IP_LABEL.to_owned(), host);
+    }
     Ok(instance)
 }
 
@@ -211,7 +242,7 @@ pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) 
         "instanceId": instance.id,
         "serviceName": service.grouped_name(),
         "clusterName": cluster(instance),
-        "ip": endpoint.host,
+        "ip": instance.metadata.get(IP_LABEL).unwrap_or(&endpoint.host),
         "port": endpoint.port,
         "weight": written.unwrap_or(from_registry(instance.weight)),
         "healthy": is_healthy,
@@ -284,20 +315,18 @@ fn metadata(json: &Value) -> Result<BTreeMap<String, String>> {
     })
 }
 
-/// The protocol of an instance. Spring Cloud marks instances with TLS as `secure`.
+/// The protocol of an instance. Spring Cloud marks instances with TLS as `secure`. Clients may name
+/// protocols that only they speak, such as `tcp`; the registry has these instances as HTTP.
 fn scheme(metadata: &BTreeMap<String, String>) -> Result<Scheme> {
-    let name = metadata.get("scheme").map_or("http", String::as_str);
-    let mut schemes = [Scheme::Http, Scheme::Https, Scheme::Grpc, Scheme::Grpcs].into_iter();
-    let Some(scheme) = schemes.find(|scheme| scheme.as_str().eq_ignore_ascii_case(name)) else {
-        return Err(refused(
-            "metadata.scheme",
-            "must be http, https, grpc or grpcs",
-        ));
+    let name = metadata.get("scheme").map(|name| name.to_ascii_lowercase());
+    let scheme = match name.as_deref() {
+        Some("https" | "wss") => Scheme::Https,
+        Some("grpc") => Scheme::Grpc,
+        Some("grpcs") => Scheme::Grpcs,
+        Some(_) | None => Scheme::Http,
     };
-    match metadata
-        .get("secure")
-        .map(|text| catena_text::boolean(text))
-    {
+    let secure = metadata.get("secure").filter(|text| !text.is_empty());
+    match secure.map(|text| catena_text::boolean(text)) {
         None | Some(Ok(false)) => Ok(scheme),
         Some(Ok(true)) => Ok(scheme.secure()),
         Some(Err(_)) => Err(refused("metadata.secure", "must be true or false")),

@@ -80,6 +80,8 @@ impl Lister<'_> {
                 let key = String::from_utf8_lossy(&kv.key);
                 let rest = key.strip_prefix(&prefix).unwrap_or_default();
                 match layout::service_of(area, rest, &kv.value) {
+                    // The native layout is read first, so the original is in another namespace.
+                    Ok(name) if !found.contains_key(&name) && layout::is_copy(&kv.value) => {}
                     Ok(name) => {
                         *found.entry(name).or_default() += usize::from(area != Area::Settings)
                     }

@@ -1,6 +1,6 @@
 //! `import` and `export`: the archives of Nacos' console.
 
-use std::{fs::File, io::Read, path::PathBuf};
+use std::{collections::BTreeSet, fs::File, io::Read, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_nacos::{archive, is_built_in};
@@ -98,10 +98,21 @@ pub(super) async fn export(center: &ConfigCenter, namespace: &str, command: Expo
         bail!("the application {empty:?} has no documents");
     }
     let modules: Vec<_> = crate::modules::all().iter().map(|it| it.name()).collect();
+    let mut left_out = BTreeSet::new();
     names.retain(|name| match command.apps.is_empty() {
-        true => !is_built_in(&app(name), &modules),
+        true if is_built_in(&app(name), &modules) => {
+            left_out.insert(app(name));
+            false
+        }
+        true => true,
         false => command.apps.contains(&app(name)),
     });
+    if !left_out.is_empty() {
+        let apps = Vec::from_iter(left_out).join(", ");
+        crate::print_to_stderr(format!(
+            "left out, because Catena's own services have these names: {apps}; name them to export them"
+        ));
+    }
     ensure!(
         !names.is_empty(),
         "the namespace {namespace} has no documents to export"
