@@ -89,7 +89,7 @@ async fn follow_the_manual(ctl: &Tool, greeter: &Tool, gateway: &Gateway) -> Res
     let running = greeter.spawn::<&str>(&[])?;
     running.wait_for_output("registered as").await?;
     let routes = fs::read_to_string(root().join("docs/examples/go/routes.yaml"))?;
-    publish("gateway", "greeter.yaml", &routes).await?;
+    publish("gateway", "routes.yaml", &routes).await?;
     expect_greeting("Hello, Alice").await?;
     assert_eq!(gateway.get("/greet/2").await?.status, 404);
 

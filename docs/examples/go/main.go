@@ -86,17 +86,22 @@ func newServer(g *greeter) *http.Server {
 func main() {
 	endpoints := flag.String("endpoints", "127.0.0.1:2379", "the members of Catena or etcd, separated by commas")
 	listen := flag.String("listen", "127.0.0.1:8090", "the address at which callers reach this instance")
+	certificates := flag.String("certificates", "", "a folder with ca.pem, client.pem and client.key, for a cluster with TLS")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 
-	store := must(clientv3.New(clientv3.Config{Endpoints: strings.Split(*endpoints, ",")}))
+	secure := must(loadTLS(*certificates))
+	store := must(clientv3.New(clientv3.Config{Endpoints: strings.Split(*endpoints, ","), TLS: secure}))
 	defer store.Close()
 	users := must(grpc.NewClient("etcd:///user",
 		grpc.WithResolvers(must(resolver.NewBuilder(store))),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
+		grpc.WithContextDialer(dialer(secure)),
+		// The dialer adds TLS.
 		grpc.WithTransportCredentials(insecure.NewCredentials())))
 	defer users.Close()
+	log.Printf("connecting to %s", *endpoints)
 	config := must(watchConfig(ctx, store, "/config/v1/default/greeter/config.json"))
 
 	listener := must(net.Listen("tcp", *listen))
