@@ -25,12 +25,13 @@ use catena_app::{
     Access, Identity,
     auth::{Authenticator, SCOPE_MISSING, TOKEN_MISSING},
 };
-use catena_config::{DocumentName, SHARED};
+use catena_config::DocumentName;
 use catena_middleware::{admit::body, error::Error};
 use http::{HeaderMap, HeaderValue, Method, header};
 
 use crate::{
     error::Result,
+    groups::{RESERVED_PREFIX, is_built_in},
     naming::registry_namespace,
     params::{Params, namespace},
     routes::LISTEN_TO_CONFIGS,
@@ -43,18 +44,6 @@ const ALL_NAMESPACES: &str = "*";
 
 /// The parameter or header in which clients of Nacos send their token.
 pub(crate) const TOKEN: &str = "accessToken";
-
-/// The beginning of the names that are reserved for built-in services.
-const RESERVED_PREFIX: &str = "catena-";
-
-/// Whether Catena's own programs read the documents of an application. They can contain keys and
-/// access rules. `modules` are the names of the built-in services.
-pub fn is_built_in(application: &str, modules: &[&str]) -> bool {
-    let name = application.split('@').next().unwrap_or_default();
-    ["auth", "catena", SHARED].contains(&name)
-        || name.starts_with(RESERVED_PREFIX)
-        || modules.contains(&name)
-}
 
 /// Checks tokens.
 pub(crate) struct Guard {

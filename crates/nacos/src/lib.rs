@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `config`, `naming` | documents and instances in the terms of Nacos, and their HTTP handlers |
 //! | `grpc` | the protocol of the clients of version 2 and later |
+//! | `groups` | the application that has the documents of a group |
 //! | `login`, `access` | tokens, and the namespaces that they permit |
 //! | `feed`, `cache` | the state that all clients of a gateway share |
 //! | [`archive`] | the files that Nacos' console imports and exports |
@@ -20,6 +21,7 @@ mod cache;
 mod config;
 pub mod error;
 mod feed;
+mod groups;
 mod grpc;
 mod login;
 mod naming;
@@ -27,8 +29,8 @@ mod params;
 pub mod routes;
 mod server;
 
-pub use access::is_built_in;
 pub use config::{PREFIX, router};
+pub use groups::group;
 pub use grpc::GRPC_PORT_OFFSET;
 pub use naming::naming_router;
 pub use server::Server;

@@ -18,28 +18,8 @@ use crate::{
     access::Rights,
     config::Nacos,
     error::{ApiError, Result},
+    groups::http_application,
 };
-
-/// The group that clients use by default. Its documents belong to the application [`DEFAULT_APP`].
-/// So do those of the group `default_group`, because version 0.1.0 stored them there.
-pub(super) const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
-const DEFAULT_APP: &str = "default_group";
-
-/// The application with the documents of a group.
-pub(crate) fn application(group: &str) -> &str {
-    match group {
-        DEFAULT_GROUP => DEFAULT_APP,
-        other => other,
-    }
-}
-
-/// The group with the documents of an application.
-pub(crate) fn group(application: &str) -> &str {
-    match application {
-        DEFAULT_APP => DEFAULT_GROUP,
-        other => other,
-    }
-}
 
 /// The namespace with the documents of a tenant. `public` is the gateway's namespace.
 pub(crate) fn namespace<'a>(public: &'a str, tenant: &'a str) -> &'a str {
@@ -164,10 +144,10 @@ impl Params {
 }
 
 impl Nacos {
-    /// The document for a data id, a group and a tenant.
+    /// The document for a data id, a group and a tenant in an HTTP request.
     pub(super) fn document(&self, doc: &str, group: &str, tenant: &str) -> Result<DocumentName> {
         let ns = namespace(&self.public, tenant);
-        Ok(DocumentName::new(ns, application(group), doc)?)
+        Ok(DocumentName::new(ns, http_application(group), doc)?)
     }
 }
 

@@ -21,6 +21,7 @@ pub struct Server {
     naming: Naming,
     /// `None` without authentication.
     guard: Option<Arc<Guard>>,
+    modules: Vec<&'static str>,
 }
 
 impl Server {
@@ -29,13 +30,14 @@ impl Server {
         let guard = app.authenticator().map(|authenticator| Guard {
             authenticator,
             public: app.namespace().into(),
-            modules,
+            modules: modules.clone(),
         });
         Self {
             app: app.clone(),
             documents: Nacos::new(center, app.namespace(), app.closing()),
             naming: Naming::new(app),
             guard: guard.map(Arc::new),
+            modules,
         }
     }
 
@@ -69,6 +71,12 @@ impl Server {
     /// [`GRPC_PORT_OFFSET`]: crate::GRPC_PORT_OFFSET
     pub fn grpc(&self) -> Service {
         let (documents, naming) = (self.documents.clone(), self.naming.clone());
-        grpc::service(&self.app, documents, naming, self.guard.clone())
+        grpc::service(
+            &self.app,
+            documents,
+            naming,
+            self.guard.clone(),
+            self.modules.clone(),
+        )
     }
 }

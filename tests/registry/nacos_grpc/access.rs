@@ -3,11 +3,13 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use catena_app::{
     AuthSource, Settings,
     auth::{Account, Accounts},
 };
 use framework::{NacosClient, http_request};
+use ring::hmac;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -18,6 +20,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(scopes_limit_accounts_to_a_namespace_and_to_reading),
     case!(access_rules_apply_to_grpc_too),
     case!(revoked_token_ends_its_stream),
+    case!(registration_with_an_expired_token_ends_its_stream),
 ];
 
 const AUTH: &str = "
@@ -119,7 +122,11 @@ async fn scopes_limit_accounts_to_a_namespace_and_to_reading(fixture: &Fixture) 
         }
     }
     for group in ["auth", "auth@prod", "gateway", "_shared"] {
-        ensure!(is_refused(&reader, "ConfigQuery", document(json!({"group": group}))).await?);
+        let own = document(json!({"tenant": dev, "group": group, "content": "a: 1"}));
+        writer.ok("ConfigPublish", own.clone()).await?;
+        ensure!(reader.ok("ConfigQuery", own).await?["content"] == "a: 1");
+        let built_in = format!("/config/v1/{dev}/{group}/a.yaml");
+        ensure!(fixture.get(&built_in).await?.is_none());
     }
     let collector = with(
         registration("catena-collector", 1),
@@ -136,6 +143,7 @@ async fn scopes_limit_accounts_to_a_namespace_and_to_reading(fixture: &Fixture) 
         ("GET", "/v1/ns/service/list?pageNo=1", &writer, 403),
         ("GET", "/v1/ns/service/list?pageNo=1", &reader, 200),
         ("GET", "/v1/cs/configs?group=SHOP&dataId=a", &writer, 403),
+        ("GET", "/v1/cs/configs?group=auth&dataId=a", &reader, 403),
         ("POST", listen, &writer, 403),
         ("GET", "/v1/ns/operator/metrics?a=b", &stranger, 403),
     ] {
@@ -207,5 +215,22 @@ async fn revoked_token_ends_its_stream(fixture: &Fixture) -> Result<()> {
         .err()
         .context("no push is expected")?;
     ensure!(ended.to_string() == "the stream has ended", "{ended}");
+    Ok(())
+}
+
+/// The client for Go registers again only on a new connection.
+async fn registration_with_an_expired_token_ends_its_stream(fixture: &Fixture) -> Result<()> {
+    let (gateway, _dir) = start(fixture, "").await?;
+    let header = json!({"alg": "HS256", "kid": "one"});
+    let claims = json!({"iss": "test", "aud": "test", "sub": "shop", "scope": "admin", "exp": 1});
+    let signed = [header, claims]
+        .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()))
+        .join(".");
+    let key = hmac::Key::new(hmac::HMAC_SHA256, b"0123456789abcdef0123456789abcdef");
+    let signature = BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&key, signed.as_bytes()));
+    let mut client = gateway.connect().await?;
+    client.token = Some(format!("{signed}.{signature}"));
+    ensure!(is_refused(&client, "Instance", registration("shop", 1)).await?);
+    ensure!(client.next_push().await?.is_none());
     Ok(())
 }

@@ -133,17 +133,19 @@ async fn archive_moves_documents_to_another_namespace(fixture: &Fixture) -> Resu
     ctl(from, "put default_group rates - --format yaml", "a: 1")?.ok()?;
     ctl(from, "put SHOP b.json -", "{}")?.ok()?;
     ctl(from, "put _shared c.json -", "{}")?.ok()?;
-    ensure!(ctl(from, "export FILE", "")?.ok()?.contains("2 exported"));
+    ctl(from, "put nacos.gateway d.json -", "[]")?.ok()?;
+    ensure!(ctl(from, "export FILE", "")?.ok()?.contains("3 exported"));
 
     ctl(&to, "put SHOP b.json -", r#"{"b": 1}"#)?.ok()?;
     ensure!(ctl(&to, "import FILE", "")?.err()?.contains("SHOP/b.json"));
     for (existing, expected) in [
-        ("skip", "1 published, 0 unchanged, 1 skipped"),
-        ("overwrite", "1 published, 1 unchanged, 0 skipped"),
+        ("skip", "2 published, 0 unchanged, 1 skipped"),
+        ("overwrite", "1 published, 2 unchanged, 0 skipped"),
     ] {
         let printed = ctl(&to, &format!("import FILE --existing {existing}"), "")?.ok()?;
         ensure!(printed.contains(expected), "{printed}");
     }
+    ensure!(ctl(&to, "get nacos.gateway d.json", "")?.ok()?.trim() == "[]");
     let name = DocumentName::new(&to, "default_group", "rates")?;
     let copy = ConfigCenter::new(fixture.kv.clone())
         .get(&name)

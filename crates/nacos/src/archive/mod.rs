@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use self::zip::invalid;
 use crate::{
     config::{config_type, format_of_type},
-    params::{application, group},
+    groups::{application, group},
 };
 
 const METADATA_FILE: &str = ".metadata.yml";
@@ -36,8 +36,13 @@ struct Description {
     desc: Option<String>,
 }
 
-/// The documents of an archive, with their names in a namespace.
-pub fn read(archive: &[u8], namespace: &str) -> io::Result<Vec<(DocumentName, Change)>> {
+/// The documents of an archive, with their names in a namespace. `modules` are the names of the
+/// built-in services.
+pub fn read(
+    archive: &[u8],
+    namespace: &str,
+    modules: &[&str],
+) -> io::Result<Vec<(DocumentName, Change)>> {
     let files = zip::read(archive, BYTES_MAX)?;
     let Metadata { metadata } = match files.iter().find(|(path, _)| path == METADATA_FILE) {
         Some((_, yaml)) => serde_yaml_ng::from_slice(yaml)
@@ -59,7 +64,8 @@ pub fn read(archive: &[u8], namespace: &str) -> io::Result<Vec<(DocumentName, Ch
                 "the file {path:?} is not named GROUP/DATA_ID"
             )));
         };
-        let name = AppName::new(namespace, application(group)).and_then(|app| app.document(doc));
+        let name =
+            AppName::new(namespace, &application(group, modules)).and_then(|app| app.document(doc));
         let described = metadata
             .iter()
             .find(|it| it.group == group && it.data_id == doc);
@@ -80,11 +86,12 @@ pub fn read(archive: &[u8], namespace: &str) -> io::Result<Vec<(DocumentName, Ch
     Ok(documents)
 }
 
-/// An archive with these documents.
-pub fn write(documents: &[(DocumentName, Change)]) -> io::Result<Vec<u8>> {
+/// An archive with these documents. Their applications must have a [`group`].
+pub fn write(documents: &[(DocumentName, Change)], modules: &[&str]) -> io::Result<Vec<u8>> {
     let (mut files, mut metadata) = (Vec::new(), Vec::new());
     for (name, change) in documents {
-        let (group, doc) = (group(name.app().app()), name.doc());
+        let (group, doc) = (group(name.app().app(), modules), name.doc());
+        let group = group.ok_or_else(|| invalid(format!("no group of Nacos has {name}")))?;
         files.push((format!("{group}/{doc}"), &change.content[..]));
         metadata.push(Description {
             data_id: doc.to_owned(),
@@ -124,18 +131,18 @@ mod tests {
 
     #[test]
     fn documents_keep_their_names_formats_and_comments() {
-        let archive = write(&example()).unwrap();
+        let archive = write(&example(), &[]).unwrap();
         assert_eq!(
             zip::read(&archive, BYTES_MAX).unwrap()[0].0,
             "DEFAULT_GROUP/订单"
         );
-        assert_eq!(read(&archive, "dev").unwrap(), example());
+        assert_eq!(read(&archive, "dev", &[]).unwrap(), example());
     }
 
     /// Nacos 3.1.0 has exported this file.
     #[test]
     fn archive_of_nacos_is_read() {
-        let documents = read(include_bytes!("exported.zip"), "dev").unwrap();
+        let documents = read(include_bytes!("exported.zip"), "dev", &[]).unwrap();
         let found = documents
             .iter()
             .map(|(name, change)| (name.to_string(), change.format));
@@ -151,12 +158,12 @@ mod tests {
 
     #[test]
     fn damaged_archive_is_refused_or_has_the_same_content() {
-        let archive = write(&example()).unwrap();
+        let archive = write(&example(), &[]).unwrap();
         for at in 0..archive.len() {
-            assert!(read(&archive[..at], "dev").is_err(), "{at}");
+            assert!(read(&archive[..at], "dev", &[]).is_err(), "{at}");
             let mut damaged = archive.clone();
             damaged[at] ^= 0xff;
-            for (_, change) in read(&damaged, "dev").unwrap_or_default() {
+            for (_, change) in read(&damaged, "dev", &[]).unwrap_or_default() {
                 assert_eq!(change.content, "a: 1", "{at}");
             }
         }

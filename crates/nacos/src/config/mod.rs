@@ -10,7 +10,7 @@
 //! | Nacos | here |
 //! |---|---|
 //! | namespace (tenant) | namespace; if empty or `public`, the gateway's own namespace |
-//! | group | application of the same name; but the group `DEFAULT_GROUP` is the application `default_group` |
+//! | group | application; see `groups` |
 //! | data id | document |
 //! | parameter `type` | format; for `text`, the extension of the data id decides |
 //! | header `casMd5` | publishes only if the current document has this MD5 digest |

@@ -28,7 +28,8 @@ use crate::{
     config::{Audience, Client, Publication, Versions, config_type},
     error::Result,
     feed::Feed,
-    params::{DEFAULT_GROUP, refused},
+    groups::{DEFAULT_GROUP, application},
+    params::{namespace, refused},
     routes::{DELETE_CONFIG, LISTEN_TO_CONFIGS, PUBLISH_CONFIG, READ_CONFIG},
 };
 
@@ -63,7 +64,12 @@ impl Document {
         } else {
             group
         };
-        call.state.documents.document(doc, group, tenant)
+        let ns = namespace(&call.state.documents.public, tenant);
+        Ok(DocumentName::new(
+            ns,
+            &application(group, &call.state.modules),
+            doc,
+        )?)
     }
 
     fn permitted_name(&self, call: &Call<'_>, rights: &Rights) -> Result<DocumentName> {

@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -66,6 +66,8 @@ pub(super) struct Connection {
     pub(super) records: Arc<ListenerRecords>,
     /// The last token that was accepted, until it expires.
     pub(super) token: Mutex<Option<String>>,
+    /// Whether a registration or a subscription was refused because its token had expired.
+    pub(super) has_missed_request: AtomicBool,
     silent_checks: AtomicU32,
 }
 
@@ -132,6 +134,7 @@ impl Connection {
             documents: Mutex::default(),
             records: Arc::new(ListenerRecords::new(id)),
             token: Mutex::default(),
+            has_missed_request: AtomicBool::new(false),
             silent_checks: AtomicU32::new(0),
         }
     }
@@ -148,7 +151,17 @@ impl Connection {
             self.outbox
                 .try_push("ClientDetectionRequest", &Fields::default());
         }
-        silent_checks < SILENT_CHECKS_MAX + 2 && !self.is_revoked(state).await
+        silent_checks < SILENT_CHECKS_MAX + 2
+            && !self.must_start_again(state)
+            && !self.is_revoked(state).await
+    }
+
+    /// Whether the client must connect again, so that it repeats a refused request. Tokens expire while
+    /// the store is down, and the client for Go sends its instances only once on each connection.
+    fn must_start_again(&self, state: &State) -> bool {
+        state.app.registry().is_store_up()
+            && self.has_missed_request.swap(false, Relaxed)
+            && self.registrations.lock().is_empty()
     }
 
     /// Whether the last token has been revoked, or has lost its key.
@@ -187,18 +200,24 @@ impl Drop for Entry {
     }
 }
 
-/// Serves a stream until its client has gone, or the gateway stops.
+/// Who has ended a stream.
+pub(super) enum EndedBy {
+    Client,
+    Gateway,
+}
+
+/// Serves a stream until its client has gone, or must go.
 pub(super) async fn serve(
     state: Arc<State>,
     peer: SocketAddr,
     mut messages: Streaming<Payload>,
     outbox: Outbox,
-) {
+) -> EndedBy {
     let Ok(Ok(Some(first))) = timeout(SETUP_TIMEOUT, messages.message()).await else {
-        return;
+        return EndedBy::Gateway;
     };
     let Some(entry) = set_up(state, peer, &first, outbox) else {
-        return;
+        return EndedBy::Gateway;
     };
     let Entry {
         state, connection, ..
@@ -209,11 +228,11 @@ pub(super) async fn serve(
         tokio::select! {
             message = messages.message() => match message {
                 Ok(Some(_acknowledgement)) => connection.mark_alive(),
-                Ok(None) | Err(_) => return,
+                Ok(None) | Err(_) => return EndedBy::Client,
             },
             _ = checks.tick() => if !connection.check(state).await {
-                tracing::info!(%peer, "closing the connection of a Nacos client that is silent, or whose token is revoked");
-                return;
+                tracing::info!(%peer, "closing the connection of a Nacos client that is silent, or whose token is no longer valid");
+                return EndedBy::Gateway;
             },
         }
     }

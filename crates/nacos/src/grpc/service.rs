@@ -3,12 +3,12 @@
 use std::{
     convert::Infallible,
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll},
     time::Duration,
 };
 
-use catena_app::{Access, App, ConnectionLimits, Service};
+use catena_app::{Access, App, ConnectionLimits, Service, auth::TOKEN_EXPIRED};
 use catena_middleware::{
     error::Error,
     fixed_route::{FixedRoute, REQUEST_TIMEOUT},
@@ -18,6 +18,7 @@ use catena_util::now_ms;
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use http::Method;
 use tokio::{sync::mpsc, time::sleep};
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{
     Request, Response, Status, Streaming,
@@ -29,7 +30,7 @@ use tower::service_fn;
 
 use super::{
     config,
-    connection::{self, Connection, Outbox},
+    connection::{self, Connection, EndedBy, Outbox},
     naming,
     payload::{Fields, Payload},
     state::{CONNECTIONS_MAX, State},
@@ -63,6 +64,13 @@ const SETUP_PAUSE: Duration = Duration::from_millis(50);
 const UNKNOWN_CONNECTION: u16 = 301;
 const UNKNOWN_REQUEST: u16 = 302;
 
+/// The requests that some clients repeat only on a new connection.
+const SENT_ONCE: [&str; 3] = [
+    "InstanceRequest",
+    "BatchInstanceRequest",
+    "SubscribeServiceRequest",
+];
+
 /// The message in the log for a request that has failed.
 const FAILED: &str = "a request of a Nacos client has failed";
 
@@ -72,8 +80,9 @@ pub(crate) fn service(
     documents: Nacos,
     naming: Naming,
     guard: Option<Arc<Guard>>,
+    modules: Vec<&'static str>,
 ) -> Service {
-    let state = Arc::new(State::new(app, documents, naming, guard));
+    let state = Arc::new(State::new(app, documents, naming, guard, modules));
     Service::new("nacos-grpc")
         .grpc(Methods::<false>(state.clone()))
         .grpc(Methods::<true>(state))
@@ -156,12 +165,13 @@ fn open_stream(
     let closing = state.app.closing().child_token();
     let task = connection::serve(state, peer, messages, Outbox(outbox));
     let task = AbortOnDropHandle::new(tokio::spawn(closing.run_until_cancelled_owned(task)));
-    let pushes = stream::unfold((pushes, task), |(mut pushes, task)| async move {
-        Some((Ok(pushes.recv().await?), (pushes, task)))
-    });
+    let pushes = ReceiverStream::new(pushes).map(Ok);
     // The client for Python connects again only after an error.
-    let end = Status::unavailable("the gateway has closed the connection");
-    pushes.chain(stream::iter([Err(end)])).boxed()
+    let end = stream::once(task).filter_map(async |ended| {
+        let is_ours = !matches!(ended, Ok(Some(EndedBy::Client)));
+        is_ours.then(|| Err(Status::unavailable("the gateway has closed the connection")))
+    });
+    pushes.chain(end).boxed()
 }
 
 /// A request of a client that has a stream.
@@ -227,6 +237,9 @@ async fn respond(state: &State, peer: SocketAddr, payload: Payload) -> Payload {
     match result.map_err(Error::from) {
         Ok(fields) => Payload::success(kind, &fields),
         Err(error) => {
+            if error.is(&TOKEN_EXPIRED) && SENT_ONCE.contains(&payload.kind()) {
+                connection.has_missed_request.store(true, Relaxed);
+            }
             if !catena_telemetry::log::skips_repetition(FAILED) {
                 let (request, reason, cause) = (payload.kind(), error.reason(), error.causes());
                 tracing::info!(%peer, request, reason, cause, "{FAILED}");

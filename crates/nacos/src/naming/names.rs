@@ -20,7 +20,8 @@ use crate::{
     access::Rights,
     config::md5,
     error::Result,
-    params::{DEFAULT_GROUP, Params, refused},
+    groups::DEFAULT_GROUP,
+    params::{Params, refused},
 };
 
 /// Separates the group from the name of a service.

@@ -1,9 +1,9 @@
 //! `import` and `export`: the archives of Nacos' console.
 
-use std::{collections::BTreeSet, fs::File, io::Read, path::PathBuf};
+use std::{fs::File, io::Read, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use catena_nacos::{archive, is_built_in};
+use catena_nacos::{archive, group};
 use catena_registry::config::{Change, ConfigCenter, DocumentName, Error, ExpectedVersion};
 
 use super::document::AuthorArg;
@@ -38,6 +38,11 @@ pub(in crate::ctl) struct Export {
     apps: Vec<String>,
 }
 
+/// The names of the built-in services.
+fn modules() -> Vec<&'static str> {
+    crate::modules::all().iter().map(|it| it.name()).collect()
+}
+
 /// Publishes the documents that differ. A refused document does not stop the others, and a second run
 /// completes an interrupted one.
 pub(super) async fn import(center: &ConfigCenter, namespace: &str, command: Import) -> Result<()> {
@@ -45,9 +50,15 @@ pub(super) async fn import(center: &ConfigCenter, namespace: &str, command: Impo
     let mut bytes = Vec::new();
     let file = File::open(&command.file);
     let read = file.and_then(|file| file.take(archive::BYTES_MAX as u64).read_to_end(&mut bytes));
-    let documents = read.and_then(|_| archive::read(&bytes, namespace));
+    let documents = read.and_then(|_| archive::read(&bytes, namespace, &modules()));
     let documents = documents.with_context(|| format!("cannot read the archive {shown}"))?;
     ensure!(!documents.is_empty(), "{shown} has no documents");
+
+    if namespace == "public" {
+        crate::print_to_stderr(
+            "warning: clients of Nacos' namespace public read the namespace of the gateway; unless that is public too, import without --namespace".to_owned(),
+        );
+    }
 
     let (total, mut changes, mut conflicts) = (documents.len(), Vec::new(), Vec::new());
     for (name, change) in documents {
@@ -97,22 +108,11 @@ pub(super) async fn export(center: &ConfigCenter, namespace: &str, command: Expo
     {
         bail!("the application {empty:?} has no documents");
     }
-    let modules: Vec<_> = crate::modules::all().iter().map(|it| it.name()).collect();
-    let mut left_out = BTreeSet::new();
+    let modules = modules();
     names.retain(|name| match command.apps.is_empty() {
-        true if is_built_in(&app(name), &modules) => {
-            left_out.insert(app(name));
-            false
-        }
-        true => true,
+        true => group(&app(name), &modules).is_some(),
         false => command.apps.contains(&app(name)),
     });
-    if !left_out.is_empty() {
-        let apps = Vec::from_iter(left_out).join(", ");
-        crate::print_to_stderr(format!(
-            "left out, because Catena's own services have these names: {apps}; name them to export them"
-        ));
-    }
     ensure!(
         !names.is_empty(),
         "the namespace {namespace} has no documents to export"
@@ -129,7 +129,7 @@ pub(super) async fn export(center: &ConfigCenter, namespace: &str, command: Expo
         documents.push((name, change));
     }
     // Documents can contain secrets.
-    create_private_file(&command.file, archive::write(&documents)?)?;
+    create_private_file(&command.file, archive::write(&documents, &modules)?)?;
     crate::print(&format!(
         "{}: {} exported",
         command.file.display(),
