@@ -219,6 +219,8 @@ impl Registry {
     /// Runs a task until it ends or the registry is closed.
     fn spawn_until_closed(&self, task: impl Future<Output = ()> + Send + 'static) {
         let closing = self.inner.store.closing.clone();
+        // Without the box, the outer future would have room for the task three times.
+        let task = Box::pin(task);
         self.inner.tasks.spawn(async move {
             closing.run_until_cancelled(task).await;
         });

@@ -137,7 +137,7 @@ impl Kv for EmbeddedKv {
     }
 
     async fn watch(&self, request: pb::WatchCreateRequest) -> Result<Watcher> {
-        let (requests, received) = mpsc::channel(REQUEST_QUEUE_LEN);
+        let (progress_requests, received) = mpsc::channel(REQUEST_QUEUE_LEN);
         let create = pb::WatchCreateRequest {
             fragment: false,
             ..request
@@ -145,7 +145,9 @@ impl Kv for EmbeddedKv {
         // The create request comes from a separate stream and is handled first, so that a progress
         // request never precedes it.
         let first = stream::iter([Ok(watch_request(RequestUnion::CreateRequest(create)))]);
-        let received = ReceiverStream::new(received).map(Ok);
+        let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
+        let received =
+            ReceiverStream::new(received).map(move |()| Ok(watch_request(progress.clone())));
         let mut stream = ServerWatchStream::new(
             self.server.clone(),
             self.caller.clone(),
@@ -160,7 +162,7 @@ impl Kv for EmbeddedKv {
             &self.server,
             WatchForwarder {
                 stream,
-                requests,
+                progress_requests,
                 sender,
             },
         );
@@ -190,7 +192,8 @@ impl WatchTasks {
 /// Forwards the responses of one watch to its watcher.
 struct WatchForwarder {
     stream: ServerWatchStream,
-    requests: mpsc::Sender<pb::WatchRequest>,
+    /// Carries no messages, because even an empty channel has room for 32 of them.
+    progress_requests: mpsc::Sender<()>,
     sender: WatchSender,
 }
 
@@ -202,8 +205,7 @@ impl WatchForwarder {
                 () = self.sender.closed() => return,
                 () = self.sender.progress_requested() => {
                     // If the queue is full, it already contains a progress request.
-                    let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
-                    let _full = self.requests.try_send(watch_request(progress));
+                    let _full = self.progress_requests.try_send(());
                     continue;
                 }
                 response = next_response(&mut self.stream) => response,
