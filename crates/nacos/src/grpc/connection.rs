@@ -91,12 +91,12 @@ impl Outbox {
         if let Ok(permit) = self.0.reserve().await
             && let Some(fields) = fields()
         {
-            permit.send(Payload::push(kind, push_id(), &fields));
+            permit.send(Payload::push(kind, push_id(), fields));
         }
     }
 
     /// Sends a push, unless earlier ones are waiting for the client.
-    fn try_push(&self, kind: &str, fields: &Fields) {
+    fn try_push(&self, kind: &str, fields: Fields) {
         let _full = self.0.try_send(Payload::push(kind, push_id(), fields));
     }
 }
@@ -149,7 +149,7 @@ impl Connection {
         let silent_checks = self.silent_checks.fetch_add(1, Relaxed) + 1;
         if silent_checks == SILENT_CHECKS_MAX {
             self.outbox
-                .try_push("ClientDetectionRequest", &Fields::default());
+                .try_push("ClientDetectionRequest", Fields::default());
         }
         silent_checks < SILENT_CHECKS_MAX + 2
             && !self.must_start_again(state)
@@ -255,7 +255,7 @@ fn set_up(state: Arc<State>, peer: SocketAddr, first: &Payload, outbox: Outbox) 
         let abilities =
             json!({"supportPersistentInstanceByGrpc": false, "fuzzyWatch": false, "lock": false});
         let fields = Fields::default().with("abilityTable", abilities);
-        connection.outbox.try_push("SetupAckRequest", &fields);
+        connection.outbox.try_push("SetupAckRequest", fields);
     }
     Some(Entry {
         state,

@@ -164,12 +164,14 @@ impl LeasedKeys {
         let mut claims = Vec::with_capacity(entries.len());
         for ((key, value), permit) in entries.into_iter().zip(permits) {
             table.last_id += 1;
-            let (key, id) = (Bytes::from(key), table.last_id);
+            // Copies do not keep the spare capacity of the strings.
+            let [key, value] = [key, value].map(|text| Bytes::copy_from_slice(text.as_bytes()));
+            let id = table.last_id;
             table
                 .claims
                 .entry(key.clone())
-                .or_default()
-                .push((id, value.into()));
+                .or_insert_with(|| Vec::with_capacity(1))
+                .push((id, value));
             table.enqueue(&key, Condition::Always);
             claims.push(Claim {
                 keys: self.clone(),

@@ -197,7 +197,9 @@ async fn service_info(call: &Call<'_>, feed: &Feed<Hosts>, filter: Filter<'_>) -
 }
 
 fn fields(hosts: &Hosts, filter: Filter<'_>) -> Fields {
-    Fields::default().with_json("serviceInfo", &hosts.service_info(filter))
+    Fields::default().with_json("serviceInfo", hosts.length_max(), |text| {
+        hosts.write_service_info(filter, text)
+    })
 }
 
 /// Pushes the instances now and after each change. The first push repeats the response, which the

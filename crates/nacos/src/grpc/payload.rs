@@ -6,11 +6,46 @@ use bytes::Bytes;
 use catena_middleware::error::Error;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tonic::codec::{BufferSettings, Codec};
+use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
 use crate::{access::TOKEN, error::Result};
 
 /// The response to any request that has failed.
 const ERROR_RESPONSE: &str = "ErrorResponse";
+
+/// The first size of a call's two buffers. Each stream keeps them, and tonic's default is 8 KiB.
+const BUFFER_BYTES: usize = 512;
+
+/// Waiting pushes are sent together up to this size.
+const BATCH_BYTES_MAX: usize = 32 << 10;
+
+/// Room for the fields that end a response or a push.
+const END_BYTES: usize = 64;
+
+/// Encodes and decodes payloads with small buffers.
+pub(super) struct PayloadCodec;
+
+impl Codec for PayloadCodec {
+    type Encode = Payload;
+    type Decode = Payload;
+    type Encoder = ProstEncoder<Payload>;
+    type Decoder = ProstDecoder<Payload>;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstCodec::<Payload, Payload>::raw_encoder(BufferSettings::new(
+            BUFFER_BYTES,
+            BATCH_BYTES_MAX,
+        ))
+    }
+
+    fn decoder(&mut self) -> Self::Decoder {
+        ProstCodec::<Payload, Payload>::raw_decoder(BufferSettings::new(
+            BUFFER_BYTES,
+            BATCH_BYTES_MAX,
+        ))
+    }
+}
 
 /// Every request, response and push.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -50,11 +85,10 @@ impl Payload {
     }
 
     /// A successful response with these further fields.
-    pub(super) fn success(kind: &str, fields: &Fields) -> Self {
-        let Fields(fields) = fields;
+    pub(super) fn success(kind: &str, fields: Fields) -> Self {
         Self::new(
             kind,
-            format!(r#"{{{fields}"resultCode":200,"errorCode":0,"success":true}}"#),
+            fields.0 + r#""resultCode":200,"errorCode":0,"success":true}"#,
         )
     }
 
@@ -93,9 +127,8 @@ impl Payload {
     }
 
     /// A request to the client, which acknowledges it with the same id.
-    pub(super) fn push(kind: &str, id: u64, fields: &Fields) -> Self {
-        let Fields(fields) = fields;
-        Self::new(kind, format!(r#"{{{fields}"requestId":"{id}"}}"#))
+    pub(super) fn push(kind: &str, id: u64, fields: Fields) -> Self {
+        Self::new(kind, fields.0 + &format!(r#""requestId":"{id}"}}"#))
     }
 
     /// The type, such as `InstanceRequest`.
@@ -125,18 +158,33 @@ impl Payload {
     }
 }
 
-/// Fields of a JSON object, each followed by a comma. They are text, so that lists of instances need
-/// not be converted again for each client.
-#[derive(Default)]
+/// The beginning of a JSON object: fields, each followed by a comma. They are text, so that lists of
+/// instances need not be converted again for each client.
 pub(super) struct Fields(String);
+
+impl Default for Fields {
+    fn default() -> Self {
+        Self("{".to_owned())
+    }
+}
 
 impl Fields {
     pub(super) fn with(self, name: &str, value: impl Into<Value>) -> Self {
-        self.with_json(name, &value.into().to_string())
+        let json = value.into().to_string();
+        self.with_json(name, json.len(), |text| text.push_str(&json))
     }
 
-    pub(super) fn with_json(mut self, name: &str, json: &str) -> Self {
-        self.0.extend(["\"", name, "\":", json, ","]);
+    /// Adds a field whose value, of about this length, is appended by `write`.
+    pub(super) fn with_json(
+        mut self,
+        name: &str,
+        length: usize,
+        write: impl FnOnce(&mut String),
+    ) -> Self {
+        self.0.reserve(name.len() + length + END_BYTES);
+        self.0.extend(["\"", name, "\":"]);
+        write(&mut self.0);
+        self.0.push(',');
         self
     }
 }

@@ -25,14 +25,13 @@ use tonic::{
     body::Body,
     server::{Grpc, NamedService},
 };
-use tonic_prost::ProstCodec;
 use tower::service_fn;
 
 use super::{
     config,
     connection::{self, Connection, EndedBy, Outbox},
     naming,
-    payload::{Fields, Payload},
+    payload::{Fields, Payload, PayloadCodec},
     state::{CONNECTIONS_MAX, State},
 };
 use crate::{
@@ -128,7 +127,7 @@ impl<const IS_STREAM: bool> tower::Service<http::Request<Body>> for Methods<IS_S
 }
 
 async fn route(state: Arc<State>, request: http::Request<Body>) -> http::Response<Body> {
-    let grpc = Grpc::new(ProstCodec::<Payload, Payload>::default());
+    let grpc = Grpc::new(PayloadCodec);
     let peer = request.extensions().get().map(|Peer(peer)| *peer);
     match (request.uri().path(), peer) {
         (CALL_PATH, Some(peer)) => {
@@ -235,7 +234,7 @@ async fn respond(state: &State, peer: SocketAddr, payload: Payload) -> Payload {
         _ => return Payload::error(UNKNOWN_REQUEST, "this type of request is not supported"),
     };
     match result.map_err(Error::from) {
-        Ok(fields) => Payload::success(kind, &fields),
+        Ok(fields) => Payload::success(kind, fields),
         Err(error) => {
             if error.is(&TOKEN_EXPIRED) && SENT_ONCE.contains(&payload.kind()) {
                 connection.has_missed_request.store(true, Relaxed);
@@ -260,7 +259,7 @@ fn check_server(state: &State, peer: SocketAddr) -> Payload {
             format!("{}_{}_{}", now_ms(), peer.ip(), peer.port()),
         )
         .with("supportAbilityNegotiation", true);
-    Payload::success("ServerCheckResponse", &fields)
+    Payload::success("ServerCheckResponse", fields)
 }
 
 async fn find_connection(state: &State, peer: SocketAddr) -> Option<Arc<Connection>> {

@@ -50,7 +50,8 @@ pub(super) async fn instances(
     };
     let feed = naming.follow(&service)?;
     feed.known().await;
-    let json = feed.hosts(|hosts| hosts.service_info(filter))?;
+    let mut json = String::new();
+    feed.hosts(|hosts| hosts.write_service_info(filter, &mut json))?;
     Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
 }
 

@@ -6,7 +6,7 @@
 //! of the clock, and not a revision of the store: clients keep lists on disk, also from a real Nacos
 //! and from a store that has since been restored.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt::Write, ops::Range, sync::Arc, time::Duration};
 
 use catena_app::module::built_in;
 use catena_middleware::error::{Error, reasons};
@@ -40,10 +40,12 @@ const PUSHED_POLL_INTERVAL_MS: u32 = 10_000;
 pub(crate) struct Hosts {
     /// All instances, however their clients have spelt the service.
     pub(super) instances: Arc<[Arc<Instance>]>,
-    /// The instances that clients get, with their JSON.
-    listed: Vec<(Arc<Instance>, String)>,
-    /// The fields of the JSON that describe the service.
-    header: String,
+    /// The JSON of the fields that describe the service, and then of each listed instance with a comma.
+    json: String,
+    /// Where the instances begin in `json`.
+    hosts_at: usize,
+    /// The instances that clients get, with their places in `json`.
+    listed: Vec<(Arc<Instance>, Range<usize>)>,
     /// Higher than the `lastRefTime` of all earlier lists.
     at_ms: i64,
 }
@@ -67,46 +69,53 @@ impl Hosts {
                 && !(has_namesakes && instance.metadata.contains_key(built_in::LABEL))
                 && (service.api == Api::Http || spelling.is_none_or(|it| *it == grouped_name))
         };
-        // In Nacos, an instance has one address, and most clients call it over HTTP.
-        let listed = instances.iter().filter(is_listed).filter_map(|instance| {
-            let endpoint = instance.endpoint(&[Scheme::Http, Scheme::Https]);
-            let endpoint = endpoint.or(instance.endpoints.first())?;
-            Some((
-                instance.clone(),
-                host(service, instance, endpoint).to_string(),
-            ))
-        });
-        let listed = listed.collect();
         let (name, interval) = match service.api {
             Api::Http => (json!(grouped_name), POLL_INTERVAL_MS),
             Api::Grpc => (json!(service.written_name), PUSHED_POLL_INTERVAL_MS),
         };
         let group = json!(service.group);
+        let mut json = format!(
+            r#"{{"name":{name},"groupName":{group},"cacheMillis":{interval},"checksum":"","hosts":["#
+        );
+        let hosts_at = json.len();
+        // In Nacos, an instance has one address, and most clients call it over HTTP.
+        let listed = instances.iter().filter(is_listed).filter_map(|instance| {
+            let endpoint = instance.endpoint(&[Scheme::Http, Scheme::Https]);
+            let endpoint = endpoint.or(instance.endpoints.first())?;
+            let start = json.len();
+            let _infallible = write!(json, "{},", host(service, instance, endpoint));
+            Some((instance.clone(), start..json.len()))
+        });
+        let listed = listed.collect();
+        json.shrink_to_fit();
         Self {
             instances,
+            json,
+            hosts_at,
             listed,
-            header: format!(
-                r#""name":{name},"groupName":{group},"cacheMillis":{interval},"checksum":"""#
-            ),
             at_ms: 0,
         }
     }
 
-    /// Nacos' `serviceInfo`, in JSON.
-    pub(crate) fn service_info(&self, filter: Filter<'_>) -> String {
-        let listed = self.listed.iter().filter(|(instance, _)| {
+    /// The length of [`write_service_info`](Self::write_service_info)'s text without a filter, or a little more.
+    pub(crate) fn length_max(&self) -> usize {
+        self.json.len() + r#"],"clusters":"","lastRefTime":1000000000000}"#.len()
+    }
+
+    /// Appends Nacos' `serviceInfo`, in JSON.
+    pub(crate) fn write_service_info(&self, filter: Filter<'_>, text: &mut String) {
+        text.push_str(&self.json[..self.hosts_at]);
+        for (instance, place) in &self.listed {
             let mut wanted = catena_text::list(filter.clusters);
-            (!filter.is_healthy_only || instance.status == Status::Up)
+            if (!filter.is_healthy_only || instance.status == Status::Up)
                 && (filter.clusters.is_empty() || wanted.any(|name| name == cluster(instance)))
-        });
-        let hosts: Vec<&str> = listed.map(|(_, json)| json.as_str()).collect();
-        format!(
-            r#"{{{},"clusters":{},"lastRefTime":{},"hosts":[{}]}}"#,
-            self.header,
-            Value::from(filter.clusters),
-            self.at_ms.max(now_ms()),
-            hosts.join(",")
-        )
+            {
+                text.push_str(&self.json[place.clone()]);
+            }
+        }
+        text.truncate(text.trim_end_matches(',').len());
+        let (clusters, at_ms) = (Value::from(filter.clusters), self.at_ms.max(now_ms()));
+        let _infallible = write!(text, r#"],"clusters":{clusters},"lastRefTime":{at_ms}}}"#);
     }
 }
 
