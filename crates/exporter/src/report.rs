@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// The counter that reports have besides the gauges.
 const CPU_SECONDS: &str = "process_cpu_seconds_total";
 
+/// The start of the counters of a gateway's policies, which reports also have if there is room.
+const POLICY_COUNTERS: &str = "catena_policy_";
+
 /// The most metrics in a report.
 const METRICS_MAX: usize = 2000;
 
@@ -182,16 +185,21 @@ pub(crate) fn series(all: Vec<trace::Figures>) -> Vec<Series> {
     series.into_iter().collect()
 }
 
-/// The gauges and the CPU time in a text in Prometheus's format.
+/// The gauges, the CPU time and the counters of policies in a text in Prometheus's format.
 pub fn metrics(text: &str) -> Vec<Metric> {
     let mut is_wanted = false;
     let samples = text.lines().filter(|line| {
         if let Some(declared) = line.strip_prefix("# TYPE ") {
-            is_wanted = declared.ends_with(" gauge") || declared.starts_with(CPU_SECONDS);
+            is_wanted = declared.ends_with(" gauge")
+                || declared.starts_with(CPU_SECONDS)
+                || (declared.starts_with(POLICY_COUNTERS) && declared.ends_with(" counter"));
         }
         is_wanted && !line.starts_with('#')
     });
-    samples.filter_map(metric).take(METRICS_MAX).collect()
+    let mut all = Vec::from_iter(samples.filter_map(metric));
+    all.sort_by_key(|it| it.name.starts_with(POLICY_COUNTERS));
+    all.truncate(METRICS_MAX);
+    all
 }
 
 /// Parses a line such as `name{label="text"} 1`.

@@ -94,6 +94,12 @@ impl Format {
         catch_panic(|| parse().map_err(|error| unreadable(document, error)))
     }
 
+    /// The values of a document as they are written. Fails unless the document is one map.
+    #[doc(hidden)]
+    pub fn tree(self, document: &str, bytes: &[u8]) -> Result<Value> {
+        self.parse(document, bytes)?.into_tree(document)
+    }
+
     /// Parses a document that is about to be published.
     ///
     /// Refuses JSON with duplicate keys. [`parse`](Self::parse) accepts it and uses the last value,
