@@ -40,11 +40,16 @@ pub(crate) fn hide(text: &str) -> String {
 
 /// The value of a key, an attribute or a header, without its secrets.
 pub(crate) fn hide_value(name: &[u8], value: &[u8]) -> String {
-    let is_secret = name.split(|byte| *byte == b'/').any(is_secret_name);
-    match is_secret || is_auth_document(name) || closed_prefix(name).is_some() {
+    match is_secret_key(name) {
         true => HIDDEN.to_owned(),
         false => hide(&String::from_utf8_lossy(value)),
     }
+}
+
+/// Whether a name hides all of its value.
+pub(crate) fn is_secret_key(name: &[u8]) -> bool {
+    let is_secret = name.split(|byte| *byte == b'/').any(is_secret_name);
+    is_secret || is_auth_document(name) || closed_prefix(name).is_some()
 }
 
 /// Whether a key belongs to a document that `--auth store` reads, or to its history.
@@ -83,12 +88,29 @@ pub(crate) fn restore(edited: &str, original: &str) -> Result<String> {
             )));
         }
     }
+    keeping_hidden(text, &restored)
+}
+
+/// Replaces a part of a text. The new part can change how the rest is read, for example with a quote.
+pub(crate) fn splice(original: &str, part: Range<usize>, new: &str) -> Result<String> {
+    let text = [&original[..part.start], new, &original[part.end..]].concat();
+    let moved = |at: usize| match at <= part.start {
+        true => at,
+        false => at.max(part.end) - part.len() + new.len(),
+    };
+    let secrets = find(original).into_iter();
+    let secrets = Vec::from_iter(secrets.map(|it| moved(it.start)..moved(it.end)));
+    keeping_hidden(text, &secrets)
+}
+
+/// Returns the text, unless a page would show one of these parts.
+fn keeping_hidden(text: String, secrets: &[Range<usize>]) -> Result<String> {
     let hidden = find(&text);
     let stays_hidden = |secret: &Range<usize>| {
         let next = hidden.get(hidden.partition_point(|it| it.end < secret.end));
         next.is_some_and(|it| it.start <= secret.start)
     };
-    match restored.iter().all(stays_hidden) {
+    match secrets.iter().all(stays_hidden) {
         true => Ok(text),
         false => Err(invalid(t(
             "a hidden value was moved to a place where it would be visible",

@@ -1,21 +1,22 @@
-//! Publications, rollbacks and canaries (gray rules) of documents.
+//! Publications, rollbacks, deletions and canaries (gray rules) of documents.
 
+use catena_client::{pb::RangeRequest, request};
 use catena_middleware::Result;
 use catena_registry::config::{
     self, Change, ConfigCenter, DocumentName, ExpectedVersion, GrayMatch, GrayRule,
     center::PUBLISHED_BYTES_MAX,
 };
-use maud::html;
+use maud::{Markup, html};
 
 use super::{Plan, changed};
 use crate::{
-    console::{Console, invalid, not_found, part},
+    console::{Console, failure, invalid, not_found, part},
     pages::documents::{Current, audience, name_of, visible, warnings},
     params::Params,
     secrets::restore,
     session::User,
     sources::store::document_error,
-    view::{diff, t},
+    view::{diff, notice, t},
 };
 
 enum Step {
@@ -24,6 +25,7 @@ enum Step {
     Canary(String, GrayRule),
     Promote(String),
     Abort(String),
+    Delete,
 }
 
 pub(super) async fn plan<'a>(
@@ -34,18 +36,55 @@ pub(super) async fn plan<'a>(
 ) -> Result<Plan<'a>> {
     let name = name_of(console, params).await?;
     let current = part(Current::read(console, &name)).await?;
-    let (before, after, step) = step(console, &name, &current, action, params).await?;
+    let change = step(console, &name, &current, action, params).await?;
+    plan_step(console, user, &current, change).await
+}
+
+/// The publication of a text that a form has generated.
+pub(super) async fn publication<'a>(
+    console: &'a Console,
+    user: &'a User,
+    current: &Current,
+    text: String,
+    comment: String,
+) -> Result<Plan<'a>> {
+    let step = Step::Publish(Change {
+        content: text.clone().into(),
+        format: Some(current.format()),
+        comment,
+        ..Change::default()
+    });
+    let mut plan = plan_step(console, user, current, (current.text().into(), text, step)).await?;
+    if !current.rules.is_empty() {
+        plan.warn(t(
+            "This document has a canary of its own, whose instances do not get this change.",
+            "此文档自身有灰度发布，其实例不会收到本次变更。",
+        ));
+    }
+    Ok(plan)
+}
+
+async fn plan_step<'a>(
+    console: &'a Console,
+    user: &'a User,
+    current: &Current,
+    (before, after, step): (String, String, Step),
+) -> Result<Plan<'a>> {
+    let name = current.name.clone();
     let expected = match &current.document {
         Some(document) => ExpectedVersion::Version(document.meta.version),
         None => ExpectedVersion::Absent,
     };
     let mut preview = html! {
         @if let Step::Canary(rule, gray) = &step { p { code { (rule) } " → " (audience(&gray.matches)) } }
+        @if let Step::Delete = step { (losses(current)) }
         (diff(&visible(&name, before.as_bytes()), &visible(&name, after.as_bytes())))
     };
     if !matches!(step, Step::Abort(_)) {
         let checked = step.run(&console.store.documents, &name, &user.name, expected);
         checked.await.map_err(document_error)?;
+    }
+    if !matches!(step, Step::Abort(_) | Step::Delete) {
         let change = Change {
             content: after.into(),
             ..Change::default()
@@ -53,25 +92,36 @@ pub(super) async fn plan<'a>(
         let warnings = warnings(console, &name, Some(&change)).await;
         preview = html! { (warnings) (preview) };
     }
-    let rule = format!(
-        "{}/{}/{}",
-        name.app().app(),
-        name.doc(),
-        params.text("rule")
-    );
-    let rule = console
-        .store
-        .get(console.store.prefix("config-gray") + &rule)
-        .await?;
+    let object = format!("{}/{}", name.app().app(), name.doc());
+    let rules = RangeRequest {
+        keys_only: true,
+        ..request::get_prefix(format!("{}{object}/", console.store.prefix("config-gray")))
+    };
+    let rules = console.store.range(rules).await?;
+    let rules = Vec::from_iter(rules.iter().map(|kv| kv.mod_revision));
     Ok(Plan {
-        object: format!("{}/{}", name.app().app(), name.doc()),
+        object,
         preview,
-        state: format!("{} {:?}", current.revision, rule.map(|kv| kv.mod_revision)),
+        state: format!("{} {rules:?}", current.revision),
         run: Box::pin(async move {
             let done = step.run(&console.store.publisher, &name, &user.name, expected);
             done.await.map(Into::into).map_err(document_error)
         }),
     })
+}
+
+/// What a deletion removes for good.
+fn losses(current: &Current) -> Markup {
+    html! {
+        @if current.document.as_ref().is_some_and(|it| it.meta.version == 0) {
+            (notice(t("Another program wrote this version. It is not in the history, and cannot be restored.", "此版本由其他程序写入，不在历史中，无法恢复。")))
+        } @else {
+            p { (t("The history stays, so a rollback restores the document.", "历史会保留，可通过回滚恢复此文档。")) }
+        }
+        @for rule in current.rules.keys() {
+            (notice(&format!("{}{rule}", t("This canary is deleted too: ", "此灰度也会被删除："))))
+        }
+    }
 }
 
 /// The text before and after a change, and the change.
@@ -98,14 +148,22 @@ async fn step(
                 Step::Rollback(to),
             )
         }
+        "delete" if current.is_hidden() => {
+            let text = t(
+                "use `catena ctl config rm` for this document",
+                "请用 `catena ctl config rm` 删除此文档",
+            );
+            return Err(failure(403, text));
+        }
+        "delete" => (before, String::new(), Step::Delete),
         "promote" => (before, canary()?, Step::Promote(rule)),
         "abort" => (canary()?, before, Step::Abort(rule)),
         "canary" => {
-            let gray = gray_rule(edited(name, current, params)?, params)?;
+            let gray = gray_rule(edited(current, params)?, params)?;
             (before, gray.content.clone(), Step::Canary(rule, gray))
         }
         _ => {
-            let after = edited(name, current, params)?;
+            let after = edited(current, params)?;
             let change = Change {
                 content: after.clone().into(),
                 comment: params.text("comment"),
@@ -116,30 +174,39 @@ async fn step(
     })
 }
 
-/// The text of the editor, with the secrets and the line ends of the version that it has shown.
-fn edited(name: &DocumentName, current: &Current, params: &Params) -> Result<String> {
+fn edited(current: &Current, params: &Params) -> Result<String> {
     if params.number::<i64>("base")? != current.revision {
         return Err(changed());
     }
-    if !current.is_editable(name) {
-        let text = t(
-            "use `catena ctl config put` for this document",
-            "请用 `catena ctl config put` 修改此文档",
-        );
-        return Err(invalid(text));
-    }
-    let (original, mut text) = (current.text(), params.untrimmed("content").into_owned());
+    check_editable(current)?;
+    let text = params.untrimmed("content");
     if text.len() > PUBLISHED_BYTES_MAX {
         return Err(invalid(t(
             "a document has at most 700 KiB",
             "文档最大为 700 KiB",
         )));
     }
+    typed_text(&text, &current.text())
+}
+
+pub(super) fn check_editable(current: &Current) -> Result<()> {
+    let text = t(
+        "use `catena ctl config put` for this document",
+        "请用 `catena ctl config put` 修改此文档",
+    );
+    current
+        .is_editable()
+        .then_some(())
+        .ok_or_else(|| invalid(text))
+}
+
+/// The text of an editor, with the secrets and the line ends of the version that it has shown.
+pub(super) fn typed_text(text: &str, original: &str) -> Result<String> {
     // Browsers send all line ends of a text area as line feeds.
-    if original.contains("\r\n") && !text.contains('\r') {
-        text = text.replace('\n', "\r\n");
+    match original.contains("\r\n") && !text.contains('\r') {
+        true => restore(&text.replace('\n', "\r\n"), original),
+        false => restore(text, original),
     }
-    restore(&text, &original)
 }
 
 fn gray_rule(content: String, params: &Params) -> Result<GrayRule> {
@@ -190,6 +257,10 @@ impl Step {
             Self::Abort(rule) => {
                 center.remove_gray_rule(name, rule).await?;
                 return Ok(rule.clone());
+            }
+            Self::Delete => {
+                center.delete(name, expected).await?;
+                return Ok("deleted".to_owned());
             }
         };
         Ok(format!("v{} {}", meta.version, meta.comment))

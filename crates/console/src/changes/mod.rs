@@ -6,10 +6,14 @@
 
 mod document;
 mod instance;
+mod key;
 pub(crate) mod log;
 mod operations;
 mod plan;
 mod request;
+mod route;
+mod share;
+mod source_text;
 
 pub(crate) use operations::RECONCILE;
 pub(crate) use plan::handle;

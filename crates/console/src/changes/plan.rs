@@ -6,12 +6,12 @@ use catena_middleware::{Error, Result};
 use futures_util::future::BoxFuture;
 use maud::{Markup, html};
 
-use super::{document, instance, log, operations, request};
+use super::{document, instance, key, log, operations, request, route, share};
 use crate::{
     console::{Console, failure, invalid, unavailable},
     params::Params,
     session::User,
-    view::t,
+    view::{notice, t},
 };
 
 pub(super) struct Plan<'a> {
@@ -22,6 +22,13 @@ pub(super) struct Plan<'a> {
     pub(super) state: String,
     /// Makes the change.
     pub(super) run: BoxFuture<'a, Result<Outcome>>,
+}
+
+impl Plan<'_> {
+    /// Puts a warning before the preview.
+    pub(super) fn warn(&mut self, text: &str) {
+        self.preview = html! { (notice(text)) (self.preview) };
+    }
 }
 
 pub(super) struct Outcome {
@@ -95,9 +102,13 @@ async fn plan<'a>(
 ) -> Result<Plan<'a>> {
     match action {
         "drain" | "enable" | "weight" | "reset" => instance::plan(console, action, params).await,
-        "publish" | "rollback" | "canary" | "promote" | "abort" => {
+        "publish" | "rollback" | "canary" | "promote" | "abort" | "delete" => {
             document::plan(console, user, action, params).await
         }
+        "put-key" | "delete-key" => key::plan(console, action, params).await,
+        "add-route" => route::add_route(console, user, params).await,
+        "add-limit" => route::add_limit(console, user, params).await,
+        "share" | "take-back" => share::plan(console, user, action, params).await,
         "retry" | "confirm" | "cancel" => operations::repair(console, action, params).await,
         "replay" | "discard" => operations::take_dead_letters(console, action, params).await,
         operations::RECONCILE => operations::reconcile(console).await,

@@ -1,16 +1,18 @@
-//! The API page: a form for a request, with the routes of the gateway's `/openapi.json`.
+//! The API page: a form for a request, with the configured routes and those of the gateway's `/openapi.json`.
 
 use bytes::Bytes;
 use catena_middleware::Result;
 use http::{Request, header};
-use maud::html;
+use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::Page;
+use super::{Page, routes::target};
 use crate::{
     console::{Console, invalid, part, unavailable},
     params::{Params, link_to},
+    secrets::hide,
     session::User,
+    sources::routes::{ROUTES, Rule, settings},
     view::{field, problem, select, t},
 };
 
@@ -24,28 +26,40 @@ const EXAMPLE_DEPTH_MAX: usize = 6;
 
 pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let url = console.gateway.url()?;
-    let api = part(description(console, user)).await;
+    let (api, settings) = tokio::join!(part(description(console, user)), settings(console));
+    let routes = Rule::all(settings.as_ref().unwrap_or(&Value::Null), ROUTES);
     let document = api.as_ref().unwrap_or(&Value::Null);
     let chosen = Some(params.text("route")).filter(|route| !route.is_empty());
     let chosen = chosen.unwrap_or_else(|| FIRST_ROUTE.to_owned());
     let (method, path) = chosen.split_once(' ').unwrap_or_default();
+    let configured = Vec::from_iter(routes.iter().filter(|it| it.counts_as(&chosen)));
     let operation = &document["paths"][path][method.to_lowercase()];
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
     let body = (!schema.is_null()).then(|| format!("{:#}", example(document, schema, "", 0)));
     let content = html! {
         div.api {
             nav.card aria-label=(t("Routes", "路由")) {
-                @if let Err(error) = &api { (problem(error)) }
+                @for error in [&settings, &api].into_iter().filter_map(|it| it.as_ref().err()) { (problem(error)) }
+                @if !routes.is_empty() {
+                    h2 { (t("Configured", "已配置")) }
+                    @for route in names(&routes) { (route_link(&route, &chosen)) }
+                    h2 { (t("Built in", "内置")) }
+                }
                 @for (path, operations) in document["paths"].as_object().into_iter().flatten() {
                     @for method in METHODS.iter().filter(|method| !operations[method.to_lowercase()].is_null()) {
-                        @let route = format!("{method} {path}");
-                        a href=(link_to("api", "route", &route)) aria-current=[(route == chosen).then_some("true")] { b { (method) } " " (path) }
+                        (route_link(&format!("{method} {path}"), &chosen))
                     }
                 }
             }
             div {
                 form.card.stack method="post" action="preview" {
                     p.muted { code { (url) } " " (operation["description"].as_str().or(operation["summary"].as_str()).unwrap_or_default()) }
+                    @for route in configured {
+                        div.row {
+                            "→" (target(route))
+                            @if !route.conditions().is_empty() { span.muted { (t("only with: ", "条件：")) (hide(&route.conditions().join(", "))) } }
+                        }
+                    }
                     div.row {
                         (select(t("Method", "方法"), "method", method, &METHODS.map(|method| (method, method))))
                         (field(t("Path", "路径"), "path", path, "/ping"))
@@ -59,6 +73,29 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
         }
     };
     Ok(Page::new("API", content).once())
+}
+
+/// The methods and paths of configured routes. A route for all methods is listed with `GET`.
+fn names(routes: &[Rule<'_>]) -> Vec<String> {
+    let mut names = Vec::new();
+    for route in routes {
+        let is_listed = |method: &&str| match route.methods.is_empty() {
+            true => *method == "GET",
+            false => route.methods.iter().any(|it| it == method),
+        };
+        let methods = METHODS.into_iter().filter(is_listed);
+        for name in methods.map(|method| format!("{method} {}", hide(&route.path))) {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+    }
+    names
+}
+
+fn route_link(route: &str, chosen: &str) -> Markup {
+    let (method, path) = route.split_once(' ').unwrap_or_default();
+    html! { a href=(link_to("api", "route", route)) aria-current=[(route == chosen).then_some("true")] { b { (method) } " " (path) } }
 }
 
 async fn description(console: &Console, user: &User) -> Result<Value> {

@@ -5,11 +5,13 @@ use std::{borrow::Cow, collections::BTreeMap};
 use catena_client::{pb::RangeRequest, request};
 use catena_middleware::Result;
 use catena_registry::config::{
-    self, AppName, Change, DocumentName, DocumentVersion, GrayMatch, GrayRule, ListenerOutcome,
-    ListenerState, Meta,
+    self, AppName, Change, DocumentName, DocumentVersion, Format, GrayMatch, GrayRule,
+    ListenerOutcome, ListenerState, Meta,
 };
 use catena_util::secrets::document::has_signing_keys;
+use futures_util::future::try_join_all;
 use maud::{Markup, html};
+use serde_json::Value;
 
 use super::{Page, keys::tabs};
 use crate::{
@@ -29,6 +31,7 @@ const PAGE_ROWS: usize = 100;
 
 /// A document, if it exists, and its canaries.
 pub(crate) struct Current {
+    pub(crate) name: DocumentName,
     pub(crate) document: Option<DocumentVersion>,
     /// The revision of its key; 0 if it does not exist.
     pub(crate) revision: i64,
@@ -45,10 +48,35 @@ impl Current {
         };
         let rules = console.store.documents.gray_rules(name).await;
         Ok(Self {
+            name: name.clone(),
             document,
             revision: key.map_or(0, |kv| kv.mod_revision),
             rules: rules.map_err(document_error)?,
         })
+    }
+
+    /// The documents of some applications and their profiles. In each, a later one is stronger.
+    pub(crate) async fn read_all(console: &Console, apps: &[&str]) -> Result<Vec<Self>> {
+        let names = console
+            .store
+            .documents
+            .document_names(console.app.namespace());
+        let mut names = names.await.map_err(document_error)?;
+        names.retain(|name| apps.contains(&name.app().app().split('@').next().unwrap_or_default()));
+        try_join_all(names.iter().map(|name| Self::read(console, name))).await
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        let stored = self.document.as_ref().map(|it| it.meta.format);
+        stored
+            .or(Format::of_file(self.name.doc()))
+            .unwrap_or(Format::Text)
+    }
+
+    /// Its values; null if it cannot be read by path.
+    pub(crate) fn tree(&self) -> Value {
+        let tree = self.format().tree(self.name.doc(), self.content());
+        tree.unwrap_or_default()
     }
 
     fn content(&self) -> &[u8] {
@@ -59,9 +87,13 @@ impl Current {
         String::from_utf8_lossy(self.content())
     }
 
-    pub(crate) fn is_editable(&self, name: &DocumentName) -> bool {
-        str::from_utf8(self.content())
-            .is_ok_and(|text| !is_hidden(name, text) && !text.contains('\0'))
+    /// Whether it can have settings for authentication.
+    pub(crate) fn is_hidden(&self) -> bool {
+        is_hidden(&self.name, &self.text())
+    }
+
+    pub(crate) fn is_editable(&self) -> bool {
+        !self.is_hidden() && str::from_utf8(self.content()).is_ok_and(|text| !text.contains('\0'))
     }
 }
 
@@ -137,7 +169,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             .store
             .get(console.store.prefix("config-meta") + name)
     });
-    let metas = futures_util::future::try_join_all(metas).await?;
+    let metas = try_join_all(metas).await?;
     let rows = html! {
         @for (name, meta) in names.iter().zip(metas) {
             @let (app, name) = name.split_once('/').unwrap_or_default();
@@ -235,7 +267,7 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
         None => t("New document", "新建文档").to_owned(),
     };
     let content = html! {
-        @if user.may_change && current.is_editable(name) {
+        @if user.may_change && current.is_editable() {
             form.stack #editor method="post" action="preview" {
                 (hidden(&[("app", name.app().app()), ("name", name.doc()), ("base", &current.revision.to_string())]))
                 // Browsers drop a line feed after the start tag.
@@ -258,6 +290,9 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
         } @else {
             @if user.may_change { (notice(t("This document can have signing keys, or is not text. Change it with `catena ctl config put`.", "此文档可能含有签名密钥或不是文本，请用 `catena ctl config put` 修改。"))) }
             pre tabindex="0" { (visible(name, current.content())) }
+        }
+        @if current.document.is_some() && !current.is_hidden() {
+            div.actions { (action(user, &["delete"], &[("app", name.app().app()), ("name", name.doc())])) }
         }
     };
     card(&title, &content)
@@ -331,4 +366,10 @@ fn followers(listeners: &BTreeMap<String, Option<ListenerState>>) -> Markup {
         (table(&[t("Instance", "实例"), t("State", "状态")], &rows))
         @if sorted.len() > PAGE_ROWS { p.muted { (PAGE_ROWS) " / " (sorted.len()) } }
     }
+}
+
+/// The name of a document, as a link to its page.
+pub(super) fn document_link(name: &DocumentName) -> Markup {
+    let (app, doc) = (name.app().app(), name.doc());
+    html! { a href=(link_of(app, doc)) { (app) "/" (doc) } }
 }

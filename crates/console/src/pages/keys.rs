@@ -1,4 +1,4 @@
-//! Keys by prefix, and one key with its lease and history.
+//! Keys by prefix, and one key with its editor, lease and history.
 
 use catena_client::pb::KeyValueView;
 use catena_middleware::Result;
@@ -6,11 +6,16 @@ use maud::{Markup, html};
 
 use super::Page;
 use crate::{
+    changes::log,
     console::{Console, not_found, part},
     params::{Params, link_to},
-    secrets::{closed_prefix, hide_value},
-    sources::keys::{Entry, Listing},
-    view::{Tone, badge, bytes, card, diff, field, notice, shorten, t, table},
+    secrets::{closed_prefix, hide_value, with_placeholders},
+    session::User,
+    sources::{
+        keys::{Entry, Listing},
+        protected::check_value,
+    },
+    view::{Tone, badge, bytes, card, diff, field, hidden, notice, shorten, t, table},
 };
 
 /// A list shows only the size of larger values.
@@ -29,7 +34,7 @@ pub(super) fn tabs(is_keys: bool) -> Markup {
     }
 }
 
-pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
+pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let prefix = params.bytes("prefix");
     let listing = console.store.list(prefix, params.bytes("from")).await?;
     let content = html! {
@@ -44,6 +49,12 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
                 (notice(t("The keys below this prefix are hidden, because they can contain secrets.", "此前缀下的键可能包含机密，已隐藏。")))
             } @else {
                 (entries(&listing, params))
+            }
+        }
+        @if user.may_change {
+            form.card.row action="key" {
+                (field(t("Key", "键"), "key", &params.untrimmed("prefix"), "/shop/greeting"))
+                button { (t("New key", "新建键")) }
             }
         }
     };
@@ -98,10 +109,19 @@ pub(super) fn entries(listing: &Listing, params: &Params) -> Markup {
     }
 }
 
-pub(super) async fn one(console: &Console, params: &Params) -> Result<Page> {
+pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let key = params.bytes("key");
     let versions = console.store.versions(key).await?;
-    let current = versions.first().ok_or_else(|| not_found(&text(key)))?;
+    let editor = user
+        .may_change
+        .then(|| editor(console, key, versions.first()));
+    let Some(current) = versions.first() else {
+        let editor = editor.ok_or_else(|| not_found(&text(key)))?;
+        let editor =
+            editor.map_err(|error| not_found(&format!("{}; {}", text(key), error.message())))?;
+        let content = html! { (path(key)) (card(t("New key", "新建键"), &editor)) };
+        return Ok(Page::new(&text(key), content));
+    };
     let lease = match current.lease {
         0 => None,
         id => part(console.store.lease(id)).await.ok(),
@@ -118,7 +138,8 @@ pub(super) async fn one(console: &Console, params: &Params) -> Result<Page> {
     let content = html! {
         (path(key))
         section.card {
-            pre tabindex="0" { (values[0]) }
+            @if let Some(Ok(editor)) = &editor { (editor) } @else { pre tabindex="0" { (values[0]) } }
+            @if let Some(Err(error)) = &editor { p.muted { (t("Read only: ", "只读：")) (error.message()) } }
             dl.facts {
                 dt { (t("Size", "大小")) } dd { (bytes(current.value.len() as f64)) }
                 dt { (t("Created at revision", "创建时的修订号")) } dd { (current.create_revision) }
@@ -132,4 +153,22 @@ pub(super) async fn one(console: &Console, params: &Params) -> Result<Page> {
         (card(t("History", "历史"), &history))
     };
     Ok(Page::new(&text(key), content))
+}
+
+/// The form for a key, or why it has none.
+fn editor(console: &Console, key: &[u8], current: Option<&KeyValueView>) -> Result<Markup> {
+    let key = console.store.protected.check_key(key)?;
+    let value = check_value(current.map_or(&[], |kv| &kv.value))?;
+    let base = current.map_or(0, |kv| kv.mod_revision).to_string();
+    Ok(html! {
+        form.stack #editor method="post" action="preview" {
+            (hidden(&[("key", key), ("base", &base)]))
+            // Browsers drop a line feed after the start tag.
+            textarea name="value" rows="8" spellcheck="false" aria-label=(t("Value", "值")) { "\n" (with_placeholders(value)) }
+            div.row {
+                button.primary name="action" value="put-key" { (log::title("put-key")) }
+                @if current.is_some() { button name="action" value="delete-key" { (log::title("delete-key")) } }
+            }
+        }
+    })
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod alerts;
 pub(crate) mod api;
+mod canary;
 mod changes;
 pub(crate) mod documents;
 mod keys;
@@ -10,6 +11,7 @@ pub(crate) mod orders;
 mod overview;
 mod page;
 mod regions;
+mod routes;
 mod scaling;
 mod search;
 pub(crate) mod services;

@@ -11,7 +11,7 @@ use catena_registry::{Instance, Status};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 
-use super::{Page, mesh, overview::PERIOD, scaling};
+use super::{Page, canary, mesh, overview::PERIOD, scaling};
 use crate::{
     console::{Console, part, unavailable},
     params::{Params, link, link_to},
@@ -139,6 +139,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         mesh::proxies(console, &name),
     );
     let node = node(&topology, &name);
+    let canary = canary::card(console, user, &name, topology.as_ref().ok()).await;
     let paging = Paging::new(
         params,
         instances.as_ref().map_or(0, |it| it.len()),
@@ -161,10 +162,12 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     };
     let content = html! {
         p.row {
+            a.button href=(link_to("charts", "service", &name)) { (t("Charts", "图表")) }
             a.button href=(link_to("traces", "service", &name)) { (t("Traces", "链路")) }
             a.button href=(link_to("documents", "app", console.store.documents.main_name(&name))) { (t("Documents", "配置文档")) }
         }
         (card(t("Instances", "实例"), &instances))
+        div { (canary) }
         div { (scaling) }
         div { (mesh) }
         div.columns {
@@ -241,12 +244,16 @@ fn routes(node: Option<&Node>) -> Markup {
                 tr {
                     td { a href=(link("traces", &[("service", node.name.as_bytes()), ("name", name.as_bytes())])) { (route) } }
                     (figure_cells(Some(summary)))
+                    td { a href=(link("charts", &[("service", node.name.as_bytes()), ("route", route.as_bytes())])) { (t("Charts", "图表")) } }
                 }
             }
         }
     };
     table(
-        &figure_titles(&[t("Route or topic", "路由或主题")], &[]),
+        &figure_titles(
+            &[t("Route or topic", "路由或主题")],
+            &[t("Over time", "趋势")],
+        ),
         &rows,
     )
 }

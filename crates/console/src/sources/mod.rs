@@ -3,5 +3,8 @@
 pub(crate) mod chain;
 pub(crate) mod gateway;
 pub(crate) mod keys;
+pub(crate) mod protected;
 mod read_only;
+pub(crate) mod routes;
+pub(crate) mod splits;
 pub(crate) mod store;

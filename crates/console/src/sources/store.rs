@@ -22,7 +22,7 @@ use catena_registry::{
 };
 use parking_lot::Mutex;
 
-use super::read_only::ReadOnly;
+use super::{protected::Protected, read_only::ReadOnly};
 use crate::{
     console::{failure, invalid, part, unavailable},
     module::OWN_STORE,
@@ -45,6 +45,7 @@ pub(crate) struct Store {
     /// For reading documents, and for checking changes without storing them.
     pub(crate) documents: ConfigCenter,
     pub(crate) publisher: ConfigCenter,
+    pub(crate) protected: Protected,
     /// Works without a quorum. It is created on first use, because it polls the store.
     registry: OnceLock<Result<Registry, String>>,
     last_services: Mutex<Option<Vec<ServiceName>>>,
@@ -57,6 +58,7 @@ impl Store {
             app: app.clone(),
             documents: config_center(reader.clone(), modules, Some(app)),
             publisher: config_center(app.kv(), modules, Some(app)),
+            protected: Protected::new(modules),
             reader,
             registry: OnceLock::new(),
             last_services: Mutex::default(),

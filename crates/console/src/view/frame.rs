@@ -59,6 +59,7 @@ impl Frame<'_> {
         let sections = [
             ("./", t("Overview", "概览")),
             ("services", t("Services", "服务")),
+            ("routes", t("Routes", "路由")),
             ("keys", t("Keys and configuration", "键与配置")),
             ("traces", t("Traces", "链路")),
             ("orders", t("Orders and queue", "订单与队列")),

@@ -1,0 +1,148 @@
+//! [`Protected`]: the keys that the console does not write.
+//!
+//! Catena's own keys hold accounts, rules, addresses and the log of changes, and only their owners
+//! check the values. The store's permissions are no protection: the console must write some of these
+//! keys for its other changes, and has all rights in the process of a member.
+
+use catena_app::module::Module;
+use catena_client::{pb::RangeRequest, request};
+use catena_middleware::Result;
+use catena_registry::{Endpoint, Scheme};
+use catena_util::secrets::document::has_signing_keys;
+use serde::Deserialize;
+
+use super::store::Store;
+use crate::{
+    console::{failure, invalid},
+    secrets::is_secret_key,
+    view::t,
+};
+
+/// The roots of the service framework. With a suffix, as in `config-meta`, they are protected too.
+const FRAMEWORK_ROOTS: [&str; 3] = ["config", "databases", "registry"];
+
+/// Registrations without a version in their keys. Kubernetes keeps its roles below `/registry/`.
+const REGISTRATIONS: [&str; 3] = ["/microservices/", "/registry/", "/services/"];
+
+/// The log of changes has room for the whole key.
+const KEY_CHARS_MAX: usize = 256;
+const VALUE_BYTES_MAX: usize = 256 << 10;
+
+pub(crate) struct Protected {
+    module_roots: Vec<&'static str>,
+}
+
+impl Protected {
+    pub(super) fn new(modules: &[&dyn Module]) -> Self {
+        let declared = modules.iter().flat_map(|module| module.key_prefixes());
+        let module_roots = declared.map(|it| it.root).collect();
+        Self { module_roots }
+    }
+
+    /// Returns a key as text, if it may be written. The answer does not depend on the store.
+    pub(crate) fn check_key<'a>(&self, key: &'a [u8]) -> Result<&'a str> {
+        let is_plain = |key: &&str| {
+            (1..=KEY_CHARS_MAX).contains(&key.chars().count())
+                && catena_text::printable(key) == *key
+        };
+        let Some(key) = str::from_utf8(key).ok().filter(is_plain) else {
+            return Err(invalid(t(
+                "the console changes only keys of 1 to 256 printable characters; use `catena etcdctl`",
+                "控制台只能修改由 1 到 256 个可打印字符组成的键；请使用 `catena etcdctl`",
+            )));
+        };
+        let refusal = if self.is_own(key) {
+            t(
+                "this key belongs to Catena or to a service registry: change it on the page of its document or service, or with `catena ctl`",
+                "此键属于 Catena 或服务注册中心：请在对应文档或服务的页面修改，或使用 `catena ctl`",
+            )
+        } else if is_secret_key(key.as_bytes()) {
+            t(
+                "this key has the name of a secret: change it with `catena etcdctl`",
+                "此键的名称表明它是机密：请用 `catena etcdctl` 修改",
+            )
+        } else {
+            return Ok(key);
+        };
+        Err(failure(403, refusal))
+    }
+
+    fn is_own(&self, key: &str) -> bool {
+        let root = key.strip_prefix('/').and_then(|it| it.split_once("/v1/"));
+        let is_own = |(root, _): (&str, &str)| {
+            let family = root.split_once('-').map_or(root, |it| it.0);
+            !root.contains('/')
+                && (self.module_roots.contains(&root) || FRAMEWORK_ROOTS.contains(&family))
+        };
+        root.is_some_and(is_own) || REGISTRATIONS.iter().any(|it| key.starts_with(it))
+    }
+}
+
+/// Returns a value as text, if a text area keeps all of its bytes.
+pub(crate) fn check_value(value: &[u8]) -> Result<&str> {
+    let is_plain = |text: &&str| {
+        let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+        let mut characters = text.split(line_end).flat_map(str::chars);
+        text.len() <= VALUE_BYTES_MAX && characters.all(|c| c == '\t' || !c.is_control())
+    };
+    match str::from_utf8(value).ok().filter(is_plain) {
+        Some(text) if has_signing_keys(text) => Err(failure(
+            403,
+            t(
+                "this value can have signing keys: change it with `catena etcdctl`",
+                "此值可能含有签名密钥：请用 `catena etcdctl` 修改",
+            ),
+        )),
+        Some(text) => Ok(text),
+        None => Err(invalid(t(
+            "the console edits only text of up to 256 KiB with one kind of line end; use `catena etcdctl`",
+            "控制台只能编辑不超过 256 KiB 且换行符一致的文本；请使用 `catena etcdctl`",
+        ))),
+    }
+}
+
+impl Store {
+    /// Refuses an instance of go-zero or gRPC naming, which would get the calls of its service. The key
+    /// of such an instance is `{service}/{id}`, so only its value tells it from other keys.
+    pub(crate) async fn check_no_instance(&self, key: &str, value: &str) -> Result<()> {
+        /// The field of gRPC naming.
+        #[derive(Deserialize)]
+        struct Named {
+            #[serde(rename = "Addr")]
+            _address: String,
+        }
+
+        let is_instance = match value.starts_with('{') {
+            true => key.contains('/') && serde_json::from_str::<Named>(value).is_ok(),
+            false => Endpoint::at(Scheme::Grpc, value).is_ok() && self.has_service(key).await?,
+        };
+        let text = t(
+            "service discovery would take this key for an instance: change it with `catena etcdctl`",
+            "服务发现会把此键当作实例：请用 `catena etcdctl` 修改",
+        );
+        match is_instance {
+            true => Err(failure(403, text)),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether a key can be below the name of a service. Names rarely begin with a slash, but other
+    /// keys often do, so such a name counts only if it has a key with a number, as go-zero writes it.
+    async fn has_service(&self, key: &str) -> Result<bool> {
+        let Some(rest) = key.strip_prefix('/') else {
+            return Ok(key.contains('/'));
+        };
+        let Some((folder, _)) = rest.split_once('/') else {
+            return Ok(false);
+        };
+        let others = RangeRequest {
+            keys_only: true,
+            ..request::get_prefix(format!("/{folder}/"))
+        };
+        Ok(self.range(others).await?.iter().any(|kv| {
+            let other = String::from_utf8_lossy(&kv.key);
+            let (service, id) = other.rsplit_once('/').unwrap_or_default();
+            id.parse::<u64>().is_ok() && key.starts_with(&format!("{service}/"))
+        }))
+    }
+}

@@ -1,0 +1,135 @@
+//! The routes and policies in the gateway's documents.
+
+use catena_middleware::{Result, path::Methods};
+use serde_json::Value;
+
+use super::splits::Entry;
+use crate::{
+    console::{Console, part, unavailable},
+    view::t,
+};
+
+/// The gateway's name as a service, as an application, and as a table in documents.
+pub(crate) const GATEWAY: &str = "gateway";
+
+/// JSON pointers to the lists.
+pub(crate) const ROUTES: &str = "/gateway/routes";
+pub(crate) const POLICIES: &str = "/gateway/policies/paths";
+
+/// The documents that gateways follow, merged. As there, the last valid version replaces an invalid one.
+pub(crate) async fn settings(console: &Console) -> Result<Value> {
+    let text = t(
+        "the gateway's documents cannot be read",
+        "无法读取网关的文档",
+    );
+    let merged = console
+        .store
+        .documents
+        .merged(console.app.namespace(), GATEWAY);
+    part(async { merged.await.ok_or_else(|| unavailable(text)) }).await
+}
+
+/// The entries of the list at a JSON pointer.
+pub(crate) fn list<'a>(tree: &'a Value, pointer: &str) -> &'a [Value] {
+    let list = tree.pointer(pointer).and_then(Value::as_array);
+    list.map_or(&[], Vec::as_slice)
+}
+
+/// A single value as text. It is empty if the value is missing.
+pub(crate) fn text(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Number(_) | Value::Bool(_) => value.to_string(),
+        Value::Null | Value::Array(_) | Value::Object(_) => String::new(),
+    }
+}
+
+/// The texts of a list, or of a single value with commas.
+pub(crate) fn texts(value: &Value) -> Vec<String> {
+    match value {
+        Value::Array(list) => list.iter().map(text).collect(),
+        single => catena_text::list(&text(single))
+            .map(str::to_owned)
+            .collect(),
+    }
+}
+
+/// A route or a policy.
+pub(crate) struct Rule<'a> {
+    pub(crate) path: String,
+    /// Empty for all methods.
+    pub(crate) methods: Vec<String>,
+    pub(crate) settings: &'a Value,
+}
+
+impl<'a> Rule<'a> {
+    pub(crate) fn of(settings: &'a Value) -> Self {
+        let methods = Methods::parse(&texts(&settings["methods"])).map(Methods::into_list);
+        Self {
+            path: text(&settings["path"]),
+            methods: methods.iter().flatten().map(ToString::to_string).collect(),
+            settings,
+        }
+    }
+
+    pub(crate) fn all(tree: &'a Value, pointer: &str) -> Vec<Self> {
+        list(tree, pointer).iter().map(Self::of).collect()
+    }
+
+    /// Such as `GET,POST /users`. A policy has this name in metrics.
+    pub(crate) fn name(&self) -> String {
+        let name = format!("{} {}", self.methods.join(","), self.path);
+        name.trim_start().to_owned()
+    }
+
+    /// Whether the figures with a name such as `GET /users` belong to this route.
+    pub(crate) fn counts_as(&self, figures: &str) -> bool {
+        let (method, path) = figures.split_once(' ').unwrap_or(("POST", figures));
+        let is_listed = |it: &String| it == method || (it == "GET" && method == "HEAD");
+        path == self.path && (self.methods.is_empty() || self.methods.iter().any(is_listed))
+    }
+
+    /// What a request needs besides path and method. Values of headers and cookies can be secrets.
+    pub(crate) fn conditions(&self) -> Vec<String> {
+        let host = self.settings.get("host").map(text);
+        let host = host.map(|host| format!("{} {host}", t("host", "主机")));
+        let kinds = [("headers", t("header", "请求头")), ("cookies", "cookie")];
+        let others = kinds.into_iter().flat_map(|(key, title)| {
+            let names = self.settings[key].as_object().into_iter().flatten();
+            names.map(move |(name, _)| format!("{title} {name}"))
+        });
+        host.into_iter().chain(others).collect()
+    }
+
+    /// The services that get the requests of a route.
+    pub(crate) fn services(&self) -> Vec<Entry> {
+        let single = self.settings.get("service").into_iter();
+        let all = single.chain(list(self.settings, "/services"));
+        all.map(|entry| Entry::of(entry, "")).collect()
+    }
+}
+
+/// A rate limit of a policy.
+pub(crate) struct Limit {
+    pub(crate) rate: String,
+    /// `address`, `user`, `route`, or the name of a header.
+    pub(crate) by: String,
+    pub(crate) is_shared: bool,
+}
+
+impl Limit {
+    pub(crate) fn of(settings: &Value) -> Self {
+        let by = settings.pointer("/by/header").or(settings.get("by"));
+        Self {
+            rate: text(settings.get("rate").unwrap_or(settings)),
+            by: by.map_or("address".to_owned(), |by| text(by).trim().to_lowercase()),
+            is_shared: catena_text::boolean(&text(&settings["shared"])).unwrap_or(false),
+        }
+    }
+
+    /// Whether it has this name in metrics, such as `100/s by address`.
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        let (rate, by) = name.split_once(" by ").unwrap_or_default();
+        by == self.by && catena_text::rate(rate).ok() == catena_text::rate(&self.rate).ok()
+    }
+}
