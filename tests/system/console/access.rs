@@ -94,6 +94,22 @@ async fn reading_and_changing_need_their_scopes(chain: &mut Chain) -> Result<()>
         assert_eq!(nobody.post(page, fields).await?.status, 401);
         assert_eq!(reader.post(page, fields).await?.status, 403);
     }
+    for action in [
+        "put-key",
+        "delete-key",
+        "delete",
+        "add-route",
+        "add-limit",
+        "share",
+        "take-back",
+    ] {
+        let refusal = reader.refusal(&json!({"action": action}), 403).await?;
+        assert!(refusal.contains("console-write"), "{refusal}");
+    }
+    for page in ["routes", "key?key=/new", "service?name=catena-console"] {
+        bob.wait_for(page, "action=\"preview\"").await?;
+        assert!(!reader.get(page).await?.body.contains("action=\"preview\""));
+    }
     assert_eq!(bob.post("apply", &change).await?.status, 200);
     reader.wait_for("changes", "<td>bob</td>").await?;
     let page = reader

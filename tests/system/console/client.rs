@@ -19,8 +19,12 @@ pub(super) struct Console {
 impl Console {
     /// Waits until the console of a process answers.
     pub(super) async fn of(chain: &Chain, process: &str) -> Result<Self> {
+        Self::at(chain.address(process, "console")).await
+    }
+
+    pub(super) async fn at(address: &str) -> Result<Self> {
         let console = Self {
-            address: chain.address(process, "console").to_owned(),
+            address: address.to_owned(),
             headers: Vec::new(),
         };
         console.wait_for("console.css", ":root").await?;
@@ -97,6 +101,18 @@ impl Console {
         let result = self.post("apply", &self.preview(fields).await?.1).await?;
         ensure!(result.status == 200, "{}", result.body);
         Ok(result.body)
+    }
+
+    /// The error of a preview that must fail with this status.
+    pub(super) async fn refusal(&self, fields: &Value, status: u16) -> Result<String> {
+        let response = self.post("preview", fields).await?;
+        ensure!(
+            response.status == status,
+            "{fields}: {} {}",
+            response.status,
+            response.body
+        );
+        Ok(response.body)
     }
 
     /// The fields that publish a text as the document `main.yaml` of an application.

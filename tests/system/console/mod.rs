@@ -5,7 +5,9 @@ mod browser;
 mod changes;
 mod client;
 mod install;
+mod keys;
 mod outages;
+mod routes;
 mod stored_text;
 
 use anyhow::Result;
@@ -22,6 +24,8 @@ const CASES: &[&[Case]] = &[
     outages::CASES,
     access::CASES,
     changes::CASES,
+    keys::CASES,
+    routes::CASES,
     stored_text::CASES,
 ];
 
