@@ -187,9 +187,12 @@ async fn a_document_is_deleted_and_restored(chain: &mut Chain) -> Result<()> {
     ] {
         store.put(format!("/config/v1/default/{key}"), text).await?;
     }
-    console
-        .refusal(&with_fields(delete.clone(), &[("app", "auth")]), 403)
-        .await?;
+    for action in ["delete", "rollback", "promote", "abort"] {
+        let fields = [("app", "auth"), ("action", action), ("version", "1")];
+        console
+            .refusal(&with_fields(delete.clone(), &fields), 403)
+            .await?;
+    }
     let needed = console
         .refusal(&with_fields(delete, &[("app", "gateway")]), 400)
         .await?;

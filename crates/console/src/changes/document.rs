@@ -138,6 +138,14 @@ async fn step(
         gray.map(|gray| gray.content.clone())
     };
     Ok(match action {
+        // An earlier version can have a signing key that was revoked, or lack an access rule.
+        "rollback" | "delete" | "promote" | "abort" if current.is_hidden() => {
+            let text = t(
+                "use `catena ctl config` for this document",
+                "请用 `catena ctl config` 修改此文档",
+            );
+            return Err(failure(403, text));
+        }
         "rollback" => {
             let to = params.number("version")?;
             let old = console.store.documents.version(name, to).await;
@@ -147,13 +155,6 @@ async fn step(
                 String::from_utf8_lossy(&old).into_owned(),
                 Step::Rollback(to),
             )
-        }
-        "delete" if current.is_hidden() => {
-            let text = t(
-                "use `catena ctl config rm` for this document",
-                "请用 `catena ctl config rm` 删除此文档",
-            );
-            return Err(failure(403, text));
         }
         "delete" => (before, String::new(), Step::Delete),
         "promote" => (before, canary()?, Step::Promote(rule)),

@@ -308,7 +308,7 @@ fn versions(name: &DocumentName, history: &[Meta], current: &Current, user: &Use
                 td { (meta.author) div.muted { (hide(&meta.comment)) } }
                 td {
                     @if current.document.as_ref().is_some_and(|it| it.meta.version == meta.version) { (badge(Tone::Good, t("current", "当前"))) }
-                    @else { (action(user, &["rollback"], &[("app", app), ("name", doc), ("version", &meta.version.to_string())])) }
+                    @else if !current.is_hidden() { (action(user, &["rollback"], &[("app", app), ("name", doc), ("version", &meta.version.to_string())])) }
                 }
             }
         }
