@@ -54,6 +54,19 @@ impl Client {
         serde_json::from_slice(&body).map_err(Error::internal)
     }
 
+    /// Like [`post`](Self::post), for a route that collectors of 0.3.0 lack.
+    pub(crate) async fn post_since_0_4<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T> {
+        let answer = self.post(path, body).await;
+        answer.map_err(|error| match error.is(&reasons::NOT_FOUND) {
+            true => error.with_message("the collector is too old for this query; upgrade it"),
+            false => error,
+        })
+    }
+
     /// Returns the body of a successful response.
     pub(crate) async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes> {
         let mut response = self.exchange(&method, path, &body).await?;

@@ -4,6 +4,7 @@
 //! ```text
 //!   processes ── spans (OTLP) ──► traces ─────────────────────┐
 //!             └─ reports ───────► history ─┬─► topology ──────┼─► Client: `catena ctl`, the console
+//!                                          ├─► charts ────────┤
 //!   members, registry ─────────► health ───┴─► alerts ────────┘
 //! ```
 //!
@@ -12,16 +13,19 @@
 
 mod access;
 pub mod alerts;
+pub mod charts;
 mod client;
 pub mod health;
 mod history;
 mod module;
+mod time;
 pub mod topology;
 pub mod traces;
 
 pub use client::Client;
 pub use history::ProcessReport;
 pub use module::CollectorModule;
+pub use time::parse_time;
 
 /// The first part of the collector's keys in the store.
 pub const KEY_ROOT: &str = "observe";

@@ -18,6 +18,8 @@ use crate::{
     Client,
     access::{ingest_key, protect, query_key},
     alerts::{self, Alerts, Objectives, Protocol, Receiver},
+    charts,
+    health::roster::Roster,
     history::{self, History},
     topology, traces,
 };
@@ -138,7 +140,13 @@ impl Module for CollectorModule {
             }
         };
         let database = open(settings, &history::TABLES).await?;
-        context.spawn(history::keep(history.clone(), database.clone()));
+        let file_bytes_max = settings.get(&traces::SIZE_MIB) << 20;
+        context.spawn(history::keep(
+            history.clone(),
+            database.clone(),
+            file_bytes_max,
+        ));
+        context.spawn(history::follow_registry(history.clone(), Roster::new(app)));
         context.after_shutdown(async move { database.close().await });
         let database = open(settings, &alerts::TABLES).await?;
         let closed = database.clone();
@@ -146,6 +154,7 @@ impl Module for CollectorModule {
         let alerts = Box::pin(start_alerts(context, &history, Some(database))).await?;
         let ingest = history::ingest_routes(&history);
         let queries = topology::routes(&history).merge(alerts::routes(&alerts));
+        let queries = queries.merge(charts::routes(&history));
         let routes =
             protect(ingest, app, ingest_key(app)).merge(protect(queries, app, query_key(app)));
         let service = Service::new(COLLECTOR)

@@ -28,7 +28,7 @@ pub(crate) use ctl::{command, run_command};
 pub(crate) use delivery::{Protocol, Receiver};
 pub(crate) use detect::{
     finding::{AlertKey, STORE},
-    objectives::Objectives,
+    objectives::{Objectives, route_pattern},
     trend::REACHED,
 };
 pub use diagnose::rank;

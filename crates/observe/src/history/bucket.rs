@@ -4,6 +4,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use catena_exporter::{Figures, SeriesKey};
 
+use super::lines::Lines;
+
 /// The most series in a bucket. Further series are not kept.
 pub(super) const SERIES_MAX: usize = 20_000;
 
@@ -13,6 +15,7 @@ pub(crate) struct Bucket {
     pub(crate) start_ms: i64,
     pub(crate) end_ms: i64,
     pub(crate) series: HashMap<Arc<SeriesKey>, Figures>,
+    pub(crate) lines: Lines,
 }
 
 impl Bucket {

@@ -1,22 +1,23 @@
 //! [`History`]: the buckets in memory.
 
 use std::{
-    collections::{BTreeMap, HashSet, VecDeque},
+    collections::{BTreeMap, HashMap, HashSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
 
 use catena_data::millis;
-use catena_exporter::{Instance, Metric, Report, SeriesKey};
+use catena_exporter::{Instance, Metric, Report, Series, SeriesKey};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::{Bucket, bucket::SERIES_MAX};
+use super::{Bucket, LineKey, Source, bucket::SERIES_MAX, lines::LINES_MAX, versions::Versions};
 
 /// The length of a coarse bucket, and how long both kinds are kept, in fine buckets.
 const COARSE: i64 = 30;
 const FINE_KEPT: i64 = 360;
 const COARSE_KEPT: i64 = 96 * COARSE;
+const LINES_KEPT: i64 = 288 * COARSE;
 
 /// The most figures in all fine buckets together. In a large system, the oldest buckets go earlier.
 const FINE_FIGURES_MAX: usize = 500_000;
@@ -25,7 +26,7 @@ const FINE_FIGURES_MAX: usize = 500_000;
 const PROCESSES_MAX: usize = 5000;
 
 /// The longest name in a series.
-const NAME_BYTES_MAX: usize = 512;
+pub(super) const NAME_BYTES_MAX: usize = 512;
 
 /// The last report of a process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -55,6 +56,8 @@ pub(crate) struct History {
 struct State {
     /// The names of the series, so that buckets share them.
     keys: HashSet<Arc<SeriesKey>>,
+    line_keys: HashSet<Arc<LineKey>>,
+    versions: Versions,
     fine: VecDeque<Arc<Bucket>>,
     coarse: VecDeque<Arc<Bucket>>,
     /// The coarse buckets of earlier runs and of other instances, by their rows.
@@ -81,6 +84,17 @@ impl History {
         COARSE_KEPT * millis(self.resolution)
     }
 
+    /// How long the lines for charts are kept.
+    pub(crate) fn lines_retention_ms(&self) -> i64 {
+        LINES_KEPT * millis(self.resolution)
+    }
+
+    /// Sets the versions for the figures that arrive from now on.
+    pub(crate) fn add_versions(&self, instances: &[Instance], source: Source, now_ms: i64) {
+        let versions = &mut self.state.lock().versions;
+        versions.add(instances, source, now_ms, millis(self.resolution));
+    }
+
     /// How often processes should report.
     pub(crate) fn report_interval(&self) -> Duration {
         (self.resolution / 5).max(Duration::from_millis(100))
@@ -94,9 +108,12 @@ impl History {
         if is_new {
             state.trim(now_ms, length);
         }
+        state
+            .versions
+            .add(&report.instances, Source::Report, now_ms, length);
+        state.add_lines(&report.series, now_ms);
         for (key, figures) in report.series {
-            let names = [&key.service, &key.instance, &key.peer, &key.detail];
-            if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
+            if has_long_name(&key) {
                 continue;
             }
             let key = state
@@ -168,6 +185,9 @@ impl History {
     /// The buckets that overlap the time from `since_ms` on. Together, they have each report once.
     pub(crate) fn since(&self, since_ms: i64) -> Vec<Arc<Bucket>> {
         let (state, length) = (self.state.lock(), millis(self.resolution));
+        // Older buckets have only lines.
+        let last_ms = state.fine.back().map_or(i64::MIN, |it| it.end_ms);
+        let since_ms = since_ms.max(last_ms.saturating_sub(COARSE_KEPT * length));
         let start = |buckets: &VecDeque<Arc<Bucket>>| buckets.front().map(|it| it.start_ms);
         // Long periods use the coarse buckets, which are fewer.
         let is_short = state
@@ -223,6 +243,11 @@ impl History {
     }
 }
 
+fn has_long_name(key: &SeriesKey) -> bool {
+    let names = [&key.service, &key.instance, &key.peer, &key.detail];
+    names.iter().any(|name| name.len() > NAME_BYTES_MAX)
+}
+
 /// The service and id of the first instance. A process that runs only the collector reports no
 /// instance, but the size of the store; its start time tells it from others.
 fn process_name(instances: &[Instance], metrics: &[Metric]) -> Option<(String, String)> {
@@ -250,18 +275,53 @@ fn advance(buckets: &mut VecDeque<Arc<Bucket>>, now_ms: i64, length: i64) -> boo
 }
 
 impl State {
+    fn add_lines(&mut self, series: &[Series], now_ms: i64) {
+        let mut share = |key: LineKey| {
+            let key = self
+                .line_keys
+                .get(&key)
+                .cloned()
+                .unwrap_or_else(|| Arc::new(key));
+            if self.line_keys.len() < 4 * LINES_MAX {
+                self.line_keys.insert(key.clone());
+            }
+            key
+        };
+        let running = Vec::from_iter(self.versions.take_pending().into_iter().map(&mut share));
+        let series = series.iter().filter(|(key, _)| !has_long_name(key));
+        let lines =
+            series.filter_map(|(key, it)| Some((share(LineKey::of(key, &self.versions)?), it)));
+        let lines = Vec::from_iter(lines);
+        for bucket in [self.fine.back_mut(), self.coarse.back_mut()]
+            .into_iter()
+            .flatten()
+        {
+            let own = &mut Arc::make_mut(bucket).lines;
+            running.iter().for_each(|key| own.add_version(key, now_ms));
+            lines.iter().for_each(|(key, it)| own.add(key, it));
+        }
+    }
+
     fn trim(&mut self, now_ms: i64, length: i64) {
-        let mut figures: usize = self.fine.iter().map(|it| it.series.len()).sum();
+        let size = |bucket: &Arc<Bucket>| bucket.series.len() + bucket.lines.len();
+        let mut figures: usize = self.fine.iter().map(size).sum();
         while let Some(oldest) = self.fine.front()
             && (oldest.end_ms < now_ms - FINE_KEPT * length || figures > FINE_FIGURES_MAX)
         {
-            figures -= oldest.series.len();
+            figures -= size(oldest);
             self.fine.pop_front();
         }
-        let is_kept = |bucket: &Arc<Bucket>| bucket.end_ms >= now_ms - COARSE_KEPT * length;
+        let is_kept = |bucket: &Arc<Bucket>| bucket.end_ms >= now_ms - LINES_KEPT * length;
         self.coarse.retain(is_kept);
         self.stored.retain(|_, bucket| is_kept(bucket));
+        for bucket in self.coarse.iter_mut().chain(self.stored.values_mut()) {
+            if bucket.end_ms < now_ms - COARSE_KEPT * length && !bucket.series.is_empty() {
+                Arc::make_mut(bucket).series = HashMap::new();
+            }
+        }
         self.keys.retain(|key| Arc::strong_count(key) > 1);
+        self.line_keys.retain(|key| Arc::strong_count(key) > 1);
+        self.versions.trim(now_ms);
         self.processes
             .retain(|_, it| it.received_ms >= now_ms - COARSE * length);
     }

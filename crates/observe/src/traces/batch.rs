@@ -43,6 +43,7 @@ pub(super) struct Resource {
     pub(super) id: i64,
     pub(super) service: String,
     pub(super) instance: String,
+    pub(super) version: String,
     pub(super) attributes: Vec<u8>,
     /// Whether it is a process of Catena, which sends reports and records no secrets.
     pub(super) is_own: bool,
@@ -156,6 +157,7 @@ impl Resource {
             id: hasher.finish().cast_signed(),
             service,
             instance: name(&["service.instance.id", "host.name"], "unknown"),
+            version: name(&["service.version"], ""),
             attributes,
             is_own,
         }

@@ -3,14 +3,23 @@
 use catena_middleware::Result;
 use catena_util::hex;
 
-use super::{Search, SpanDetails, Trace, TraceSummary, ids};
+use super::{Search, Sort, SpanDetails, Trace, TraceSummary, ids};
 use crate::Client;
 
 impl Client {
-    /// The traces that match, the newest first. The trace of an order has the attribute
+    /// The traces that match, in the order of the search. The trace of an order has the attribute
     /// `messaging.message.key` with its id. An unknown service is a bad request.
     pub async fn search_traces(&self, search: &Search) -> Result<Vec<TraceSummary>> {
-        self.post("/v1/trace-search", search).await
+        // Collectors of 0.3.0 would ignore these conditions, so they go to a route of their own.
+        let is_plain = search.since_ms.or(search.until_ms).is_none()
+            && search.sort == Sort::Newest
+            && search.after.is_empty()
+            && search.version.is_empty()
+            && !search.name.starts_with('"');
+        match is_plain {
+            true => self.post("/v1/trace-search", search).await,
+            false => self.post_since_0_4("/v1/trace-pages", search).await,
+        }
     }
 
     /// The names of the services that have spans, sorted.

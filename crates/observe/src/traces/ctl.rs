@@ -15,9 +15,10 @@ use catena_middleware::{Error, Result};
 use serde::Serialize;
 
 use super::{
-    Attributes, RESULTS_MAX, Row, Search, SpanDetails, Status, Trace, TraceSummary, ids::invalid,
+    Attributes, RESULTS_MAX, Row, Search, Sort, SpanDetails, Status, Trace, TraceSummary,
+    ids::invalid,
 };
-use crate::{Client, access::ingest_key};
+use crate::{Client, access::ingest_key, parse_time};
 
 const BAR_WIDTH: i64 = 24;
 
@@ -31,16 +32,21 @@ const NAME_CHARS_MAX: usize = 60;
 pub(crate) fn command() -> Command {
     let flag = |name: &'static str, value: &'static str, help: &'static str| Arg::new(name).long(name).value_name(value).help(help);
     let time = |name, help| flag(name, "TIME", help).value_parser(|text: &str| catena_text::duration(text).map_err(|it| it.to_string()));
+    let moment = |name, help| flag(name, "TIME", help).value_parser(|text: &str| parse_time(text, 0).map(|_| text.to_owned()));
     let json = Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON");
-    let list = Command::new("ls").about("Search for traces, the newest first").args([
+    let list = Command::new("ls").about("Search for traces").args([
         flag("service", "NAME", "A span is of this service"),
-        flag("name", "TEXT", "The name of that span contains this text, such as 'POST /orders'").visible_alias("route"),
+        flag("service-version", "VERSION", "That span is of this version of its service"),
+        flag("name", "TEXT", "The name of that span contains this text, such as 'POST /orders'; in double quotes, these whole words").visible_alias("route"),
         flag("status", "STATUS", "error: that span has failed; ok: no span has").value_parser(["ok", "error"]).ignore_case(true),
-        time("min-duration", "Shortest duration of that span; of the trace, without --service and --name"),
+        time("min-duration", "Shortest duration of that span; of the trace, without --service, --service-version and --name"),
         time("max-duration", "Longest duration, likewise"),
         flag("attribute", "KEY=VALUE", "Any span or its resource has this attribute; can be repeated").action(ArgAction::Append)
             .value_parser(attribute),
-        time("since", "The trace has begun within this time"),
+        moment("since", "The trace has begun at this time or later, such as 15m (before now) or 2026-01-31T08:00:00Z"),
+        moment("until", "The trace has begun before this time"),
+        flag("sort", "ORDER", "Which traces come first: newest, oldest, slowest or fastest").default_value("newest").value_parser(["newest", "oldest", "slowest", "fastest"]).ignore_case(true),
+        flag("after", "ID", "Print the next page: the traces that follow this one in the chosen order"),
         flag("limit", "NUMBER", "Most traces to print").default_value("20").value_parser(value_parser!(u64).range(1..=RESULTS_MAX as u64)),
         json.clone(),
     ]);
@@ -86,8 +92,11 @@ fn show<T: Serialize>(found: &T, flags: &ArgMatches, text: fn(&T) -> String) -> 
 fn search(flags: &ArgMatches) -> Search {
     let text = |name| flags.get_one::<String>(name).cloned().unwrap_or_default();
     let time = |name| flags.get_one::<Duration>(name).copied();
+    let moment = |name| parse_time(&text(name), now_ms()).ok();
+    let period = catena_text::duration(&text("since")).ok();
     Search {
         service: text("service"),
+        version: text("service-version"),
         name: text("name"),
         status: match &*text("status").to_ascii_lowercase() {
             "ok" => Some(Status::Ok),
@@ -101,7 +110,11 @@ fn search(flags: &ArgMatches) -> Search {
             .unwrap_or_default()
             .cloned()
             .collect(),
-        period: time("since"),
+        period,
+        since_ms: moment("since").filter(|_| period.is_none()),
+        until_ms: moment("until"),
+        sort: Sort::of(&text("sort").to_ascii_lowercase()).unwrap_or_default(),
+        after: text("after"),
         limit: flags.get_one::<u64>("limit").map(|limit| *limit as usize),
     }
 }

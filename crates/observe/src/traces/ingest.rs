@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use axum::body::Body;
 use bytes::Bytes;
 use catena_data::now_ms;
-use catena_exporter::Report;
+use catena_exporter::{Instance, Report};
 use catena_middleware::{Error, Reason, Result, admit::body::body_error, reasons};
 use catena_telemetry::trace::otlp::collector::trace::v1::ExportTraceServiceRequest;
 use http_body_util::BodyExt;
@@ -17,11 +17,11 @@ use tokio::{
 };
 
 use super::{
-    batch::Batch,
+    batch::{Batch, Chunk},
     figures::{Calls, Observation},
     store::Store,
 };
-use crate::history::History;
+use crate::history::{History, Source};
 
 static COLLECTOR_BUSY: Reason = Reason::new(
     503,
@@ -66,6 +66,7 @@ impl Ingest {
         let convert = move || decode(body).map(|request| (Batch::new(&request, now), room));
         let (batch, _room) = spawn_blocking(convert).await.map_err(Error::internal)??;
         for chunk in batch.chunks {
+            self.add_versions(&chunk, now);
             let added = self.store.add(chunk, now).await;
             added.map_err(|error| self.store.explain(error))?;
         }
@@ -90,6 +91,17 @@ impl Ingest {
             bytes.extend_from_slice(&data);
         }
         Ok((bytes.into(), room))
+    }
+
+    fn add_versions(&self, chunk: &Chunk, now_ms: i64) {
+        let others = chunk.resources.iter().filter(|it| !it.is_own);
+        let instances = Vec::from_iter(others.map(|it| Instance {
+            service: it.service.clone(),
+            id: it.instance.clone(),
+            version: it.version.clone(),
+            ..Instance::default()
+        }));
+        self.history.add_versions(&instances, Source::Spans, now_ms);
     }
 
     fn count(&self, observations: Vec<Observation>) {

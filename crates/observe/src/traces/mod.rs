@@ -17,6 +17,7 @@ mod ids;
 mod ingest;
 mod model;
 mod otlp;
+mod query;
 mod repair;
 mod routes;
 mod search;
@@ -28,8 +29,8 @@ mod waterfall;
 
 pub(crate) use ctl::{command, run_command};
 pub use model::{
-    Attributes, Event, Link, RESULTS_MAX, Row, Search, SpanDetails, SpanKind, Status, Trace,
+    Attributes, Event, Link, RESULTS_MAX, Row, Search, Sort, SpanDetails, SpanKind, Status, Trace,
     TraceSummary,
 };
-pub(crate) use service::{SETTINGS, add_to, without_file};
+pub(crate) use service::{SETTINGS, SIZE_MIB, add_to, without_file};
 pub(crate) use store::TABLES;

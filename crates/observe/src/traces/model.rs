@@ -14,11 +14,14 @@ pub const RESULTS_MAX: usize = 1000;
 pub struct Search {
     /// The name of the span's service.
     pub service: String,
-    /// A part of the span's name, in any letter case, such as a route.
+    /// The attribute `service.version` of the span's resource.
+    pub version: String,
+    /// A part of the span's name, in any letter case, such as a route. In double quotes, it matches
+    /// only whole words.
     pub name: String,
     /// Whether the span has failed. `Ok` finds traces without a failed span.
     pub status: Option<Status>,
-    /// The shortest duration of the span; of the trace, without `service` and `name`.
+    /// The shortest duration of the span; of the trace, without `service`, `version` and `name`.
     pub min_duration: Option<Duration>,
     /// The longest duration, likewise.
     pub max_duration: Option<Duration>,
@@ -26,8 +29,54 @@ pub struct Search {
     pub attributes: Vec<(String, String)>,
     /// The trace has begun within this time before now.
     pub period: Option<Duration>,
+    /// The trace has begun at this time or later, in milliseconds since 1970.
+    pub since_ms: Option<i64>,
+    /// The trace has begun before this time.
+    pub until_ms: Option<i64>,
+    /// The order of the results.
+    pub sort: Sort,
+    /// The id of the last trace of the previous page. New traces do not shift the pages.
+    pub after: String,
     /// The most results, up to [`RESULTS_MAX`]. Default: 20.
     pub limit: Option<usize>,
+}
+
+/// The order of traces, by the start or the duration of the whole trace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Sort {
+    /// The latest start first.
+    #[default]
+    Newest,
+    /// The earliest start first.
+    Oldest,
+    /// The longest duration first.
+    Slowest,
+    /// The shortest duration first.
+    Fastest,
+}
+
+impl Sort {
+    /// The order with this name in lower case.
+    pub fn of(name: &str) -> Option<Self> {
+        serde_json::from_value(name.into()).ok()
+    }
+
+    /// The opposite order.
+    #[must_use]
+    pub fn reversed(self) -> Self {
+        match self {
+            Self::Newest => Self::Oldest,
+            Self::Oldest => Self::Newest,
+            Self::Slowest => Self::Fastest,
+            Self::Fastest => Self::Slowest,
+        }
+    }
+
+    /// Whether it is by duration. Such a search reads all traces of its time range.
+    pub fn is_by_duration(self) -> bool {
+        matches!(self, Self::Slowest | Self::Fastest)
+    }
 }
 
 /// The outcome that a search asks for.

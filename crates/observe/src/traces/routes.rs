@@ -19,6 +19,7 @@ type Shared = State<Arc<Store>>;
 pub(super) fn routes(store: Arc<Store>) -> Router {
     Router::new()
         .route("/v1/trace-search", post(search))
+        .route("/v1/trace-pages", post(search))
         .route("/v1/trace-services", get(services))
         .route("/v1/traces/{trace}", get(trace))
         .route("/v1/traces/{trace}/spans/{span}", get(span))

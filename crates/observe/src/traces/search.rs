@@ -1,16 +1,16 @@
 //! Finds traces, and reads them.
 
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
 
 use catena_app::module::nearest;
-use catena_data::{FromRow, Row as SqlRow, Value, row, values};
+use catena_data::{FromRow, Row as SqlRow, Value, millis, row, values};
 use catena_middleware::{Error, Result, reasons};
 use catena_util::hex;
 
 use super::{
-    Event, Link, RESULTS_MAX, Row, Search, SpanDetails, SpanKind, Status, Trace, TraceSummary,
-    attributes,
-    ids::invalid,
+    Event, Link, RESULTS_MAX, Row, Search, SpanDetails, SpanKind, Trace, TraceSummary, attributes,
+    ids::{self, invalid},
+    query::{Query, VERSION},
     store::Store,
     waterfall::{self, Placed},
 };
@@ -24,7 +24,9 @@ const ATTRIBUTES_MAX: usize = 8;
 const SERVICES_MAX: u32 = 10_000;
 const SUGGESTIONS_MAX: usize = 20;
 
-const SPANS_OF_TRACE: &str = "SELECT 1 FROM spans s WHERE s.trace = t.number";
+/// No index has the durations, because it would change with every span. A search by duration reads
+/// the spans of this many traces first, and those of all others only if the page is not full yet.
+const CANDIDATES: i64 = 2000;
 
 row! { struct Resource { id: i64, service: String } }
 
@@ -36,17 +38,67 @@ impl Store {
     }
 
     pub(super) async fn search(&self, search: &Search, now_ms: i64) -> Result<Vec<TraceSummary>> {
-        let limit = check(search)?;
+        let limit = check(search, now_ms)?;
         if !search.service.is_empty() {
             check_service(&search.service, &self.services().await?)?;
         }
-        let Conditions(conditions, mut values) = conditions(search, now_ms);
-        values.push((limit as i64).into());
-        let select = SummaryRow::select(&format!("FROM (SELECT * FROM traces t WHERE 1{conditions} ORDER BY t.start_us DESC LIMIT ?) t
-            CROSS JOIN spans root ON root.trace = t.number AND (root.start_us, root.id) =
-                (SELECT start_us, id FROM spans WHERE trace = t.number ORDER BY parent IS NOT NULL, start_us LIMIT 1)
-            LEFT JOIN resources r ON r.id = root.resource ORDER BY t.start_us DESC"));
-        let rows = self.database.query(&select, values).await;
+        self.check_version(search).await?;
+        let mut query = Query::new(search, now_ms);
+        if !search.after.is_empty() {
+            self.continue_after(&mut query, &search.after).await?;
+        }
+        if search.sort.is_by_duration() && query.reads_spans() {
+            let found = self.summaries(query.sql(Some(CANDIDATES), limit)).await?;
+            if found.len() == limit {
+                return Ok(found);
+            }
+        }
+        self.summaries(query.sql(None, limit)).await
+    }
+
+    async fn check_version(&self, search: &Search) -> Result<()> {
+        if search.version.is_empty() {
+            return Ok(());
+        }
+        let select =
+            "SELECT 1 FROM resources WHERE ? IN ('', service) AND instr(attributes, ?) LIMIT 1";
+        let values = values![
+            &search.service,
+            attributes::pattern(VERSION, &search.version)
+        ];
+        match self.database.query(select, values).await?.is_empty() {
+            true => Err(invalid(format!(
+                "the collector has no such spans with {VERSION}={}",
+                search.version
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    async fn continue_after(&self, query: &mut Query, id: &str) -> Result<()> {
+        let select = format!(
+            "SELECT {}, t.number FROM traces t WHERE t.id = ?",
+            query.key()
+        );
+        let rows = self
+            .database
+            .query(&select, values![&ids::trace(id)?[..]])
+            .await?;
+        let gone = || {
+            invalid(format!(
+                "the collector no longer has the trace {id}; go back to the first page"
+            ))
+        };
+        let last = rows.first().ok_or_else(gone)?;
+        query.begin_after(last.integer(0)?, last.integer(1)?);
+        Ok(())
+    }
+
+    async fn summaries(&self, (from, values): (String, Vec<Value>)) -> Result<Vec<TraceSummary>> {
+        let rows = self
+            .database
+            .query(&SummaryRow::select(&from), values)
+            .await;
         let rows = rows.map_err(|error| match error.is(&reasons::DEADLINE_EXCEEDED) {
             true => error.with_message("the search takes too long; choose a shorter period"),
             false => error,
@@ -107,7 +159,7 @@ fn missing(id: [u8; 16]) -> Error {
 }
 
 /// Returns the number of results.
-fn check(search: &Search) -> Result<usize> {
+fn check(search: &Search, now_ms: i64) -> Result<usize> {
     if search.attributes.len() > ATTRIBUTES_MAX {
         return Err(invalid(format!(
             "a search has at most {ATTRIBUTES_MAX} attributes"
@@ -115,6 +167,10 @@ fn check(search: &Search) -> Result<usize> {
     }
     if search.max_duration.is_some() && search.min_duration > search.max_duration {
         return Err(invalid("the minimum duration is above the maximum"));
+    }
+    let recent_ms = search.period.map(|it| now_ms - millis(it));
+    if search.until_ms.is_some() && recent_ms.max(search.since_ms) > search.until_ms {
+        return Err(invalid("the time range ends before it begins"));
     }
     match search.limit.unwrap_or(RESULTS_DEFAULT) {
         limit @ 1..=RESULTS_MAX => Ok(limit),
@@ -142,63 +198,6 @@ fn check_service(name: &str, known: &[String]) -> Result<()> {
     Err(invalid(format!(
         "the collector has no spans of the service {name}; {hint}"
     )))
-}
-
-/// SQL that begins with ` AND`, and its parameters.
-#[derive(Default)]
-struct Conditions(String, Vec<Value>);
-
-impl Conditions {
-    fn add(&mut self, sql: &str, values: Vec<Value>) {
-        self.0 += " AND ";
-        self.0 += sql;
-        self.1.extend(values);
-    }
-}
-
-fn conditions(search: &Search, now_ms: i64) -> Conditions {
-    let micros = |time: Duration| i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
-    let (mut trace, mut span) = (Conditions::default(), Conditions::default());
-    if let Some(period) = search.period {
-        trace.add("t.start_us >= ?", values![now_ms * 1000 - micros(period)]);
-    }
-    if !search.service.is_empty() {
-        span.add(
-            "s.resource IN (SELECT id FROM resources WHERE service = ?)",
-            values![&search.service],
-        );
-    }
-    if !search.name.is_empty() {
-        span.add("instr(lower(s.name), lower(?))", values![&search.name]);
-    }
-    let is_for_span = !span.0.is_empty();
-    match search.status {
-        Some(Status::Ok) => trace.add("t.errors = 0", values![]),
-        Some(Status::Error) => trace.add("t.errors > 0", values![]),
-        None => {}
-    }
-    let range = values![
-        search.min_duration.map_or(0, micros),
-        search.max_duration.map_or(i64::MAX, micros)
-    ];
-    if is_for_span {
-        if search.status == Some(Status::Error) {
-            span.add("s.error IS NOT NULL", values![]);
-        }
-        span.add("s.duration_us BETWEEN ? AND ?", range);
-        trace.add(&format!("EXISTS ({SPANS_OF_TRACE}{})", span.0), span.1);
-    } else {
-        trace.add("t.end_us - t.start_us BETWEEN ? AND ?", range);
-    }
-    for (key, value) in &search.attributes {
-        let has = "instr(s.attributes, ?) OR s.resource IN (SELECT id FROM resources WHERE instr(attributes, ?))";
-        let pattern = attributes::pattern(key, value);
-        trace.add(
-            &format!("EXISTS ({SPANS_OF_TRACE} AND ({has}))"),
-            values![pattern.clone(), pattern],
-        );
-    }
-    trace
 }
 
 row! {

@@ -143,6 +143,11 @@ async fn each_condition_selects_its_traces() {
         (json!({}), &[3, 2, 1][..]),
         (json!({"limit": 2}), &[3, 2]),
         (json!({"period": millis(8000)}), &[3, 2]),
+        (json!({"since_ms": 2000, "until_ms": 3000}), &[2]),
+        (json!({"sort": "oldest"}), &[1, 2, 3]),
+        (json!({"sort": "slowest"}), &[2, 3, 1]),
+        (json!({"sort": "fastest", "name": "GET"}), &[1, 3]),
+        (json!({"name": "\"get /\""}), &[3]),
         (json!({"service": "catena-shop"}), &[2, 1]),
         (json!({"name": "get /T"}), &[1]),
         (json!({"status": Status::Ok}), &[3, 1]),
@@ -174,6 +179,55 @@ async fn each_condition_selects_its_traces() {
         error.message().ends_with("did you mean catena-shop?"),
         "{error}"
     );
+}
+
+#[tokio::test]
+async fn pages_have_each_trace_once_in_every_order() {
+    let collector = Collector::new().await;
+    // Many traces have the same start or duration. Those of the new version are the shortest.
+    let spans = |traces: std::ops::Range<u64>, millis: u64| {
+        Vec::from_iter(traces.map(|trace| {
+            let mut span = span([trace % 3 + 1, millis + trace % 2, 0, 2], "GET /", &[]);
+            span["traceId"] = format!("{trace:032x}").into();
+            span
+        }))
+    };
+    let mut new = group("a", &spans(1..8, 1));
+    new["resource"]["attributes"] = attributes(&[("service.name", "a"), ("service.version", "2")]);
+    collector.add(&[new, group("a", &spans(8..2100, 5))]).await;
+    let search = |sort: &str, after: String| {
+        let search = json!({"version": "2", "sort": sort, "after": after, "limit": 2});
+        serde_json::from_value::<Search>(search).unwrap()
+    };
+    for (sort, expected) in [
+        ("newest", [5, 2, 7, 4, 1, 6, 3]),
+        ("oldest", [3, 6, 1, 4, 7, 2, 5]),
+        ("slowest", [7, 5, 3, 1, 6, 4, 2]),
+        ("fastest", [2, 4, 6, 1, 3, 5, 7]),
+    ] {
+        let mut found = Vec::new();
+        for _page in 0..5 {
+            let after = found.last().map(|id| format!("{id:032x}"));
+            found.extend(
+                collector
+                    .find(search(sort, after.unwrap_or_default()))
+                    .await,
+            );
+        }
+        assert_eq!(found, expected, "{sort}");
+    }
+    for (search, problem) in [
+        (json!({"after": "f".repeat(32)}), "no longer has the trace"),
+        (json!({"version": "3"}), "service.version=3"),
+        (
+            json!({"since_ms": 2, "until_ms": 1}),
+            "ends before it begins",
+        ),
+    ] {
+        let search = serde_json::from_value(search).unwrap();
+        let error = collector.store.search(&search, 0).await.unwrap_err();
+        assert!(error.message().contains(problem), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -71,6 +71,16 @@ fn method_and_path(route: &str) -> (Option<Method>, String) {
     (method.to_ascii_uppercase().parse().ok(), path)
 }
 
+/// Returns a test for the routes that the `route` of an entry covers.
+pub(crate) fn route_pattern(pattern: &str) -> impl Fn(&str) -> bool + use<> {
+    let ((method, path), mut rules) = (method_and_path(pattern), PathRules::default());
+    let _is_pattern = rules.insert(&path, Vec::from_iter(method), ());
+    move |route| {
+        let (method, path) = method_and_path(route);
+        rules.find(&method.unwrap_or(Method::POST), &path).is_some()
+    }
+}
+
 impl Entry {
     /// Replaces the values that the entry sets.
     fn apply(&self, inherited: Objective) -> Result<Objective, String> {

@@ -1,0 +1,28 @@
+//! The query for a chart.
+
+use axum::{Json, Router, extract::State, routing::post};
+use catena_data::now_ms;
+use catena_middleware::{Error, Result};
+
+use super::{Chart, Selection, build::build};
+use crate::{Client, history::History};
+
+impl Client {
+    /// The figures of a service over time. An unknown service, route or version has no operations.
+    pub async fn chart(&self, selection: &Selection) -> Result<Chart> {
+        self.post_since_0_4("/v1/chart", selection).await
+    }
+}
+
+pub(crate) fn routes(history: &History) -> Router {
+    let router = Router::new().route("/v1/chart", post(chart));
+    router.with_state(history.clone())
+}
+
+async fn chart(
+    State(history): State<History>,
+    Json(selection): Json<Selection>,
+) -> Result<Json<Chart>> {
+    let built = tokio::task::spawn_blocking(move || build(&history, &selection, now_ms()));
+    built.await.map(Json).map_err(Error::internal)
+}

@@ -1,0 +1,163 @@
+//! [`Query`]: a search for traces as SQL.
+
+use std::time::Duration;
+
+use catena_data::{Value, values};
+
+use super::{Search, Sort, Status, attributes};
+
+/// The attribute of a resource that has the version of its service.
+pub(super) const VERSION: &str = "service.version";
+
+const SPANS_OF_TRACE: &str = "SELECT 1 FROM spans s WHERE s.trace = t.number";
+
+/// SQL that begins with ` AND`, and its parameters.
+#[derive(Default)]
+struct Conditions(String, Vec<Value>);
+
+impl Conditions {
+    fn add(&mut self, sql: &str, values: Vec<Value>) {
+        self.0 += " AND ";
+        self.0 += sql;
+        self.1.extend(values);
+    }
+}
+
+/// A search as SQL. `t` is a row of `traces`.
+pub(super) struct Query {
+    sort: Sort,
+    of_trace: Conditions,
+    /// The conditions that read the spans of `t`.
+    of_spans: Conditions,
+}
+
+impl Query {
+    pub(super) fn new(search: &Search, now_ms: i64) -> Self {
+        let micros = |time: Duration| i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
+        let (mut of_trace, mut of_spans) = (Conditions::default(), Conditions::default());
+        if let Some(period) = search.period {
+            // All spans of a trace can be from a machine whose clock is behind.
+            let since_us = now_ms * 1000 - micros(period);
+            of_trace.add(
+                "(t.start_us >= ? OR t.received_ms BETWEEN ? AND ?)",
+                values![since_us, since_us / 1000, now_ms],
+            );
+        }
+        if let Some(since_ms) = search.since_ms {
+            of_trace.add("t.start_us >= ?", values![since_ms.saturating_mul(1000)]);
+        }
+        if let Some(until_ms) = search.until_ms {
+            of_trace.add("t.start_us < ?", values![until_ms.saturating_mul(1000)]);
+        }
+        match search.status {
+            Some(Status::Ok) => of_trace.add("t.errors = 0", values![]),
+            Some(Status::Error) => of_trace.add("t.errors > 0", values![]),
+            None => {}
+        }
+        let range = values![
+            search.min_duration.map_or(0, micros),
+            search.max_duration.map_or(i64::MAX, micros)
+        ];
+        let mut span = names(search);
+        if span.0.is_empty() {
+            of_trace.add("t.end_us - t.start_us BETWEEN ? AND ?", range);
+        } else {
+            if search.status == Some(Status::Error) {
+                span.add("s.error IS NOT NULL", values![]);
+            }
+            span.add("s.duration_us BETWEEN ? AND ?", range);
+            of_spans.add(&format!("EXISTS ({SPANS_OF_TRACE}{})", span.0), span.1);
+        }
+        for (key, value) in &search.attributes {
+            let has = "instr(s.attributes, ?) OR s.resource IN (SELECT id FROM resources WHERE instr(attributes, ?))";
+            let pattern = attributes::pattern(key, value);
+            of_spans.add(
+                &format!("EXISTS ({SPANS_OF_TRACE} AND ({has}))"),
+                values![pattern.clone(), pattern],
+            );
+        }
+        Self {
+            sort: search.sort,
+            of_trace,
+            of_spans,
+        }
+    }
+
+    pub(super) fn reads_spans(&self) -> bool {
+        !self.of_spans.0.is_empty()
+    }
+
+    /// The value by which traces are sorted. Their number decides between equal values.
+    pub(super) fn key(&self) -> &'static str {
+        match self.sort.is_by_duration() {
+            true => "t.end_us - t.start_us",
+            false => "t.start_us",
+        }
+    }
+
+    fn is_descending(&self) -> bool {
+        matches!(self.sort, Sort::Newest | Sort::Slowest)
+    }
+
+    /// Leaves out a trace and all before it (keyset pagination).
+    pub(super) fn begin_after(&mut self, key: i64, number: i64) {
+        let beyond = if self.is_descending() { "<" } else { ">" };
+        let condition = format!("({}, t.number) {beyond} (?, ?)", self.key());
+        self.of_trace.add(&condition, values![key, number]);
+    }
+
+    /// The statement from `FROM` on, and its parameters. `root` is the first span of `t`, and `r` its
+    /// resource. With `candidates`, it reads the spans of only so many traces.
+    pub(super) fn sql(&self, candidates: Option<i64>, limit: usize) -> (String, Vec<Value>) {
+        let (key, of_trace, of_spans) = (self.key(), &self.of_trace.0, &self.of_spans.0);
+        let direction = if self.is_descending() { "DESC" } else { "ASC" };
+        let order = format!("ORDER BY {key} {direction}, t.number {direction}");
+        let source = match candidates {
+            Some(count) => format!(
+                "(SELECT * FROM traces t WHERE 1{of_trace} {order} LIMIT {count}) t WHERE 1"
+            ),
+            None => format!("traces t WHERE 1{of_trace}"),
+        };
+        let from = format!("FROM (SELECT * FROM {source}{of_spans} {order} LIMIT ?) t
+            CROSS JOIN spans root ON root.trace = t.number AND (root.start_us, root.id) =
+                (SELECT start_us, id FROM spans WHERE trace = t.number ORDER BY parent IS NOT NULL, start_us LIMIT 1)
+            LEFT JOIN resources r ON r.id = root.resource {order}");
+        let values = [
+            &self.of_trace.1[..],
+            &self.of_spans.1,
+            &values![limit as i64],
+        ]
+        .concat();
+        (from, values)
+    }
+}
+
+/// The conditions on the service, the version and the name of the span `s`.
+fn names(search: &Search) -> Conditions {
+    let mut span = Conditions::default();
+    if !search.service.is_empty() {
+        span.add(
+            "s.resource IN (SELECT id FROM resources WHERE service = ?)",
+            values![&search.service],
+        );
+    }
+    if !search.version.is_empty() {
+        span.add(
+            "s.resource IN (SELECT id FROM resources WHERE instr(attributes, ?))",
+            values![attributes::pattern(VERSION, &search.version)],
+        );
+    }
+    match search
+        .name
+        .strip_prefix('"')
+        .and_then(|it| it.strip_suffix('"'))
+    {
+        Some(words) => span.add(
+            "instr(' ' || lower(s.name) || ' ', lower(?))",
+            values![format!(" {words} ")],
+        ),
+        None if search.name.is_empty() => {}
+        None => span.add("instr(lower(s.name), lower(?))", values![&search.name]),
+    }
+    span
+}
