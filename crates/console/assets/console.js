@@ -3,6 +3,7 @@
 const REFRESH_PAUSE_MS = 2000;
 const REFRESH_TIMEOUT_MS = 20_000;
 const TOAST_MS = 6000;
+const CLOCK = new Intl.DateTimeFormat("sv", { timeStyle: "medium" });
 
 /** Forms that the user has typed in. Updates leave them alone. @type {WeakSet<Element>} */
 const edited = new WeakSet();
@@ -33,6 +34,21 @@ function localizeTimes(root) {
     // Swedish dates are those of ISO 8601.
     time.textContent = isToday ? date.toLocaleTimeString("sv") : date.toLocaleString("sv");
   }
+  for (const clock of root.querySelectorAll("[data-clock]")) {
+    clock.textContent = CLOCK.format(new Date(clock.getAttribute("data-clock") ?? "")).replace(/:00$/, "");
+  }
+  for (const field of root.querySelectorAll("[data-moment]")) {
+    const value = field.getAttribute("value") ?? "";
+    const date = new Date(/^\d{4}-.*:\d\dZ$/.test(value) ? value : NaN);
+    if (!isNaN(date.getTime())) field.setAttribute("value", date.toLocaleString("sv"));
+  }
+}
+
+/** Adds the browser's zone to a date, or to a time of today. Other text stays. @param {string} text */
+function withZone(text) {
+  const [, day, hour, rest] = /^(\d{4}-\d\d-\d\d)?[ T]?(?:(\d\d?)(:\d\d(?::\d\d)?))?$/.exec(text.trim()) ?? [];
+  const date = new Date(`${day ?? new Date().toLocaleDateString("sv")}T${(hour ?? "").padStart(2, "0")}${rest ?? ":00"}`);
+  return (day || hour) && !isNaN(date.getTime()) ? date.toISOString().replace(".000", "") : text;
 }
 
 /** Nodes with the same key are the same thing in two versions of a page. @param {Node} node */
@@ -185,6 +201,13 @@ document.addEventListener("submit", (event) => {
   if (!(event.target instanceof HTMLFormElement) || event.target.getAttribute("method") !== "post") return;
   event.preventDefault();
   void submit(event.target, event.submitter);
+});
+
+document.addEventListener("formdata", (event) => {
+  if (!(event instanceof FormDataEvent && event.target instanceof Element)) return;
+  for (const field of event.target.querySelectorAll("input")) {
+    if (field.hasAttribute("data-moment")) event.formData.set(field.name, withZone(field.value));
+  }
 });
 
 document.addEventListener("input", ({ target }) => {

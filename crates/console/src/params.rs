@@ -69,9 +69,14 @@ impl Params {
 
     /// A link to the same page, with another value for one field.
     pub(crate) fn link_with(&self, name: &str, value: impl AsRef<[u8]>) -> String {
-        let others = self.0.iter().filter(|(other, _)| *other != name);
-        let mut fields: Vec<_> = others.map(|(name, value)| (&**name, &**value)).collect();
-        fields.push((name, value.as_ref()));
+        self.link_with_all(&[(name, value.as_ref())])
+    }
+
+    /// A link to the same page, with other values for some fields. An empty value removes a field.
+    pub(crate) fn link_with_all(&self, changed: &[(&str, &[u8])]) -> String {
+        let mut fields = Vec::from_iter(self.0.iter().map(|(name, value)| (&**name, &**value)));
+        fields.retain(|(name, _)| changed.iter().all(|(other, _)| other != name));
+        fields.extend(changed);
         link("", &fields)
     }
 }

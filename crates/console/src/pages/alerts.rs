@@ -14,12 +14,15 @@ use crate::{
     session::User,
     view::{
         Tone, action, badge, bytes, field, hidden, millis, percent, problem, rate, seconds, t,
-        table, time, try_card,
+        table, time, time_range, try_card,
     },
 };
 
 const INCIDENTS_MAX: usize = 30;
 const OBJECTIVES_MAX: usize = 100;
+
+/// The links of an alert show this much time before it, for its cause, and after it.
+const MARGIN_MS: i64 = 30 * 60_000;
 
 pub(super) async fn page(console: &Console, user: &User) -> Result<Page> {
     let collector = &console.collector;
@@ -59,7 +62,7 @@ fn incident(incident: &Incident, user: &User) -> Markup {
             div.columns {
                 div {
                     @for alert in &incident.alerts {
-                        p.row { (sparkline(&alert.series)) span.grow { strong { (headline(alert)) } " " (traces_link(alert)) br; span.muted { (signal(alert)) } } }
+                        p.row { (sparkline(&alert.series)) span.grow { strong { (headline(alert)) } (chart_link(alert)) (traces_link(alert)) br; span.muted { (signal(alert)) } } }
                     }
                     @if incident.resolved_ms.is_none() { (silence_form(user, Some(incident.id))) }
                 }
@@ -72,20 +75,55 @@ fn incident(incident: &Incident, user: &User) -> Markup {
     }
 }
 
-fn traces_link(alert: &Alert) -> Markup {
-    let status = match alert.kind {
-        AlertKind::Errors => "error",
-        AlertKind::Latency | AlertKind::LatencyForecast => "",
+/// The fields `since` and `until` for the time around an alert.
+fn time_around(alert: &Alert) -> [String; 2] {
+    let until_ms = alert.resolved_ms.map(|it| it + MARGIN_MS);
+    let until_ms = until_ms.filter(|it| *it < catena_util::now_ms());
+    let text = |ms: i64| time_range::text(ms / 1000 * 1000);
+    [
+        text(alert.started_ms - MARGIN_MS),
+        until_ms.map(text).unwrap_or_default(),
+    ]
+}
+
+fn chart_link(alert: &Alert) -> Markup {
+    let route = match alert.kind {
+        AlertKind::Errors | AlertKind::Latency | AlertKind::LatencyForecast => &*alert.route,
+        AlertKind::Service | AlertKind::Lag | AlertKind::Outbox => "",
         _ => return Markup::default(),
     };
+    let [since, until] = time_around(alert);
+    let fields = [
+        ("service", &*alert.service),
+        ("route", route),
+        ("since", &since),
+        ("until", &until),
+    ];
+    let chart = link(
+        "charts",
+        &fields.map(|(name, value)| (name, value.as_bytes())),
+    );
+    html! { " · " a href=(chart) { (t("Chart", "图表")) } }
+}
+
+fn traces_link(alert: &Alert) -> Markup {
+    let order = match alert.kind {
+        AlertKind::Errors => ("status", "error"),
+        AlertKind::Latency | AlertKind::LatencyForecast => ("sort", "slowest"),
+        _ => return Markup::default(),
+    };
+    let [since, until] = time_around(alert);
+    let fields = [
+        ("service", &*alert.service),
+        order,
+        ("since", &since),
+        ("until", &until),
+    ];
     let traces = link(
         "traces",
-        &[
-            ("service", alert.service.as_bytes()),
-            ("status", status.as_bytes()),
-        ],
+        &fields.map(|(name, value)| (name, value.as_bytes())),
     );
-    html! { a href=(traces) { (t("Traces", "链路")) } }
+    html! { " · " a href=(traces) { (t("Traces", "链路")) } }
 }
 
 fn kind_name(kind: AlertKind) -> &'static str {

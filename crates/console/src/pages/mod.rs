@@ -4,6 +4,7 @@ pub(crate) mod alerts;
 pub(crate) mod api;
 mod canary;
 mod changes;
+mod charts;
 pub(crate) mod documents;
 mod keys;
 mod mesh;

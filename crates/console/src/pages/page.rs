@@ -6,7 +6,8 @@ use futures_util::future::BoxFuture;
 use maud::{Markup, html};
 
 use super::{
-    alerts, api, changes, documents, keys, orders, overview, search, services, traces, waterfall,
+    alerts, api, changes, charts, documents, keys, orders, overview, search, services, traces,
+    waterfall,
 };
 use crate::{
     console::{Console, not_found},
@@ -63,6 +64,7 @@ pub(crate) fn render<'a>(
         "" => Box::pin(overview::page(console, params)),
         "services" => Box::pin(services::list(console, params)),
         "service" => Box::pin(services::one(console, user, params)),
+        "charts" => Box::pin(charts::page(console, params)),
         "routes" => Box::pin(super::routes::page(console, user, params)),
         "keys" => Box::pin(keys::list(console, user, params)),
         "key" => Box::pin(keys::one(console, user, params)),
@@ -85,7 +87,7 @@ pub(crate) fn render<'a>(
 pub(crate) fn section(name: &str) -> &str {
     match name {
         "" | "changes" => "./",
-        "service" => "services",
+        "service" | "charts" => "services",
         "key" | "documents" | "document" => "keys",
         "trace" => "traces",
         "order" | "dead-letters" => "orders",

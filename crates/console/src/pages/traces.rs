@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use catena_middleware::Result;
-use catena_observe::traces::{Search, Status, TraceSummary};
+use catena_observe::traces::{Search, Sort, Status, TraceSummary};
+use catena_util::now_ms;
 use maud::{Markup, html};
 
 use super::Page;
@@ -11,14 +12,16 @@ use crate::{
     console::{Console, invalid, part},
     params::{Params, link_to},
     secrets::hide,
-    view::{Tone, badge, field, micros, problem, select, t, table, time},
+    view::{Tone, badge, field, micros, problem, select, t, table, time, time_range},
 };
 
 const RESULTS: usize = 100;
 
 pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
-    let found = async { console.collector.search_traces(&search(params)?).await };
-    let (found, services) = tokio::join!(part(found), part(console.collector.traced_services()));
+    let (found, services) = tokio::join!(
+        part(find(console, params)),
+        part(console.collector.traced_services())
+    );
     let (chosen, mut services) = (params.text("service"), services.unwrap_or_default());
     if !chosen.is_empty() && !services.contains(&chosen) {
         services.push(chosen.clone());
@@ -30,19 +33,90 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
             .chain(services.iter().map(|it| (&**it, &**it))),
     );
     let input = |label, name, example| field(label, name, &params.text(name), example);
+    let sorts = [
+        ("newest", t("newest", "最新")),
+        ("oldest", t("oldest", "最早")),
+        ("slowest", t("slowest", "最慢")),
+        ("fastest", t("fastest", "最快")),
+    ];
     let content = html! {
-        form.card.row {
-            (select(t("Service", "服务"), "service", &chosen, &services))
-            (input(t("Route or span", "路由或 Span"), "name", "POST /orders"))
-            (select(t("Status", "状态"), "status", &params.text("status"), &[any, ("ok", t("succeeded", "成功")), ("error", t("failed", "失败"))]))
-            (input(t("At least", "最短耗时"), "min", "100ms"))
-            (input(t("At most", "最长耗时"), "max", "2s"))
-            (input(t("Attributes", "属性"), "attributes", "key=value, key=value"))
-            button.primary { (t("Search", "搜索")) }
+        form.card.stack {
+            div.row {
+                (select(t("Service", "服务"), "service", &chosen, &services))
+                (input(t("Version", "版本"), "version", ""))
+                (input(t("Route or span", "路由或 Span"), "name", "POST /orders"))
+                (select(t("Status", "状态"), "status", &params.text("status"), &[any, ("ok", t("succeeded", "成功")), ("error", t("failed", "失败"))]))
+                (input(t("Attributes", "属性"), "attributes", "key=value, key=value"))
+            }
+            div.row {
+                (time_range::fields(&params.text("since"), &params.text("until")))
+                (input(t("At least", "最短耗时"), "min", "100ms"))
+                (input(t("At most", "最长耗时"), "max", "2s"))
+                (select(t("Order", "排序"), "sort", &params.text("sort"), &sorts))
+                button.primary { (t("Search", "搜索")) }
+            }
         }
-        section.card { (found.as_deref().map_or_else(problem, summaries)) }
+        section.card {
+            (found.as_ref().map_or_else(problem, |found| summaries(&found.traces)))
+            (page_links(params, found.as_ref().ok()))
+        }
     };
-    Ok(Page::new(t("Traces", "链路"), content))
+    let page = Page::new(t("Traces", "链路"), content);
+    let is_expensive = Sort::of(&params.text("sort")).is_some_and(Sort::is_by_duration);
+    Ok(if is_expensive { page.once() } else { page })
+}
+
+/// A page of results.
+struct Found {
+    traces: Vec<TraceSummary>,
+    has_previous: bool,
+    has_next: bool,
+}
+
+/// The page before a trace is the page after it in the opposite order.
+async fn find(console: &Console, params: &Params) -> Result<Found> {
+    let (mut search, before) = (search(params)?, params.text("before"));
+    let is_backwards = !before.is_empty();
+    if is_backwards {
+        (search.sort, search.after) = (search.sort.reversed(), before);
+    }
+    let mut traces = console.collector.search_traces(&search).await?;
+    let has_more = traces.len() > RESULTS;
+    traces.truncate(RESULTS);
+    if is_backwards {
+        traces.reverse();
+    }
+    Ok(Found {
+        traces,
+        has_previous: if is_backwards {
+            has_more
+        } else {
+            !search.after.is_empty()
+        },
+        has_next: is_backwards || has_more,
+    })
+}
+
+fn page_links(params: &Params, found: Option<&Found>) -> Markup {
+    let link = |before: &str, after: &str| {
+        params.link_with_all(&[("before", before.as_bytes()), ("after", after.as_bytes())])
+    };
+    let first = found
+        .filter(|it| it.has_previous)
+        .and_then(|it| it.traces.first());
+    let last = found
+        .filter(|it| it.has_next)
+        .and_then(|it| it.traces.last());
+    let is_first_page = params.bytes("before").is_empty() && params.bytes("after").is_empty();
+    html! {
+        @if !is_first_page || last.is_some() {
+            p.row {
+                @if !is_first_page { a.button #first-page href={ "traces" (link("", "")) } { (t("First page", "第一页")) } }
+                @if let Some(first) = first { a.button #previous href={ "traces" (link(&first.id, "")) } { (t("Previous", "上一页")) } }
+                @if let Some(last) = last { a.button #next href={ "traces" (link("", &last.id)) } { (t("Next", "下一页")) } }
+            }
+        }
+    }
 }
 
 fn search(params: &Params) -> Result<Search> {
@@ -60,8 +134,10 @@ fn search(params: &Params) -> Result<Search> {
         })?;
         Ok((key.trim().to_owned(), value.trim().to_owned()))
     };
+    let (now, period) = (now_ms(), duration("since").unwrap_or_default());
     Ok(Search {
         service: params.text("service"),
+        version: params.text("version"),
         name: params.text("name"),
         status: match &*params.text("status") {
             "" => None,
@@ -74,8 +150,17 @@ fn search(params: &Params) -> Result<Search> {
         attributes: catena_text::list(&params.text("attributes"))
             .map(attribute)
             .collect::<Result<_>>()?,
-        limit: Some(RESULTS),
-        ..Search::default()
+        period,
+        since_ms: time_range::read(params, "since", now)?.filter(|_| period.is_none()),
+        until_ms: time_range::read(params, "until", now)?,
+        sort: match &*params.text("sort") {
+            "" => Sort::Newest,
+            name => Sort::of(name)
+                .ok_or_else(|| invalid("sort: expected newest, oldest, slowest or fastest"))?,
+        },
+        after: params.text("after"),
+        // One more tells whether there is a further page.
+        limit: Some(RESULTS + 1),
     })
 }
 

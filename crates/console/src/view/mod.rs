@@ -1,11 +1,13 @@
 //! The parts of pages. maud escapes all text; nothing here inserts text as HTML.
 
+pub(crate) mod chart;
 mod diff;
 mod format;
 mod frame;
 mod graph;
 pub(crate) mod language;
 mod layers;
+pub(crate) mod time_range;
 mod widgets;
 
 pub(crate) use diff::diff;
