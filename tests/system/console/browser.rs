@@ -5,15 +5,19 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use axum::{Router, routing::post};
 use catena_api::etcd::etcdserverpb::TxnRequest;
+use catena_app::data::{Database, Tables, now_ms, values};
 use catena_client::request::{Operation, put};
 use framework::{Suite, Target, Tool, case, http_request, with_time_limit};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::{install::script, start_with_chain};
+use super::{client::with_fields, install::script, start_alone, start_with_chain};
 use crate::{Case, TIME_LIMIT, fixture::Chain, poll};
 
-pub(super) const CASES: &[Case] = &[case!(an_operator_uses_every_page)];
+pub(super) const CASES: &[Case] = &[
+    case!(an_operator_uses_every_page),
+    case!(an_alert_leads_to_its_chart_and_traces),
+];
 
 /// Far longer than any other hop of an order.
 const PROVIDER_DELAY: Duration = Duration::from_millis(1200);
@@ -74,13 +78,59 @@ async fn an_operator_uses_every_page(chain: &mut Chain) -> Result<()> {
     Ok(())
 }
 
-/// Prints how long Chromium needs for a large trace, a large store and many instances.
+/// All requests for products fail, because no inventory service runs.
+async fn an_alert_leads_to_its_chart_and_traces(chain: &mut Chain) -> Result<()> {
+    let script = script("incident.js")?;
+    let database = format!("--collector-database={}", chain.sqlite("traces"));
+    chain.add_with(
+        "collector",
+        &["collector"],
+        &[&database, "--collector-resolution=200ms"],
+    )?;
+    let console = start_alone(chain).await?;
+    chain.add_with("old", &["gateway"], &["--service-version=1"])?;
+    console
+        .wait_for("charts?service=gateway", "version=1")
+        .await?;
+    console
+        .change(with_fields(
+            console.edit("gateway", "{}").await?,
+            &[("name", "notes.yaml")],
+        ))
+        .await?;
+    // A version is new only if the collector has known the service without it for two buckets.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    chain.kill("old")?;
+    chain.add_with(
+        "new",
+        &["gateway"],
+        &["--service-version=2", "--trace-sampling=1"],
+    )?;
+    let load = async {
+        loop {
+            let _fails = chain.gateway.request("GET", "/products/tea", "", "").await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let args = [&*console.address];
+    tokio::select! {
+        result = run(&script, &args) => result.map(drop),
+        () = load => unreachable!(),
+    }
+}
+
+/// Prints how long Chromium needs for a full file of the collector, a large trace, a large store and
+/// many instances.
 #[tokio::main(flavor = "current_thread")]
 async fn measure() -> Result<()> {
     let (script, mut chain) = (script("scale.js")?, Chain::new(Target::Catena).await?);
     let result = with_time_limit(TIME_LIMIT, async {
         let console = start_with_chain(&mut chain).await?;
         fill_store(&chain).await?;
+        fill_collector(&chain).await?;
+        console
+            .wait_for("charts?service=shop-0&since=24h", "New version 3")
+            .await?;
         let trace = send_trace(&chain).await?;
         console
             .wait_for(&format!("trace?id={trace}"), "10000 spans")
@@ -116,8 +166,61 @@ async fn fill_store(chain: &Chain) -> Result<()> {
     Ok(())
 }
 
+/// Fills the default size of the file with a day of 20 services: figures of 20 routes each, and
+/// 560,000 traces of one span, which is the worst case for a search. One trace in 100 has failed.
+async fn fill_collector(chain: &Chain) -> Result<()> {
+    const NO_TABLES: Tables = Tables::new("test", &[]);
+    let file = Database::connect(&chain.sqlite("traces"), &NO_TABLES)
+        .await?
+        .patient();
+    let (now, day_ms) = (now_ms(), 86_400_000);
+    for service in 0..20_i64 {
+        let insert =
+            "INSERT INTO resources (id, received_ms, service, attributes) VALUES (?, ?, ?, x'')";
+        file.execute(insert, values![service, now, format!("shop-{service}")])
+            .await?;
+    }
+    let traces = "WITH RECURSIVE n(i) AS (SELECT ? UNION ALL SELECT i + 1 FROM n LIMIT 10000)
+        INSERT INTO traces (number, id, received_ms, start_us, end_us, spans, errors, dropped)
+        SELECT 1000000 + i, randomblob(16), ?, us, us + i * 7919 % 100000, 1, i % 100 = 0, 0 FROM (SELECT i, ? + i * 154000 AS us FROM n)";
+    let spans = "INSERT INTO spans (trace, id, start_us, duration_us, resource, kind, name, error, event_names, attributes, events, links)
+        SELECT number, 1, start_us, end_us - start_us, number % 20, 2, 'GET /route-' || (number / 20 % 20), IIF(errors, '500', NULL), '',
+            zeroblob(190), x'', x'' FROM traces WHERE number >= 1000000 + ? AND start_us < ?";
+    for first in (0..560_000_i64).step_by(10_000) {
+        file.execute(traces, values![first, now, (now - day_ms) * 1000])
+            .await?;
+        file.execute(spans, values![first, now * 1000]).await?;
+    }
+    let latencies = Vec::from_iter((30..45).map(|bucket| (bucket, 10)));
+    let figures = json!({"count": 150, "errors": 1, "latencies": latencies});
+    for bucket in 0..287 {
+        let (start_ms, version) = (
+            (now - day_ms) / 300_000 * 300_000 + (bucket + 1) * 300_000,
+            (bucket / 72).to_string(),
+        );
+        let key = |line: i32| json!({"service": format!("shop-{}", line % 20), "version": version, "route": format!("GET /route-{}", line / 20)});
+        let lines = json!({
+            "figures": Vec::from_iter((0..400).map(|line| (key(line), &figures))),
+            "versions": [[{"service": "shop-0", "version": version}, start_ms]],
+        });
+        let insert = "INSERT INTO history (writer, start_ms, end_ms, written_ms, series, lines) VALUES (0, ?, ?, ?, x'', ?)";
+        file.execute(
+            insert,
+            values![
+                start_ms,
+                start_ms + 300_000,
+                now_ms(),
+                lines.to_string().into_bytes()
+            ],
+        )
+        .await?;
+    }
+    file.close().await;
+    Ok(())
+}
+
 async fn send_trace(chain: &Chain) -> Result<String> {
-    let (trace, start) = ("ab".repeat(16), catena_app::data::now_ms() * 1_000_000);
+    let (trace, start) = ("ab".repeat(16), now_ms() * 1_000_000);
     let span = |id: i64| {
         let parent = if id == 1 {
             String::new()

@@ -1,7 +1,7 @@
 // Uses the console as an operator does, and checks each page with axe-core: `operator.js ADDRESS`.
 
 const assert = require('node:assert/strict');
-const { run } = require('./chromium.js');
+const { button, checkAccessibility, link, run } = require('./chromium.js');
 
 const EDGES = [
   'gateway catena-order',
@@ -11,22 +11,6 @@ const EDGES = [
   'catena-inventory sqlite:inventory.db',
   'catena-payment cache:catena-payment',
 ];
-
-const button = (parent, name) => parent.getByRole('button', { name, exact: true });
-const link = (parent, name) => parent.getByRole('link', { name, exact: true }).first();
-
-async function checkAccessibility(page) {
-  await page.waitForLoadState();
-  await page.evaluate(require('axe-core').source);
-  for (const colorScheme of ['dark', 'light']) {
-    await page.emulateMedia({ colorScheme });
-    // Only colours differ between the themes.
-    const runOnly = colorScheme === 'dark' ? ['color-contrast', 'link-in-text-block'] : undefined;
-    const { violations } = await page.evaluate(runOnly => window.axe.run({ runOnly, resultTypes: ['violations'] }), runOnly);
-    const serious = violations.filter(({ impact }) => ['serious', 'critical'].includes(impact));
-    assert.deepEqual(serious.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`), [], colorScheme);
-  }
-}
 
 async function confirm(page, expected) {
   const dialog = page.getByRole('dialog');
@@ -104,7 +88,7 @@ run(process.argv[2], async page => {
   await publishAndRollBack(page);
 
   const key = 'key?key=/config/v1/default/shop/main.yaml';
-  for (const other of ['services', 'keys', key, 'documents', 'traces', 'orders', `order?id=${order}`, 'alerts', 'changes']) {
+  for (const other of ['services', 'keys', key, 'documents', 'charts', 'traces', 'orders', `order?id=${order}`, 'alerts', 'changes']) {
     await page.goto(other);
     await checkAccessibility(page);
   }

@@ -29,6 +29,7 @@ async fn markup_stays_text(chain: &mut Chain) -> Result<()> {
         format!("key?key=/t/{encoded}"),
         format!("search?q={encoded}"),
         format!("traces?name={encoded}"),
+        format!("charts?service={encoded}&route={encoded}&version={encoded}"),
         "document?app=shop&name=main.yaml".to_owned(),
         "changes".to_owned(),
     ] {
