@@ -180,16 +180,17 @@ async fn fill_collector(chain: &Chain) -> Result<()> {
         file.execute(insert, values![service, now, format!("shop-{service}")])
             .await?;
     }
+    // The collector gives positive numbers to the traces that arrive meanwhile.
     let traces = "WITH RECURSIVE n(i) AS (SELECT ? UNION ALL SELECT i + 1 FROM n LIMIT 10000)
         INSERT INTO traces (number, id, received_ms, start_us, end_us, spans, errors, dropped)
-        SELECT 1000000 + i, randomblob(16), ?, us, us + i * 7919 % 100000, 1, i % 100 = 0, 0 FROM (SELECT i, ? + i * 154000 AS us FROM n)";
+        SELECT i - 1000000, randomblob(16), ?, us, us + i * 7919 % 100000, 1, i % 100 = 0, 0 FROM (SELECT i, ? + i * 154000 AS us FROM n)";
     let spans = "INSERT INTO spans (trace, id, start_us, duration_us, resource, kind, name, error, event_names, attributes, events, links)
-        SELECT number, 1, start_us, end_us - start_us, number % 20, 2, 'GET /route-' || (number / 20 % 20), IIF(errors, '500', NULL), '',
-            zeroblob(190), x'', x'' FROM traces WHERE number >= 1000000 + ? AND start_us < ?";
+        SELECT number, 1, start_us, end_us - start_us, -number % 20, 2, 'GET /route-' || (-number / 20 % 20), IIF(errors, '500', NULL), '',
+            zeroblob(190), x'', x'' FROM traces WHERE number BETWEEN ? - 1000000 AND -1";
     for first in (0..560_000_i64).step_by(10_000) {
         file.execute(traces, values![first, now, (now - day_ms) * 1000])
             .await?;
-        file.execute(spans, values![first, now * 1000]).await?;
+        file.execute(spans, values![first]).await?;
     }
     let latencies = Vec::from_iter((30..45).map(|bucket| (bucket, 10)));
     let figures = json!({"count": 150, "errors": 1, "latencies": latencies});
