@@ -60,13 +60,11 @@ fn refuse_other_origins(request: &Request<Body>) -> Result<()> {
 /// Refuses all requests from browsers (403), for paths that accept HTML forms, which any page can
 /// send.
 ///
-/// Browsers send `Origin`, `Referer` or a `Sec-Fetch-*` header with each write of a page. Other
-/// clients send none of them.
+/// Browsers send `Origin`, `Referer` or `Sec-Fetch-Site` with each write of a page. Other clients send
+/// none of them. `Sec-Fetch-Mode` is no sign of a browser: Node's `fetch()` sends it too.
 pub fn refuse_browsers(request: &Request<Body>) -> Result<()> {
     let is_from_browser = |name: &HeaderName| {
-        *name == header::ORIGIN
-            || *name == header::REFERER
-            || name.as_str().starts_with("sec-fetch-")
+        *name == header::ORIGIN || *name == header::REFERER || *name == FETCH_SITE
     };
     match request.headers().keys().any(is_from_browser) {
         true => Err(Error::of(&reasons::ORIGIN_NOT_ALLOWED)),
@@ -118,8 +116,11 @@ mod tests {
 
     #[test]
     fn browsers_are_recognised_by_their_headers() {
-        for header in ["origin", "referer", "sec-fetch-site", "sec-fetch-mode"] {
+        for header in ["origin", "referer", "sec-fetch-site"] {
             let mut request = upgrade(&[]);
+            request
+                .headers_mut()
+                .insert("sec-fetch-mode", "cors".parse().unwrap());
             assert!(refuse_browsers(&request).is_ok());
             let name: http::HeaderName = header.parse().unwrap();
             request.headers_mut().insert(name, "x".parse().unwrap());
