@@ -36,11 +36,7 @@ impl Message {
         let context = header("traceparent").and_then(SpanContext::from_traceparent);
         let context = context.or_else(|| SpanContext::from_b3(header("b3")?));
         let context = SpanContext::with_sw8(context, header("sw8"))?;
-        let state = header("tracestate").filter(|state| state.len() <= 512);
-        Some(SpanContext {
-            state: state.map(Into::into),
-            ..context
-        })
+        Some(context.with_state(header("tracestate").map(str::as_bytes).into_iter()))
     }
 
     /// The service that has published the message, and the time since then.

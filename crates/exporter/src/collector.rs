@@ -8,7 +8,7 @@ use catena_registry::{
     Change, Discovery, Registry, ServiceName, Watcher, balance,
     channel::{CallOptions, ChannelOptions, HttpClient},
 };
-use catena_telemetry::trace::FinishedSpan;
+use catena_telemetry::trace::{FinishedSpan, LogLine};
 use futures_util::{StreamExt, future::ready, stream};
 use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use parking_lot::Mutex;
@@ -16,9 +16,10 @@ use prost::Message;
 
 use crate::{
     Receipt, Report,
-    destination::Destination,
+    destination::{Destination, Rejected},
+    logs,
     otlp::{self, PROTOBUF, Resources},
-    server::{self, Failure},
+    server::{self, Failure, TIMEOUT},
 };
 
 /// The name of the built-in collector in the registry.
@@ -30,8 +31,6 @@ pub const KEY_HEADER: &str = "catena-trace-key";
 /// The attribute of a resource that sends [`Report`]s. The figures of other resources come from their
 /// spans.
 pub const REPORTS_ATTRIBUTE: &str = "catena.reports";
-
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The largest response to a query.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
@@ -153,9 +152,19 @@ impl Collector {
 
 #[tonic::async_trait]
 impl Destination for Collector {
-    async fn send(&self, spans: &[FinishedSpan]) -> Result<u64, Failure> {
+    async fn send(&self, spans: &[Arc<FinishedSpan>]) -> Result<Rejected, Failure> {
         let body = self.resources.request(spans).encode_to_vec();
         let answer = self.post("/v1/traces", PROTOBUF, body.into()).await?;
-        Ok(otlp::rejected(Message::decode(answer).ok()))
+        Ok(otlp::rejected(&answer))
+    }
+}
+
+#[tonic::async_trait]
+impl Destination<LogLine> for Collector {
+    async fn send(&self, lines: &[Arc<LogLine>]) -> Result<Rejected, Failure> {
+        let answer = self
+            .post("/v1/logs", PROTOBUF, logs::request(lines).into())
+            .await?;
+        Ok(otlp::rejected(&answer))
     }
 }

@@ -6,7 +6,7 @@ use catena_client::Kv;
 use catena_registry::{Registry, channel::ChannelOptions};
 use catena_telemetry::{
     metrics::{self, prometheus::IntCounterVec},
-    trace::{Attribute, FinishedSpan, Recorder, attribute},
+    trace::{Attribute, LogLine, Recorder, attribute},
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -19,7 +19,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use crate::{
     CollectorClient, Instance, REPORTS_ATTRIBUTE, Report, TraceSettings,
     collector::Collector,
-    destination::{BATCH_MAX, Destination, Queue},
+    destination::{Destination, Queue},
     ingest_key_name,
     otlp::{Otlp, Resources},
     report,
@@ -67,7 +67,7 @@ impl Exporter {
     /// misses none. Recording stops if the registry has no collector and there is no other destination.
     pub fn start(settings: &TraceSettings, process: Process) -> Result<Self, String> {
         for problem in &settings.problems {
-            tracing::error!("{problem}");
+            tracing::warn!("{problem}");
         }
         let counters = |name, help| {
             let counters = process.metrics.counters(name, help, &["destination"]);
@@ -84,9 +84,20 @@ impl Exporter {
                     "Spans that were dropped, because a destination was slow, full or absent.",
                 )?,
             ],
+            log_counters: [
+                counters(
+                    "catena_log_lines_exported_total",
+                    "Log lines of recorded traces that the collector has accepted.",
+                )?,
+                counters(
+                    "catena_log_lines_dropped_total",
+                    "Log lines of recorded traces that have not reached the collector.",
+                )?,
+            ],
             settings: settings.clone(),
             process: Arc::new(process),
             queues: Vec::new(),
+            logs: None,
             senders: JoinSet::new(),
         };
         let stopping = CancellationToken::new();
@@ -112,7 +123,9 @@ struct Export {
     process: Arc<Process>,
     /// Of exported and of dropped spans.
     counters: [IntCounterVec; 2],
+    log_counters: [IntCounterVec; 2],
     queues: Vec<Queue>,
+    logs: Option<Queue<LogLine>>,
     senders: JoinSet<()>,
 }
 
@@ -144,9 +157,20 @@ impl Export {
             .counters
             .each_ref()
             .map(|it| it.with_label_values(&[name]));
-        let queue = Queue::start(name, destination, counters, &mut self.senders);
+        let queue = Queue::start((name, "spans"), destination, counters, &mut self.senders);
         self.queues.push(queue);
         self.process.recorder.start_spans();
+    }
+
+    fn add_collector(&mut self, collector: Arc<Collector>) {
+        let name = "collector";
+        self.add(name, collector.clone());
+        let counters = self.log_counters.each_ref();
+        let counters = counters.map(|it| it.with_label_values(&[name]));
+        let queue =
+            Queue::<LogLine>::start((name, "log lines"), collector, counters, &mut self.senders);
+        self.logs = Some(queue);
+        self.process.recorder.start_collecting();
     }
 
     fn resources(&self) -> Resources {
@@ -206,7 +230,7 @@ impl Export {
                         }
                         continue;
                     }
-                    self.add("collector", collector.clone());
+                    self.add_collector(collector.clone());
                     self.process.recorder.start_figures();
                     let task = send_reports(self.process.clone(), collector.clone(), started);
                     reports = Some(AbortOnDropHandle::new(tokio::spawn(task)));
@@ -217,6 +241,7 @@ impl Export {
         }
         self.take_spans();
         self.queues.clear();
+        self.logs = None;
         if reports.take().is_some() {
             let last = Report {
                 is_last: true,
@@ -229,14 +254,14 @@ impl Export {
 
     fn take_spans(&self) {
         let (spans, dropped) = self.process.recorder.take_spans();
-        let mut spans = spans.into_iter();
-        while spans.len() > 0 {
-            let batch: Arc<[FinishedSpan]> = spans.by_ref().take(BATCH_MAX).collect();
-            self.queues.iter().for_each(|queue| queue.push(&batch));
+        let spans = Vec::from_iter(spans.into_iter().map(Arc::new));
+        for queue in &self.queues {
+            queue.push(&spans, dropped);
         }
-        self.queues
-            .iter()
-            .for_each(|queue| queue.dropped.inc_by(dropped));
+        if let Some(queue) = &self.logs {
+            let (lines, dropped) = self.process.recorder.take_logs();
+            queue.push(&Vec::from_iter(lines.into_iter().map(Arc::new)), dropped);
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! | destination | chosen by | gets |
 //! |---|---|---|
-//! | the built-in collector | its registration as [`COLLECTOR`] | spans, and [`Report`]s |
+//! | the built-in collector | its registration as [`COLLECTOR`] | spans, their log lines, and [`Report`]s |
 //! | an OTLP endpoint | the `OTEL_*` variables | spans |
 //! | SkyWalking | `--skywalking` | spans, as segments |
 //!
@@ -13,6 +13,7 @@
 mod collector;
 mod destination;
 mod exporter;
+mod logs;
 mod otlp;
 mod report;
 mod server;

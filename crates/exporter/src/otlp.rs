@@ -1,8 +1,12 @@
 //! Sends spans with OpenTelemetry's protocol, over gRPC or HTTP.
 
-use std::{io::Write, sync::Arc, time::Duration};
+use std::{
+    io::{Read, Write},
+    sync::Arc,
+    time::Duration,
+};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use catena_registry::{
     Scheme,
     channel::{Channel, HttpClient, TlsOptions},
@@ -16,15 +20,17 @@ use catena_telemetry::trace::{
         trace::v1::{ResourceSpans, ScopeSpans},
     },
 };
-use flate2::{Compression, write::GzEncoder};
-use http::{HeaderMap, HeaderValue, Request, Uri, header};
+use flate2::{Compression, read::GzDecoder, write::GzEncoder};
+use http::{HeaderMap, HeaderValue, Request, Response, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use prost::Message;
+use serde_json::Value;
 use tonic::{Code, Status, body::Body, codegen::Service};
+use tonic_types::StatusExt;
 
 use crate::{
-    destination::Destination,
-    server::{self, Failure},
+    destination::{Destination, Rejected},
+    server::{self, ANSWER_BYTES_MAX, Failure},
 };
 
 pub(crate) const PROTOBUF: &str = "application/x-protobuf";
@@ -43,7 +49,7 @@ pub(crate) struct OtlpSettings {
     pub(crate) url: Uri,
     pub(crate) protocol: Protocol,
     pub(crate) headers: HeaderMap,
-    pub(crate) timeout: Duration,
+    pub(crate) timeout: Option<Duration>,
     pub(crate) is_compressed: bool,
     pub(crate) tls: TlsOptions,
 }
@@ -58,9 +64,9 @@ pub(crate) struct Resources {
 }
 
 impl Resources {
-    pub(crate) fn request(&self, spans: &[FinishedSpan]) -> ExportTraceServiceRequest {
+    pub(crate) fn request(&self, spans: &[Arc<FinishedSpan>]) -> ExportTraceServiceRequest {
         let mut origins: Vec<(&Arc<Origin>, Vec<_>)> = Vec::new();
-        for FinishedSpan { origin, span } in spans {
+        for FinishedSpan { origin, span } in spans.iter().map(Arc::as_ref) {
             match origins.iter_mut().find(|(it, _)| Arc::ptr_eq(it, origin)) {
                 Some((_, spans)) => spans.push(span.clone()),
                 None => origins.push((origin, vec![span.clone()])),
@@ -103,10 +109,29 @@ impl Resources {
     }
 }
 
-/// The number of spans that a response rejects.
-pub(crate) fn rejected(response: Option<ExportTraceServiceResponse>) -> u64 {
-    let partial = response.and_then(|response| response.partial_success);
-    partial.map_or(0, |partial| partial.rejected_spans.try_into().unwrap_or(0))
+/// The partial success in a response. It has the same form for spans and for log lines.
+pub(crate) fn rejected(answer: &[u8]) -> Rejected {
+    let response = ExportTraceServiceResponse::decode(answer).unwrap_or_default();
+    let partial = response.partial_success.unwrap_or_default();
+    Rejected {
+        count: partial.rejected_spans.try_into().unwrap_or(0),
+        reason: partial.error_message,
+    }
+}
+
+/// Protobuf's JSON has the count as a text or as a number.
+fn rejected_in_json(answer: &[u8]) -> Rejected {
+    let response: Value = serde_json::from_slice(answer).unwrap_or_default();
+    let partial = &response["partialSuccess"];
+    let count = &partial["rejectedSpans"];
+    let count = count.as_u64().or_else(|| count.as_str()?.parse().ok());
+    Rejected {
+        count: count.unwrap_or(0),
+        reason: partial["errorMessage"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned(),
+    }
 }
 
 /// An OTLP endpoint.
@@ -142,7 +167,7 @@ impl Otlp {
         })
     }
 
-    fn request(&self, spans: &[FinishedSpan]) -> std::io::Result<Request<Bytes>> {
+    fn request(&self, spans: &[Arc<FinishedSpan>]) -> std::io::Result<Request<Bytes>> {
         let (settings, message) = (&self.settings, self.resources.request(spans));
         let (content_type, mut body) = match settings.protocol {
             Protocol::Grpc => ("application/grpc", message.encode_to_vec()),
@@ -173,7 +198,7 @@ impl Otlp {
 
 #[tonic::async_trait]
 impl Destination for Otlp {
-    async fn send(&self, spans: &[FinishedSpan]) -> Result<u64, Failure> {
+    async fn send(&self, spans: &[Arc<FinishedSpan>]) -> Result<Rejected, Failure> {
         let request = self.request(spans).map_err(Failure::lasting)?;
         let answer = match &self.client {
             Client::Grpc(channel) => call(channel.clone(), request).await?,
@@ -181,10 +206,10 @@ impl Destination for Otlp {
                 server::accepted(server::exchange(client, request, None).await?)?
             }
         };
-        Ok(rejected(match self.settings.protocol {
-            Protocol::Json => serde_json::from_slice(&answer).ok(),
-            Protocol::Grpc | Protocol::Protobuf => Message::decode(answer).ok(),
-        }))
+        Ok(match self.settings.protocol {
+            Protocol::Json => rejected_in_json(&answer),
+            Protocol::Grpc | Protocol::Protobuf => rejected(&answer),
+        })
     }
 }
 
@@ -197,31 +222,98 @@ async fn call(mut channel: Channel, request: Request<Bytes>) -> Result<Bytes, Fa
     let (head, body) = response
         .map_err(|it| Failure::temporary(it.message()))?
         .into_parts();
-    let body = Limited::new(body, 1 << 20)
+    let body = Limited::new(body, ANSWER_BYTES_MAX)
         .collect()
         .await
         .map_err(Failure::temporary)?;
     let status = Status::from_header_map(body.trailers().unwrap_or(&head.headers));
-    let status = status.ok_or_else(|| {
-        Failure::lasting(format!(
-            "the answer is not gRPC, but has the status {}",
-            head.status
-        ))
-    })?;
-    let cause = format!(
-        "the gRPC status is {:?}: {}",
-        status.code(),
-        status.message()
-    );
-    match status.code() {
-        Code::Ok => {
-            let mut message = body.to_bytes();
-            message.advance(message.len().min(5));
-            Ok(message)
+    match status {
+        Some(status) if status.code() == Code::Ok => Ok(message(&body.to_bytes())),
+        Some(status) => Err(failure(&status)),
+        // A proxy has answered.
+        None => server::accepted(Response::from_parts(head, Bytes::new()))
+            .and(Err(Failure::lasting("the answer is not gRPC"))),
+    }
+}
+
+/// A message has a flag for compression and its length before it. Servers may compress it like the request.
+fn message(body: &[u8]) -> Bytes {
+    let (given, mut message) = (body.get(5..).unwrap_or_default(), Vec::new());
+    let mut gzip = GzDecoder::new(given).take(ANSWER_BYTES_MAX as u64);
+    match body.first() == Some(&1) && gzip.read_to_end(&mut message).is_ok() {
+        true => message.into(),
+        false => Bytes::copy_from_slice(given),
+    }
+}
+
+/// The specification of OTLP lists the codes after which a request is repeated.
+fn failure(status: &Status) -> Failure {
+    let (code, retry) = (status.code(), status.get_details_retry_info());
+    let cause = format!("the gRPC status is {code:?}: {}", status.message());
+    let is_temporary = match code {
+        Code::Cancelled
+        | Code::DeadlineExceeded
+        | Code::Aborted
+        | Code::OutOfRange
+        | Code::Unavailable
+        | Code::DataLoss => true,
+        Code::ResourceExhausted => retry.is_some(),
+        _ => false,
+    };
+    match is_temporary {
+        true => Failure::temporary(cause).after(retry.and_then(|it| it.retry_delay)),
+        false => Failure::lasting(cause),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic_types::ErrorDetails;
+
+    use super::*;
+
+    #[test]
+    fn answers_say_whether_and_when_to_send_again() {
+        let pause = Some(Duration::from_secs(12));
+        let grpc = |code, details| failure(&Status::with_error_details(code, "", details));
+        let http = |status| {
+            let response = Response::builder()
+                .status(status)
+                .header("retry-after", "12");
+            server::accepted(response.body(Bytes::new()).unwrap()).unwrap_err()
+        };
+        for (failure, expected) in [
+            (
+                grpc(
+                    Code::ResourceExhausted,
+                    ErrorDetails::with_retry_info(pause),
+                ),
+                (true, pause),
+            ),
+            (
+                grpc(Code::ResourceExhausted, ErrorDetails::new()),
+                (false, None),
+            ),
+            (grpc(Code::Cancelled, ErrorDetails::new()), (true, None)),
+            (http(429_u16), (true, pause)),
+            (http(500), (false, None)),
+        ] {
+            assert_eq!(
+                (failure.is_temporary, failure.retry_after),
+                expected,
+                "{failure:?}"
+            );
         }
-        Code::Unavailable | Code::DeadlineExceeded | Code::Aborted => {
-            Err(Failure::temporary(cause))
+    }
+
+    #[test]
+    fn the_count_of_a_partial_success_is_a_text_or_a_number() {
+        for count in ["\"2\"", "2"] {
+            let answer = format!(
+                r#"{{"partialSuccess":{{"rejectedSpans":{count},"errorMessage":"full"}}}}"#
+            );
+            let rejected = rejected_in_json(answer.as_bytes());
+            assert_eq!((rejected.count, &*rejected.reason), (2, "full"));
         }
-        _ => Err(Failure::lasting(cause)),
     }
 }

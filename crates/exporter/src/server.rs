@@ -5,14 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use catena_registry::{
     Change, Endpoint, Instance, Scheme, ServiceName, balance,
-    channel::{ChannelOptions, HttpClient, TlsOptions},
+    channel::{ChannelOptions, HttpClient, TlsOptions, retry_after},
 };
 use futures_util::{Stream, stream};
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 
+/// The default time limit of an export in OpenTelemetry.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The largest answer to an export that is read.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+pub(crate) const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// Why a server has not taken a request.
 #[derive(Debug)]
@@ -20,6 +23,8 @@ pub(crate) struct Failure {
     pub(crate) cause: String,
     /// Whether the same request may succeed later.
     pub(crate) is_temporary: bool,
+    /// The pause that the server asks for.
+    pub(crate) retry_after: Option<Duration>,
 }
 
 impl Failure {
@@ -27,6 +32,14 @@ impl Failure {
         Self {
             cause: cause.to_string(),
             is_temporary: true,
+            retry_after: None,
+        }
+    }
+
+    pub(crate) fn after(self, retry_after: Option<Duration>) -> Self {
+        Self {
+            retry_after,
+            ..self
         }
     }
 
@@ -43,7 +56,7 @@ pub(crate) fn at_url(
     url: &Uri,
     plain: Scheme,
     tls: TlsOptions,
-    timeout: Duration,
+    timeout: Option<Duration>,
 ) -> Result<
     (
         ServiceName,
@@ -71,8 +84,8 @@ pub(crate) fn at_url(
         },
         health: None,
         tls: Some(tls),
-        timeout: Some(timeout),
-        connect_timeout: timeout,
+        timeout,
+        connect_timeout: timeout.unwrap_or(TIMEOUT),
         ..ChannelOptions::default()
     };
     Ok((service, stream::iter([change]), options))
@@ -86,7 +99,10 @@ pub(crate) fn post(url: Uri, content_type: &'static str, body: Bytes) -> Request
     let value = header::HeaderValue::from_static;
     request.headers_mut().extend([
         (header::CONTENT_TYPE, value(content_type)),
-        (header::USER_AGENT, value("catena")),
+        (
+            header::USER_AGENT,
+            value(concat!("catena/", env!("CARGO_PKG_VERSION"))),
+        ),
     ]);
     request
 }
@@ -116,7 +132,9 @@ pub(crate) fn accepted(response: Response<Bytes>) -> Result<Bytes, Failure> {
         StatusCode::TOO_MANY_REQUESTS
         | StatusCode::BAD_GATEWAY
         | StatusCode::SERVICE_UNAVAILABLE
-        | StatusCode::GATEWAY_TIMEOUT => Err(Failure::temporary(cause)),
+        | StatusCode::GATEWAY_TIMEOUT => {
+            Err(Failure::temporary(cause).after(retry_after(response.headers())))
+        }
         _ => Err(Failure::lasting(cause)),
     }
 }

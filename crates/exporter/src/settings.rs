@@ -1,13 +1,16 @@
 //! [`TraceSettings`]: what is sampled, and where spans go.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use catena_registry::channel::{Identity, Roots, TlsOptions};
 use catena_telemetry::trace::Sampling;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use percent_encoding::percent_decode_str;
 
-use crate::otlp::{OtlpSettings, Protocol};
+use crate::{
+    otlp::{OtlpSettings, Protocol},
+    server::TIMEOUT,
+};
 
 /// The settings of a process for traces.
 #[derive(Clone, Default)]
@@ -48,8 +51,8 @@ pub(crate) fn url(text: &str) -> Result<Uri, String> {
 impl TraceSettings {
     /// The defaults, with OpenTelemetry's standard variables.
     ///
-    /// A platform may set them for all its programs, so an unusable one does not stop the program.
-    /// It is logged as an error when the exporter starts.
+    /// A platform may set them for all its programs, so an invalid one counts as not set, as the
+    /// specification requires. It is logged as a warning when the exporter starts.
     pub fn from_environment() -> Self {
         let variables = std::env::vars_os()
             .filter_map(|(name, text)| Some((name.into_string().ok()?, text.into_string().ok()?)));
@@ -63,22 +66,23 @@ impl TraceSettings {
             let name = name.strip_prefix("OTEL_")?.to_owned();
             Some((name, text.trim().to_owned())).filter(|(_, text)| !text.is_empty())
         });
-        let mut variables = Variables(variables.collect());
-        let results = [
-            self.read_sampler(&mut variables),
-            self.read_resource(&mut variables),
-            self.read_exporter(&mut variables),
-        ];
-        self.problems = results.into_iter().filter_map(Result::err).collect();
+        let mut variables = Variables {
+            values: variables.collect(),
+            problems: Vec::new(),
+        };
+        self.read_sampler(&mut variables);
+        self.read_resource(&mut variables);
+        self.read_exporter(&mut variables);
+        self.problems = variables.problems;
         // These change which spans a backend gets, or how. All others concern logs, metrics or one language.
         let prefixes = ["BSP_", "SPAN_", "ATTRIBUTE_", "PROPAGATORS", "CONFIG_FILE"];
-        let names = variables.0.into_keys();
+        let names = variables.values.into_keys();
         let unused = names.filter(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
         self.problems
             .extend(unused.map(|name| format!("OTEL_{name} is not supported")));
     }
 
-    fn read_sampler(&mut self, variables: &mut Variables) -> Result<(), String> {
+    fn read_sampler(&mut self, variables: &mut Variables) {
         let ratio = |text: &str| {
             let ratio = text.parse().ok().filter(|it| (0.0..=1.0).contains(it));
             ratio.ok_or_else(|| "expected a number from 0 to 1".to_owned())
@@ -91,18 +95,17 @@ impl TraceSettings {
             ("always_off", Some(0.0)),
             ("traceidratio", None),
         ];
-        self.sampling.ratio = match variables.one_of("TRACES_SAMPLER", &ratios)? {
+        self.sampling.ratio = match variables.parse("TRACES_SAMPLER", one_of(&ratios)) {
             Some(Some(ratio)) => ratio,
-            Some(None) => variables.parse("TRACES_SAMPLER_ARG", ratio)?.unwrap_or(1.0),
+            Some(None) => variables.parse("TRACES_SAMPLER_ARG", ratio).unwrap_or(1.0),
             None => self.sampling.ratio,
         };
-        Ok(())
     }
 
-    fn read_resource(&mut self, variables: &mut Variables) -> Result<(), String> {
-        self.service_name = variables.0.remove("SERVICE_NAME");
+    fn read_resource(&mut self, variables: &mut Variables) {
+        self.service_name = variables.values.remove("SERVICE_NAME");
         self.resource = variables
-            .parse("RESOURCE_ATTRIBUTES", pairs)?
+            .parse("RESOURCE_ATTRIBUTES", pairs)
             .unwrap_or_default();
         if let Some(at) = self
             .resource
@@ -112,132 +115,128 @@ impl TraceSettings {
             let (_, name) = self.resource.remove(at);
             self.service_name.get_or_insert(name);
         }
-        Ok(())
     }
 
-    fn read_exporter(&mut self, variables: &mut Variables) -> Result<(), String> {
-        self.is_off = variables.one_of("SDK_DISABLED", &BOOLEANS)? == Some(true);
-        let is_named = variables.one_of("TRACES_EXPORTER", &[("otlp", true), ("none", false)])?;
-        let endpoint = variables.otlp_name("ENDPOINT");
-        if is_named.unwrap_or(variables.0.contains_key(&endpoint)) {
-            let otlp = otlp_settings(variables, &endpoint);
-            self.otlp =
-                Some(otlp.map_err(|error| format!("{error}; no spans are sent with OTLP"))?);
+    fn read_exporter(&mut self, variables: &mut Variables) {
+        self.is_off = variables.parse("SDK_DISABLED", one_of(&BOOLEANS)) == Some(true);
+        // A list can also have exporters that only other programs know.
+        let is_named = variables.parse("TRACES_EXPORTER", |list| {
+            let known = one_of(&[("otlp", true), ("none", false)]);
+            let names = list.split(',').filter_map(|name| known(name.trim()).ok());
+            names.max().map_or_else(|| known(list), Ok)
+        });
+        let has_endpoint = variables.values.keys().any(|name| {
+            matches!(
+                &**name,
+                "EXPORTER_OTLP_ENDPOINT" | "EXPORTER_OTLP_TRACES_ENDPOINT"
+            )
+        });
+        if is_named.unwrap_or(has_endpoint) {
+            self.otlp = otlp_settings(variables, is_named.is_some());
         }
-        Ok(())
     }
 }
 
 const BOOLEANS: [(&str, bool); 2] = [("true", true), ("false", false)];
 
-fn otlp_settings(variables: &mut Variables, endpoint: &str) -> Result<OtlpSettings, String> {
+/// The default endpoint is used only if the exporter `is_named`.
+fn otlp_settings(variables: &mut Variables, is_named: bool) -> Option<OtlpSettings> {
     let protocols = [
         ("grpc", Protocol::Grpc),
         ("http/protobuf", Protocol::Protobuf),
         ("http/json", Protocol::Json),
     ];
-    let [
+    let protocol = variables.otlp("PROTOCOL", one_of(&protocols));
+    let protocol = protocol.unwrap_or(Protocol::Protobuf);
+    let millis = |text: &str| {
+        let millis = text
+            .parse::<u32>()
+            .map(|it| Duration::from_millis(it.into()));
+        millis.map_err(|_| "expected a number of milliseconds".to_owned())
+    };
+    let timeout = variables.otlp("TIMEOUT", millis).unwrap_or(TIMEOUT);
+    let compressions = [("gzip", true), ("none", false)];
+    Some(OtlpSettings {
+        url: endpoint(variables, protocol, is_named)?,
         protocol,
-        insecure,
-        headers_name,
-        timeout,
-        compression,
-        authority,
-        certificate,
-        key,
-    ] = [
-        "PROTOCOL",
-        "INSECURE",
-        "HEADERS",
-        "TIMEOUT",
-        "COMPRESSION",
-        "CERTIFICATE",
-        "CLIENT_CERTIFICATE",
-        "CLIENT_KEY",
-    ]
-    .map(|name| variables.otlp_name(name));
-    let protocol = variables
-        .one_of(&protocol, &protocols)?
-        .unwrap_or(Protocol::Protobuf);
-    let is_insecure = variables.one_of(&insecure, &BOOLEANS)? == Some(true);
-    let parse_url = |text: &str| match protocol {
+        headers: variables.otlp("HEADERS", headers).unwrap_or_default(),
+        timeout: (!timeout.is_zero()).then_some(timeout),
+        is_compressed: variables.otlp("COMPRESSION", one_of(&compressions)) == Some(true),
+        tls: tls_options(variables),
+    })
+}
+
+fn endpoint(variables: &mut Variables, protocol: Protocol, has_default: bool) -> Option<Uri> {
+    let is_insecure = variables.otlp("INSECURE", one_of(&BOOLEANS)) == Some(true);
+    let parse = |text: &str, is_base: bool| match protocol {
         Protocol::Grpc if text.contains("://") => url(text),
-        Protocol::Grpc => url(&format!(
-            "{}://{text}",
-            if is_insecure { "http" } else { "https" }
-        )),
-        _ if endpoint.contains("TRACES") => url(text),
-        _ => url(&format!("{}/v1/traces", text.trim_end_matches('/'))),
+        Protocol::Grpc if is_insecure => url(&format!("http://{text}")),
+        Protocol::Grpc => url(&format!("https://{text}")),
+        _ if is_base => url(&format!("{}/v1/traces", text.trim_end_matches('/'))),
+        _ => url(text),
     };
     let default = match protocol {
         Protocol::Grpc => "http://localhost:4317",
         Protocol::Protobuf | Protocol::Json => "http://localhost:4318/v1/traces",
     };
-    let millis = |text: &str| {
-        let millis = text.parse::<u32>().ok().filter(|millis| *millis > 0);
-        millis.ok_or_else(|| "expected a number of milliseconds above 0".to_owned())
-    };
-    let mut file = |name: &str| {
-        variables.parse(name, |path| match std::fs::File::open(path) {
-            Ok(_) => Ok(path.into()),
-            Err(error) => Err(format!("cannot read {path}: {error}")),
-        })
-    };
-    let tls = TlsOptions {
-        roots: file(&authority)?.map_or(Roots::System, Roots::File),
-        identity: match (file(&certificate)?, file(&key)?) {
-            (Some(certificates), Some(key)) => Some(Identity { certificates, key }),
-            (None, None) => None,
-            _ => return Err(format!("OTEL_{certificate} and OTEL_{key} belong together")),
-        },
-        ..TlsOptions::default()
-    };
-    Ok(OtlpSettings {
-        url: variables
-            .parse(endpoint, parse_url)?
-            .unwrap_or(Uri::from_static(default)),
-        protocol,
-        headers: variables.parse(&headers_name, headers)?.unwrap_or_default(),
-        timeout: Duration::from_millis(variables.parse(&timeout, millis)?.unwrap_or(10_000).into()),
-        is_compressed: variables.one_of(&compression, &[("gzip", true), ("none", false)])?
-            == Some(true),
-        tls,
-    })
+    let own = variables.parse("EXPORTER_OTLP_TRACES_ENDPOINT", |text| parse(text, false));
+    own.or_else(|| variables.parse("EXPORTER_OTLP_ENDPOINT", |text| parse(text, true)))
+        .or_else(|| has_default.then(|| Uri::from_static(default)))
 }
 
-/// The variables that are not used yet, without the prefix `OTEL_`.
-struct Variables(BTreeMap<String, String>);
+fn tls_options(variables: &mut Variables) -> TlsOptions {
+    let [roots, certificates, key] =
+        ["CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"].map(|name| {
+            variables.otlp(name, |path| match std::fs::File::open(path) {
+                Ok(_) => Ok(PathBuf::from(path)),
+                Err(error) => Err(format!("cannot read {path}: {error}")),
+            })
+        });
+    if certificates.is_some() != key.is_some() {
+        let problem = "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and _CLIENT_KEY are ignored: each needs the other";
+        variables.problems.push(problem.to_owned());
+    }
+    TlsOptions {
+        roots: roots.map_or(Roots::System, Roots::File),
+        identity: certificates
+            .zip(key)
+            .map(|(certificates, key)| Identity { certificates, key }),
+        ..TlsOptions::default()
+    }
+}
+
+struct Variables {
+    /// The variables that are not used yet, without the prefix `OTEL_`.
+    values: BTreeMap<String, String>,
+    problems: Vec<String>,
+}
 
 impl Variables {
-    /// The variable for traces if it is set, and otherwise the one for all signals.
-    fn otlp_name(&self, setting: &str) -> String {
-        let name = Some(format!("EXPORTER_OTLP_TRACES_{setting}"));
-        let name = name.filter(|name| self.0.contains_key(name));
-        name.unwrap_or_else(|| format!("EXPORTER_OTLP_{setting}"))
+    /// The variable for traces, or else the one for all signals.
+    fn otlp<T>(&mut self, setting: &str, parse: impl Fn(&str) -> Result<T, String>) -> Option<T> {
+        let own = self.parse(&format!("EXPORTER_OTLP_TRACES_{setting}"), &parse);
+        own.or_else(|| self.parse(&format!("EXPORTER_OTLP_{setting}"), &parse))
     }
 
-    /// The error does not have the value, which may be a secret.
-    fn parse<T>(
-        &mut self,
-        name: &str,
-        parse: impl Fn(&str) -> Result<T, String>,
-    ) -> Result<Option<T>, String> {
-        let parsed = self.0.remove(name).map(|text| parse(&text));
-        parsed
-            .transpose()
-            .map_err(|error| format!("invalid OTEL_{name}: {error}"))
+    /// `None` if the variable is not set or invalid. The problem does not have the value, which may be a secret.
+    fn parse<T>(&mut self, name: &str, parse: impl Fn(&str) -> Result<T, String>) -> Option<T> {
+        let parsed = parse(&self.values.remove(name)?);
+        if let Err(error) = &parsed {
+            self.problems
+                .push(format!("OTEL_{name} is ignored: {error}"));
+        }
+        parsed.ok()
     }
+}
 
-    fn one_of<T: Copy>(&mut self, name: &str, words: &[(&str, T)]) -> Result<Option<T>, String> {
-        self.parse(name, |text| {
-            let found = words
-                .iter()
-                .find(|(word, _)| word.eq_ignore_ascii_case(text));
-            let names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-            found
-                .map(|(_, value)| *value)
-                .ok_or_else(|| format!("expected one of {}", names.join(", ")))
-        })
+fn one_of<T: Copy>(words: &[(&str, T)]) -> impl Fn(&str) -> Result<T, String> {
+    move |text| {
+        let found = words
+            .iter()
+            .find(|(word, _)| word.eq_ignore_ascii_case(text));
+        let names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+        let expected = || format!("expected one of {}", names.join(", "));
+        found.map(|(_, value)| *value).ok_or_else(expected)
     }
 }
 
@@ -288,6 +287,7 @@ mod tests {
             ("", None),
             ("*ENDPOINT=", None),
             ("*ENDPOINT=http://a:1 TRACES_EXPORTER=none", None),
+            ("*ENDPOINT=http://a TRACES_EXPORTER=console,otlp", Some("http://a/v1/traces")),
             ("TRACES_EXPORTER=OTLP", Some("http://localhost:4318/v1/traces")),
             ("*ENDPOINT=https://a/base/", Some("https://a/base/v1/traces")),
             ("*ENDPOINT=http://a:1 *TRACES_ENDPOINT=http://[::1]:2/own", Some("http://[::1]:2/own")),
@@ -323,8 +323,34 @@ mod tests {
                 problems.contains(name) && !problems.contains("secret"),
                 "{problems}"
             );
-            assert!(settings.otlp.is_none() && settings.sampling == Sampling::default());
         }
+    }
+
+    #[test]
+    fn an_invalid_value_counts_as_not_set() {
+        let settings = read(
+            "*ENDPOINT=http://a *TRACES_ENDPOINT=b SDK_DISABLED=1 TRACES_EXPORTER=zipkin *PROTOCOL=udp *TIMEOUT=10s *INSECURE=1 \
+             *COMPRESSION=gzip *TRACES_COMPRESSION=zstd *CERTIFICATE=/missing TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=x",
+        );
+        assert_eq!(
+            (
+                settings.problems.len(),
+                settings.is_off,
+                settings.sampling.ratio
+            ),
+            (9, false, 1.0)
+        );
+        let otlp = settings.otlp.unwrap();
+        assert_eq!(otlp.url, "http://a/v1/traces");
+        assert_eq!(
+            (otlp.protocol, otlp.timeout, otlp.is_compressed),
+            (Protocol::Protobuf, Some(TIMEOUT), true)
+        );
+        assert_eq!(
+            read("*ENDPOINT=http://a *TIMEOUT=0").otlp.unwrap().timeout,
+            None
+        );
+        assert!(read("*ENDPOINT=a").otlp.is_none());
     }
 
     #[test]

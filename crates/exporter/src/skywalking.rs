@@ -3,7 +3,7 @@
 //! Each span becomes a segment with one span, whose id is that of the span. So a span can be sent
 //! without waiting for the other spans of its request. A reference links it with its parent.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use catena_registry::{
     Scheme,
@@ -21,12 +21,10 @@ use http::Uri;
 use serde_json::{Value, json};
 
 use crate::{
-    destination::Destination,
-    server::{self, Failure},
+    destination::{Destination, Rejected},
+    server::{self, Failure, TIMEOUT},
     settings,
 };
-
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct SkyWalking {
     url: Uri,
@@ -37,7 +35,7 @@ impl SkyWalking {
     pub(crate) fn new(base: &str) -> Result<Self, String> {
         let url = settings::url(&format!("{}/v3/segments", base.trim_end_matches('/')))?;
         let (name, changes, options) =
-            server::at_url(&url, Scheme::Http, TlsOptions::default(), TIMEOUT)?;
+            server::at_url(&url, Scheme::Http, TlsOptions::default(), Some(TIMEOUT))?;
         let client = HttpClient::new(name, changes, None, options);
         Ok(Self { url, client })
     }
@@ -45,10 +43,11 @@ impl SkyWalking {
 
 #[tonic::async_trait]
 impl Destination for SkyWalking {
-    async fn send(&self, spans: &[FinishedSpan]) -> Result<u64, Failure> {
-        let body = Value::from_iter(spans.iter().map(segment)).to_string();
+    async fn send(&self, spans: &[Arc<FinishedSpan>]) -> Result<Rejected, Failure> {
+        let body = Value::from_iter(spans.iter().map(|span| segment(span))).to_string();
         let request = server::post(self.url.clone(), "application/json", body.into());
-        server::accepted(server::exchange(&self.client, request, None).await?).map(|_| 0)
+        server::accepted(server::exchange(&self.client, request, None).await?)?;
+        Ok(Rejected::default())
     }
 }
 

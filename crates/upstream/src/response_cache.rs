@@ -26,8 +26,17 @@ const RESPONSES_PER_SHARD: usize = 32;
 const OVERHEAD_BYTES: usize = 256;
 
 /// The headers that differ in each call, even if the requests are equal.
-static PER_CALL_HEADERS: [HeaderName; 4] =
-    [TRACEPARENT, TRACESTATE, GRPC_TIMEOUT, REQUEST_TIMEOUT_MS];
+static PER_CALL_HEADERS: [HeaderName; 9] = [
+    TRACEPARENT,
+    TRACESTATE,
+    GRPC_TIMEOUT,
+    REQUEST_TIMEOUT_MS,
+    HeaderName::from_static("sw8"),
+    HeaderName::from_static("b3"),
+    HeaderName::from_static("x-b3-traceid"),
+    HeaderName::from_static("x-b3-spanid"),
+    HeaderName::from_static("x-b3-sampled"),
+];
 
 /// The last good response to each request of a method.
 pub(super) struct ResponseCache {

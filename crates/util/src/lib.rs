@@ -6,9 +6,11 @@ mod hex;
 mod opaque;
 pub mod private;
 pub mod secrets;
+mod shorten;
 mod sqlite;
 
 pub use clock::{millis, now_ms, since_1970};
 pub use hex::hex;
 pub use opaque::Opaque;
+pub use shorten::shorten;
 pub use sqlite::sqlite_url;

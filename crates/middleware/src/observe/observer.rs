@@ -136,9 +136,12 @@ impl RequestObserver {
         };
         self.metrics.finish(&self.context, &outcome);
         let latency = self.latency.unwrap_or(outcome.duration);
-        span::finish(&self.context, &outcome, latency, self.peer);
-        if !self.is_nested {
-            log::write(&self.context, &outcome, self.peer);
+        let recorded = span::finish(&self.context, &outcome, latency, self.peer);
+        let write = || log::write(&self.context, &outcome, self.peer);
+        match recorded {
+            _ if self.is_nested => {}
+            Some(span) => span.in_scope(write),
+            None => write(),
         }
     }
 }

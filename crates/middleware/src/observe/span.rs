@@ -7,7 +7,8 @@ use catena_telemetry::trace::{Attribute, Kind, Span};
 use super::{Outcome, log::SERVER_ERROR_MIN, metrics::method_name};
 use crate::{protocol::Protocol, request::RequestContext};
 
-/// Counts the request, and ends its span. `latency` is the time until the head of the response.
+/// Counts the request, and ends its span. Returns the span if it is recorded. `latency` is the time
+/// until the head of the response.
 ///
 /// The span has the route instead of the path and the query, which may contain secrets.
 pub(super) fn finish(
@@ -15,7 +16,7 @@ pub(super) fn finish(
     outcome: &Outcome,
     latency: Duration,
     peer: Option<SocketAddr>,
-) {
+) -> Option<Span> {
     let (span, route) = (context.span(), context.route_name());
     let method = match context.protocol() {
         Protocol::Http => method_name(context.method()),
@@ -24,9 +25,7 @@ pub(super) fn finish(
     let latency = Some(latency).filter(|_| !context.is_long());
     let has_failed = outcome.status >= SERVER_ERROR_MIN;
     (span.tracer()).count((Kind::Request, method, route), latency, has_failed);
-    let Some(span) = span.kept(context.started(), latency, has_failed) else {
-        return;
-    };
+    let span = span.kept(context.started(), latency, has_failed)?;
     describe(&span, method, route);
     let status = Attribute::Integer(outcome.status.into());
     span.set("http.response.status_code", status);
@@ -43,6 +42,7 @@ pub(super) fn finish(
         (None, false) => {}
     }
     span.end();
+    Some(span)
 }
 
 /// Names the span of a request. `method` is empty for gRPC.

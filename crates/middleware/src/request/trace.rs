@@ -29,10 +29,6 @@ pub const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 /// The response header with the trace id.
 pub const TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
 
-/// The longest `tracestate` that is passed on. The standard recommends at least 512 bytes; longer
-/// values may be dropped.
-const TRACESTATE_BYTES_MAX: usize = 512;
-
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// A span of a trace.
@@ -134,18 +130,6 @@ fn write_hex(bytes: &[u8], digits: &mut [u8]) {
     }
 }
 
-/// The `tracestate` of a request. Several headers form one list, in their order.
-fn trace_state(headers: &HeaderMap) -> Option<HeaderValue> {
-    let states = headers
-        .get_all(TRACESTATE)
-        .iter()
-        .map(HeaderValue::as_bytes);
-    let states: Vec<_> = states.filter(|state| !state.is_empty()).collect();
-    let joined = states.join(&b","[..]);
-    let is_short = !joined.is_empty() && joined.len() <= TRACESTATE_BYTES_MAX;
-    is_short.then(|| HeaderValue::from_bytes(&joined).ok())?
-}
-
 /// The span of the caller.
 pub(crate) fn parent(headers: &HeaderMap) -> Option<SpanContext> {
     const B3: HeaderName = HeaderName::from_static("b3");
@@ -160,10 +144,13 @@ pub(crate) fn parent(headers: &HeaderMap) -> Option<SpanContext> {
         values.next().is_none().then_some(text)
     };
     let w3c = header(TRACEPARENT).and_then(SpanContext::from_traceparent);
-    let w3c = w3c.map(|parent| SpanContext {
-        state: trace_state(headers).and_then(|state| Some(state.to_str().ok()?.into())),
-        ..parent
-    });
+    let states = || {
+        headers
+            .get_all(TRACESTATE)
+            .iter()
+            .map(HeaderValue::as_bytes)
+    };
+    let w3c = w3c.map(|parent| parent.with_state(states()));
     let b3 = || {
         if let Some(text) = header(B3) {
             return SpanContext::from_b3(text);
@@ -199,6 +186,8 @@ mod tests {
         assert_eq!(out[TRACESTATE], "vendor=1");
         let later = of(&format!("01-{ID}-b7ad6b7169203331-01-more"));
         assert_eq!(later.id(), trace.id());
+        of(&format!("00-{ID}-b7ad6b7169203331-ff")).inject(&mut out);
+        assert!(out[TRACEPARENT].as_bytes().ends_with(b"-03"));
     }
 
     #[test]
@@ -216,9 +205,8 @@ mod tests {
                 .map(|state| state.to_str().unwrap().to_owned())
         };
         assert_eq!(sent(&["a=1,b=2", "", "c=3"]).unwrap(), "a=1,b=2,c=3");
-        let long = "d".repeat(TRACESTATE_BYTES_MAX);
         assert_eq!(
-            [sent(&[]), sent(&[""]), sent(&["a=1", &long])],
+            [sent(&[]), sent(&[""]), sent(&["a=1", "b"])],
             [None, None, None]
         );
     }

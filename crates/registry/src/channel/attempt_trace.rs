@@ -61,9 +61,7 @@ impl AttemptTrace {
         let Some(span) = &self.span else {
             return Vec::new();
         };
-        let headers = span
-            .as_parent(self.picked.instance.service.as_str())
-            .headers();
+        let headers = span.call_headers(self.picked.instance.service.as_str());
         let convert = |(name, text): (_, String)| {
             Some((HeaderName::from_static(name), text.try_into().ok()?))
         };

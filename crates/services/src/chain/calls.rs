@@ -132,8 +132,10 @@ pub(crate) async fn send(client: WebClient, mut request: Request<Bytes>) -> Outc
     if let Some(span) = call.as_ref().and_then(Operation::span) {
         span.set_name("POST");
         span.set("server.address", Attribute::Text(&host));
-        if let Ok(parent) = span.context().traceparent().try_into() {
-            request.headers_mut().insert("traceparent", parent);
+        for (name, text) in span.call_headers(&host) {
+            if let Ok(value) = text.try_into() {
+                request.headers_mut().insert(name, value);
+            }
         }
     }
     let outcome = client.head_of(request).await;

@@ -2,13 +2,17 @@
 
 use std::{fmt::Write, time::Duration};
 
+use catena_util::shorten;
 use serde_json::Value;
 use tracing::{
     Event, Level, Metadata,
     field::{Field, Visit},
 };
 
-use crate::trace::Span;
+use crate::trace::{LogLine, Span, TEXT_BYTES_MAX, attribute};
+
+/// The fields that the span of a line has too.
+const SPAN_FIELDS: [&str; 4] = ["trace_id", "span_id", "parent_id", "service"];
 
 /// An event, split into its parts.
 pub(super) struct Line<'a> {
@@ -35,6 +39,31 @@ impl<'a> Line<'a> {
             message,
             fields,
         }
+    }
+
+    /// Adds the line to the trace of the current span, if that span goes to the built-in collector.
+    pub(super) fn record(&self) {
+        let Some(span) = Span::current() else { return };
+        let Some(recorder) = span.collected_by() else {
+            return;
+        };
+        let field = |(name, value): &(&str, Value)| {
+            let text = value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned);
+            attribute(&name.replace('_', "-"), text.as_str().into())
+        };
+        let fields = self.fields.0.iter();
+        let fields = fields.filter(|(name, _)| !SPAN_FIELDS.contains(name));
+        recorder.add_log(LogLine {
+            origin: span.tracer().origin().clone(),
+            trace: span.context().trace,
+            span: span.context().span,
+            time: self.since_epoch,
+            level: self.level(),
+            message: shorten(self.message, TEXT_BYTES_MAX).into_owned(),
+            fields: fields.map(field).collect(),
+        });
     }
 
     pub(super) fn to_json(&self) -> String {

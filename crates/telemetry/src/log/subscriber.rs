@@ -162,6 +162,7 @@ impl<S: Subscriber> Layer<S> for LineLayer {
         let mut message = String::new();
         line::write_message(event, &mut message);
         let line = Line::new(event, now, &message);
+        line.record();
         let text = match self.format {
             Format::Json => line.to_json(),
             Format::Console => line.to_console(),

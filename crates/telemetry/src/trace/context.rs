@@ -7,6 +7,9 @@ use super::Sw8;
 /// The flag of a sampled trace.
 const SAMPLED: u8 = 1;
 
+/// This flag, and the one for a random trace id. Other flags must not be passed on.
+const KNOWN_FLAGS: u8 = SAMPLED | 2;
+
 /// Identifies a span in other processes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SpanContext {
@@ -44,7 +47,7 @@ impl SpanContext {
         let context = Self {
             trace: hex(parts.next()?, 32)?,
             span: hex(parts.next()?, 16)?.try_into().ok()?,
-            flags: hex(parts.next()?, 2)?.try_into().ok()?,
+            flags: hex(parts.next()?, 2)? as u8 & KNOWN_FLAGS,
             ..Self::default()
         };
         // Later versions may append parts; version 0 must not have any.
@@ -95,6 +98,21 @@ impl SpanContext {
         ];
         let present = |(name, text): (_, Option<String>)| Some((name, text?));
         headers.into_iter().filter_map(present).collect()
+    }
+
+    /// Zipkin's headers for a sampled span. Some libraries read only the single header, and others
+    /// only the three.
+    pub(super) fn b3_headers(&self) -> [(&'static str, String); 4] {
+        let (trace, span) = (
+            format!("{:032x}", self.trace),
+            format!("{:016x}", self.span),
+        );
+        [
+            ("b3", format!("{trace}-{span}-1")),
+            ("x-b3-traceid", trace),
+            ("x-b3-spanid", span),
+            ("x-b3-sampled", "1".to_owned()),
+        ]
     }
 
     fn valid(self) -> Option<Self> {

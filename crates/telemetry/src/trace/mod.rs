@@ -15,23 +15,27 @@
 mod context;
 mod current;
 mod layer;
+mod log_line;
 mod operation;
 mod recorder;
 mod sampler;
 mod series;
 mod span;
+mod state;
 mod sw8;
 mod tracer;
 
 pub use context::SpanContext;
 pub use current::Scoped;
 pub(crate) use layer::layer;
+pub use log_line::LogLine;
 pub use opentelemetry_proto::tonic as otlp;
 pub use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 pub use operation::Operation;
 pub use recorder::{FinishedSpan, Recorder};
 pub use sampler::Sampling;
 pub use series::{Figures, Kind, LATENCY_BUCKETS, latency_bucket, latency_bucket_end};
+pub(crate) use span::TEXT_BYTES_MAX;
 pub use span::{Attribute, Span, attribute};
 pub use sw8::Sw8;
 pub use tracer::{Origin, Tracer};

@@ -2,14 +2,15 @@
 
 use std::sync::{
     Arc, Mutex, PoisonError,
-    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use super::{
-    Figures, Origin, Sampling, Tracer, otlp::trace::v1 as otlp, sampler::Sampler, series::Series,
+    Figures, LogLine, Origin, Sampling, Tracer, otlp::trace::v1 as otlp, sampler::Sampler,
+    series::Series,
 };
 
-/// The most spans that wait for the exporter, which takes them four times a second.
+/// The most spans, and the most log lines, that wait for the exporter, which takes them four times a second.
 const WAITING_MAX: usize = 8192;
 
 /// A span that has ended.
@@ -29,9 +30,28 @@ pub struct Recorder {
     pub(super) records_spans: AtomicBool,
     pub(super) counts: AtomicBool,
     pub(super) sends_sw8: AtomicBool,
+    pub(super) has_collector: AtomicBool,
     origins: Mutex<Vec<Arc<Origin>>>,
-    waiting: Mutex<Vec<FinishedSpan>>,
-    dropped: AtomicU64,
+    spans: Waiting<FinishedSpan>,
+    logs: Waiting<LogLine>,
+}
+
+/// The items that wait for the exporter, and the number of those that had no room.
+#[derive(Debug)]
+struct Waiting<T>(Mutex<(Vec<T>, u64)>);
+
+impl<T> Waiting<T> {
+    fn add(&self, item: T) {
+        let (items, dropped) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match items.len() < WAITING_MAX {
+            true => items.push(item),
+            false => *dropped += 1,
+        }
+    }
+
+    fn take(&self) -> (Vec<T>, u64) {
+        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
 }
 
 impl Recorder {
@@ -43,9 +63,10 @@ impl Recorder {
             records_spans: AtomicBool::default(),
             counts: AtomicBool::default(),
             sends_sw8: AtomicBool::default(),
+            has_collector: AtomicBool::default(),
             origins: Mutex::default(),
-            waiting: Mutex::default(),
-            dropped: AtomicU64::default(),
+            spans: Waiting(Mutex::default()),
+            logs: Waiting(Mutex::default()),
         })
     }
 
@@ -88,18 +109,27 @@ impl Recorder {
         self.sends_sw8.store(true, Relaxed);
     }
 
+    /// Keeps the log lines of recorded spans from now on, and adds the headers of other agents to calls.
+    pub fn start_collecting(&self) {
+        self.has_collector.store(true, Relaxed);
+    }
+
     pub(super) fn add(&self, span: FinishedSpan) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        match waiting.len() < WAITING_MAX {
-            true => waiting.push(span),
-            false => drop(self.dropped.fetch_add(1, Relaxed)),
-        }
+        self.spans.add(span);
+    }
+
+    pub(crate) fn add_log(&self, line: LogLine) {
+        self.logs.add(line);
     }
 
     /// The spans that have ended since the last call, and the number of those that had no room.
     pub fn take_spans(&self) -> (Vec<FinishedSpan>, u64) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        (std::mem::take(&mut *waiting), self.dropped.swap(0, Relaxed))
+        self.spans.take()
+    }
+
+    /// The log lines since the last call, and the number of those that had no room.
+    pub fn take_logs(&self) -> (Vec<LogLine>, u64) {
+        self.logs.take()
     }
 
     /// The figures since the last call. A series can appear several times.

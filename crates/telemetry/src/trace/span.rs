@@ -5,10 +5,11 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+use catena_util::shorten;
 use rand::Rng;
 
 use super::{
-    FinishedSpan, SpanContext, SpanKind, Sw8, Tracer,
+    FinishedSpan, Recorder, SpanContext, SpanKind, Sw8, Tracer,
     otlp::{
         common::v1::{AnyValue, KeyValue, any_value::Value},
         trace::v1::{self as otlp, span::Event, status::StatusCode},
@@ -18,7 +19,7 @@ use super::{
 /// The limits of one span. Further attributes and events are counted, and longer texts are cut.
 const ATTRIBUTES_MAX: usize = 64;
 const EVENTS_MAX: usize = 32;
-const TEXT_BYTES_MAX: usize = 2048;
+pub(crate) const TEXT_BYTES_MAX: usize = 2048;
 
 /// The value of an attribute.
 #[derive(Clone, Copy, Debug)]
@@ -42,9 +43,7 @@ impl<'a> From<&'a str> for Attribute<'a> {
 /// An attribute in the form of OTLP.
 pub fn attribute(key: &str, value: Attribute<'_>) -> KeyValue {
     let value = Some(match value {
-        Attribute::Text(text) => {
-            Value::StringValue(text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned())
-        }
+        Attribute::Text(text) => Value::StringValue(shorten(text, TEXT_BYTES_MAX).into_owned()),
         Attribute::Integer(number) => Value::IntValue(number),
         Attribute::Real(number) => Value::DoubleValue(number),
         Attribute::Boolean(value) => Value::BoolValue(value),
@@ -221,9 +220,34 @@ impl Span {
 
     /// The context with which this span is the parent of a span in the service `peer`.
     pub fn as_parent(&self, peer: &str) -> SpanContext {
-        let (context, origin) = (&self.0.context, self.0.tracer.origin());
-        let (recorder, mut sw8) = (self.0.tracer.recorder(), None);
-        if recorder.is_some_and(|recorder| recorder.sends_sw8.load(Relaxed)) {
+        self.context_for(peer, self.0.goes_to_skywalking())
+    }
+
+    /// The headers of a call to `peer`. The agents of SkyWalking and Zipkin read only their own headers,
+    /// which are added if the built-in collector can join their spans with this one.
+    pub fn call_headers(&self, peer: &str) -> Vec<(&'static str, String)> {
+        if self.collected_by().is_none() {
+            return self.as_parent(peer).headers();
+        }
+        let mut headers = self.context_for(peer, true).headers();
+        headers.extend(self.0.context.b3_headers());
+        headers
+    }
+
+    /// The recorder, if this span goes to the built-in collector.
+    pub(crate) fn collected_by(&self) -> Option<&Recorder> {
+        self.0.record.as_ref()?;
+        let recorder = self.0.tracer.recorder();
+        recorder.filter(|recorder| recorder.has_collector.load(Relaxed))
+    }
+
+    fn context_for(&self, peer: &str, has_sw8: bool) -> SpanContext {
+        let (context, origin, mut sw8) = (&self.0.context, self.0.tracer.origin(), None);
+        // Agents ignore a header with an empty part.
+        let part = |text: &str| if text.is_empty() { "unknown" } else { text }.to_owned();
+        if has_sw8 {
+            // Only SkyWalking's server needs the instance, whose id can have an internal address.
+            let instance = self.0.goes_to_skywalking().then(|| origin.instance());
             self.0.change(&mut |span| {
                 let trace = context.sw8.as_ref().map(|sw8| sw8.trace.clone());
                 sw8 = Some(Arc::new(Sw8 {
@@ -231,10 +255,10 @@ impl Span {
                     trace: trace.unwrap_or_else(|| format!("{:032x}", context.trace)),
                     segment: format!("{:016x}", context.span),
                     span: 0,
-                    service: origin.service().to_owned(),
-                    instance: origin.instance().to_owned(),
-                    endpoint: span.name.clone(),
-                    address: peer.to_owned(),
+                    service: part(origin.service()),
+                    instance: part(instance.unwrap_or_default()),
+                    endpoint: part(&span.name),
+                    address: part(peer),
                 }));
             });
         }
@@ -246,10 +270,15 @@ impl Span {
 }
 
 impl Inner {
+    fn goes_to_skywalking(&self) -> bool {
+        let recorder = self.tracer.recorder();
+        recorder.is_some_and(|recorder| recorder.sends_sw8.load(Relaxed))
+    }
+
     fn start_record(&mut self, started: Instant) {
         let start = (SystemTime::now() - started.elapsed()).duration_since(UNIX_EPOCH);
         let (context, parent) = (&self.context, self.parent.map(u64::to_be_bytes));
-        let sw8 = context.sw8.iter();
+        let sw8 = context.sw8.iter().filter(|_| self.goes_to_skywalking());
         let sw8 = sw8.map(|sw8| attribute("sw8", Attribute::Text(&sw8.header())));
         let span = otlp::Span {
             trace_id: context.trace.to_be_bytes().to_vec(),

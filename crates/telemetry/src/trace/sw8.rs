@@ -64,12 +64,21 @@ impl Sw8 {
         parts.join("-")
     }
 
-    /// The same span with the ids of W3C Trace Context. Ids in other formats are hashed.
+    /// The same span with the ids of W3C Trace Context.
     pub(super) fn context(&self) -> SpanContext {
-        let trace = hex(&self.trace, 32).unwrap_or_else(|| fnv(&self.trace));
-        let span = hex(&self.segment, 16);
-        let span = span.unwrap_or_else(|| fnv(&format!("{}-{}", self.segment, self.span)));
-        SpanContext::new(trace, span as u64, self.is_sampled)
+        let span = Self::span_id(&self.segment, self.span);
+        SpanContext::new(Self::trace_id(&self.trace), span, self.is_sampled)
+    }
+
+    /// The id of a trace in W3C Trace Context. An id in another format is hashed.
+    pub fn trace_id(trace: &str) -> u128 {
+        hex(trace, 32).unwrap_or_else(|| fnv(trace))
+    }
+
+    /// The id of a span in W3C Trace Context. A span of Catena is a segment that has the span's id.
+    pub fn span_id(segment: &str, span: u32) -> u64 {
+        let own = hex(segment, 16).filter(|_| span == 0);
+        own.unwrap_or_else(|| fnv(&format!("{segment}-{span}"))) as u64
     }
 }
 

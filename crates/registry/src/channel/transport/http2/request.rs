@@ -35,7 +35,9 @@ pub(super) fn prepare(request: &mut Request<()>, scheme: &Scheme, authority: &Au
         match name.as_str() {
             // These values differ in each request. Unless they are sensitive, HPACK adds them to its
             // table, where they displace the values that are repeated.
-            "grpc-timeout" | "traceparent" => value.set_sensitive(true),
+            "grpc-timeout" | "traceparent" | "sw8" | "b3" | "x-b3-traceid" | "x-b3-spanid" => {
+                value.set_sensitive(true)
+            }
             "te" if value == "trailers" => {}
             // RFC 9113, section 8.2.2.
             "connection" | "keep-alive" | "proxy-connection" | "te" | "transfer-encoding"
