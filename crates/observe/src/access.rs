@@ -38,7 +38,12 @@ pub(crate) fn protect(router: Router, app: &App, key: SharedKey) -> Router {
 
 async fn check(State(key): State<SharedKey>, request: Request, next: Next) -> Response {
     let protocol = RequestContext::current().map_or(Protocol::Http, |it| it.protocol());
-    match admit(&key, request.headers().get(KEY_HEADER).cloned()).await {
+    // SkyWalking's agents can send only this header.
+    let given = [KEY_HEADER, "authentication"]
+        .iter()
+        .find_map(|name| request.headers().get(*name))
+        .cloned();
+    match admit(&key, given).await {
         Ok(()) => next.run(request).await,
         Err(error) => protocol.error_response(error),
     }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use catena_app::{
-    Access, App, RunningService, Service, StartError,
+    App, RunningService, Service, StartError,
     module::{
         Context, DatabaseFile, DocumentResult, Examples, Key, KeyPrefix, KnownNames, Lookup,
         Module, ModuleSettings, Names, Placement, PortFlag, Reader, TypedKey, clap, parse,
@@ -159,7 +159,6 @@ impl Module for CollectorModule {
             protect(ingest, app, ingest_key(app)).merge(protect(queries, app, query_key(app)));
         let service = Service::new(COLLECTOR)
             .http(routes)
-            .access("/v1/{*rest}", Access::Public)
             .without_mesh()
             .without_traces();
         let service = traces::add_to(service, context, spans, history);

@@ -9,6 +9,7 @@ mod keys;
 mod outages;
 mod routes;
 mod stored_text;
+mod trace_logs;
 
 use anyhow::Result;
 use framework::Suite;
@@ -27,6 +28,7 @@ const CASES: &[&[Case]] = &[
     keys::CASES,
     routes::CASES,
     stored_text::CASES,
+    trace_logs::CASES,
 ];
 
 pub(crate) fn add(suite: &mut Suite) {

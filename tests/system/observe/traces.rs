@@ -139,6 +139,17 @@ async fn one_trace_covers_an_order_across_crashes(chain: &mut Chain) -> Result<(
         );
     }
 
+    let has_line = |lines: &[String]| {
+        let is_line =
+            |it: &String| it.contains("gateway INFO request") && it.contains("route=/orders");
+        lines
+            .windows(2)
+            .any(|it| it[0].contains("POST /orders") && is_line(&it[1]))
+    };
+    chain
+        .ctl_until(&format!("trace {}", trace.id), has_line)
+        .await?;
+
     // The order waits for the payment service, while the order service is killed.
     chain.kill("payment")?;
     let order = chain.gateway.place("ann", "a", 1).await?;
@@ -212,6 +223,10 @@ async fn spans_have_no_secrets_and_need_the_key(chain: &mut Chain) -> Result<()>
     let address = chain.address("collector", "collector").to_owned();
     for (method, path) in [
         ("POST", "/v1/traces"),
+        ("POST", "/v1/logs"),
+        ("POST", "/v3/segments"),
+        ("POST", "/api/v2/spans"),
+        ("POST", "/skywalking.v3.TraceSegmentReportService/collect"),
         ("GET", &format!("/v1/traces/{}", trace.id)),
     ] {
         let status = async || {

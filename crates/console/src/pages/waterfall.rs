@@ -1,17 +1,21 @@
-//! One trace as a waterfall, and the details of a span.
+//! One trace as a waterfall with its log lines, and the details of a span.
 
-use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use catena_middleware::Result;
-use catena_observe::traces::{Attributes, Row, SpanKind, Trace};
+use catena_observe::traces::{Attributes, LogLine, Row, SpanKind, Trace};
+use catena_util::secrets::attributes::{Secrets, without_secrets as hide};
 use maud::{Markup, html};
 
 use super::Page;
 use crate::{
     console::{Console, part, within},
     params::{Params, link, link_to},
-    secrets::{hide, hide_value},
-    view::{Paging, Tone, badge, micros, notice, percent, t, time},
+    view::{Paging, Tone, badge, micros, notice, percent, shorten, t, time},
 };
 
 /// Large traces take longer than other parts.
@@ -19,6 +23,9 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 const PAGE_ROWS: usize = 200;
 const SLOWEST: usize = 3;
+
+/// A log line shows this much until the user opens it.
+const LINE_CHARS_MAX: usize = 300;
 
 /// Deeper spans are not indented further.
 const DEPTH_MAX: u32 = 20;
@@ -81,11 +88,18 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
                 @let row = &trace.rows[*at];
                 @let colour = services.binary_search(&&*row.service).unwrap_or(0) % COLOURS;
                 (bar(&trace, row, waits[*at], colour, slowest[0].0 == *at))
+                @for line in &row.logs { (log_line(line, row.depth + 1)) }
             }
             (paging.links)
         }
+        @if !trace.logs.is_empty() {
+            section.card {
+                h2 { (t("Log lines without a span", "没有 Span 的日志")) }
+                @for line in &trace.logs { (log_line(line, 0)) }
+            }
+        }
     };
-    let title = trace.rows.first().map(|root| hide(&root.name));
+    let title = trace.rows.first().map(|root| hide(&root.name).into_owned());
     Ok(Page::new(&title.unwrap_or(id), content))
 }
 
@@ -116,7 +130,7 @@ fn slowest<'a>(trace: &'a Trace, waits: &[i64]) -> Vec<(usize, &'a Row)> {
     rows
 }
 
-/// Whether a span is a successful call without children or events that takes under 2 % of the trace.
+/// Whether a span is a successful call without children, events or log lines that takes under 2 % of the trace.
 fn is_minor(trace: &Trace, at: usize) -> bool {
     let row = &trace.rows[at];
     let is_leaf = trace
@@ -124,7 +138,7 @@ fn is_minor(trace: &Trace, at: usize) -> bool {
         .get(at + 1)
         .is_none_or(|next| next.depth <= row.depth);
     let is_plain = row.kind == SpanKind::Client && row.error.is_none() && row.events.is_empty();
-    is_leaf && is_plain && share(row.duration_us, trace) < 0.02
+    is_leaf && is_plain && row.logs.is_empty() && share(row.duration_us, trace) < 0.02
 }
 
 fn share(time_us: i64, trace: &Trace) -> f64 {
@@ -133,12 +147,19 @@ fn share(time_us: i64, trace: &Trace) -> f64 {
 
 fn facts(trace: &Trace) -> Markup {
     let failed = trace.rows.iter().filter(|row| row.error.is_some()).count();
+    let corrected = trace.rows.iter().filter(|row| row.clock_us != 0);
+    let clocks = BTreeMap::from_iter(corrected.map(|row| (&row.service, row.clock_us)));
     html! {
         p.row {
             code { (trace.id) } (time(trace.start_us / 1000)) strong { (micros(trace.duration_us)) }
             span { (trace.rows.len()) (t(" spans", " 个 Span")) }
             @if failed > 0 { (badge(Tone::Bad, &format!("{failed} {}", t("failed", "个失败")))) }
             @if trace.dropped > 0 { (badge(Tone::Warning, &format!("{} {}", trace.dropped, t("dropped", "个已丢弃")))) }
+            @if trace.logs_omitted > 0 { (badge(Tone::Warning, &format!("{} {}", trace.logs_omitted, t("log lines left out", "行日志未显示")))) }
+            @for (service, clock_us) in clocks {
+                @let direction = if clock_us > 0 { t("clock behind by", "时钟落后") } else { t("clock ahead by", "时钟超前") };
+                (badge(Tone::Warning, &format!("{service}: {direction} {}", micros(clock_us.abs()))))
+            }
         }
     }
 }
@@ -175,6 +196,29 @@ fn bar(trace: &Trace, row: &Row, wait_us: i64, colour: usize, is_slowest: bool) 
     }
 }
 
+fn log_line(line: &LogLine, depth: u32) -> Markup {
+    let tone = match &*line.level {
+        "error" | "fatal" => Tone::Bad,
+        "warn" => Tone::Warning,
+        _ => Tone::Plain,
+    };
+    let (message, mut secrets) = (hide(&line.message), Secrets::default());
+    let field = |(key, value): (&String, &String)| format!(" {key}={}", secrets.hide(key, value));
+    let fields = String::from_iter(line.attributes.iter().map(field));
+    let sign = if line.offset_us < 0 { "−" } else { "+" };
+    html! {
+        details.log {
+            summary {
+                svg width=(depth.min(DEPTH_MAX) * 9) height="1" aria-hidden="true" {}
+                (badge(tone, if line.level.is_empty() { "log" } else { &line.level }))
+                span.muted { " " (sign) (micros(line.offset_us.abs())) " " }
+                code { (shorten(&message, LINE_CHARS_MAX)) span.muted { (shorten(&fields, LINE_CHARS_MAX)) } }
+            }
+            div { pre { (line.service) ": " (message) } (attributes(&line.attributes)) }
+        }
+    }
+}
+
 /// The script reads this when the user opens a row.
 pub(crate) async fn span(console: &Console, params: &Params) -> Result<Markup> {
     let span = part(
@@ -199,8 +243,10 @@ pub(crate) async fn span(console: &Console, params: &Params) -> Result<Markup> {
     })
 }
 
+/// Files of earlier releases, and the spans of Catena's own services, can have secrets.
 fn attributes(attributes: &Attributes) -> Markup {
+    let mut secrets = Secrets::default();
     html! {
-        dl.facts { @for (key, value) in attributes { dt { (key) } dd { code { (hide_value(key.as_bytes(), value.as_bytes())) } } } }
+        dl.facts { @for (key, value) in attributes { dt { (key) } dd { code { (secrets.hide(key, value)) } } } }
     }
 }

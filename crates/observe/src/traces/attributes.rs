@@ -14,10 +14,8 @@ use std::borrow::Cow;
 use catena_telemetry::trace::otlp::common::v1::{AnyValue, KeyValue, any_value::Value};
 use catena_util::{
     hex,
-    secrets::{
-        attributes::{HIDDEN, Secrets},
-        mentions_secret,
-    },
+    secrets::attributes::{HIDDEN, Secrets, names_secret},
+    shorten,
 };
 use serde_json::Value as Json;
 
@@ -28,55 +26,98 @@ const EQUALS: u8 = 0xfe;
 const ITEM: u8 = 0xfd;
 
 /// Longer keys and values are cut.
-const TEXT_BYTES_MAX: usize = 4096;
+pub(super) const TEXT_BYTES_MAX: usize = 4096;
 
-/// The attributes, the events or the links of a span end after this size.
-const COLUMN_BYTES_MAX: usize = 32 << 10;
+/// If the attributes need more than their room, long values are cut further, down to this size.
+const TEXT_BYTES_MIN: usize = 256;
 
-/// The attribute of a span or an event of which attributes are left out.
+/// The room for the attributes, for the events and for the links of a span.
+pub(super) const COLUMN_BYTES_MAX: usize = 32 << 10;
+
+/// The starts of the keys that are left out last.
+#[rustfmt::skip]
+const PREFERRED: [&str; 10] = ["db.", "error", "exception.", "http.", "messaging.", "peer.", "rpc.", "server.", "service.", "url."];
+
+/// The attribute of a span, an event or a log line of which parts are left out.
 const CUT: &str = "catena.truncated";
 
-/// Appends attributes to a column. With `secrets`, it hides them.
-pub(super) fn write(out: &mut Vec<u8>, attributes: &[KeyValue], mut secrets: Option<&mut Secrets>) {
-    for attribute in attributes {
-        if out.len() > COLUMN_BYTES_MAX {
-            write_pair(out, NEXT, CUT, "true");
-            break;
+/// OpenTelemetry's names for the numbers of attributes, events and links that are left out.
+const DROPPED: [&str; 3] = [
+    "otel.dropped_attributes_count",
+    "otel.dropped_events_count",
+    "otel.dropped_links_count",
+];
+
+/// Appends attributes to a column, in about `room` bytes. With `secrets`, it hides them.
+pub(super) fn write(
+    out: &mut Vec<u8>,
+    attributes: &[KeyValue],
+    secrets: Option<&mut Secrets>,
+    room: usize,
+) {
+    write_with_dropped(out, attributes, secrets, room, [0; 3]);
+}
+
+/// Like [`write`], for a span that has lost these numbers of attributes, events and links already.
+pub(super) fn write_with_dropped(
+    out: &mut Vec<u8>,
+    attributes: &[KeyValue],
+    mut secrets: Option<&mut Secrets>,
+    room: usize,
+    mut dropped: [usize; 3],
+) {
+    let mut pairs = Vec::with_capacity(attributes.len());
+    for KeyValue { key, value, .. } in attributes {
+        let mut text = text(value.as_ref());
+        if let Some(Cow::Owned(hidden)) = secrets.as_mut().map(|it| it.hide(key, &text)) {
+            text = hidden.into();
         }
-        let (key, value) = (&attribute.key, attribute.value.as_ref());
-        let text = text(value);
-        // Numbers such as `gen_ai.usage.input_tokens` are no secrets.
-        let is_number = matches!(
-            value,
-            Some(AnyValue {
-                value: Some(Value::IntValue(_))
-            })
-        );
-        let replacement = match &mut secrets {
-            Some(secrets) if !(is_number && key.ends_with("tokens")) => {
-                secrets.replacement(key, &text)
-            }
-            Some(_) | None => None,
-        };
-        write_pair(out, NEXT, key, replacement.as_deref().unwrap_or(&text));
+        pairs.push((cut(key, TEXT_BYTES_MIN), text));
+    }
+    let size =
+        |(key, text): &(&str, Cow<'_, str>), text_max| key.len() + text.len().min(text_max) + 2;
+    let total = |pairs: &[_], text_max| pairs.iter().map(|it| size(it, text_max)).sum::<usize>();
+    let mut text_max = TEXT_BYTES_MAX;
+    while text_max > TEXT_BYTES_MIN && total(&pairs, text_max) > room {
+        text_max /= 2;
+    }
+    if total(&pairs, text_max) > room {
+        // People search for short values, such as ids.
+        pairs.sort_by_cached_key(|it| {
+            (
+                !PREFERRED.iter().any(|start| it.0.starts_with(start)),
+                size(it, text_max),
+            )
+        });
+        let mut used = 0;
+        pairs.retain(|it| {
+            used += size(it, text_max);
+            used <= room
+        });
+        dropped[0] += attributes.len() - pairs.len();
+    }
+    for (key, text) in &pairs {
+        write_pair(out, NEXT, key, &shorten(text, text_max));
+    }
+    for (key, count) in DROPPED.iter().zip(dropped).filter(|(_, count)| *count > 0) {
+        write_pair(out, NEXT, key, &count.to_string());
+    }
+    if dropped != [0; 3] {
+        write_pair(out, NEXT, CUT, "true");
     }
     out.push(NEXT);
 }
 
-/// Begins an event or a link, whose attributes must follow. Returns `false` if the column is full.
-pub(super) fn write_item(out: &mut Vec<u8>, first: &str, second: &str) -> bool {
-    let has_room = out.len() <= COLUMN_BYTES_MAX;
-    if has_room {
-        write_pair(out, ITEM, first, second);
-    }
-    has_room
+/// Begins an event or a link, whose attributes must follow.
+pub(super) fn write_item(out: &mut Vec<u8>, first: &str, second: &str) {
+    write_pair(out, ITEM, first, second);
 }
 
 fn write_pair(out: &mut Vec<u8>, start: u8, key: &str, value: &str) {
     out.push(start);
-    out.extend_from_slice(cut(key, TEXT_BYTES_MAX).as_bytes());
+    out.extend_from_slice(cut(key, TEXT_BYTES_MIN).as_bytes());
     out.push(EQUALS);
-    out.extend_from_slice(cut(value, TEXT_BYTES_MAX).as_bytes());
+    out.extend_from_slice(shorten(value, TEXT_BYTES_MAX).as_bytes());
 }
 
 /// The bytes that a column has if it has this attribute.
@@ -131,7 +172,7 @@ pub(super) fn cut(text: &str, bytes_max: usize) -> &str {
     }
 }
 
-fn text(value: Option<&AnyValue>) -> Cow<'_, str> {
+pub(super) fn text(value: Option<&AnyValue>) -> Cow<'_, str> {
     match value {
         Some(AnyValue {
             value: Some(Value::StringValue(text)),
@@ -146,9 +187,10 @@ fn text(value: Option<&AnyValue>) -> Cow<'_, str> {
 
 /// The decoders limit the depth of a value.
 fn json(value: Option<&AnyValue>) -> Json {
-    let entry = |it: &KeyValue| match mentions_secret(&it.key) {
-        true => (it.key.clone(), HIDDEN.into()),
-        false => (it.key.clone(), json(it.value.as_ref())),
+    let entry = |it: &KeyValue| match json(it.value.as_ref()) {
+        // Numbers are checked later, as a part of the whole text.
+        value if names_secret(&it.key) && !value.is_number() => (it.key.clone(), HIDDEN.into()),
+        value => (it.key.clone(), value),
     };
     match value.and_then(|it| it.value.as_ref()) {
         Some(Value::StringValue(text)) => text.as_str().into(),

@@ -1,6 +1,7 @@
 //! [`Batch`]: the spans of one request, checked and converted to rows.
 
 use std::{
+    collections::BTreeSet,
     hash::{DefaultHasher, Hasher},
     sync::Arc,
 };
@@ -14,11 +15,12 @@ use catena_telemetry::trace::otlp::{
 };
 use catena_util::{
     hex,
-    secrets::attributes::{Secrets, without_url_secrets},
+    secrets::attributes::{Secrets, without_secrets},
+    shorten,
 };
 
 use super::{
-    attributes::{self, cut, find},
+    attributes::{self, COLUMN_BYTES_MAX, cut, find},
     figures::Observation,
 };
 
@@ -27,6 +29,9 @@ pub(super) const NAME_BYTES_MAX: usize = 256;
 
 /// The most events that a row of the waterfall names.
 const EVENT_NAMES_MAX: usize = 4;
+
+/// The room for the attributes of an event or a link.
+const ITEM_BYTES_MAX: usize = 16 << 10;
 
 /// The limits of one transaction, which bound the growth of the WAL.
 const CHUNK_SPANS_MAX: usize = 512;
@@ -61,6 +66,7 @@ pub(super) struct Chunk {
 pub(super) struct Batch {
     pub(super) chunks: Vec<Chunk>,
     pub(super) observations: Vec<Observation>,
+    pub(super) traces: BTreeSet<u128>,
     /// The number of spans with invalid ids or times.
     pub(super) rejected: i64,
 }
@@ -105,9 +111,10 @@ impl Batch {
         now_ms: i64,
     ) {
         let [attributes, events, links] = details(span, head, secrets);
+        self.traces.insert(head.trace);
         let bytes = attributes.len() + events.len() + links.len() + span.name.len();
         let error = span.status.as_ref().filter(|_| head.has_failed);
-        let error = error.map(|status| without_url_secrets(&status.message));
+        let error = error.map(|status| without_secrets(&status.message));
         let row = values![
             span.trace_id.clone(),
             now_ms,
@@ -117,8 +124,8 @@ impl Batch {
             head.parent,
             resource.id,
             span.kind,
-            cut(&without_url_secrets(&span.name), NAME_BYTES_MAX),
-            error.as_ref().map(|text| cut(text, NAME_BYTES_MAX)),
+            &*shorten(&without_secrets(&span.name), NAME_BYTES_MAX),
+            error.map(|text| shorten(&text, NAME_BYTES_MAX).into_owned()),
             event_names(span),
             attributes,
             events,
@@ -148,9 +155,9 @@ impl Resource {
             || find(given, &["telemetry.sdk.name"]) == Some("catena");
         let name =
             |keys, default| cut(find(given, keys).unwrap_or(default), NAME_BYTES_MAX).to_owned();
-        let service = name(&["service.name"], "unknown_service");
+        let service = service_name(find(given, &["service.name"]));
         let (mut attributes, mut hasher) = (Vec::new(), DefaultHasher::new());
-        attributes::write(&mut attributes, given, Some(secrets));
+        attributes::write(&mut attributes, given, Some(secrets), COLUMN_BYTES_MAX);
         hasher.write(&attributes);
         hasher.write(service.as_bytes());
         Self {
@@ -164,13 +171,15 @@ impl Resource {
     }
 }
 
+/// The name under which the spans and log lines of a service are kept.
+pub(super) fn service_name(given: Option<&str>) -> String {
+    cut(given.unwrap_or("unknown_service"), NAME_BYTES_MAX).to_owned()
+}
+
 impl Head {
     fn of(span: &Span) -> Option<Self> {
         let id = |bytes: &[u8]| bytes.try_into().ok().map(i64::from_be_bytes);
-        let parent = match &*span.parent_span_id {
-            [] => 0,
-            bytes => id(bytes)?,
-        };
+        let parent = id(&span.parent_span_id).unwrap_or(0);
         let head = Self {
             trace: u128::from_be_bytes((*span.trace_id).try_into().ok()?),
             id: id(&span.span_id)?,
@@ -193,27 +202,77 @@ fn micros(nanos: u64) -> i64 {
 
 /// The columns with the attributes, the events and the links.
 fn details(span: &Span, head: &Head, mut secrets: Option<&mut Secrets>) -> [Vec<u8>; 3] {
-    let (mut own, mut events, mut links) = (Vec::with_capacity(256), Vec::new(), Vec::new());
-    attributes::write(&mut own, &span.attributes, secrets.as_deref_mut());
-    for event in &span.events {
-        let offset = micros(event.time_unix_nano) - head.start_us;
-        if attributes::write_item(&mut events, &offset.to_string(), &event.name) {
-            attributes::write(&mut events, &event.attributes, secrets.as_deref_mut());
-        }
+    let (events, events_kept) = events(span, head, secrets.as_deref_mut());
+    let (mut own, mut links, mut links_kept) = (Vec::with_capacity(256), Vec::new(), 0);
+    while let Some(link) = span
+        .links
+        .get(links_kept)
+        .filter(|_| links.len() < COLUMN_BYTES_MAX)
+    {
+        attributes::write_item(&mut links, &hex(&link.trace_id), &hex(&link.span_id));
+        attributes::write(
+            &mut links,
+            &link.attributes,
+            secrets.as_deref_mut(),
+            ITEM_BYTES_MAX,
+        );
+        links_kept += 1;
     }
-    for link in &span.links {
-        if attributes::write_item(&mut links, &hex(&link.trace_id), &hex(&link.span_id)) {
-            attributes::write(&mut links, &link.attributes, secrets.as_deref_mut());
-        }
-    }
+    let dropped = [
+        span.dropped_attributes_count as usize,
+        span.dropped_events_count as usize + span.events.len() - events_kept,
+        span.dropped_links_count as usize + span.links.len() - links_kept,
+    ];
+    attributes::write_with_dropped(
+        &mut own,
+        &span.attributes,
+        secrets,
+        COLUMN_BYTES_MAX,
+        dropped,
+    );
     [own, events, links]
+}
+
+/// The column with the events, and their number. The last exceptions get their room first.
+fn events(span: &Span, head: &Head, mut secrets: Option<&mut Secrets>) -> (Vec<u8>, usize) {
+    let events = || span.events.iter().enumerate();
+    let exceptions = events().rev().filter(|(_, it)| it.name == "exception");
+    let (mut items, mut bytes) = (Vec::new(), 0);
+    for (index, event) in exceptions.chain(events().filter(|(_, it)| it.name != "exception")) {
+        if bytes >= COLUMN_BYTES_MAX {
+            break;
+        }
+        let (offset, mut item) = (micros(event.time_unix_nano) - head.start_us, Vec::new());
+        attributes::write_item(
+            &mut item,
+            &offset.to_string(),
+            &without_secrets(&event.name),
+        );
+        attributes::write(
+            &mut item,
+            &event.attributes,
+            secrets.as_deref_mut(),
+            ITEM_BYTES_MAX,
+        );
+        bytes += item.len();
+        items.push((index, item));
+    }
+    items.sort_unstable();
+    let count = items.len();
+    (
+        Vec::from_iter(items.into_iter().map(|(_, item)| item)).concat(),
+        count,
+    )
 }
 
 fn event_names(span: &Span) -> String {
     let mut names = String::new();
     for event in span.events.iter().take(EVENT_NAMES_MAX) {
         names += if names.is_empty() { "" } else { ", " };
-        names += cut(&event.name, NAME_BYTES_MAX / EVENT_NAMES_MAX);
+        names += cut(
+            &without_secrets(&event.name),
+            NAME_BYTES_MAX / EVENT_NAMES_MAX,
+        );
     }
     if span.events.len() > EVENT_NAMES_MAX {
         names += ", …";

@@ -15,7 +15,7 @@ use catena_middleware::{Error, Result};
 use serde::Serialize;
 
 use super::{
-    Attributes, RESULTS_MAX, Row, Search, Sort, SpanDetails, Status, Trace, TraceSummary,
+    Attributes, LogLine, RESULTS_MAX, Row, Search, Sort, SpanDetails, Status, Trace, TraceSummary,
     ids::invalid,
 };
 use crate::{Client, access::ingest_key, parse_time};
@@ -172,7 +172,34 @@ fn waterfall(trace: &Trace) -> String {
             notes(row),
         ]
     }));
-    format!("{text}\n{}", table(&rows))
+    if trace.logs_omitted > 0 {
+        text += &format!(", log lines left out: {}", trace.logs_omitted);
+    }
+    let table = table(&rows);
+    let mut logs = [&[][..]]
+        .into_iter()
+        .chain(trace.rows.iter().map(|row| &*row.logs));
+    for line in table.lines() {
+        text.extend(["\n", line]);
+        text.extend(logs.next().unwrap_or_default().iter().map(log_line));
+    }
+    if !trace.logs.is_empty() {
+        text += "\nlog lines without a span:";
+        text.extend(trace.logs.iter().map(log_line));
+    }
+    text + "\n"
+}
+
+/// A log line, with a line break before it.
+fn log_line(line: &LogLine) -> String {
+    let (offset, level) = (time(line.offset_us), line.level.to_uppercase());
+    let mut text = format!("  log {offset} {} {level} {}", line.service, line.message);
+    text.extend(
+        line.attributes
+            .iter()
+            .map(|(key, value)| format!(" {key}={value}")),
+    );
+    format!("\n{}", catena_text::printable(&text))
 }
 
 fn indented_name(row: &Row) -> String {
@@ -206,6 +233,10 @@ fn notes(row: &Row) -> String {
             .as_ref()
             .map(|reason| format!("ERROR {reason}").trim_end().to_owned()),
         row.is_orphan.then(|| "parent missing".to_owned()),
+        (row.clock_us != 0).then(|| {
+            let direction = if row.clock_us > 0 { "behind" } else { "ahead" };
+            format!("clock {} {direction}", time(row.clock_us.abs()))
+        }),
         (!row.events.is_empty()).then(|| format!("[{}]", row.events)),
     ];
     Vec::from_iter(notes.into_iter().flatten()).join(" ")

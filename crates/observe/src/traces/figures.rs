@@ -13,7 +13,7 @@ use std::{
 use catena_data::QUEUE;
 use catena_exporter::{Figures, Kind, Series, SeriesKey};
 use catena_telemetry::trace::{latency_bucket, otlp::trace::v1::Span};
-use catena_util::secrets::attributes::without_url_secrets;
+use catena_util::secrets::attributes::without_secrets;
 
 use super::{
     SpanKind,
@@ -59,7 +59,7 @@ pub(super) struct Observation {
 impl Observation {
     pub(super) fn of(resource: &Arc<Resource>, head: Head, span: &Span) -> Option<Self> {
         let find = |keys| find(&span.attributes, keys).map(|it| cut(it, NAME_BYTES_MAX));
-        let name = without_url_secrets(&span.name);
+        let name = without_secrets(&span.name);
         let name = cut(&name, NAME_BYTES_MAX);
         let topic = || find(&["messaging.destination.name"]).unwrap_or(name);
         let (kind, peer, detail) = match SpanKind::of(span.kind.into()) {

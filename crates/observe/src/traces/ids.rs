@@ -3,11 +3,15 @@
 use std::ops::RangeInclusive;
 
 use catena_middleware::{Error, Result, reasons};
+use catena_telemetry::trace::Sw8;
 
 /// Parses the id of a trace, or a `traceparent` header. B3 has ids of 16 digits, and some programs
-/// omit leading zeros.
+/// omit leading zeros. SkyWalking's agents write ids with three parts into their logs.
 pub(super) fn trace(text: &str) -> Result<[u8; 16]> {
     let text = text.trim();
+    if text.split('.').filter(|part| !part.is_empty()).count() >= 3 {
+        return Ok(Sw8::trace_id(text).to_be_bytes());
+    }
     let id = text.split('-').nth(1).filter(|id| id.len() == 32);
     let id = number(id.unwrap_or(text), 16..=32).map(u128::to_be_bytes);
     id.ok_or_else(|| invalid("the id of a trace has 32 hexadecimal digits"))

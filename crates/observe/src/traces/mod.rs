@@ -1,24 +1,25 @@
-//! Receives spans with OTLP, keeps them, and finds them.
+//! Receives spans and their log lines, keeps them, and finds them.
 //!
 //! ```text
-//!   otlp ─► ingest ─► batch ─┬─► store ◄─ search, waterfall ◄─ routes ◄─ client ◄─ ctl
-//!                            └─► figures ─► history
+//!   receive ─► ingest ─► batch, logs ─┬─► store ◄─ search, waterfall, clocks ◄─ routes ◄─ client ◄─ ctl
+//!                                     └─► figures ─► history
 //! ```
 //!
-//! A request is answered after its spans are on disk. A span that arrives twice is kept once, so a
-//! sender can repeat any request.
+//! A request is answered after its content is on disk. A span or a line that arrives twice is kept once,
+//! so a sender can repeat any request.
 
 mod attributes;
 mod batch;
 mod client;
+mod clocks;
 mod ctl;
 mod figures;
 mod ids;
 mod ingest;
+mod logs;
 mod model;
-mod otlp;
 mod query;
-mod repair;
+mod receive;
 mod routes;
 mod search;
 mod service;
@@ -29,7 +30,7 @@ mod waterfall;
 
 pub(crate) use ctl::{command, run_command};
 pub use model::{
-    Attributes, Event, Link, RESULTS_MAX, Row, Search, Sort, SpanDetails, SpanKind, Status, Trace,
+    Attributes, Event, Link, LogLine, RESULTS_MAX, Row, Search, Sort, SpanDetails, SpanKind, Status, Trace,
     TraceSummary,
 };
 pub(crate) use service::{SETTINGS, SIZE_MIB, add_to, without_file};

@@ -27,7 +27,7 @@ pub struct Search {
     pub max_duration: Option<Duration>,
     /// Keys and values of attributes of a span or its resource.
     pub attributes: Vec<(String, String)>,
-    /// The trace has begun within this time before now.
+    /// The trace has begun or arrived within this time before now.
     pub period: Option<Duration>,
     /// The trace has begun at this time or later, in milliseconds since 1970.
     pub since_ms: Option<i64>,
@@ -121,6 +121,12 @@ pub struct Trace {
     pub rows: Vec<Row>,
     /// The number of spans that were refused, because the trace had too many.
     pub dropped: u64,
+    /// The log lines whose spans are missing.
+    #[serde(default)]
+    pub logs: Vec<LogLine>,
+    /// The number of log lines that are left out, because the trace has too many.
+    #[serde(default)]
+    pub logs_omitted: u64,
 }
 
 /// A span in a waterfall.
@@ -148,6 +154,27 @@ pub struct Row {
     pub events: String,
     /// Whether its parent is missing, for example after a crash. Its depth is then 0.
     pub is_orphan: bool,
+    /// The time that was added to the times of its process, whose clock is behind; negative if it is ahead.
+    #[serde(default)]
+    pub clock_us: i64,
+    /// Its log lines, the earliest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logs: Vec<LogLine>,
+}
+
+/// A log line of a trace.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogLine {
+    /// The name of its service.
+    pub service: String,
+    /// The time since the start of the trace.
+    pub offset_us: i64,
+    /// `trace`, `debug`, `info`, `warn`, `error`, `fatal`, or empty.
+    pub level: String,
+    /// The message.
+    pub message: String,
+    /// The other fields.
+    pub attributes: Attributes,
 }
 
 /// The role of a span.

@@ -114,17 +114,19 @@ impl Store {
             "FROM resources WHERE id IN (SELECT resource {of_trace})"
         ));
         let services = self.database.query(&services, values![&id[..]]).await?;
-        let dropped = "SELECT dropped FROM traces WHERE id = ?";
-        let dropped = self.database.query(dropped, values![&id[..]]).await?;
-        let dropped = dropped.first().ok_or_else(|| missing(id))?.integer(0)?;
+        let trace = TraceRow::select("FROM traces WHERE id = ?");
+        let trace = self.database.query(&trace, values![&id[..]]).await?;
+        let trace = TraceRow::first(&trace)?.ok_or_else(|| missing(id))?;
+        let (lines, logs_omitted) = self.logs(id).await?;
         let build = move || {
             let services = Resource::all(&services)?.into_iter();
             let services = services.map(|row| (row.id, row.service)).collect();
             let spans = spans.iter().map(|row| placed(row, &services));
             Ok(Trace {
                 id: hex(&id),
-                dropped: dropped.cast_unsigned(),
-                ..waterfall::arrange(spans.collect::<Result<_>>()?)
+                dropped: trace.dropped.cast_unsigned(),
+                logs_omitted,
+                ..waterfall::arrange(spans.collect::<Result<_>>()?, lines, trace.received_ms)
             })
         };
         tokio::task::spawn_blocking(build)
@@ -225,6 +227,8 @@ fn summary(row: &SqlRow) -> Result<TraceSummary> {
     })
 }
 
+row! { struct TraceRow { dropped: i64, received_ms: i64 } }
+
 row! {
     struct SpanRow {
         id: i64,
@@ -246,6 +250,7 @@ fn placed(row: &SqlRow, services: &HashMap<i64, String>) -> Result<Placed> {
         id,
         parent: row.parent,
         start_us: row.start_us,
+        resource: row.resource,
         row: Row {
             id: format!("{id:016x}"),
             duration_us: row.duration_us,

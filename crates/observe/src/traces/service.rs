@@ -13,7 +13,7 @@ use catena_middleware::{Limits, admit::body::BodyLimits, protocol::Protocol};
 
 use super::{
     ingest::{Ingest, REQUEST_BYTES_MAX},
-    otlp::{self, TraceService},
+    receive::{HTTP_PATHS, SKYWALKING, TraceService, grpc_paths, grpc_routes, http_routes},
     routes::routes,
     store::{Store, unavailable},
 };
@@ -34,7 +34,7 @@ const RETENTION: TypedKey<Duration> = Key::duration("retention", "72h", "How lon
 
 pub(crate) const SETTINGS: [Key; 2] = [SIZE_MIB.key, RETENTION.key];
 
-/// Adds OTLP and the queries. `database` has [`TABLES`](super::TABLES).
+/// Adds the protocols of agents, and the queries. `database` has [`TABLES`](super::TABLES).
 pub(crate) fn add_to(
     service: Service,
     context: &Context<'_>,
@@ -52,10 +52,9 @@ pub(crate) fn add_to(
     ));
     let ingest = Ingest::new(store.clone(), history);
     context.spawn(ingest.clone().maintain());
-    let grpc = protect(otlp::grpc_routes(&ingest), app, ingest_key(app));
-    accept_otlp(service, grpc)
-        .http(protect(otlp::http_routes(&ingest), app, ingest_key(app)))
-        .http(protect(routes(store), app, query_key(app)))
+    let grpc = protect(grpc_routes(&ingest, &app.closing()), app, ingest_key(app));
+    let http = protect(http_routes(&ingest), app, ingest_key(app));
+    accept_agents(service, http, grpc).http(protect(routes(store), app, query_key(app)))
 }
 
 /// If the file exists but cannot be opened, serves the reason for every request. The file may be
@@ -81,15 +80,17 @@ pub(crate) async fn without_file(
         let error = error.clone();
         any(move || ready(protocol.error_response(error.clone())))
     };
-    let service = Service::new(COLLECTOR)
-        .http(Router::new().route("/v1/{*rest}", refuse(Protocol::Http)))
-        .access("/v1/{*rest}", Access::Public)
-        .without_traces();
-    let grpc = Router::new().route(otlp::GRPC_PATH, refuse(Protocol::Grpc));
-    context.serve(accept_otlp(service, grpc)).await
+    let http = HTTP_PATHS.iter().fold(Router::new(), |it, path| {
+        it.route(path, refuse(Protocol::Http))
+    });
+    let grpc = grpc_paths().fold(Router::new(), |it, path| {
+        it.route(path, refuse(Protocol::Grpc))
+    });
+    let service = Service::new(COLLECTOR).without_traces();
+    context.serve(accept_agents(service, http, grpc)).await
 }
 
-fn accept_otlp(service: Service, grpc: Router) -> Service {
+fn accept_agents(mut service: Service, http: Router, grpc: Router) -> Service {
     let limits = Limits {
         body: BodyLimits {
             bytes_max: REQUEST_BYTES_MAX as u64,
@@ -97,10 +98,15 @@ fn accept_otlp(service: Service, grpc: Router) -> Service {
         },
         route: Some(TIME_LIMIT),
     };
+    for path in grpc_paths().chain(HTTP_PATHS) {
+        service = service.access(path, Access::Public);
+    }
     service
-        .grpc(TraceService(grpc))
-        .access(otlp::GRPC_PATH, Access::Public)
-        // This admits protobuf, and refuses all browsers.
-        .forms_below(otlp::HTTP_PATH)
+        .grpc(TraceService(grpc.clone()))
+        .http(http.merge(grpc))
+        // This admits protobuf, and refuses all browsers. The other routes take only JSON, which a page
+        // of another site cannot send.
+        .forms_below("/v1/")
+        .without_time_limit(SKYWALKING)
         .limits(limits)
 }

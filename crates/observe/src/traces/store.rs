@@ -1,4 +1,4 @@
-//! [`Store`]: the spans in the collector's file, within its limits of size and age.
+//! [`Store`]: the spans and log lines in the collector's file, within its limits of size and age.
 //!
 //! Traces are numbered in the order of their arrival, and spans are sorted by that number. So the
 //! oldest traces are the first pages of the table, and deleting them frees whole pages. The file
@@ -8,7 +8,10 @@ use std::{path::PathBuf, time::Duration};
 
 use catena_data::{Database, FromRow, Tables, is_transient, millis, row, values};
 use catena_middleware::{Error, Reason, Result};
-use tokio::{sync::Mutex, time::sleep};
+use tokio::{
+    sync::{Mutex, MutexGuard},
+    time::sleep,
+};
 
 use super::batch::{Chunk, NEW_SPANS};
 
@@ -54,6 +57,9 @@ pub(crate) const TABLES: Tables = Tables::new(
                 end_us = MAX(end_us, NEW.start_us + NEW.duration_us) WHERE number = NEW.trace;
             UPDATE traces SET start_us = NEW.start_us WHERE number = NEW.trace AND start_us > NEW.start_us;
         END",
+        "CREATE TABLE logs (number INTEGER PRIMARY KEY, trace BLOB NOT NULL, hash BIGINT NOT NULL, received_ms BIGINT NOT NULL,
+            span BIGINT NOT NULL, time_us BIGINT NOT NULL, severity BIGINT NOT NULL, service TEXT NOT NULL, message TEXT NOT NULL,
+            attributes BLOB NOT NULL, UNIQUE (trace, severity, hash) ON CONFLICT IGNORE)",
     ],
 );
 
@@ -67,6 +73,14 @@ const LAST_OF_OLDEST: &str = "FROM (
             WHERE trace < COALESCE((SELECT number FROM traces WHERE received_ms >= ? ORDER BY number LIMIT 1), 1 << 62)
             ORDER BY trace, start_us, id LIMIT 512))
     WHERE total <= 512 * 1024 ORDER BY total DESC LIMIT 1";
+
+/// The number of the last log line that one transaction deletes: at most 256 lines or 512 KiB, of those that
+/// have arrived before the given time and before the oldest trace.
+const LAST_OF_OLDEST_LINES: &str = "SELECT number FROM (
+        SELECT number, received_ms, SUM(bytes) OVER (ORDER BY number) AS total FROM (
+            SELECT number, received_ms, octet_length(message) + length(attributes) AS bytes FROM logs ORDER BY number LIMIT 256))
+    WHERE total <= 512 * 1024 AND received_ms < MIN(?, COALESCE((SELECT received_ms FROM traces ORDER BY number LIMIT 1), 1 << 62))
+    ORDER BY number DESC LIMIT 1";
 
 pub(super) struct Store {
     pub(super) database: Database,
@@ -93,11 +107,16 @@ impl Store {
         }
     }
 
-    /// Deletes as many old traces as necessary, and commits the spans.
-    pub(super) async fn add(&self, chunk: Chunk, now_ms: i64) -> Result<()> {
-        let _writing = self.writing.lock().await;
+    /// Deletes as many old traces and log lines as necessary for one transaction, which must hold the guard.
+    pub(super) async fn prepare_write(&self) -> Result<MutexGuard<'_, ()>> {
+        let writing = self.writing.lock().await;
         self.make_room().await?;
         self.limit_wal().await?;
+        Ok(writing)
+    }
+
+    pub(super) async fn add(&self, chunk: Chunk, now_ms: i64) -> Result<()> {
+        let _writing = self.prepare_write().await?;
         let upsert = "INSERT INTO resources VALUES (?, ?, ?, ?)
             ON CONFLICT (id) DO UPDATE SET received_ms = MAX(received_ms, excluded.received_ms)";
         let mut tx = self.database.begin().await?;
@@ -153,9 +172,25 @@ impl Store {
         rows.first().map_or(Ok(0), |row| row.integer(0))
     }
 
-    /// Deletes some of the traces that have arrived before a time, and returns whether there were any.
-    /// A large trace disappears at once, and the next calls delete the rest of its spans.
+    /// Deletes some of the log lines or traces that have arrived before a time, and returns whether there were any.
     async fn delete_oldest(&self, before_ms: i64) -> Result<bool> {
+        let rows = self
+            .database
+            .query(LAST_OF_OLDEST_LINES, values![before_ms])
+            .await?;
+        let Some(last) = rows.first().map(|row| row.integer(0)).transpose()? else {
+            return self.delete_oldest_traces(before_ms).await;
+        };
+        self.limit_wal().await?;
+        let delete = "DELETE FROM logs WHERE number <= ?";
+        self.database
+            .execute(delete, values![last])
+            .await
+            .map(|_| true)
+    }
+
+    /// A large trace disappears at once, and the next calls delete the rest of its spans.
+    async fn delete_oldest_traces(&self, before_ms: i64) -> Result<bool> {
         let rows = self
             .database
             .query(&SpanKey::select(LAST_OF_OLDEST), values![before_ms])

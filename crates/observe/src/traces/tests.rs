@@ -14,21 +14,26 @@ use http::Request;
 use prost::Message;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio_util::sync::CancellationToken;
 use tonic::codegen::Service;
 
 use super::{
-    Search, Status, TABLES, batch::Batch, figures::Calls, ingest::Ingest, otlp, store::Store,
+    Search, Status, TABLES, batch::Batch, figures::Calls, ingest::Ingest, receive, store::Store,
 };
 use crate::history::History;
 
-struct Collector {
-    store: Arc<Store>,
+const HTTP_PATH: &str = "/v1/traces";
+const GRPC_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+
+pub(super) struct Collector {
+    pub(super) store: Arc<Store>,
     routes: Router,
+    pub(super) closing: CancellationToken,
     dir: Arc<TempDir>,
 }
 
 impl Collector {
-    async fn new() -> Self {
+    pub(super) async fn new() -> Self {
         Self::open(Arc::new(tempfile::tempdir().unwrap()), 32).await
     }
 
@@ -42,11 +47,17 @@ impl Collector {
             Duration::from_secs(60),
         ));
         let ingest = Ingest::new(store.clone(), History::new(Duration::from_secs(10)));
-        let routes = otlp::http_routes(&ingest).merge(otlp::grpc_routes(&ingest));
-        Self { store, routes, dir }
+        let closing = CancellationToken::new();
+        let routes = receive::http_routes(&ingest).merge(receive::grpc_routes(&ingest, &closing));
+        Self {
+            store,
+            routes,
+            closing,
+            dir,
+        }
     }
 
-    async fn post(&self, path: &str, kind: &str, body: Body) -> (u16, Bytes) {
+    pub(super) async fn post(&self, path: &str, kind: &str, body: Body) -> (u16, Bytes) {
         let request = Request::post(path).header("content-type", kind).body(body);
         let response = self.routes.clone().call(request.unwrap()).await.unwrap();
         (
@@ -55,11 +66,9 @@ impl Collector {
         )
     }
 
-    async fn send(&self, groups: &[Value]) -> (u16, Value) {
+    pub(super) async fn send(&self, groups: &[Value]) -> (u16, Value) {
         let body = json!({"resourceSpans": groups}).to_string();
-        let (status, body) = self
-            .post(otlp::HTTP_PATH, "application/json", body.into())
-            .await;
+        let (status, body) = self.post(HTTP_PATH, "application/json", body.into()).await;
         (status, serde_json::from_slice(&body).unwrap())
     }
 
@@ -69,7 +78,7 @@ impl Collector {
         }
     }
 
-    async fn find(&self, search: Search) -> Vec<u128> {
+    pub(super) async fn find(&self, search: Search) -> Vec<u128> {
         let found = self.store.search(&search, 10_000).await.unwrap();
         found
             .iter()
@@ -77,7 +86,7 @@ impl Collector {
             .collect()
     }
 
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         let files = std::fs::read_dir(self.dir.path()).unwrap();
         files
             .map(|file| file.unwrap().metadata().unwrap().len())
@@ -98,7 +107,7 @@ fn batch(groups: &[Value]) -> Batch {
     )
 }
 
-fn attributes(pairs: &[(&str, &str)]) -> Value {
+pub(super) fn attributes(pairs: &[(&str, &str)]) -> Value {
     pairs
         .iter()
         .map(|(key, text)| json!({"key": key, "value": {"stringValue": text}}))
@@ -106,7 +115,7 @@ fn attributes(pairs: &[(&str, &str)]) -> Value {
 }
 
 /// Services whose names begin with `catena` send reports.
-fn group(service: &str, spans: &[Value]) -> Value {
+pub(super) fn group(service: &str, spans: &[Value]) -> Value {
     let reports = if service.starts_with("catena") {
         "catena.reports"
     } else {
@@ -117,7 +126,11 @@ fn group(service: &str, spans: &[Value]) -> Value {
 }
 
 /// The trace N begins at second N, and the span N lasts N milliseconds.
-fn span([trace, id, parent, kind]: [u64; 4], name: &str, pairs: &[(&str, &str)]) -> Value {
+pub(super) fn span(
+    [trace, id, parent, kind]: [u64; 4],
+    name: &str,
+    pairs: &[(&str, &str)],
+) -> Value {
     let start = trace * 1_000_000_000;
     json!({
         "traceId": format!("{trace:032x}"), "spanId": format!("{id:016x}"), "parentSpanId": format!("{parent:016x}"), "name": name,
@@ -264,7 +277,10 @@ async fn valid_spans_are_kept_once_and_without_secrets() {
     );
     let span = collector.store.span(1_u128.to_be_bytes(), 1).await.unwrap();
     assert!(!format!("{span:?}").contains("hush"), "{span:?}");
-    assert_eq!(span.attributes["url.full"], "https://(hidden)@a/b?(hidden)");
+    assert_eq!(
+        span.attributes["url.full"],
+        "https://(hidden)@a/b?access_token=(hidden)"
+    );
     assert_eq!(span.attributes["url.query"], "page=2");
     assert_eq!(
         span.attributes["exception.message"],
@@ -291,34 +307,24 @@ async fn each_encoding_is_read_and_bad_requests_are_refused() {
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
     gzip.write_all(&message(3)).unwrap();
     for (path, kind, body, status) in [
-        (otlp::HTTP_PATH, "application/x-protobuf", message(1), 200),
+        (HTTP_PATH, "application/x-protobuf", message(1), 200),
+        (GRPC_PATH, "application/grpc", frame(0, message(2)), 200),
         (
-            otlp::GRPC_PATH,
-            "application/grpc",
-            frame(0, message(2)),
-            200,
-        ),
-        (
-            otlp::GRPC_PATH,
+            GRPC_PATH,
             "application/grpc",
             frame(1, gzip.finish().unwrap()),
             200,
         ),
         (
-            otlp::HTTP_PATH,
+            HTTP_PATH,
             "Application/JSON; charset=utf-8",
             "\u{feff}{}".into(),
             200,
         ),
-        (otlp::HTTP_PATH, "application/json", "{".into(), 400),
-        (otlp::HTTP_PATH, "application/x-protobuf", vec![10, 9], 400),
-        (
-            otlp::HTTP_PATH,
-            "application/x-protobuf",
-            vec![0; 17 << 20],
-            413,
-        ),
-        (otlp::HTTP_PATH, "text/plain", message(4), 415),
+        (HTTP_PATH, "application/json", "{".into(), 400),
+        (HTTP_PATH, "application/x-protobuf", vec![10, 9], 400),
+        (HTTP_PATH, "application/x-protobuf", vec![0; 17 << 20], 413),
+        (HTTP_PATH, "text/plain", message(4), 415),
     ] {
         assert_eq!(
             collector.post(path, kind, body.into()).await.0,
@@ -351,7 +357,7 @@ async fn odd_values_and_spellings_lose_no_span() {
         (
             "x-protobuf",
             latin1(request(&groups(1)).encode_to_vec()),
-            "caf?",
+            "caf\u{fffd}",
         ),
         ("json", latin1(text(2).into()), "caf\u{fffd}"),
         (
@@ -369,7 +375,7 @@ async fn odd_values_and_spellings_lose_no_span() {
         ("json", snake_case.into(), "caf~"),
     ]) {
         let answer = collector
-            .post(otlp::HTTP_PATH, &format!("application/{kind}"), body.into())
+            .post(HTTP_PATH, &format!("application/{kind}"), body.into())
             .await;
         assert_eq!(answer.0, 200, "{answer:?}");
         let span = collector.store.span(trace.to_be_bytes(), 1).await.unwrap();
@@ -399,7 +405,7 @@ async fn a_full_collector_refuses_until_it_has_room() {
     let unfinished = || {
         let start = stream::iter([Ok::<_, String>(vec![0; (12 << 20) - (128 << 10)])]);
         let body = Body::from_stream(start.chain(stream::pending()));
-        Box::pin(collector.post(otlp::HTTP_PATH, "application/json", body))
+        Box::pin(collector.post(HTTP_PATH, "application/json", body))
     };
     let mut pending = [unfinished(), unfinished()];
     assert!(pending.iter_mut().all(|it| it.now_or_never().is_none()));

@@ -1,74 +1,111 @@
-//! Puts the spans of a trace into tree order.
+//! Puts the spans of a trace into tree order, with their log lines.
 
 use std::collections::HashMap;
 
-use super::{Row, Trace};
+use super::{Row, Trace, clocks, logs::StoredLine, receive::shared_id};
 
 /// A span whose row has no depth, offset and self time yet.
 pub(super) struct Placed {
     pub(super) id: i64,
     pub(super) parent: Option<i64>,
     pub(super) start_us: i64,
+    pub(super) resource: i64,
     pub(super) row: Row,
 }
 
 /// Each span appears once. Of the spans with one id, the earliest has the children. A cycle is
-/// broken at its earliest span. A child may begin before its parent, if their clocks differ.
-pub(super) fn arrange(mut spans: Vec<Placed>) -> Trace {
+/// broken at its earliest span. `received_ms` is the arrival of the first span.
+pub(super) fn arrange(mut spans: Vec<Placed>, lines: Vec<StoredLine>, received_ms: i64) -> Trace {
     spans.sort_by_key(|span| span.start_us);
-    let start_us = spans.first().map_or(0, |span| span.start_us);
+    let indexes = HashMap::from_iter(spans.iter().map(|span| span.id).zip(0..spans.len()).rev());
+    let (mut roots, mut children) = tree(&spans, &indexes);
+    // An orphan says nothing about the clock of its process.
+    roots.sort_by_key(|root| spans[*root].parent.is_some());
+    clocks::correct(&mut spans, &order(&roots, &children), received_ms * 1000);
+    roots.sort_by_key(|root| (spans[*root].start_us, *root));
+    for children in &mut children {
+        children.sort_by_key(|child| spans[*child].start_us);
+    }
+    let start_us = spans.iter().map(|span| span.start_us).min().unwrap_or(0);
     let end_us = spans.iter().map(Placed::end_us).max().unwrap_or(0);
-    let (roots, children) = tree(&spans);
-    let mut rows = Vec::with_capacity(spans.len());
-    let mut is_shown = vec![false; spans.len()];
-    // Spans that no root reaches are in a cycle, or below one.
-    for root in roots.into_iter().chain(0..spans.len()) {
-        let mut stack = vec![(root, 0)];
-        while let Some((index, depth)) = stack.pop() {
-            if std::mem::replace(&mut is_shown[index], true) {
-                continue;
-            }
-            let span = &spans[index];
-            rows.push(Row {
-                depth,
-                offset_us: span.start_us - start_us,
-                self_us: self_time(span, &children[index], &spans),
-                is_orphan: depth == 0 && span.parent.is_some(),
-                ..span.row.clone()
-            });
-            for child in children[index].iter().rev() {
-                stack.push((*child, depth + 1));
-            }
-        }
+    let mut logs = Vec::new();
+    for (id, mut line) in lines {
+        let shared = indexes
+            .get(&shared_id(id))
+            .filter(|it| spans[**it].row.service == line.service);
+        let row = shared
+            .or(indexes.get(&id))
+            .map(|index| &mut spans[*index].row);
+        line.offset_us += row.as_ref().map_or(0, |row| row.clock_us) - start_us;
+        row.map_or(&mut logs, |row| &mut row.logs).push(line);
+    }
+    let (mut rows, mut depths) = (Vec::with_capacity(spans.len()), vec![0; spans.len()]);
+    for (index, parent) in order(&roots, &children) {
+        let span = &spans[index];
+        depths[index] = parent.map_or(0, |parent| depths[parent] + 1);
+        rows.push(Row {
+            depth: depths[index],
+            offset_us: span.start_us - start_us,
+            self_us: self_time(span, &children[index], &spans),
+            is_orphan: parent.is_none() && span.parent.is_some(),
+            ..span.row.clone()
+        });
     }
     Trace {
         start_us,
         duration_us: end_us - start_us,
         rows,
+        logs,
         ..Trace::default()
     }
 }
 
 impl Placed {
-    fn end_us(&self) -> i64 {
+    pub(super) fn end_us(&self) -> i64 {
         self.start_us + self.row.duration_us
     }
 }
 
 /// The indexes of the spans without a parent among them, and of the children of each span.
-fn tree(spans: &[Placed]) -> (Vec<usize>, Vec<Vec<usize>>) {
-    let mut indexes = HashMap::with_capacity(spans.len());
-    for (index, span) in spans.iter().enumerate().rev() {
-        indexes.insert(span.id, index);
-    }
+fn tree(spans: &[Placed], indexes: &HashMap<i64, usize>) -> (Vec<usize>, Vec<Vec<usize>>) {
     let (mut roots, mut children) = (Vec::new(), vec![Vec::new(); spans.len()]);
     for (index, span) in spans.iter().enumerate() {
-        match span.parent.and_then(|parent| indexes.get(&parent)) {
+        let find = |id| {
+            let shared = indexes
+                .get(&shared_id(id))
+                .filter(|it| spans[**it].id != span.id);
+            shared.or(indexes.get(&id))
+        };
+        match span.parent.and_then(find) {
             Some(&parent) if parent != index => children[parent].push(index),
             Some(_) | None => roots.push(index),
         }
     }
     (roots, children)
+}
+
+/// The index of each span and of its parent, in tree order.
+fn order(roots: &[usize], children: &[Vec<usize>]) -> Vec<(usize, Option<usize>)> {
+    let (mut order, mut is_shown) = (
+        Vec::with_capacity(children.len()),
+        vec![false; children.len()],
+    );
+    // Spans that no root reaches are in a cycle, or below one.
+    for root in roots.iter().copied().chain(0..children.len()) {
+        let mut stack = vec![(root, None)];
+        while let Some((index, parent)) = stack.pop() {
+            if !std::mem::replace(&mut is_shown[index], true) {
+                order.push((index, parent));
+                stack.extend(
+                    children[index]
+                        .iter()
+                        .rev()
+                        .map(|child| (*child, Some(index))),
+                );
+            }
+        }
+    }
+    order
 }
 
 /// `children` are sorted by their start.
@@ -97,13 +134,14 @@ mod tests {
                 id,
                 parent: (parent != 0).then_some(parent),
                 start_us,
+                resource: 0,
                 row: Row {
                     id: id.to_string(),
                     duration_us,
                     ..Row::default()
                 },
             });
-        let rows = arrange(spans.collect()).rows.into_iter();
+        let rows = arrange(spans.collect(), Vec::new(), 0).rows.into_iter();
         let mark = |row: &Row| if row.is_orphan { "?" } else { "" };
         rows.map(|row| format!("{}{} {} {}", row.id, mark(&row), row.depth, row.self_us))
             .collect()

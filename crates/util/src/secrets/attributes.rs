@@ -1,114 +1,101 @@
-//! Hides the secrets that other SDKs record. Catena's own spans have none.
+//! Hides the secrets in spans and log lines, and keeps all other text.
 
 use std::{borrow::Cow, collections::HashMap};
 
-use super::mentions_secret;
+use super::forms;
+pub use super::forms::names_secret;
 
 /// The text in place of a secret.
 pub const HIDDEN: &str = "(hidden)";
 
-/// The attributes whose values can have a secret among other text.
-#[rustfmt::skip]
-const COMPOUND: [&str; 7] = [
-    "url.full", "url.query", "http.url", "http.target", "db.connection_string", "process.command_args", "process.command_line",
-];
+/// The attributes that can have a command of Redis.
+const STATEMENTS: [&str; 4] = ["db.statement", "db.query.text", "redis.args", "redis.query"];
 
-/// The most keys whose classes are remembered.
+/// The most keys that are remembered.
 const KNOWN_MAX: usize = 1000;
 
-#[derive(Clone, Copy)]
-enum Class {
-    Plain,
-    Secret,
-    Compound,
-}
-
-/// Remembers the classes of keys, which most spans of a request share.
+/// Remembers which keys name a secret, because most spans of a request share their keys.
 #[derive(Default)]
-pub struct Secrets(HashMap<String, Class>);
+pub struct Secrets(HashMap<String, bool>);
 
 impl Secrets {
-    /// The text that replaces a value, if the value may have a secret.
-    pub fn replacement(&mut self, key: &str, value: &str) -> Option<String> {
-        match self.class(key) {
-            Class::Plain if !value.starts_with("Bearer ") => match without_url_secrets(value) {
-                Cow::Borrowed(_) => None,
-                Cow::Owned(text) => Some(text),
-            },
-            Class::Plain | Class::Secret => Some(HIDDEN.to_owned()),
-            Class::Compound => Some(without_secrets(value)),
+    /// The value of an attribute without its secrets. It is borrowed if it has none.
+    pub fn hide<'a>(&mut self, key: &str, value: &'a str) -> Cow<'a, str> {
+        let is_secret = self.0.get(key).copied().unwrap_or_else(|| {
+            let is_secret = names_secret(key);
+            if self.0.len() < KNOWN_MAX {
+                self.0.insert(key.to_owned(), is_secret);
+            }
+            is_secret
+        });
+        match is_secret && !forms::is_count(key, value) {
+            true => HIDDEN.to_owned().into(),
+            false => replace(value, STATEMENTS.contains(&key)),
         }
-    }
-
-    fn class(&mut self, key: &str) -> Class {
-        if let Some(class) = self.0.get(key) {
-            return *class;
-        }
-        let class = match key {
-            _ if mentions_secret(key) => Class::Secret,
-            _ if COMPOUND.contains(&key) => Class::Compound,
-            _ => Class::Plain,
-        };
-        if self.0.len() < KNOWN_MAX {
-            self.0.insert(key.to_owned(), class);
-        }
-        class
     }
 }
 
-/// `sig` signs URLs of Azure, and `key` is the API key at Google.
-fn is_secret_query(query: &str) -> bool {
-    let mut names = query
-        .split('&')
-        .filter_map(|it| Some(it.split_once('=')?.0));
-    mentions_secret(query)
-        || names.any(|name| {
-            ["sig", "key"]
-                .iter()
-                .any(|it| name.eq_ignore_ascii_case(it))
-        })
+/// A text, such as a name or an error message, without the known forms of secrets.
+pub fn without_secrets(text: &str) -> Cow<'_, str> {
+    replace(text, false)
 }
 
-/// Hides the secrets of the URLs in a text, such as an error message.
-pub fn without_url_secrets(text: &str) -> Cow<'_, str> {
-    if !text.contains('/') || !(text.contains('@') || text.contains('?')) {
-        return text.into();
+fn replace(text: &str, is_statement: bool) -> Cow<'_, str> {
+    let (mut result, mut copied) = (String::new(), 0);
+    while let Some(secret) = forms::next(text, copied, is_statement) {
+        result.extend([&text[copied..secret.start], HIDDEN]);
+        copied = secret.end;
     }
-    let is_delimiter = |it: char| it.is_whitespace() || it == '"';
-    let mut result = String::new();
-    for part in text.split_inclusive(is_delimiter) {
-        let word = part.trim_end_matches(is_delimiter);
-        let (mut url, query) = match word.split_once('?') {
-            Some((url, query)) if url.contains('/') && is_secret_query(query) => (url, true),
-            _ => (word, false),
-        };
-        if let Some((scheme, rest)) = url.split_once("://")
-            && let Some((user, host)) = rest.rsplit_once('@')
-            && (user.contains(':') || !user.contains('/'))
-        {
-            result.extend([scheme, "://", HIDDEN, "@"]);
-            url = host;
-        }
-        result += url;
-        result.extend(["?", HIDDEN].into_iter().filter(|_| query));
-        result += &part[word.len()..];
+    match copied {
+        0 => text.into(),
+        _ => (result + &text[copied..]).into(),
     }
-    result.into()
 }
 
-/// Removes the user of a URL, and a query with a secret. Hides other texts with a secret entirely.
-fn without_secrets(text: &str) -> String {
-    let text = match (text.split_once("://"), text.rsplit_once('@')) {
-        (Some((scheme, _)), Some((before, rest))) if before.len() > scheme.len() => {
-            format!("{scheme}://{HIDDEN}@{rest}")
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `«` and `»` enclose what must be hidden.
+    #[test]
+    fn known_forms_are_hidden_and_other_text_stays() {
+        #[rustfmt::skip]
+        let cases = [
+            ("url.full", "https://shop.test/users?email=ann@mail.test"),
+            ("url.full", "https://cdn.test:8443/logo@2x.png"),
+            ("url.full", "https://«ann:p@ss»@a/b@c?page=2&access_token=«x»&sig=«y»#top"),
+            ("url.query", "key=«x»&sort=token&next=%2Fa%3Ftoken%3D«x»"),
+            ("note", "Get \"postgres://«u:p/w»@h/db\": no /a?b=1, ann@b.c, é"),
+            ("note", "dial «root:pw»@tcp(db:3306)/shop"),
+            ("note", "Server=db;User Id=sa;Password=«x y»;Timeout=3"),
+            ("note", r#"{"user":"ann","password":"«a \"b»","max_tokens":100,"pwd":«1234»}"#),
+            ("note", r#"body "{\"apiKey\": \"«x»\"}""#),
+            ("note", "Authorization: «Digest a=b, c=d»\nAccept: */*"),
+            ("note", "Cookie: «a=b; c=d»"),
+            ("note", "Bearer «hush»"),
+            ("note", "sent Basic «YW5uOnB3» and Bearer «a1b2c3d4»"),
+            ("note", "missing Bearer token in Basic authentication; invalid token: expired"),
+            ("note", "auth failed for ann; the password is too short; token-ttl=5 cache key=a"),
+            ("note", "«eyJhbGciOiJIUzI1NiJ9.e30.c2ln» «AKIAIOSFODNN7EXAMPLE» «$2b$10$abc/def»"),
+            ("note", "key «-----BEGIN PRIVATE KEY-----\nabc\n-----END PRIVATE KEY-----»."),
+            ("note", "AUTH «ann pw»"),
+            ("process.command_line", "java -Ddb.password=«x» -jar token-service.jar --api-key «y» --no-password -v"),
+            ("process.command_args", r#"["run","--secret-access-key","«x»","--token-file","/a"]"#),
+            ("db.statement", "hello 3 auth «default plum42»\nGET auth\nauth «plum42»"),
+            ("db.statement", "CONFIG SET requirepass «x»"),
+            ("db.statement", "ACL SETUSER ann «on >x»"),
+            ("db.query.text", "SELECT auth FROM tokens WHERE password = ? OR token=$1 OR pwd = '«it''s»'"),
+            ("db.query.text", "CREATE USER a IDENTIFIED BY '«x»'; ALTER ROLE b PASSWORD '«y»'"),
+            ("http.request.header.Cookie", "«a=b»"),
+            ("gen_ai.usage.input_tokens", "120"),
+            ("token.type", "refresh"),
+        ];
+        for (key, marked) in cases {
+            let parts = marked.split(['«', '»']).enumerate();
+            let expected: String = parts.map(|(at, it)| [it, HIDDEN][at % 2]).collect();
+            let mut secrets = Secrets::default();
+            assert_eq!(secrets.hide(key, &marked.replace(['«', '»'], "")), expected);
+            assert_eq!(secrets.hide(key, &expected), expected);
         }
-        _ => text.to_owned(),
-    };
-    let (start, query) = text.split_once('?').unwrap_or((&text, ""));
-    let is_url = (start.starts_with("http") || start.starts_with('/')) && !start.contains(' ');
-    match is_url {
-        true if is_secret_query(query) => format!("{start}?{HIDDEN}"),
-        false if is_secret_query(&text) => HIDDEN.to_owned(),
-        true | false => text,
     }
 }

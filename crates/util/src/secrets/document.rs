@@ -10,7 +10,7 @@ use super::is_secret_name;
 /// The start of all placeholders.
 pub const MARK: &str = "‹hidden";
 
-const HASHES: [&str; 8] = [
+pub(super) const HASHES: [&str; 8] = [
     "$argon2", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$scrypt$", "$pbkdf2",
 ];
 
@@ -59,14 +59,14 @@ fn secret_at(text: &str, at: usize) -> Option<Range<usize>> {
     }
 }
 
-fn end_of(text: &str, start: usize, is_end: fn(char) -> bool) -> usize {
+pub(super) fn end_of(text: &str, start: usize, is_end: fn(char) -> bool) -> usize {
     text[start..]
         .find(is_end)
         .map_or(text.len(), |length| start + length)
 }
 
 /// Certificates are hidden too, since a file often has both a certificate and its key.
-fn pem_end(text: &str, start: usize) -> usize {
+pub(super) fn pem_end(text: &str, start: usize) -> usize {
     let Some(length) = text[start..].find("-----END ") else {
         return text.len();
     };
@@ -110,7 +110,7 @@ fn named_value(text: &str, separator: usize) -> Range<usize> {
 }
 
 /// The position of the closing quote. YAML escapes `'` by doubling it.
-fn quoted_length(text: &str, quote: &str) -> usize {
+pub(super) fn quoted_length(text: &str, quote: &str) -> usize {
     let (bytes, mut at) = (text.as_bytes(), quote.len());
     while at < bytes.len() {
         match &bytes[at..] {

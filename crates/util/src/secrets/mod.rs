@@ -4,11 +4,12 @@
 //! |---|---|---|
 //! | a setting | [`without_password`], [`without_users`], [`without_path`], [`hidden`] | the part of the value that is known to be secret |
 //! | a stored document | [`document::find`] | each secret alone, so that the rest can be edited |
-//! | a span of another SDK | [`attributes`] | the value, or the user and the query of its URLs |
+//! | a span of another SDK, a log line | [`attributes`] | the value of a secret attribute; in other text, each secret alone |
 //! | a field of a `tracing` span | [`may_be_secret`] | the whole value, at any suspicion |
 
 pub mod attributes;
 pub mod document;
+mod forms;
 mod settings;
 mod words;
 
