@@ -25,8 +25,8 @@ const LATE_US: i64 = 1_000_000;
 /// this much too early, because its span can include the wait for the message.
 const WAIT_US: i64 = 60_000_000;
 
-/// The time under which a trace is found is corrected if the trace seems to last this long, or to begin
-/// this long after its arrival.
+/// The time under which a trace is found is corrected if a span seems to begin this long after another
+/// one, or after the arrival of the trace.
 const SUSPECT_US: i64 = 30_000_000;
 
 /// That correction reads the trace again whenever it gets spans, so larger traces are left as they are.
@@ -101,7 +101,8 @@ impl Store {
         let ids = serde_json::Value::from_iter(traces.iter().map(|id| format!("{id:032x}")));
         let select = Suspect::select(
             "FROM traces WHERE id IN (SELECT unhex(value) FROM json_each(?)) AND spans <= ?
-                AND MAX(end_us - start_us, start_us - received_ms * 1000) > ?",
+                AND (SELECT MAX(start_us) FROM spans WHERE trace = number)
+                    - MIN((SELECT MIN(start_us) FROM spans WHERE trace = number), received_ms * 1000) > ?",
         );
         let rows = self
             .database

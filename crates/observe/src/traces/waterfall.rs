@@ -71,9 +71,10 @@ fn tree(spans: &[Placed], indexes: &HashMap<i64, usize>) -> (Vec<usize>, Vec<Vec
     let (mut roots, mut children) = (Vec::new(), vec![Vec::new(); spans.len()]);
     for (index, span) in spans.iter().enumerate() {
         let find = |id| {
+            let is_own = |other: &Placed| other.resource == span.resource && other.id != span.id;
             let shared = indexes
                 .get(&shared_id(id))
-                .filter(|it| spans[**it].id != span.id);
+                .filter(|it| is_own(&spans[**it]));
             shared.or(indexes.get(&id))
         };
         match span.parent.and_then(find) {

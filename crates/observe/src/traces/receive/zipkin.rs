@@ -11,7 +11,7 @@ use crate::traces::attributes::find;
 const MICROSECOND: u64 = 1000;
 
 /// The id that a server's span gets if it shares the id of its caller's span, as B3 allows. The spans
-/// and log lines below it have the shared id, so the waterfall looks for this one first.
+/// and log lines of its process have the shared id, so the waterfall looks for this one first.
 pub(in crate::traces) fn shared_id(id: i64) -> i64 {
     id ^ 0x5bd1_e995_9e37_79b9
 }
