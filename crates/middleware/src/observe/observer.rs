@@ -61,6 +61,8 @@ pub(crate) struct RequestObserver {
     bytes: u64,
     /// The time until the head of a response whose body follows later.
     latency: Option<Duration>,
+    /// The status if the client leaves now. A server error stays one, even if nobody reads its body.
+    status_if_dropped: u16,
     reported: bool,
 }
 
@@ -78,6 +80,7 @@ impl RequestObserver {
             metrics,
             bytes: 0,
             latency: None,
+            status_if_dropped: CLIENT_CLOSED_REQUEST,
             reported: false,
         }
     }
@@ -100,6 +103,9 @@ impl RequestObserver {
             return Response::from_parts(head, body);
         }
         self.latency = Some(self.context.started().elapsed());
+        if is_status_known && status >= log::SERVER_ERROR_MIN {
+            self.status_if_dropped = status;
+        }
         let body = Body::new(ObservedBody {
             body,
             status: head.status,
@@ -151,7 +157,7 @@ impl Drop for RequestObserver {
         if std::thread::panicking() {
             self.panicked(&Error::internal("panic"));
         } else {
-            self.report(CLIENT_CLOSED_REQUEST, None);
+            self.report(self.status_if_dropped, None);
         }
     }
 }
@@ -329,6 +335,13 @@ mod tests {
             let expected = format!("status=\"{status}\"}} 1");
             assert!(text.contains(&expected), "{expected} in {text}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_server_error_counts_even_if_its_body_is_not_read() {
+        let response = Response::builder().status(502).extension(StreamedBody);
+        let text = metrics_after(0, response.body(Body::from("x")).unwrap()).await;
+        assert!(text.contains("status=\"502\"} 1"), "{text}");
     }
 
     #[tokio::test]
