@@ -12,6 +12,7 @@ use axum::{
 use catena_registry::{
     Change, Endpoint, Instance, Registration, Scheme, ServiceName, Status,
     channel::{self, Channel, ChannelOptions, HttpClient, TlsOptions},
+    health::unsampled_headers,
 };
 use futures_util::{Stream, StreamExt, stream};
 use tokio::{
@@ -19,7 +20,7 @@ use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
-use tonic::Code;
+use tonic::{Code, metadata::MetadataMap};
 use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
@@ -146,7 +147,8 @@ impl HealthCheck {
     async fn get(&self, service: &ServiceName, path: &PathAndQuery) -> Result<()> {
         let instances = self.only_instance(service);
         let client = HttpClient::new(service.clone(), instances, None, self.client_options());
-        let request = Request::get(path.as_str()).body(Body::empty())?;
+        let mut request = Request::get(path.as_str()).body(Body::empty())?;
+        request.headers_mut().extend(unsampled_headers());
         let response = client.send(request).await;
         let status = response.map_err(|error| cause(&error))?.status();
         ensure!(
@@ -160,7 +162,9 @@ impl HealthCheck {
         let instances = self.only_instance(service);
         let channel = Channel::new(service.clone(), instances, None, self.client_options());
         let mut client = HealthClient::new(channel);
-        let status = match client.check(HealthCheckRequest::default()).await {
+        let mut request = tonic::Request::new(HealthCheckRequest::default());
+        *request.metadata_mut() = MetadataMap::from_headers(unsampled_headers().collect());
+        let status = match client.check(request).await {
             Ok(response) => response.into_inner().status(),
             // The server runs, but has no health service, or protects it like all other methods.
             Err(error)

@@ -14,6 +14,8 @@
 mod probe;
 mod schedule;
 
+#[doc(hidden)]
+pub use probe::{TRACE_ID, unsampled_headers};
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use http::{HeaderName, HeaderValue};
 use http_body_util::{BodyExt, Full, Limited};
 use prost::Message;
 use tokio::net::TcpStream;
@@ -29,6 +30,29 @@ const RESPONSE_BYTES_MAX: usize = 4096;
 
 /// The header of a gRPC message: one byte of flags and four of length.
 const GRPC_HEADER_BYTES: usize = 5;
+
+/// The id of the trace to which all health checks belong. The collector drops its spans.
+#[doc(hidden)]
+pub const TRACE_ID: u128 = 0xca7e_4a00_0000_0000_0000_0000_4ea1_7400;
+
+/// Headers that tell the agents of OpenTelemetry and Zipkin not to record a health check.
+#[doc(hidden)]
+pub fn unsampled_headers() -> impl Iterator<Item = (HeaderName, HeaderValue)> {
+    let headers = [
+        (
+            "traceparent",
+            "00-ca7e4a0000000000000000004ea17400-0000000000000001-00",
+        ),
+        ("b3", "0"),
+    ];
+    let convert = |(name, text)| {
+        (
+            HeaderName::from_static(name),
+            HeaderValue::from_static(text),
+        )
+    };
+    headers.into_iter().map(convert)
+}
 
 /// `grpc.health.v1.HealthCheckRequest`.
 #[derive(Clone, PartialEq, Message)]
@@ -185,6 +209,14 @@ fn check_response(code: Option<i32>, body: &[u8]) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn checks_belong_to_one_trace_that_is_not_sampled() {
+        let headers = http::HeaderMap::from_iter(unsampled_headers());
+        let header = headers["traceparent"].to_str().unwrap();
+        let context = catena_telemetry::trace::SpanContext::from_traceparent(header).unwrap();
+        assert_eq!((context.trace, context.is_sampled()), (TRACE_ID, false));
+    }
 
     #[test]
     fn request_is_encoded_as_grpc_message() {

@@ -65,7 +65,7 @@ impl Pool {
     ) -> Result<Response<impl Body<Data = Bytes, Error = String> + use<>>, String> {
         let (head, body) = request.into_parts();
         let attempt = Attempt {
-            trace: Vec::new(),
+            trace: crate::health::unsampled_headers().collect(),
             head: &head,
             body: RequestBody::single_use(body),
             timeout: None,
