@@ -183,16 +183,17 @@ impl Client {
         let limit = Instant::now() + self.options.discovery_wait;
         let limit = call.deadline.map_or(limit, |deadline| deadline.min(limit));
         let mut synced = self.balancer.synced();
-        loop {
+        let picked = loop {
             let is_synced = *synced.borrow_and_update();
             let picked = call.pick(&self.balancer);
             if picked.is_ok() || is_synced {
-                return picked;
+                break picked;
             }
             if !matches!(timeout_at(limit, synced.changed()).await, Ok(Ok(()))) {
-                return call.pick(&self.balancer);
+                break call.pick(&self.balancer);
             }
-        }
+        };
+        picked.inspect_err(|_none| Span::count_unsent_call(self.balancer.service().as_str()))
     }
 }
 

@@ -50,6 +50,17 @@ impl<'a> Operation<'a> {
     }
 }
 
+impl Span {
+    /// Counts a failure of `service` for a call of the current span that was not sent: the service has
+    /// no instance, or has failed or stalled too often.
+    #[cold]
+    pub fn count_unsent_call(service: &str) {
+        if let Some(span) = Self::current() {
+            span.tracer().count((Kind::Call, service, ""), None, true);
+        }
+    }
+}
+
 impl Drop for Operation<'_> {
     fn drop(&mut self) {
         let latency = self.started.elapsed();

@@ -31,7 +31,8 @@ const SERIES_MAX: usize = 2000;
 pub enum Kind {
     /// Requests to the service. `peer` is the HTTP method, or empty for gRPC; `detail` is the route.
     Request,
-    /// Attempts of calls to the service `peer`, at its instance `detail`.
+    /// Attempts of calls to the service `peer`, at its instance `detail`. Calls that could not be sent
+    /// to any instance have no `detail`.
     Call,
     /// Statements in the database `peer`.
     Database,

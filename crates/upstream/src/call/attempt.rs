@@ -36,6 +36,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
             attempt.end(Outcome::Unknown);
             let counters = &self.method.counters;
             counters.count_refusal(Refusal::Concurrency);
+            Span::count_unsent_call(service.name.as_str());
             let cause = format!(
                 "too many calls are waiting for the service {}",
                 service.name
@@ -102,6 +103,7 @@ impl Attempt {
         let now = method.service.clock.now();
         let permit = method.breaker.admit(now, rand::random).map_err(|after| {
             method.counters.count_refusal(Refusal::Breaker);
+            Span::count_unsent_call(method.service.name.as_str());
             if let Some(span) = Span::current() {
                 span.event("circuit breaker open", &[]);
             }
