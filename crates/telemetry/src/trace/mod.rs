@@ -33,7 +33,7 @@ pub use opentelemetry_proto::tonic as otlp;
 pub use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 pub use operation::Operation;
 pub use recorder::{FinishedSpan, Recorder};
-pub use sampler::Sampling;
+pub use sampler::{Sampling, sampling_weight};
 pub use series::{Figures, Kind, LATENCY_BUCKETS, latency_bucket, latency_bucket_end};
 pub(crate) use span::TEXT_BYTES_MAX;
 pub use span::{Attribute, Span, attribute};

@@ -120,7 +120,10 @@ impl Tracer {
         let trace = rng.random_range(1..=u128::MAX);
         let decision = recorder.map(|recorder| recorder.sampler.samples(trace));
         // A process that records nothing does not keep the called services from recording.
-        let context = SpanContext::new(trace, span, decision.unwrap_or(true));
+        let mut context = SpanContext::new(trace, span, decision.unwrap_or(true));
+        if let (Some(recorder), Some(true)) = (recorder, decision) {
+            context.state = recorder.sampler.state().map(Arc::from);
+        }
         Span::new(self.clone(), context, None, kind, decision == Some(true))
     }
 
