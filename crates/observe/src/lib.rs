@@ -18,6 +18,7 @@ mod client;
 pub mod health;
 mod history;
 mod module;
+mod relay;
 mod time;
 pub mod topology;
 pub mod traces;
@@ -25,6 +26,7 @@ pub mod traces;
 pub use client::Client;
 pub use history::ProcessReport;
 pub use module::CollectorModule;
+pub use relay::Relay;
 pub use time::parse_time;
 
 /// The first part of the collector's keys in the store.

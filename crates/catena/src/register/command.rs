@@ -2,10 +2,12 @@
 
 use std::{future::pending, process::ExitCode, sync::Arc, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use catena_app::module::program::{Program, exit_code, is_terminated};
+use catena_client::Kv;
 use catena_mesh::ControlPlane;
 use catena_mesh_control::Sidecar;
+use catena_observe::Relay;
 use catena_registry::{Registration, RegistrationState, Registry, Status};
 use tokio::{
     process::Command,
@@ -14,7 +16,7 @@ use tokio::{
 
 use super::{
     bypass,
-    options::{Options, Settings},
+    options::{Options, Settings, given},
 };
 use crate::{
     remote_store::{PERMISSION_DENIED, RemoteStore},
@@ -42,6 +44,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
     catena_telemetry::log::init(&settings.log)?;
     let registry = Registry::new(store.clone(), settings.registry.clone())?;
     let mut signals = StopRequests::listen()?;
+    let relay = start_relay(store.clone(), &registry, &settings).await?;
     let mut sidecar = None;
     if let Some(mesh) = &settings.mesh {
         let plane = ControlPlane::new(store, registry.clone(), &settings.registry.namespace);
@@ -59,6 +62,9 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
     settings.health.certificate = sidecar.as_ref().and_then(Sidecar::certificate);
     let start = |(name, arguments)| {
         let mut command = Command::new(name);
+        if let Some(relay) = &relay {
+            command.envs(relay.variables(&settings.instance, variable));
+        }
         if let Some(sidecar) = &sidecar {
             // The token is for this process: a program on `catena-app` would join the mesh itself.
             command.env_remove("CATENA_MESH_TOKEN");
@@ -101,6 +107,27 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
             Ok(ExitCode::FAILURE)
         }
     }
+}
+
+/// Starts the relay to the collector, unless there is no command, or it has an OTLP endpoint.
+async fn start_relay(
+    store: Arc<dyn Kv>,
+    registry: &Registry,
+    settings: &Settings,
+) -> Result<Option<Relay>> {
+    if settings.command.is_empty() || !Relay::is_needed(variable) {
+        return Ok(None);
+    }
+    let (namespace, tls) = (&settings.registry.namespace, settings.health.tls.clone());
+    let relay = Relay::start(store, registry.clone(), namespace, tls).await;
+    Ok(Some(relay.context(
+        "cannot listen on 127.0.0.1 for the spans of the command",
+    )?))
+}
+
+/// The value of a variable, unless it is blank.
+fn variable(name: &str) -> Option<String> {
+    given(std::env::var(name).ok().as_deref()).map(str::to_owned)
 }
 
 /// Registers the instance, and keeps its status up to date. Returns only with an error. The
