@@ -15,6 +15,7 @@ mod access;
 pub mod alerts;
 pub mod charts;
 mod client;
+mod directory;
 pub mod health;
 mod history;
 mod module;

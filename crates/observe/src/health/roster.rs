@@ -26,7 +26,7 @@ use serde::Deserialize;
 use tokio::try_join;
 use tonic::Code;
 
-use crate::KEY_ROOT;
+use crate::{KEY_ROOT, directory::Registered};
 
 /// The name of the gateways in the roster and in the configuration centre.
 pub(super) const GATEWAY: &str = "gateway";
@@ -48,6 +48,7 @@ pub(super) struct Listing {
     pub(super) services: BTreeMap<String, Service>,
     /// Whether the client has the right to read the records of the gateways.
     pub(super) has_gateways: bool,
+    pub(super) registered: Vec<Registered>,
 }
 
 /// A service that has instances, or is in the roster.
@@ -67,12 +68,29 @@ struct Instance {
 
 /// The value of an instance in the native layout.
 #[derive(Deserialize)]
-struct Registered {
+struct NativeValue {
     #[serde(default)]
     status: Status,
+    #[serde(default)]
+    version: String,
     endpoints: Vec<Endpoint>,
     #[serde(default)]
     version: String,
+}
+
+impl NativeValue {
+    fn into_registered(self, service: &str, id: &str) -> Registered {
+        Registered {
+            instance: catena_exporter::Instance {
+                service: service.to_owned(),
+                id: id.to_owned(),
+                version: self.version,
+                started_ms: 0,
+            },
+            addresses: self.endpoints.iter().map(Endpoint::address).collect(),
+            is_running: matches!(self.status, Status::Up | Status::Draining),
+        }
+    }
 }
 
 impl Service {
@@ -138,7 +156,7 @@ impl Roster {
                 found => found.map(Some),
             }
         };
-        let (roster, registered, gateways) = try_join!(
+        let (roster, native, gateways) = try_join!(
             self.below(&self.prefix),
             self.below(&self.registry_prefix),
             gateways
@@ -148,12 +166,14 @@ impl Roster {
             services.entry(name).or_default().machines =
                 Some(String::from_utf8_lossy(&kv.value).into_owned());
         }
-        for (rest, kv) in registered {
-            let value = serde_json::from_slice::<Registered>(&kv.value);
-            if let (Some((name, _id)), Ok(value)) = (rest.rsplit_once('/'), value) {
+        let mut registered = Vec::new();
+        for (rest, kv) in native {
+            let value = serde_json::from_slice::<NativeValue>(&kv.value);
+            if let (Some((name, id)), Ok(value)) = (rest.rsplit_once('/'), value) {
                 let machine = value.endpoints.first().map_or("", |it| it.host.as_str());
                 let service = services.entry(name.to_owned()).or_default();
                 service.add(&kv, value.status, machine);
+                registered.push(value.into_registered(name, id));
             }
         }
         for (id, kv) in gateways.iter().flatten() {
@@ -165,6 +185,7 @@ impl Roster {
         Ok(Listing {
             services,
             has_gateways: gateways.is_some(),
+            registered,
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use catena_data::now_ms;
 use catena_registry::Status;
 use tokio::time::timeout;
 
@@ -9,7 +10,7 @@ use super::{
     Check, State,
     roster::{GATEWAY, Listing, Roster, Service},
 };
-use crate::alerts::AlertKind;
+use crate::{alerts::AlertKind, directory::Directory};
 
 const START: &str = "read its log, and start it; if it was removed on purpose, run `catena ctl alerts forget SERVICE`";
 
@@ -18,10 +19,15 @@ pub(crate) async fn checks(roster: &Roster, limit: Duration) -> Vec<Check> {
     compare(read(roster, limit).await)
 }
 
-/// Like [`checks`], and adds the services that are up to the roster.
-pub(crate) async fn check_and_record(roster: &Roster, limit: Duration) -> Vec<Check> {
-    let listing = read(roster, limit).await;
-    if let Ok(listing) = &listing {
+/// Like [`checks`], and adds the services that are up to the roster, and all instances to `directory`.
+pub(crate) async fn check_and_record(
+    roster: &Roster,
+    directory: &Directory,
+    limit: Duration,
+) -> Vec<Check> {
+    let mut listing = read(roster, limit).await;
+    if let Ok(listing) = &mut listing {
+        directory.update(listing.registered.drain(..), now_ms());
         // The checks of the store report a store that takes no writes.
         let _repeated_later = timeout(limit, roster.record(listing)).await;
     }

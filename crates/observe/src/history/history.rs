@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Bucket, LineKey, Source, bucket::SERIES_MAX, lines::LINES_MAX, versions::Versions};
+use crate::directory::Directory;
 
 /// The length of a coarse bucket, and how long both kinds are kept, in fine buckets.
 const COARSE: i64 = 30;
@@ -50,6 +51,8 @@ pub struct ProcessReport {
 pub(crate) struct History {
     resolution: Duration,
     state: Arc<Mutex<State>>,
+    /// The registered instances that the figures are about.
+    pub(crate) directory: Directory,
 }
 
 #[derive(Default)]
@@ -70,8 +73,12 @@ struct State {
 
 impl History {
     pub(crate) fn new(resolution: Duration) -> Self {
-        let state = Arc::default();
-        Self { resolution, state }
+        let (state, directory) = Default::default();
+        Self {
+            resolution,
+            state,
+            directory,
+        }
     }
 
     /// The length of a fine bucket.

@@ -6,7 +6,7 @@ use catena_data::QUEUE;
 use catena_exporter::{Figures, Instance, Kind, SeriesKey};
 
 use super::{Edge, Node, NodeKind, Summary, Topology};
-use crate::history::Bucket;
+use crate::{directory::Directory, history::Bucket};
 
 /// Adds up series by node and by edge.
 #[derive(Default)]
@@ -22,7 +22,32 @@ struct NodeFigures<'a> {
     own: Figures,
     of_callers: Figures,
     instances: BTreeMap<&'a str, Figures>,
+    /// The instances as their callers measure them.
+    called: BTreeMap<&'a str, Figures>,
     routes: BTreeMap<&'a str, Figures>,
+}
+
+impl NodeFigures<'_> {
+    /// Takes the figures of the callers for the instances that have none of their own.
+    fn complete(&mut self) {
+        let is_known =
+            |(id, own): (&&str, &Figures)| own.count == 0 || self.called.contains_key(*id);
+        // Otherwise, the node's own figures may have the same requests under another id.
+        let are_ids_known = self.instances.iter().all(is_known);
+        let has_own = self.own.count > 0;
+        for (id, figures) in &self.called {
+            let own = self.instances.entry(id).or_default();
+            if own.count == 0 {
+                own.add(figures);
+                if are_ids_known {
+                    self.own.add(figures);
+                }
+            }
+        }
+        if !has_own {
+            self.own = self.of_callers.clone();
+        }
+    }
 }
 
 impl<'a> Graph<'a> {
@@ -76,6 +101,9 @@ impl<'a> Graph<'a> {
             node.kind = kind;
         }
         node.of_callers.add(figures);
+        if key.kind == Kind::Call && !key.detail.is_empty() && figures.count > 0 {
+            node.called.entry(&key.detail).or_default().add(figures);
+        }
         self.edge((service, peer, false), figures);
     }
 
@@ -89,7 +117,13 @@ impl<'a> Graph<'a> {
         self.edges.entry(ends).or_default().add(figures);
     }
 
-    pub(super) fn finish(self, seconds: f64) -> Topology {
+    pub(super) fn finish(mut self, seconds: f64, directory: &Directory) -> Topology {
+        for (name, node) in &mut self.nodes {
+            if node.kind == NodeKind::External && directory.has_service(name) {
+                node.kind = NodeKind::Service;
+            }
+            node.complete();
+        }
         let summaries = |figures: BTreeMap<&str, Figures>| {
             let figures = figures.into_iter();
             figures
@@ -99,10 +133,7 @@ impl<'a> Graph<'a> {
         let nodes = self.nodes.into_iter().map(|(name, node)| Node {
             name: name.to_owned(),
             kind: node.kind,
-            summary: match node.kind {
-                NodeKind::Service => Summary::of(&node.own, seconds),
-                _ => Summary::of(&node.of_callers, seconds),
-            },
+            summary: Summary::of(&node.own, seconds),
             instances: summaries(node.instances),
             routes: summaries(node.routes),
         });
@@ -120,5 +151,51 @@ impl<'a> Graph<'a> {
             nodes: nodes.collect(),
             edges: edges.collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::directory::Registered;
+
+    #[test]
+    fn callers_give_the_figures_of_instances_that_have_none() {
+        let mut bucket = Bucket::default();
+        for (names, kind, count) in [
+            (["gateway", "1", "shop", "1"], Kind::Call, 10),
+            (["gateway", "1", "shop", "2"], Kind::Call, 20),
+            (["shop", "2", "", "GET /"], Kind::Request, 21),
+            (["gateway", "1", "stock", "1"], Kind::Call, 5),
+            (["gateway", "1", "stock", ""], Kind::Call, 2),
+        ] {
+            let [service, instance, peer, detail] = names.map(str::to_owned);
+            let key = SeriesKey {
+                service,
+                instance,
+                kind,
+                peer,
+                detail,
+            };
+            bucket.add(
+                &key.into(),
+                &Figures {
+                    count,
+                    ..Figures::default()
+                },
+            );
+        }
+        let (mut graph, directory) = (Graph::default(), Directory::default());
+        directory.update([Registered::at("stock", "1", "a:1")].into_iter(), 0);
+        graph.add_bucket(&bucket);
+        let counts = graph.finish(1.0, &directory).nodes.into_iter().map(|node| {
+            assert_eq!(node.kind, NodeKind::Service);
+            let instances = node.instances.values().map(|it| it.count);
+            (node.summary.count, Vec::from_iter(instances))
+        });
+        assert_eq!(
+            Vec::from_iter(counts),
+            [(0, vec![]), (31, vec![10, 21]), (7, vec![5])]
+        );
     }
 }

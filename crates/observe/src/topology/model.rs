@@ -26,7 +26,7 @@ pub struct Node {
     /// All its operations.
     #[serde(flatten)]
     pub summary: Summary,
-    /// The operations of each instance of a service.
+    /// The operations of each instance of a service; as its callers measure them, if it has no figures.
     pub instances: BTreeMap<String, Summary>,
     /// The operations of each route or topic of a service.
     pub routes: BTreeMap<String, Summary>,
@@ -36,7 +36,7 @@ pub struct Node {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeKind {
-    /// A service that sends figures or spans.
+    /// A service that is registered, or sends figures or spans.
     Service,
     /// A server that is only known from its callers.
     #[default]

@@ -66,7 +66,8 @@ fn build(history: &History, period_ms: i64, now_ms: i64) -> Topology {
     earlier.for_each(|key| graph.add_idle(key));
     let instances = processes.iter().flat_map(|process| &process.instances);
     instances.for_each(|instance| graph.add_instance(instance));
-    graph.finish(sum.seconds().max(history.report_interval().as_secs_f64()))
+    let seconds = sum.seconds().max(history.report_interval().as_secs_f64());
+    graph.finish(seconds, &history.directory)
 }
 
 async fn processes(State(history): State<History>) -> Json<Vec<Arc<ProcessReport>>> {

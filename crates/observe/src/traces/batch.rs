@@ -92,6 +92,9 @@ impl Batch {
                     batch.rejected += 1;
                     continue;
                 };
+                if head.trace == catena_registry::health::TRACE_ID {
+                    continue;
+                }
                 let secrets = (!resource.is_own).then_some(&mut secrets);
                 batch.add(&resource, &head, span, secrets, now_ms);
                 batch

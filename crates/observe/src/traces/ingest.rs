@@ -75,8 +75,8 @@ impl Ingest {
     pub(super) fn new(store: Arc<Store>, history: History) -> Arc<Self> {
         Arc::new(Self {
             store,
+            calls: Mutex::new(Calls::new(history.directory.clone())),
             history,
-            calls: Mutex::default(),
             room: Arc::new(Semaphore::new(PENDING_BYTES_MAX)),
         })
     }

@@ -10,10 +10,12 @@
 
 mod attributes;
 mod batch;
+mod callee;
 mod client;
 mod clocks;
 mod ctl;
 mod figures;
+mod identities;
 mod ids;
 mod ingest;
 mod logs;

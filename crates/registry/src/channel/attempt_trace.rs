@@ -40,6 +40,7 @@ impl AttemptTrace {
                 Protocol::Http => span.set("http.request.method", head.method.as_str().into()),
             }
             span.set("peer.service", instance.service.as_str().into());
+            span.set("catena.instance", Attribute::Text(&instance.id));
             span.set(
                 "server.address",
                 Attribute::Text(&picked.endpoint.address()),
