@@ -41,6 +41,7 @@ const CASES: &[&[Case]] = &[
     observe::trace_peers::CASES,
     observe::alerts::CASES,
     observe::health::CASES,
+    observe::registered::CASES,
     orders::commands::CASES,
     orders::authentication::CASES,
     orders::upgrade::CASES,

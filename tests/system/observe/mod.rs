@@ -3,6 +3,7 @@
 pub(crate) mod alerts;
 pub(crate) mod health;
 pub(crate) mod monitoring;
+pub(crate) mod registered;
 pub(crate) mod skywalking;
 pub(crate) mod trace_peers;
 pub(crate) mod traces;

@@ -18,7 +18,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_python_service_appears_in_the_trace_of_an_order),
 ];
 
-const PYTHON_SDK: &str = "opentelemetry-sdk==1.46.2 opentelemetry-api==1.46.2 opentelemetry-semantic-conventions==0.67b2 \
+pub(super) const PYTHON_SDK: &str = "opentelemetry-sdk==1.46.2 opentelemetry-api==1.46.2 opentelemetry-semantic-conventions==0.67b2 \
     opentelemetry-exporter-otlp-proto-grpc==1.46.1 opentelemetry-exporter-otlp-proto-http==1.46.1 \
     opentelemetry-exporter-otlp-proto-common==1.46.1 opentelemetry-exporter-otlp-common==0.67b1 \
     opentelemetry-exporter-http-transport==0.67b1 opentelemetry-proto==1.46.1 googleapis-common-protos==1.76.0 grpcio==1.86.1 \

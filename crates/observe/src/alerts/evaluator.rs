@@ -206,7 +206,7 @@ impl Alerts {
             // Read before the checks, so that they are not older than the closing of an incident.
             let incidents = self.record.get().incidents;
             let (mut checks, backups, ()) = tokio::join!(
-                services::check_and_record(&self.roster, STORE_TIMEOUT),
+                services::check_and_record(&self.roster, &self.history.directory, STORE_TIMEOUT),
                 self.backups.checks(STORE_TIMEOUT),
                 self.coordinate(&mut conditions)
             );
@@ -274,6 +274,9 @@ impl Alerts {
             true => publications(app, detector.fleet.services()).await,
             false => Vec::new(),
         };
+        let silenced = self.incidents().into_iter();
+        let silenced = silenced.filter(|it| it.alerts.iter().any(|alert| alert.is_silenced));
+        detector.silenced = silenced.map(|it| it.id).collect();
         let mut incidents = before.clone();
         let updated = spawn_blocking(move || {
             detector.update(&mut incidents, &publications);

@@ -10,7 +10,7 @@ use catena_exporter::{Figures, Kind};
 use super::{
     clock::{Clock, LONG, SHORT},
     finding::Finding,
-    ledger::Ledger,
+    ledger::{Ledger, Weighting},
     objectives::{Objective, Objectives},
     trend::steady_rise,
 };
@@ -115,12 +115,20 @@ impl Budgets {
             let finding = |kind, signal, series| {
                 Finding::new(clock, kind, (&scope.service, &scope.route), signal, series)
             };
+            let weighting = match scope.instance.is_empty() {
+                true => Weighting::Events,
+                false => Weighting::EventsOrTime,
+            };
             for (kind, ledger) in KINDS.into_iter().zip(&budget.ledgers) {
                 let target = budget.objective.target(kind);
-                findings.extend(ledger.signal(clock, target).map(|signal| Finding {
-                    onset_ms: ledger.onset_ms(clock, target),
-                    ..finding(kind, signal, ledger.series(clock))
-                }));
+                findings.extend(
+                    ledger
+                        .signal(clock, target, weighting)
+                        .map(|signal| Finding {
+                            onset_ms: ledger.onset_ms(clock, target),
+                            ..finding(kind, signal, ledger.series(clock))
+                        }),
+                );
             }
             if let Some((signal, series)) = budget.latency_forecast(clock) {
                 findings.push(finding(AlertKind::LatencyForecast, signal, series));

@@ -10,11 +10,12 @@ use super::{
     clock::{Clock, LONG, SHORT},
     failures::Failures,
     finding::{AlertKey, Finding},
+    grouping::{ALERTS_MAX, Grouping},
     limits::Limits,
     objectives::Objectives,
 };
 use crate::alerts::{
-    Alert, AlertKind, Cause, Incident, ObjectiveStatus,
+    Alert, AlertKind, Incident, ObjectiveStatus,
     diagnose::call_graph::CallGraph,
     diagnose::causes::{Diagnosis, Publication},
     diagnose::fleet::Fleet,
@@ -25,10 +26,8 @@ use crate::{
     history::History,
 };
 
-/// The most open and resolved incidents, and the most alerts in one.
-const OPEN_MAX: usize = 100;
+/// The most resolved incidents.
 const RESOLVED_MAX: usize = 50;
-const ALERTS_MAX: usize = 50;
 
 /// An alert ends after its condition has not held for this many buckets. An outage has a clear end.
 const QUIET: i64 = SHORT;
@@ -52,6 +51,8 @@ pub(crate) struct Detector {
     backlogs: Backlogs,
     failures: Failures,
     pub(crate) fleet: Fleet,
+    /// The incidents that have a silenced alert.
+    pub(crate) silenced: Vec<u64>,
     /// The number of the bucket in which figures and limits were last measured, and their findings.
     measured: (i64, Vec<Finding>),
     /// The end of the last bucket that was added, and the state of the history at that time.
@@ -76,6 +77,7 @@ impl Detector {
             backlogs: Backlogs::default(),
             failures: Failures::default(),
             fleet: Fleet::default(),
+            silenced: Vec::new(),
             measured: (0, Vec::new()),
             added_ms: now_ms,
             restorations: None,
@@ -151,7 +153,8 @@ impl Detector {
             self.budgets.trim(clock);
             self.trimmed_ms = now_ms;
         }
-        self.fleet.sample(processes, clock);
+        let registered = self.history.directory.running();
+        self.fleet.sample(processes, &registered, clock);
         self.backlogs.sample(processes, clock);
     }
 
@@ -223,13 +226,13 @@ impl Detector {
             true => ID_STEP_WITHOUT_QUORUM,
             false => 1,
         };
+        let grouping = Grouping {
+            graph: &diagnosis.graph,
+            silenced: &self.silenced,
+            id_step,
+        };
         for finding in self.new_findings(incidents) {
-            add(
-                incidents,
-                &finding.alert,
-                diagnosis.causes(&[finding]),
-                id_step,
-            );
+            grouping.add(incidents, finding, diagnosis.causes(&[finding]));
         }
         for incident in incidents.iter_mut().filter(|it| self.is_developing(it)) {
             let firing = incident.alerts.iter().filter(|it| it.is_firing());
@@ -289,54 +292,4 @@ impl Detector {
             !is_replaced && !self.failures.is_removed(alert)
         })
     }
-}
-
-/// Adds an alert to a related open incident, or opens one.
-fn add(incidents: &mut Vec<Incident>, alert: &Alert, causes: Vec<Cause>, id_step: u64) {
-    let id = incidents.last().map_or(0, |it| it.id) + id_step;
-    let open = incidents.iter_mut().filter(|it| it.resolved_ms.is_none());
-    let mut open: Vec<_> = open.collect();
-    let is_full = open.len() >= OPEN_MAX;
-    open.retain(|it| it.alerts.len() < ALERTS_MAX && is_related(it, alert, &causes));
-    match open.pop() {
-        Some(incident) => incident.alerts.push(alert.clone()),
-        None if is_full => {}
-        None => incidents.push(Incident {
-            id,
-            opened_ms: alert.started_ms,
-            resolved_ms: None,
-            alerts: vec![alert.clone()],
-            causes,
-        }),
-    }
-}
-
-/// Alerts are related if they share a service or their first cause, with two exceptions:
-///
-/// - An outage or a full disk must notify even if an earlier incident is open or silenced, so it only
-///   joins alerts that begin at the same time.
-/// - Members, disks, certificates and backups can alert for days, so they would collect unrelated alerts.
-fn is_related(incident: &Incident, alert: &Alert, causes: &[Cause]) -> bool {
-    let has =
-        |is_wanted: &dyn Fn(AlertKind) -> bool| incident.alerts.iter().any(|it| is_wanted(it.kind));
-    let is_simultaneous = incident.opened_ms == alert.started_ms;
-    match alert.kind {
-        kind if kind.is_outage() => return is_simultaneous && has(&AlertKind::is_outage),
-        AlertKind::Disk => return is_simultaneous && has(&|it| it == AlertKind::Disk),
-        AlertKind::Certificate => return has(&|it| it == AlertKind::Certificate),
-        _ => {}
-    }
-    if has(&|it| {
-        matches!(
-            it,
-            AlertKind::Member | AlertKind::Disk | AlertKind::Certificate | AlertKind::Backup
-        )
-    }) {
-        return false;
-    }
-    let first = |causes: &[Cause]| causes.first().map(|it| it.name.clone());
-    let names = [Some(alert.service.clone()), first(causes)];
-    let services = incident.alerts.iter().map(|it| Some(it.service.clone()));
-    let mut known = services.chain([first(&incident.causes)]);
-    known.any(|name| name.is_some() && names.contains(&name))
 }

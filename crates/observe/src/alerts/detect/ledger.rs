@@ -28,6 +28,18 @@ pub(super) struct Counts {
     pub(super) events: f64,
     bad: f64,
     bad_buckets: f64,
+    /// The buckets that have events, and the sum of their shares of bad events.
+    buckets: f64,
+    bad_shares: f64,
+}
+
+/// What has equal weight in a long window.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Weighting {
+    Events,
+    /// Buckets, if that burns faster. Balancers send little to a bad instance, so its good past would
+    /// outweigh its fault for most of the window.
+    EventsOrTime,
 }
 
 impl Counts {
@@ -37,6 +49,14 @@ impl Counts {
 
     pub(super) fn burn_rate(self, target: f64) -> f64 {
         self.bad_ratio() / (1.0 - target)
+    }
+
+    fn weighted_burn_rate(self, target: f64, weighting: Weighting) -> f64 {
+        let by_time = self.bad_shares / self.buckets.max(1.0) / (1.0 - target);
+        match weighting {
+            Weighting::Events => self.burn_rate(target),
+            Weighting::EventsOrTime => self.burn_rate(target).max(by_time),
+        }
     }
 }
 
@@ -54,6 +74,8 @@ impl Ledger {
         totals.events += events;
         totals.bad += bad;
         totals.bad_buckets += f64::from(bad >= 0.5);
+        totals.buckets += f64::from(events > 0.0);
+        totals.bad_shares += bad / events.max(1.0);
         self.0.push_back((end_ms.max(last_ms), totals));
     }
 
@@ -78,6 +100,8 @@ impl Ledger {
             events: end.events - start.events,
             bad: end.bad - start.bad,
             bad_buckets: end.bad_buckets - start.bad_buckets,
+            buckets: end.buckets - start.buckets,
+            bad_shares: end.bad_shares - start.bad_shares,
         }
     }
 
@@ -92,14 +116,14 @@ impl Ledger {
     }
 
     /// The figures of the first rule that alerts.
-    pub(super) fn signal(&self, clock: Clock, target: f64) -> Option<Signal> {
+    pub(super) fn signal(&self, clock: Clock, target: f64, weighting: Weighting) -> Option<Signal> {
         if self.last(clock, SHORT).burn_rate(target) < HOLD_RATE {
             return None;
         }
         RULES.into_iter().find_map(|(threshold, long, short)| {
             // The first events of a fresh start would stand for the whole long window.
             let is_covered = self.0[0].0 <= clock.ago(short);
-            let rate = self.last(clock, long).burn_rate(target);
+            let rate = self.last(clock, long).weighted_burn_rate(target, weighting);
             let recent = self.last(clock, short);
             let is_trend = recent.bad >= BAD_EVENTS_MIN && recent.bad_buckets >= BAD_BUCKETS_MIN;
             let is_fast = rate.min(recent.burn_rate(target)) >= threshold;
@@ -132,5 +156,27 @@ impl Ledger {
             window.burn_rate(target) < good_rate
         };
         clock.ago((0..LONG).find(is_good).unwrap_or(LONG))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_instance_alerts_although_balancers_avoid_it() {
+        let mut ledger = Ledger::new(0);
+        (1..=300).for_each(|end_ms| ledger.add(end_ms, 100.0, 0.0));
+        (301..=360).for_each(|end_ms| ledger.add(end_ms, 5.0, 5.0));
+        let clock = Clock {
+            now_ms: 360,
+            bucket_ms: 1,
+        };
+        assert!(ledger.signal(clock, 0.99, Weighting::Events).is_none());
+        assert!(
+            ledger
+                .signal(clock, 0.99, Weighting::EventsOrTime)
+                .is_some()
+        );
     }
 }

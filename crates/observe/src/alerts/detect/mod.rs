@@ -6,6 +6,7 @@ pub(super) mod clock;
 pub(super) mod detector;
 mod failures;
 pub(super) mod finding;
+mod grouping;
 mod ledger;
 mod limits;
 pub(super) mod objectives;

@@ -8,13 +8,16 @@
 //!                       Callers(inventory) ───┘
 //! ```
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use catena_exporter::{Figures, Kind};
 
 use super::{
     fleet::Fleet,
-    rank::{Measure, Node, Sample, normal_range},
+    rank::{Measure, Node, Role, Sample, normal_range},
 };
 use crate::history::Bucket;
 
@@ -45,6 +48,8 @@ pub(crate) struct CallGraph<'a> {
     /// The length of the recent period, and of all normal periods together.
     pub(crate) recent_seconds: f64,
     pub(crate) normal_seconds: f64,
+    /// Each name with the names that it calls.
+    calls: BTreeSet<(&'a str, &'a str)>,
 }
 
 impl<'a> CallGraph<'a> {
@@ -71,15 +76,25 @@ impl<'a> CallGraph<'a> {
                 normal,
                 recent,
                 is_down: fleet.down_since(place.subject().0).is_some(),
+                role: match place {
+                    Place::Call { .. } => Role::Call,
+                    _ => Role::Server,
+                },
             }
         };
+        let call = |place: &Place<'a>| match place {
+            Place::Call { to, from, .. } => Some((from.0, to.0)),
+            _ => None,
+        };
         let mut graph = Self {
+            calls: figures.keys().filter_map(call).collect(),
             places: figures.keys().copied().collect(),
             nodes: figures.iter().map(node).collect(),
             recent_seconds: recent.seconds(),
             normal_seconds,
         };
         graph.connect();
+        graph.connect_refusals();
         graph
     }
 
@@ -90,7 +105,7 @@ impl<'a> CallGraph<'a> {
                 Place::Call { to, from, .. } => vec![
                     (Place::Instance(from.0, from.1), place),
                     (Place::Callers(to.0), place),
-                    (place, Place::Instance(to.0, to.1)),
+                    (place, self.callee(to)),
                 ],
                 Place::Service(_) | Place::Callers(_) | Place::Waits(..) => continue,
             };
@@ -100,6 +115,58 @@ impl<'a> CallGraph<'a> {
                 }
             }
         }
+    }
+
+    /// A breaker or a limit refuses calls because earlier attempts have failed or stalled, so the
+    /// cause is that of these attempts. Refused calls have no instance.
+    fn connect_refusals(&mut self) {
+        for at in 0..self.places.len() {
+            let Place::Call {
+                to: (service, ""),
+                from,
+                kind: Kind::Call,
+            } = self.places[at]
+            else {
+                continue;
+            };
+            let is_attempt = |other: &usize| matches!(self.places[*other], Place::Call { to, from: caller, .. } if caller == from && !to.1.is_empty());
+            let is_harmed = |other: &usize| {
+                let anomalies =
+                    [Measure::Errors, Measure::Latency].map(|it| self.anomaly(*other, it));
+                anomalies
+                    .iter()
+                    .flatten()
+                    .any(|(usual, recent)| *recent >= 2.0 * usual)
+            };
+            // Calls to the same service are neighbours.
+            let others =
+                (at..self.places.len()).take_while(|it| self.places[*it].subject().0 == service);
+            let attempts = Vec::from_iter(others.filter(is_attempt).filter(is_harmed));
+            if !attempts.is_empty() && !self.nodes[at].is_down {
+                (self.nodes[at].role, self.nodes[at].callees) = (Role::Consequence, attempts);
+            }
+        }
+    }
+
+    /// The figures behind a call. If the spans of a service do not tell its instances apart, those of
+    /// the whole service stand in.
+    fn callee(&self, (service, id): (&'a str, &'a str)) -> Place<'a> {
+        let instance = Place::Instance(service, id);
+        match id.is_empty() || self.find(instance).is_some() {
+            true => instance,
+            false => Place::Service(service),
+        }
+    }
+
+    /// Whether `from` calls `to`, directly or through other services.
+    pub(crate) fn reaches(&self, from: &str, to: &str) -> bool {
+        let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+        while let Some(caller) = next.pop() {
+            let calls: &BTreeSet<(&str, &str)> = &self.calls;
+            let calls = calls.range((caller, "")..).take_while(|it| it.0 == caller);
+            next.extend(calls.map(|it| it.1).filter(|it| seen.insert(*it)));
+        }
+        seen.contains(to)
     }
 
     pub(crate) fn find(&self, place: Place<'_>) -> Option<usize> {

@@ -243,13 +243,19 @@ impl Diagnosis<'_> {
         let [own, of_callers] = blame.views;
         let is_main = |it: &(&&str, &f64)| *it.1 >= INSTANCE_SHARE * (own + of_callers);
         let main = blame.instances.iter().find(is_main).map(|it| *it.0);
-        let has_sibling = |id: &&str| {
+        let is_in_fleet = self.fleet.of(name).next().is_some();
+        // Spans can have ids that belong to no instance in particular.
+        let is_instance = |id: &str| match is_in_fleet {
+            true => self.fleet.get(name, id).is_some(),
+            false => !id.is_empty(),
+        };
+        let has_sibling = |id: &str| {
             let mut places = self.graph.places.iter().map(|it| it.subject()).enumerate();
             places.any(|(at, it)| {
-                it.0 == name && ![*id, ""].contains(&it.1) && self.graph.count(at) > 0.0
+                it.0 == name && it.1 != id && is_instance(it.1) && self.graph.count(at) > 0.0
             })
         };
-        let instance = main.filter(has_sibling);
+        let instance = main.filter(|id| is_instance(id) && has_sibling(id));
         let kind = match self.graph.places[at] {
             _ if instance.is_some() => CauseKind::Instance,
             Place::Call { to, kind, .. } if to == (name, "") => match kind {
@@ -257,6 +263,7 @@ impl Diagnosis<'_> {
                 Kind::Database => CauseKind::Database,
                 Kind::Cache => CauseKind::Cache,
                 Kind::Publish => CauseKind::Queue,
+                _ if is_in_fleet => CauseKind::Service,
                 _ => CauseKind::External,
             },
             _ => CauseKind::Service,

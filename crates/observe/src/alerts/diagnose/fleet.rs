@@ -1,4 +1,6 @@
 //! [`Fleet`]: when instances have started and stopped, and how much CPU they use.
+//!
+//! For an instance that sends no reports, its registration takes their place.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -25,6 +27,7 @@ pub(crate) struct Member {
     pub(crate) deployed_ms: Option<i64>,
     /// Whether no earlier instance has had its version.
     pub(crate) is_new_version: bool,
+    sends_reports: bool,
     first_ms: i64,
     cpu_seconds: VecDeque<(i64, f64)>,
 }
@@ -44,7 +47,12 @@ impl Member {
 pub(crate) struct Fleet(BTreeMap<(String, String), Member>);
 
 impl Fleet {
-    pub(crate) fn sample(&mut self, processes: &[Arc<ProcessReport>], clock: Clock) {
+    pub(crate) fn sample(
+        &mut self,
+        processes: &[Arc<ProcessReport>],
+        registered: &[Instance],
+        clock: Clock,
+    ) {
         self.0.retain(|_, member| {
             member.is_silent = true;
             member.reported_ms > clock.ago(KEPT)
@@ -57,11 +65,20 @@ impl Fleet {
                     continue;
                 };
                 (member.is_silent, member.reported_ms) = (false, process.received_ms);
+                member.sends_reports = true;
                 let times = &mut member.cpu_seconds;
                 if times.back().is_none_or(|it| it.0 <= clock.ago(CPU_STEP)) {
                     times.retain(|it| it.0 > clock.ago(KEPT));
                     times.extend(cpu.map(|cpu| (clock.now_ms, cpu.value)));
                 }
+            }
+        }
+        for instance in registered {
+            let known = self.get(&instance.service, &instance.id);
+            if known.is_none_or(|it| !it.sends_reports)
+                && let Some(member) = self.member(instance, clock)
+            {
+                (member.is_silent, member.reported_ms) = (false, clock.now_ms);
             }
         }
     }
@@ -81,6 +98,7 @@ impl Fleet {
                 is_silent: false,
                 deployed_ms: (!earlier.is_empty()).then_some(clock.now_ms),
                 is_new_version: (earlier.iter()).all(|it| it.instance.version != instance.version),
+                sends_reports: false,
                 first_ms: clock.now_ms,
                 cpu_seconds: VecDeque::new(),
             };

@@ -47,6 +47,21 @@ pub struct Node {
     pub recent: Vec<Sample>,
     /// Whether it has stopped. It then explains all harm of its callers, and keeps the blame.
     pub is_down: bool,
+    /// What it stands for.
+    pub role: Role,
+}
+
+/// What a [`Node`] stands for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    /// All operations of a server, whoever calls it.
+    #[default]
+    Server,
+    /// The calls of one caller. They show whether harm really goes round a cycle, as when services call
+    /// each other through the gateway. So the edge that closes the cycle explains harm, and passes on no blame.
+    Call,
+    /// Operations that fail because of its callees, however little harm these have.
+    Consequence,
 }
 
 /// What a [`Sample`] measures.
@@ -74,18 +89,24 @@ pub fn rank(nodes: &[Node], target: usize, measure: Measure) -> Vec<(usize, f64)
     };
     let (mut blame, mut scores) = (vec![0.0; nodes.len()], vec![0.0; nodes.len()]);
     let mut links = Vec::new();
-    for (at, callees) in &order {
+    for Visit {
+        at,
+        callees,
+        closing,
+    } in &order
+    {
         let at = *at;
         let share = |&callee: &usize| match nodes[callee].is_down {
             true => 1.0,
             // The figures of these callees are from before the node stopped.
             false if nodes[at].is_down => 0.0,
+            false if nodes[at].role == Role::Consequence => 1.0,
             // A slow callee also causes failures, by timeouts.
             false => (direct.explained(at, callee))
                 .max(latency.explained(at, callee) * latency.0[at].severity),
         };
         let shares: Vec<f64> = callees.iter().map(share).collect();
-        let sum: f64 = shares.iter().sum();
+        let sum = shares.iter().sum::<f64>() + closing.iter().map(share).sum::<f64>();
         let own = if at == target { 1.0 } else { blame[at] };
         for (&callee, share) in callees.iter().zip(shares) {
             let share = share / sum.max(1.0);
@@ -107,8 +128,17 @@ pub fn rank(nodes: &[Node], target: usize, measure: Measure) -> Vec<(usize, f64)
     ranked
 }
 
-/// The nodes that `target` reaches, each before its callees, and without the calls that close a cycle.
-fn callers_first(nodes: &[Node], target: usize) -> Vec<(usize, Vec<usize>)> {
+/// A node that the target reaches.
+struct Visit {
+    at: usize,
+    /// Its callees, without those that close a cycle.
+    callees: Vec<usize>,
+    /// The callees that close a cycle of [`Role::Call`].
+    closing: Vec<usize>,
+}
+
+/// The nodes that `target` reaches, each before its callees.
+fn callers_first(nodes: &[Node], target: usize) -> Vec<Visit> {
     let (mut is_seen, mut is_done) = (vec![false; nodes.len()], vec![false; nodes.len()]);
     let (mut order, mut stack) = (Vec::new(), Vec::new());
     stack.extend((target < nodes.len()).then_some((target, 0)));
@@ -119,8 +149,19 @@ fn callers_first(nodes: &[Node], target: usize) -> Vec<(usize, Vec<usize>)> {
             stack.extend((is_seen.get(callee) == Some(&false)).then_some((callee, 0)));
         } else {
             let callees = nodes[at].callees.iter().copied();
-            let callees = callees.filter(|&callee| is_done.get(callee) == Some(&true));
-            order.push((at, callees.collect()));
+            let known = callees.filter(|&callee| callee < nodes.len());
+            let (callees, mut closing): (Vec<_>, Vec<_>) =
+                known.partition(|&callee| is_done[callee]);
+            closing.retain(|&callee| {
+                [at, callee]
+                    .iter()
+                    .any(|it| nodes[*it].role != Role::Server)
+            });
+            order.push(Visit {
+                at,
+                callees,
+                closing,
+            });
             is_done[at] = true;
         }
     }
@@ -144,12 +185,15 @@ struct Harm {
 }
 
 impl Harms {
-    fn of(nodes: &[Node], order: &[(usize, Vec<usize>)], measure: Measure) -> Self {
+    fn of(nodes: &[Node], order: &[Visit], measure: Measure) -> Self {
         let mut harms = vec![Harm::default(); nodes.len()];
-        for (at, _) in order.iter().rev() {
+        for Visit { at, .. } in order.iter().rev() {
             harms[*at] = Harm::of(&nodes[*at], measure);
         }
-        for (at, callees) in order {
+        for Visit { at, callees, .. } in order
+            .iter()
+            .filter(|it| nodes[it.at].role != Role::Consequence)
+        {
             for &callee in callees {
                 harms[callee].of_callers += harms[*at].total;
             }
@@ -163,7 +207,7 @@ impl Harms {
         if caller.total <= 0.0 {
             return 0.0;
         }
-        let portion = caller.total / callee.of_callers;
+        let portion = caller.total / callee.of_callers.max(caller.total);
         let periods = caller.periods.iter().zip(&callee.periods);
         let explained = periods.map(|(caller, callee)| caller.0.min(callee.1 * portion));
         explained.sum::<f64>() / caller.total
@@ -244,7 +288,7 @@ mod tests {
             callees: callees.to_vec(),
             normal: [9.0, 11.0, 10.0].map(|it| sample(it, 0.0)).to_vec(),
             recent: vec![sample(latency, errors)],
-            is_down: false,
+            ..Node::default()
         }
     }
 

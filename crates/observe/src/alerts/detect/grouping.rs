@@ -1,0 +1,344 @@
+//! [`Grouping`]: decides to which incident a new alert belongs, so that one fault opens one incident.
+
+use super::finding::Finding;
+use crate::alerts::{Alert, AlertKind, Cause, Incident, diagnose::call_graph::CallGraph};
+
+/// The most open incidents, and the most alerts in one.
+const OPEN_MAX: usize = 100;
+pub(super) const ALERTS_MAX: usize = 50;
+
+/// How much later than its callers the registry notices a lost service: a lease must expire, or
+/// health checks must fail.
+const REGISTRY_DELAY_MS: i64 = 20_000;
+
+/// How long a fault takes to show in the figures of all services on a path. Agents send their spans
+/// in batches, and calls end only at their timeouts.
+const SPREAD_MS: i64 = 60_000;
+
+/// A service that is lost again within this time is in a crash loop.
+const RELAPSE_MS: i64 = 600_000;
+
+pub(super) struct Grouping<'a> {
+    pub(super) graph: &'a CallGraph<'a>,
+    /// The incidents that have a silenced alert.
+    pub(super) silenced: &'a [u64],
+    /// The distance from the last id to that of a new incident.
+    pub(super) id_step: u64,
+}
+
+impl Grouping<'_> {
+    /// Adds an alert to a related open incident, or opens one.
+    pub(super) fn add(&self, incidents: &mut Vec<Incident>, finding: &Finding, causes: Vec<Cause>) {
+        let id = incidents.last().map_or(0, |it| it.id) + self.id_step;
+        let open = incidents.iter_mut().filter(|it| it.resolved_ms.is_none());
+        let mut open: Vec<_> = open.collect();
+        let (is_full, alert) = (open.len() >= OPEN_MAX, finding.alert.clone());
+        open.retain(|it| it.alerts.len() < ALERTS_MAX && self.is_related(it, finding, &causes));
+        match open.pop() {
+            Some(incident) => incident.alerts.push(alert),
+            None if is_full => {}
+            None => incidents.push(Incident {
+                id,
+                opened_ms: alert.started_ms,
+                resolved_ms: None,
+                alerts: vec![alert],
+                causes,
+            }),
+        }
+    }
+
+    /// Alerts are related if they share a service or their first cause, or if they begin together and
+    /// one first cause calls the other. There are two exceptions:
+    ///
+    /// - An outage or a full disk must notify even if an earlier incident is open or silenced, so it only
+    ///   joins alerts that begin at the same time, or that the same fault has raised.
+    /// - Members, disks, certificates and backups can alert for days, so they would collect unrelated alerts.
+    fn is_related(&self, incident: &Incident, finding: &Finding, causes: &[Cause]) -> bool {
+        let alert = &finding.alert;
+        let has =
+            |is_wanted: fn(AlertKind) -> bool| incident.alerts.iter().any(|it| is_wanted(it.kind));
+        let is_simultaneous = incident.opened_ms == alert.started_ms;
+        let is_repeated = incident.alerts.iter().any(|it| {
+            it.key() == alert.key() && it.resolved_ms >= Some(alert.started_ms - RELAPSE_MS)
+        });
+        match alert.kind {
+            AlertKind::Service if is_repeated => !self.silenced.contains(&incident.id),
+            AlertKind::Service if !has(AlertKind::is_outage) => {
+                self.is_raised_by(incident, finding)
+            }
+            kind if kind.is_outage() => is_simultaneous && has(AlertKind::is_outage),
+            AlertKind::Disk => is_simultaneous && has(|it| it == AlertKind::Disk),
+            AlertKind::Certificate => has(|it| it == AlertKind::Certificate),
+            _ if has(can_last_for_days) => false,
+            _ => self.has_same_fault(incident, alert, causes),
+        }
+    }
+
+    /// Whether the callers of a lost service have opened an incident before the registry has noticed.
+    fn is_raised_by(&self, incident: &Incident, outage: &Finding) -> bool {
+        let service = &outage.alert.service;
+        let is_symptom = |it: &Alert| matches!(it.kind, AlertKind::Errors | AlertKind::Latency);
+        incident.opened_ms >= outage.onset_ms - REGISTRY_DELAY_MS
+            && !self.silenced.contains(&incident.id)
+            && incident.alerts.iter().all(is_symptom)
+            && incident
+                .causes
+                .first()
+                .is_some_and(|it| it.name == *service || self.graph.reaches(&it.name, service))
+    }
+
+    fn has_same_fault(&self, incident: &Incident, alert: &Alert, causes: &[Cause]) -> bool {
+        let [known, new] = [&*incident.causes, causes].map(|it| it.first().map(|it| &*it.name));
+        let names = [Some(&*alert.service), new];
+        let services = incident.alerts.iter().map(|it| Some(&*it.service));
+        let mut all_known = services.chain([known]);
+        let is_on_path =
+            |(known, new)| self.graph.reaches(known, new) || self.graph.reaches(new, known);
+        all_known.any(|name| name.is_some() && names.contains(&name))
+            || (alert.started_ms - incident.opened_ms <= SPREAD_MS
+                && !self.silenced.contains(&incident.id)
+                && known.zip(new).is_some_and(is_on_path))
+    }
+}
+
+fn can_last_for_days(kind: AlertKind) -> bool {
+    matches!(
+        kind,
+        AlertKind::Member | AlertKind::Disk | AlertKind::Certificate | AlertKind::Backup
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    //! Faults of registered services that send no reports: gateway ──► shop ──► stock ──► price.
+
+    use std::time::Duration;
+
+    use catena_exporter::{Figures, Kind, Report, SeriesKey};
+
+    use super::super::{detector::Detector, objectives::Objectives, simulation::instance};
+    use crate::{
+        alerts::{AlertKind, Incident},
+        directory::Registered,
+        health::{Check, State},
+        history::History,
+    };
+
+    const CHAIN: [&str; 4] = ["gateway", "shop", "stock", "price"];
+
+    #[derive(Clone, Copy, Default)]
+    struct Situation {
+        /// The requests of the services up to this place in the chain fail.
+        failing: Option<usize>,
+        /// Whether the last of them is dead, and whether the registry has noticed that.
+        is_dead: bool,
+        is_deregistered: bool,
+        /// Whether the spans of the last of them have not arrived yet.
+        is_late: bool,
+        /// Whether the services call each other through the gateway.
+        has_cycles: bool,
+        /// Whether their spans have no id of a registered instance.
+        is_anonymous: bool,
+        /// Whether the gateway's breaker refuses most calls to `shop`.
+        is_breaker_open: bool,
+    }
+
+    struct System {
+        history: History,
+        detector: Detector,
+        incidents: Vec<Incident>,
+        now_ms: i64,
+    }
+
+    impl System {
+        /// A system that has been healthy for 20 minutes.
+        fn warm(healthy: Situation) -> Self {
+            let (history, now_ms) = (History::new(Duration::from_secs(10)), 1_800_000_000_000);
+            let detector = Detector::new(history.clone(), now_ms);
+            let mut system = Self {
+                history,
+                detector,
+                incidents: Vec::new(),
+                now_ms,
+            };
+            system.run(healthy, 120);
+            system
+        }
+
+        fn run(&mut self, situation: Situation, buckets: usize) {
+            let lost = situation
+                .failing
+                .filter(|_| situation.is_deregistered)
+                .map(|at| CHAIN[at]);
+            for _ in 0..buckets {
+                self.now_ms += 10_000;
+                let listed = CHAIN[1..].iter().filter(|it| Some(**it) != lost);
+                let listed = listed.map(|service| Registered::at(service, "1", service));
+                self.history.directory.update(listed, self.now_ms);
+                let report = Report {
+                    instances: vec![instance("gateway", "1")],
+                    series: series(situation),
+                    ..Report::default()
+                };
+                self.history.add(report, self.now_ms - 1);
+                let check = |name| {
+                    Check::of_alert(AlertKind::Service, (name, ""), "").with(State::Failure, "")
+                };
+                let checks = Vec::from_iter(lost.map(check));
+                self.detector
+                    .observe(&Objectives::default(), checks, self.now_ms);
+                self.detector.update(&mut self.incidents, &[]);
+            }
+        }
+
+        fn first_causes(&self) -> Vec<String> {
+            Vec::from_iter(self.incidents.iter().map(|it| it.causes[0].to_string()))
+        }
+    }
+
+    fn series(situation: Situation) -> Vec<(SeriesKey, Figures)> {
+        let mut all = Vec::new();
+        let mut count = |service: &str, kind, peer: &str, detail: &str, has_failed: bool| {
+            let is_anonymous = situation.is_anonymous && service != "gateway";
+            let names = [
+                service,
+                if is_anonymous { "unknown" } else { "1" },
+                peer,
+                detail,
+            ];
+            let [service, instance, peer, detail] = names.map(str::to_owned);
+            let figures = Figures {
+                count: 50,
+                errors: 50 * u64::from(has_failed),
+                latencies: vec![(30, 50)],
+            };
+            all.push((
+                SeriesKey {
+                    service,
+                    instance,
+                    kind,
+                    peer,
+                    detail,
+                },
+                figures,
+            ));
+        };
+        count(
+            "gateway",
+            Kind::Request,
+            "",
+            "GET /",
+            situation.failing.is_some(),
+        );
+        for _ in 0..4 * usize::from(situation.is_breaker_open) {
+            count("gateway", Kind::Request, "", "GET /", true);
+            count("gateway", Kind::Call, "shop", "", true);
+        }
+        for at in 1..=situation.failing.unwrap_or(CHAIN.len() - 1) {
+            let (mut caller, service) = (CHAIN[at - 1], CHAIN[at]);
+            let (has_failed, is_last) =
+                (situation.failing.is_some(), situation.failing == Some(at));
+            if situation.has_cycles && at > 1 {
+                count(caller, Kind::Call, "gateway", "1", has_failed);
+                count("gateway", Kind::Request, "", "GET /", has_failed);
+                caller = "gateway";
+            }
+            let has_no_instance = is_last && situation.is_deregistered && caller == "gateway";
+            count(
+                caller,
+                Kind::Call,
+                service,
+                if has_no_instance { "" } else { "1" },
+                has_failed,
+            );
+            if !(is_last && (situation.is_dead || situation.is_late)) {
+                count(service, Kind::Request, "", "GET /", has_failed);
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn each_fault_opens_one_incident_that_names_its_service() {
+        for (has_cycles, is_anonymous) in
+            [(false, false), (true, false), (false, true), (true, true)]
+        {
+            for (at, service) in CHAIN.iter().enumerate().skip(1) {
+                for is_dead in [false, true] {
+                    let healthy = Situation {
+                        has_cycles,
+                        is_anonymous,
+                        ..Situation::default()
+                    };
+                    let mut system = System::warm(healthy);
+                    let fault = Situation {
+                        failing: Some(at),
+                        is_dead,
+                        ..healthy
+                    };
+                    // The callers alert before the registry or the spans tell of the fault.
+                    system.run(
+                        Situation {
+                            is_late: true,
+                            ..fault
+                        },
+                        3,
+                    );
+                    assert_eq!(system.incidents.len(), 1);
+                    system.run(
+                        Situation {
+                            is_deregistered: is_dead,
+                            is_breaker_open: true,
+                            ..fault
+                        },
+                        20,
+                    );
+                    let case = format!("{has_cycles} {is_anonymous} {is_dead}");
+                    assert_eq!(
+                        system.first_causes(),
+                        [format!("service {service}")],
+                        "{case}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn crash_loop_opens_one_incident() {
+        let mut system = System::warm(Situation::default());
+        let dead = Situation {
+            failing: Some(3),
+            is_dead: true,
+            is_deregistered: true,
+            ..Situation::default()
+        };
+        for _ in 0..3 {
+            system.run(dead, 5);
+            system.run(Situation::default(), 5);
+        }
+        assert_eq!(system.first_causes(), ["service price"]);
+    }
+
+    #[test]
+    fn outage_opens_its_own_incident_beside_an_earlier_or_silenced_one() {
+        for (buckets, silenced) in [(10, vec![]), (3, vec![1])] {
+            let mut system = System::warm(Situation::default());
+            let fault = Situation {
+                failing: Some(1),
+                ..Situation::default()
+            };
+            system.run(fault, buckets);
+            system.detector.silenced = silenced;
+            system.run(
+                Situation {
+                    is_dead: true,
+                    is_deregistered: true,
+                    ..fault
+                },
+                5,
+            );
+            assert_eq!(system.first_causes(), ["service shop"; 2]);
+        }
+    }
+}
