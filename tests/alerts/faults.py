@@ -20,7 +20,6 @@ to the first set, so only the second set measures it.
 import argparse
 import base64
 import contextlib
-import http.client
 import http.server
 import json
 import math
@@ -33,16 +32,17 @@ import socket
 import sqlite3
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections import Counter, namedtuple
 from concurrent.futures import ThreadPoolExecutor
 
+from system import System, request, run_case, spawn
+
 BUCKET = 0.25  # seconds; the next three are numbers of buckets
 WARM_UP, PATIENCE, SETTLE = 100, 240, 30
 QUOTA = 16_000_000
-STORE, GATEWAY, PROVIDER, WEBHOOK = 2379, 8080, 9001, 9002
+STORE, PROVIDER, WEBHOOK = 2379, 9001, 9002
 PORTS = {"order-1": 7001, "order-2": 7002, "inventory-1": 7003, "inventory-2": 7004,
          "payment-1": 7005, "notification-1": 7006}
 PROXY = 100  # the distance from an instance's port to that of its proxy
@@ -130,23 +130,6 @@ FAULTS = {
 }
 
 
-def spawn(function, *args):
-    threading.Thread(target=function, args=args, daemon=True).start()
-
-
-def request(method, path, body=None, port=GATEWAY):
-    """Returns the status, or 0 if there is no response."""
-    headers = {"content-type": "application/json", "idempotency-key": os.urandom(8).hex()}
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=15)) as client:
-        try:
-            client.request(method, path, body and json.dumps(body), headers)
-            response = client.getresponse()
-            response.read()
-        except (OSError, http.client.HTTPException):
-            return 0
-        return response.status
-
-
 def database(name):
     return sqlite3.connect(f"{name}.db", isolation_level=None, timeout=30)
 
@@ -185,20 +168,14 @@ class Outside(http.server.BaseHTTPRequestHandler):
         pass
 
 
-class Chain:
+class Chain(System):
     """A running system in the working directory, with its load and the means to harm it."""
 
     def __init__(self, binary, bucket):
-        self.binary, self.bucket = binary, bucket
-        self.processes, self.delays, self.outside = {}, {}, {}
+        super().__init__(binary)
+        self.bucket, self.delays, self.outside = bucket, {}, {}
         self.statuses = Counter()
         self.began, self.refused = time.time(), math.inf
-
-    def run(self, name, *args):
-        """Starts a process in its own session, since Linux shares the CPU between sessions."""
-        with open(f"{name}.log", "a") as log:
-            self.processes[name] = subprocess.Popen(
-                [self.binary, *args], stdout=log, stderr=log, start_new_session=True)
 
     def run_instance(self, name):
         service, port = name.split("-")[0], PORTS[name]
@@ -246,13 +223,6 @@ class Chain:
                 if self.age() * self.bucket > 60:
                     raise TimeoutError(f"the chain did not start: {step}")
                 time.sleep(0.5)
-
-    def ctl(self, *args):
-        command = [self.binary, "ctl", *args]
-        return subprocess.run(command, capture_output=True, text=True, check=False).stdout
-
-    def incidents(self):
-        return sorted(json.loads(self.ctl("alerts", "--json")), key=lambda i: i["id"])
 
     def customer(self, mistakes):
         sku, quantity = "tea", 1
@@ -386,7 +356,6 @@ def run_healthy(chain):
 
 def run_inside(binary, name):
     """Runs one case; the process is already in its namespaces and its directory."""
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     os.mkdir("disk")
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=256m", "tmpfs", "disk"], check=True)
     chain = Chain(binary, 0.1 if name == "healthy" else BUCKET)
@@ -394,23 +363,11 @@ def run_inside(binary, name):
     try:
         chain.start()
         result = run_healthy(chain) if name == "healthy" else run_fault(chain, FAULTS[name])
-        shown = [chain.ctl("alerts", "show", str(i["id"])) for i in chain.incidents()]
-        print(f"=== {name}: {result}", f"responses: {dict(chain.statuses)}", *shown,
-              chain.ctl("topology", "--since", "12s"), sep="\n", file=sys.stderr)
+        print(f"=== {name}: {result}", f"responses: {dict(chain.statuses)}", chain.describe(),
+              sep="\n", file=sys.stderr)
         print(json.dumps(result))
     finally:
-        for process in chain.processes.values():
-            process.kill()
-            process.wait()
-
-
-def run_case(binary, name):
-    command = ["unshare", "-n", "-m", sys.executable, os.path.abspath(__file__), binary, name]
-    with tempfile.TemporaryDirectory(prefix="catena-faults-") as directory:
-        done = subprocess.run([*command, "--inside"], cwd=directory, capture_output=True,
-                              text=True, check=False, start_new_session=True)
-    print(done.stderr, file=sys.stderr, flush=True)
-    return json.loads(done.stdout) if done.stdout else {"problem": "the case did not run"}
+        chain.stop()
 
 
 def report(results):
