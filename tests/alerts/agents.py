@@ -21,6 +21,7 @@ import random
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -91,6 +92,7 @@ class Chain(System):
         super().__init__(binary)
         self.fault, self.through_gateway = fault, through_gateway
         self.statuses: Counter[int] = Counter()
+        self.starting = threading.Lock()
 
     def numbers(self, service: str) -> range:
         return range(1, 1 + (self.fault.running if service == self.fault.service else 1))
@@ -175,11 +177,13 @@ class Chain(System):
             self.send(name, signal.SIGKILL)
             self.processes[name].wait()
             time.sleep(strength)
-            self.run_instance(service, number)
+            with self.starting:
+                self.run_instance(service, number)
             time.sleep(strength)
 
     def stop(self) -> None:
-        for name in list(self.processes):
+        self.starting.acquire()  # a crash loop starts nothing more
+        for name in self.processes:
             self.send(name, signal.SIGKILL)
         super().stop()
 
