@@ -16,7 +16,7 @@ use crate::{Case, TIME_LIMIT, fixture::Chain, poll};
 
 pub(super) const CASES: &[Case] = &[
     case!(an_operator_uses_every_page),
-    case!(an_alert_leads_to_its_chart_and_traces),
+    case!(an_alert_leads_to_its_log_line_and_the_canary),
 ];
 
 /// Far longer than any other hop of an order.
@@ -78,8 +78,8 @@ async fn an_operator_uses_every_page(chain: &mut Chain) -> Result<()> {
     Ok(())
 }
 
-/// All requests for products fail, because no inventory service runs.
-async fn an_alert_leads_to_its_chart_and_traces(chain: &mut Chain) -> Result<()> {
+/// All requests for products fail, because the canary of the inventory service has no instance.
+async fn an_alert_leads_to_its_log_line_and_the_canary(chain: &mut Chain) -> Result<()> {
     let script = script("incident.js")?;
     let database = format!("--collector-database={}", chain.sqlite("traces"));
     chain.add_with(
@@ -87,6 +87,12 @@ async fn an_alert_leads_to_its_chart_and_traces(chain: &mut Chain) -> Result<()>
         &["collector"],
         &[&database, "--collector-resolution=200ms"],
     )?;
+    let split = "upstreams: { catena-inventory: { split: [{ weight: 10 }, { version: '2', weight: 90 }] } }";
+    chain
+        .store
+        .client(0)?
+        .put("/config/v1/default/_shared/canary.yaml", split)
+        .await?;
     let console = start_alone(chain).await?;
     chain.add_with("old", &["gateway"], &["--service-version=1"])?;
     console
@@ -114,9 +120,12 @@ async fn an_alert_leads_to_its_chart_and_traces(chain: &mut Chain) -> Result<()>
     };
     let args = [&*console.address];
     tokio::select! {
-        result = run(&script, &args) => result.map(drop),
+        result = run(&script, &args) => result?,
         () = load => unreachable!(),
-    }
+    };
+    let split = chain.ctl("config get _shared canary.yaml").await?.concat();
+    ensure!(split.contains("version: '2', weight: 0"), "{split}");
+    Ok(())
 }
 
 /// Prints how long Chromium needs for a full file of the collector, a large trace, a large store and

@@ -11,6 +11,13 @@ const STEP_TIMEOUT_MS = 120_000;
 const button = (parent, name) => parent.getByRole('button', { name, exact: true });
 const link = (parent, name) => parent.getByRole('link', { name, exact: true }).first();
 
+async function confirm(page, expected) {
+  const dialog = page.getByRole('dialog');
+  await dialog.getByText(expected).first().waitFor();
+  await button(dialog, 'Confirm').click();
+  await dialog.waitFor({ state: 'hidden' });
+}
+
 async function checkAccessibility(page) {
   await page.waitForLoadState();
   await page.evaluate(require('axe-core').source);
@@ -40,7 +47,7 @@ async function withPage(address, work) {
   }
 }
 
-Object.assign(exports, { button, checkAccessibility, link });
+Object.assign(exports, { button, checkAccessibility, confirm, link });
 
 exports.run = (address, work) =>
   withPage(address, work).then(

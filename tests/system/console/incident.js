@@ -1,7 +1,7 @@
-// Follows an alert to its chart, and a spike to its traces: `incident.js ADDRESS`.
+// Follows an alert to its chart, a spike to a trace and its log line, and takes the canary back: `incident.js ADDRESS`.
 
 const assert = require('node:assert/strict');
-const { button, checkAccessibility, link, run } = require('./chromium.js');
+const { button, checkAccessibility, confirm, link, run } = require('./chromium.js');
 
 const ROUTE = 'GET /products/{sku}';
 
@@ -43,7 +43,17 @@ async function openSpike(page) {
 
 async function openTrace(page) {
   await follow(page, link(page, ROUTE));
-  await page.locator('.span.failing', { hasText: ROUTE }).waitFor();
+  await page.locator('.span.failing', { hasText: ROUTE }).first().waitFor();
+  await page.locator('.log', { hasText: 'request failed' }).first().click();
+  await page.locator('.log[open]', { hasText: '503' }).waitFor();
+}
+
+async function takeCanaryBack(page) {
+  await page.goto('service?name=catena-inventory');
+  await page.locator('#canary tr[data-version="2"] button[value="take-back"]').click();
+  await confirm(page, 'weight: 0');
+  await page.locator('#toast', { hasText: 'version 2: 0 %' }).waitFor();
+  await checkAccessibility(page);
 }
 
 async function turnPages(page) {
@@ -63,6 +73,7 @@ run(process.argv[2], async page => {
   await openChart(page);
   await openSpike(page);
   await openTrace(page);
+  await takeCanaryBack(page);
   await turnPages(page);
   assert.deepEqual(errors, []);
 });

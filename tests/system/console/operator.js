@@ -1,7 +1,7 @@
 // Uses the console as an operator does, and checks each page with axe-core: `operator.js ADDRESS`.
 
 const assert = require('node:assert/strict');
-const { button, checkAccessibility, link, run } = require('./chromium.js');
+const { button, checkAccessibility, confirm, link, run } = require('./chromium.js');
 
 const EDGES = [
   'gateway catena-order',
@@ -11,13 +11,6 @@ const EDGES = [
   'catena-inventory sqlite:inventory.db',
   'catena-payment cache:catena-payment',
 ];
-
-async function confirm(page, expected) {
-  const dialog = page.getByRole('dialog');
-  await dialog.getByText(expected).first().waitFor();
-  await button(dialog, 'Confirm').click();
-  await dialog.waitFor({ state: 'hidden' });
-}
 
 async function placeOrder(page) {
   await page.goto('api');
