@@ -19,7 +19,6 @@ use crate::{
     access::{ingest_key, protect, query_key},
     alerts::{self, Alerts, Objectives, Protocol, Receiver},
     charts,
-    health::roster::Roster,
     history::{self, History},
     topology, traces,
 };
@@ -146,7 +145,6 @@ impl Module for CollectorModule {
             database.clone(),
             file_bytes_max,
         ));
-        context.spawn(history::follow_registry(history.clone(), Roster::new(app)));
         context.after_shutdown(async move { database.close().await });
         let database = open(settings, &alerts::TABLES).await?;
         let closed = database.clone();

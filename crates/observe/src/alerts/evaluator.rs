@@ -40,7 +40,7 @@ use super::{
 use crate::{
     KEY_ROOT,
     health::{Check, backups::Backups, own_store, roster::Roster, services},
-    history::History,
+    history::{History, Source},
 };
 
 /// The shortest and the longest pause between two evaluations.
@@ -210,6 +210,9 @@ impl Alerts {
                 self.backups.checks(STORE_TIMEOUT),
                 self.coordinate(&mut conditions)
             );
+            let registered = self.history.directory.running();
+            self.history
+                .add_versions(&registered, Source::Registry, now_ms());
             checks.extend(backups);
             checks.extend(own_store().checks(now_ms()));
             let new = || Box::new(Detector::new(self.history.clone(), now_ms()));

@@ -74,8 +74,6 @@ struct NativeValue {
     #[serde(default)]
     version: String,
     endpoints: Vec<Endpoint>,
-    #[serde(default)]
-    version: String,
 }
 
 impl NativeValue {
@@ -130,23 +128,6 @@ impl Roster {
     pub(crate) async fn is_up(&self, service: &str) -> Result<bool> {
         let found = self.read().await?.services.remove(service);
         Ok(found.is_some_and(|it| it.statuses().any(|status| status == Status::Up)))
-    }
-
-    /// The registered instances with their versions.
-    pub(crate) async fn versions(&self) -> Result<Vec<catena_exporter::Instance>> {
-        let registered = self.below(&self.registry_prefix).await?.into_iter();
-        let instances = registered.filter_map(|(rest, kv)| {
-            let (service, id) = rest.rsplit_once('/')?;
-            Some(catena_exporter::Instance {
-                service: service.to_owned(),
-                id: id.to_owned(),
-                version: serde_json::from_slice::<Registered>(&kv.value)
-                    .ok()?
-                    .version,
-                ..Default::default()
-            })
-        });
-        Ok(instances.collect())
     }
 
     pub(super) async fn read(&self) -> Result<Listing> {

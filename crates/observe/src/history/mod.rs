@@ -23,4 +23,4 @@ pub(crate) use lines::LineKey;
 pub use lines::OTHER_ROUTES;
 pub(crate) use routes::ingest_routes;
 pub(crate) use storage::{TABLES, keep};
-pub(crate) use versions::{Source, follow_registry};
+pub(crate) use versions::Source;

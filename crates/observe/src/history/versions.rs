@@ -1,20 +1,13 @@
 //! [`Versions`]: which version each instance runs.
 
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
 
-use catena_data::now_ms;
 use catena_exporter::Instance;
-use tokio::time::{sleep, timeout};
 
-use super::{History, history::NAME_BYTES_MAX, lines::LineKey};
-use crate::health::roster::Roster;
+use super::{history::NAME_BYTES_MAX, lines::LineKey};
 
 /// The most instances whose version is known.
 const INSTANCES_MAX: usize = 20_000;
-
-/// The shortest time between two reads of the registry, and the time limit of each.
-const INTERVAL_MIN: Duration = Duration::from_secs(1);
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where a version comes from. Later variants take precedence: routes select instances by their
 /// registered version, and a process knows of its restart before the registry is read again.
@@ -93,16 +86,5 @@ impl Versions {
         known
             .map(|((service, _), it)| LineKey::of_version(service, &it.version))
             .collect()
-    }
-}
-
-/// Reads the versions of registered instances, which need not send reports. Never returns.
-pub(crate) async fn follow_registry(history: History, roster: Roster) {
-    loop {
-        // The health checks report a store that does not answer.
-        if let Ok(Ok(instances)) = timeout(READ_TIMEOUT, roster.versions()).await {
-            history.add_versions(&instances, Source::Registry, now_ms());
-        }
-        sleep(history.resolution().max(INTERVAL_MIN)).await;
     }
 }
