@@ -175,6 +175,7 @@ mod tests {
             read(
                 &zip::write(&paths.map(|it| (it.to_owned(), &b"1"[..]))).unwrap(),
                 "dev",
+                &[],
             )
         };
         assert_eq!(read(["A/b", "A/.DS_Store"]).unwrap().len(), 1);

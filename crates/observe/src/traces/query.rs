@@ -125,7 +125,7 @@ impl Query {
         let values = [
             &self.of_trace.1[..],
             &self.of_spans.1,
-            &values![limit as i64],
+            &[(limit as i64).into()],
         ]
         .concat();
         (from, values)
