@@ -197,6 +197,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("mesh-control", "catena-tls"),
     ("operations", "catena-tls"),
     ("catena", "tokio"),
+    ("exporter", "tokio"),
     ("nacos", "tokio"),
     ("transcode", "tokio"),
     ("upstream", "tokio"),
