@@ -32,7 +32,11 @@ use http::{
 };
 use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
-use tokio::{net::TcpListener, task::JoinSet, time::timeout};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    task::JoinSet,
+    time::timeout,
+};
 use tonic::{Code, Status};
 
 /// The header with the secret of a relay, which keeps other users of the machine from using its key.
@@ -43,6 +47,12 @@ const REQUEST_BYTES_MAX: usize = 16 << 20;
 
 /// The time for reading the collector's key in the store.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The default port of OTLP over gRPC. Other collectors listen on it; Catena's has only the port of HTTP.
+const DEFAULT_GRPC_PORT: u16 = 4317;
+
+/// The time for connecting to that port.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The header of a gRPC message: one byte of flags and four of length.
 const GRPC_HEADER_BYTES: usize = 5;
@@ -74,13 +84,15 @@ struct Forwarder {
 }
 
 impl Relay {
-    /// Whether a program with these variables has no OTLP endpoint of its own.
-    pub fn is_needed(variable: impl Fn(&str) -> Option<String>) -> bool {
+    /// Whether a program with these variables has no OTLP endpoint of its own. A collector of
+    /// OpenTelemetry on this machine is one: agents find it without settings.
+    pub async fn is_needed(variable: impl Fn(&str) -> Option<String>) -> bool {
         let names = [
             "OTEL_EXPORTER_OTLP_ENDPOINT",
             "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
         ];
         names.into_iter().all(|name| variable(name).is_none())
+            && !is_listening(DEFAULT_GRPC_PORT).await
     }
 
     /// Listens on a free port of 127.0.0.1. `tls` is for a collector that serves TLS.
@@ -153,6 +165,14 @@ impl Relay {
         }
         variables
     }
+}
+
+async fn is_listening(port: u16) -> bool {
+    let connected = timeout(
+        PROBE_TIMEOUT,
+        TcpStream::connect((Ipv4Addr::LOCALHOST, port)),
+    );
+    matches!(connected.await, Ok(Ok(_)))
 }
 
 fn percent_encoded(byte: u8) -> String {

@@ -115,7 +115,7 @@ async fn start_relay(
     registry: &Registry,
     settings: &Settings,
 ) -> Result<Option<Relay>> {
-    if settings.command.is_empty() || !Relay::is_needed(variable) {
+    if settings.command.is_empty() || !Relay::is_needed(variable).await {
         return Ok(None);
     }
     let (namespace, tls) = (&settings.registry.namespace, settings.health.tls.clone());
