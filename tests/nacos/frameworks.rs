@@ -53,10 +53,7 @@ pub(crate) async fn spring_example(java: Tool, store: String) -> Result<()> {
     )?;
     let shop = start_spring(&java, &cluster, 8090)?;
     let authorization = format!("Bearer {}", token.trim());
-    let headers = [
-        ("authorization", authorization.as_str()),
-        ("content-type", "application/json"),
-    ];
+    let headers = [("authorization", authorization.as_str())];
     let expect = async |path: &str, expected: &str| {
         let found = eventually(path, STEP_TIMEOUT, async || {
             let response = http_request_with("127.0.0.1:8080", "GET", path, &headers, "").await?;
