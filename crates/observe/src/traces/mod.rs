@@ -32,8 +32,8 @@ mod waterfall;
 
 pub(crate) use ctl::{command, run_command};
 pub use model::{
-    Attributes, Event, Link, LogLine, RESULTS_MAX, Row, Search, Sort, SpanDetails, SpanKind, Status, Trace,
-    TraceSummary,
+    Attributes, Event, Link, LogLine, RESULTS_MAX, Row, Search, Sort, SpanDetails, SpanKind,
+    Status, Trace, TraceSummary,
 };
 pub(crate) use service::{SETTINGS, SIZE_MIB, add_to, without_file};
 pub(crate) use store::TABLES;
