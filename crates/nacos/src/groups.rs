@@ -43,7 +43,7 @@ pub(crate) fn application(group: &str, modules: &[&str]) -> String {
     }
 }
 
-/// The inverse of [`application`]. `None` if no group leads to this application.
+/// The group of an application, over gRPC and in archives. `None` if no group leads to it.
 pub fn group<'a>(name: &'a str, modules: &[&str]) -> Option<&'a str> {
     let namesake = name.strip_prefix(NAMESAKE_PREFIX);
     let namesake = namesake.filter(|group| is_built_in(group, modules));

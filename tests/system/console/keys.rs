@@ -200,7 +200,7 @@ async fn a_document_is_deleted_and_restored(chain: &mut Chain) -> Result<()> {
     Ok(())
 }
 
-async fn changes_work_with_the_rights_of_grant(chain: &mut Chain) -> Result<()> {
+async fn changes_work_with_the_rights_of_grant(chain: &Chain) -> Result<()> {
     change_with_limited_rights(&chain.store).await
 }
 
