@@ -108,6 +108,7 @@ fn span(span: Node<'_>) -> Span {
     Span {
         trace_id: span.get(1, "traceId").id(16),
         span_id: span.get(2, "spanId").id(8),
+        trace_state: span.get(3, "traceState").text(),
         parent_span_id: span.get(4, "parentSpanId").id(8),
         name: span.get(5, "name").text(),
         kind: span.get(6, "kind").one_of(&KINDS),
@@ -240,4 +241,16 @@ fn value(any: Node<'_>, depth: usize) -> Option<Value> {
             .map_or_else(|| Value::StringValue(node.text()), Value::BytesValue),
         (_, node) => Value::StringValue(node.text()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The figures of a service count each span with the weight in this field.
+    #[test]
+    fn a_span_in_json_keeps_its_trace_state() {
+        let given = serde_json::json!({"traceState": "catena=weight:10.00"});
+        assert_eq!(span(Node::Json(&given)).trace_state, "catena=weight:10.00");
+    }
 }
