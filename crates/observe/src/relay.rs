@@ -5,7 +5,6 @@
 //! gRPC are passed on over HTTP.
 
 use std::{
-    future::ready,
     io,
     net::{Ipv4Addr, SocketAddr},
     sync::{Arc, OnceLock},
@@ -14,7 +13,7 @@ use std::{
 
 use axum::{
     Router,
-    body::{Body, to_bytes},
+    body::to_bytes,
     extract::{Request, State},
     response::{IntoResponse, Response},
     routing::post,
@@ -30,7 +29,6 @@ use http::{
     HeaderMap, HeaderName, HeaderValue, StatusCode,
     header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER},
 };
-use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -38,6 +36,8 @@ use tokio::{
     time::timeout,
 };
 use tonic::{Code, Status};
+
+use crate::traces::grpc_response;
 
 /// The header with the secret of a relay, which keeps other users of the machine from using its key.
 const SECRET_HEADER: &str = "catena-relay-secret";
@@ -213,14 +213,6 @@ async fn over_grpc(State((forwarder, path)): Route, request: Request) -> Respons
         _ => Code::InvalidArgument,
     };
     Status::new(code, cause).into_http()
-}
-
-fn grpc_response(message: &[u8]) -> Response {
-    let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat();
-    let status = (HeaderName::from_static("grpc-status"), HeaderValue::from(0));
-    let trailers = ready(Some(Ok(HeaderMap::from_iter([status]))));
-    let body = Body::new(Full::new(Bytes::from(framed)).with_trailers(trailers));
-    ([(CONTENT_TYPE, "application/grpc")], body).into_response()
 }
 
 fn only(headers: &HeaderMap, names: [HeaderName; 2]) -> HeaderMap {

@@ -35,5 +35,6 @@ pub use model::{
     Attributes, Event, Link, LogLine, RESULTS_MAX, Row, Search, Sort, SpanDetails, SpanKind,
     Status, Trace, TraceSummary,
 };
+pub(crate) use receive::grpc_response;
 pub(crate) use service::{SETTINGS, SIZE_MIB, add_to, without_file};
 pub(crate) use store::TABLES;

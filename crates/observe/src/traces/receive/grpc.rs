@@ -139,7 +139,7 @@ async fn export(
         }
     };
     let mut response = match result {
-        Ok(rejected) => response(&signal.map(|it| it.answer(rejected)).unwrap_or_default()),
+        Ok(rejected) => grpc_response(&signal.map(|it| it.answer(rejected)).unwrap_or_default()),
         Err(error) => Protocol::Grpc.error_response(error),
     };
     let accepted = HeaderValue::from_static("gzip");
@@ -149,7 +149,8 @@ async fn export(
     response
 }
 
-fn response(message: &[u8]) -> Response {
+/// A successful response with one message.
+pub(crate) fn grpc_response(message: &[u8]) -> Response {
     let length = (message.len() as u32).to_be_bytes();
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", 0.into());

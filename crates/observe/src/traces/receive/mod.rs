@@ -19,6 +19,7 @@ use catena_telemetry::trace::otlp::{
     resource::v1::Resource,
     trace::v1::{ResourceSpans, ScopeSpans, Span, Status, status::StatusCode},
 };
+pub(crate) use grpc::grpc_response;
 pub(super) use grpc::{SKYWALKING, TraceService, grpc_paths, grpc_routes};
 pub(super) use http::{HTTP_PATHS, http_routes};
 pub(super) use zipkin::shared_id;
