@@ -31,8 +31,9 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     ("rdkafka", &["queue"]),
     ("redb", &["store"]),
     ("redis", &["redis"]),
+    ("rusqlite", &["data", "backup"]),
     ("sled", &["store"]),
-    ("sqlx", &["data", "services", "backup", "catena", "benches"]),
+    ("sqlx", &["data", "services", "catena", "benches"]),
     (
         "anyhow",
         &[
@@ -182,6 +183,9 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("app", "tokio"),
     ("batched-io", "tokio"),
     ("benches", "catena"),
+    ("benches", "sqlx"),
+    ("catena", "sqlx"),
+    ("services", "sqlx"),
     ("catena", "[features]"),
     ("catena", "tracing"),
     ("backup", "catena-app"),

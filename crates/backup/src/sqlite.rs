@@ -12,13 +12,13 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::Duration,
+    thread,
+    time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
-use futures_util::future::try_join_all;
-use sqlx::{ConnectOptions, Connection, SqliteConnection, sqlite::SqliteConnectOptions};
-use tokio::time::{Instant, sleep, timeout};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use rusqlite::{Connection, ErrorCode, OpenFlags};
+use tokio::{task::spawn_blocking, time::sleep};
 
 /// The longest time for taking all locks, and then for beginning all copies. Services wait 5 s for a lock.
 const STEP_LIMIT: Duration = Duration::from_secs(1);
@@ -33,36 +33,20 @@ const POLL_PAUSE: Duration = Duration::from_millis(1);
 const READ_WAIT: Duration = Duration::from_secs(5);
 
 /// The pages that a copy holds in memory before it writes its first bytes.
-const CACHE_PAGES: &str = "64";
+const CACHE_PAGES: u32 = 64;
 
-/// SQLite's primary result code for a lock that another connection holds.
-const BUSY: i32 = 5;
-
-fn options(path: &Path) -> SqliteConnectOptions {
-    let options = SqliteConnectOptions::new().filename(path);
-    options.busy_timeout(READ_WAIT).disable_statement_logging()
-}
-
-async fn open(options: SqliteConnectOptions) -> Result<SqliteConnection> {
-    let opened = options.connect().await;
-    opened.with_context(|| format!("cannot open {}", options.get_filename().display()))
+fn open(path: &Path, lock_wait: Duration) -> Result<Connection> {
+    let opened =
+        Connection::open_with_flags(path, OpenFlags::default() - OpenFlags::SQLITE_OPEN_CREATE);
+    let opened = opened.and_then(|it| it.busy_timeout(lock_wait).map(|()| it));
+    opened.with_context(|| format!("cannot open {}", path.display()))
 }
 
 /// Copies the first file of each pair to the second. The locks are taken in this order.
 pub(crate) async fn copy_together(pairs: &[(PathBuf, PathBuf)]) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
-        let (mut lockers, mut readers) = (Vec::new(), Vec::new());
-        for (from, to) in pairs {
-            let _absent_at_first = fs::remove_file(to);
-            // SQLite's own pauses are too long to find a gap between the commits of a busy service.
-            lockers.push(open(options(from).busy_timeout(Duration::ZERO)).await?);
-            readers.push(open(options(from).pragma("cache_size", CACHE_PAGES)).await?);
-        }
-        let is_copied = attempt(pairs, lockers, &mut readers).await;
-        for reader in readers {
-            reader.close().await?;
-        }
-        if is_copied? {
+        let pairs = pairs.to_vec();
+        if spawn_blocking(move || attempt(&pairs)).await?? {
             return Ok(());
         }
         sleep(ATTEMPT_PAUSE).await;
@@ -71,56 +55,61 @@ pub(crate) async fn copy_together(pairs: &[(PathBuf, PathBuf)]) -> Result<()> {
 }
 
 /// Returns `false` if a step has taken too long. Closing a connection releases its lock.
-async fn attempt(
-    pairs: &[(PathBuf, PathBuf)],
-    mut lockers: Vec<SqliteConnection>,
-    readers: &mut [SqliteConnection],
-) -> Result<bool> {
+fn attempt(pairs: &[(PathBuf, PathBuf)]) -> Result<bool> {
+    let (mut lockers, mut readers) = (Vec::new(), Vec::new());
+    for (from, to) in pairs {
+        let _absent_at_first = fs::remove_file(to);
+        // SQLite's own pauses are too long to find a gap between the commits of a busy service.
+        lockers.push(open(from, Duration::ZERO)?);
+        let reader = open(from, READ_WAIT)?;
+        let limited = reader.pragma_update(None, "cache_size", CACHE_PAGES);
+        limited.with_context(|| format!("cannot open {}", from.display()))?;
+        readers.push(reader);
+    }
     let deadline = Instant::now() + STEP_LIMIT;
-    for locker in &mut lockers {
-        while !try_lock(locker).await? {
-            if Instant::now() > deadline {
-                return Ok(false);
-            }
-            sleep(POLL_PAUSE).await;
+    for locker in &lockers {
+        if !poll(deadline, || try_lock(locker))? {
+            return Ok(false);
         }
     }
-    let copies = readers
-        .iter_mut()
-        .zip(pairs)
-        .map(|(reader, (from, to))| async move {
-            let vacuum = sqlx::query("VACUUM INTO ?").bind(to.to_string_lossy().into_owned());
-            let copied = vacuum.execute(reader).await;
-            copied.with_context(|| format!("cannot copy {}", from.display()))
+    thread::scope(|scope| {
+        let copies = readers.into_iter().zip(pairs).map(|(reader, (from, to))| {
+            scope.spawn(move || {
+                let copied = reader.execute("VACUUM INTO ?", [to.to_string_lossy()]);
+                copied.with_context(|| format!("cannot copy {}", from.display()))
+            })
         });
-    let copies = try_join_all(Vec::from_iter(copies));
-    let release = async move {
-        let have_begun = timeout(STEP_LIMIT, first_bytes(pairs)).await.is_ok();
+        let copies = Vec::from_iter(copies);
+        let have_begun = poll(Instant::now() + STEP_LIMIT, || {
+            let has_bytes = |to| fs::metadata(to).is_ok_and(|it| it.len() > 0);
+            Ok(copies
+                .iter()
+                .zip(pairs)
+                .all(|(copy, (_, to))| copy.is_finished() || has_bytes(to)))
+        });
         drop(lockers);
-        anyhow::Ok(have_begun)
-    };
-    let (_, have_begun) = tokio::try_join!(copies, release)?;
-    Ok(have_begun)
-}
-
-async fn first_bytes(pairs: &[(PathBuf, PathBuf)]) {
-    for (_, copy) in pairs {
-        while !fs::metadata(copy).is_ok_and(|it| it.len() > 0) {
-            sleep(POLL_PAUSE).await;
+        for copy in copies {
+            copy.join().map_err(|_| anyhow!("a copy has panicked"))??;
         }
-    }
+        have_begun
+    })
 }
 
-async fn try_lock(connection: &mut SqliteConnection) -> Result<bool> {
-    let Err(error) = sqlx::query("BEGIN IMMEDIATE").execute(connection).await else {
-        return Ok(true);
-    };
-    let code = error
-        .as_database_error()
-        .and_then(|it| it.code()?.parse::<i32>().ok());
-    match code.is_some_and(|code| code & 0xff == BUSY) {
-        true => Ok(false),
-        false => Err(error).context("cannot lock a database"),
+/// Returns whether the condition holds by the deadline.
+fn poll(deadline: Instant, holds: impl Fn() -> Result<bool>) -> Result<bool> {
+    while !holds()? {
+        if Instant::now() > deadline {
+            return Ok(false);
+        }
+        thread::sleep(POLL_PAUSE);
+    }
+    Ok(true)
+}
+
+fn try_lock(connection: &Connection) -> Result<bool> {
+    match connection.execute_batch("BEGIN IMMEDIATE") {
+        Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) => Ok(false),
+        result => result.map(|()| true).context("cannot lock a database"),
     }
 }
 
@@ -137,10 +126,12 @@ pub(crate) async fn check(path: &Path) -> Result<()> {
 }
 
 async fn first_value(path: &Path, query: &'static str) -> Result<String> {
-    let mut connection = open(options(path)).await?;
-    let value = sqlx::query_scalar(query).fetch_one(&mut connection).await;
-    connection.close().await?;
-    value.with_context(|| format!("cannot read {}", path.display()))
+    let path = path.to_owned();
+    let read = move || {
+        let value = open(&path, READ_WAIT)?.query_row(query, [], |row| row.get(0));
+        value.with_context(|| format!("cannot read {}", path.display()))
+    };
+    spawn_blocking(read).await?
 }
 
 #[cfg(test)]
@@ -159,14 +150,15 @@ mod tests {
             ["a", "b"].map(|it| (dir.path().join(it), dir.path().join(format!("{it}.copy"))));
         let mut writers = Vec::new();
         for (path, _) in &pairs {
-            let mut writer = open(options(path).create_if_missing(true)).await.unwrap();
-            sqlx::raw_sql(CREATE).execute(&mut writer).await.unwrap();
+            let writer = Connection::open(path).unwrap();
+            writer.execute_batch(CREATE).unwrap();
             writers.push(writer);
         }
         let write = async {
             for at in (0..2).cycle() {
-                let increment = sqlx::query("UPDATE counter SET number = number + 1");
-                increment.execute(&mut writers[at]).await.unwrap();
+                let increment = "UPDATE counter SET number = number + 1";
+                writers[at].execute_batch(increment).unwrap();
+                tokio::task::yield_now().await;
             }
         };
         let number = async |path: &Path| -> i64 {

@@ -1,11 +1,11 @@
 //! [`Connection`]: a connection to a database of any kind, and the time limit of its statements.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[cfg(feature = "database-servers")]
 use sqlx::{AssertSqlSafe, MySql, Postgres, pool::PoolConnection};
 
-use super::{Access, sql::Journal, sqlite_pool::PooledConnection};
+use super::{sql::Journal, sqlite::PooledConnection};
 
 /// A connection that was acquired for one request.
 pub(crate) enum Connection {
@@ -45,21 +45,17 @@ impl Drop for ConnectionGuard {
 }
 
 impl Connection {
-    /// Sets the time limit of the following statements.
-    pub(super) async fn limit(
-        &mut self,
-        access: Access,
-        deadline: Instant,
-        remaining: Duration,
-    ) -> sqlx::Result<()> {
+    /// Sets the time limit of the following statements on a server.
+    #[cfg_attr(
+        not(feature = "database-servers"),
+        expect(
+            unused_variables,
+            reason = "SQLite gets the deadline with each statement"
+        )
+    )]
+    pub(super) async fn limit(&mut self, remaining: Duration) -> sqlx::Result<()> {
         match self {
-            Self::Sqlite(connection) => {
-                connection.set_deadline(deadline);
-                if access == Access::Write {
-                    connection.set_lock_wait(remaining).await?;
-                }
-                Ok(())
-            }
+            Self::Sqlite(_) => Ok(()),
             #[cfg(feature = "database-servers")]
             Self::MySql(connection) => {
                 let statement = crate::sql::mysql_time_limit(remaining);

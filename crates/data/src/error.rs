@@ -186,10 +186,9 @@ pub(crate) fn is_locked(error: &sqlx::Error) -> bool {
 }
 
 /// SQLite's primary result code.
-fn sqlite_code(error: &sqlx::Error) -> Option<u32> {
+fn sqlite_code(error: &sqlx::Error) -> Option<i32> {
     let error = error.as_database_error()?;
-    error.try_downcast_ref::<sqlx::sqlite::SqliteError>()?;
-    Some(error.code()?.parse::<u32>().ok()? & 0xff)
+    Some(error.try_downcast_ref::<crate::sqlite::SqliteError>()?.code & 0xff)
 }
 
 #[cfg(feature = "database-servers")]

@@ -78,7 +78,7 @@ mod servers;
 mod shards;
 mod signal;
 mod sql;
-mod sqlite_pool;
+mod sqlite;
 mod store;
 
 pub use cache::{Cache, Cached};

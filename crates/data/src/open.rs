@@ -2,7 +2,6 @@
 
 use std::{
     path::{Path, PathBuf},
-    str::FromStr,
     sync::Arc,
     time::Duration,
 };
@@ -10,10 +9,6 @@ use std::{
 use catena_client::Kv;
 use catena_middleware::error::{Error, Result};
 use futures_util::future::BoxFuture;
-use sqlx::{
-    ConnectOptions,
-    sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous},
-};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -21,14 +16,11 @@ use super::{
     error::is_locked,
     pools::{ACQUIRE_TIMEOUT, Pools, STATEMENT_LIMIT},
     servers,
-    sqlite_pool::{PooledConnection, SqlitePool},
+    sqlite::{Location, PooledConnection, SqlitePool},
 };
 
 /// The most connections of one process. With SQLite, the most connections that read.
 pub(super) const CONNECTIONS_MAX: u32 = 10;
-
-/// A WAL file that has grown during a long read is cut back to this size.
-const WAL_BYTES_KEPT: u32 = 8 << 20;
 
 /// Pause before a locked SQLite database is opened again.
 const LOCKED_PAUSE: Duration = Duration::from_millis(10);
@@ -186,25 +178,18 @@ pub fn sqlite_file(url: &str) -> Option<PathBuf> {
         return None;
     }
     // Invalid parameters are reported when the database is opened.
-    let options = SqliteConnectOptions::from_str(url.split('?').next()?).ok()?;
-    let file = options.get_filename();
-    file.file_name().map(|_| file.to_owned())
+    let file = Location::parse(url.split('?').next()?).ok()?.path;
+    file.file_name().is_some().then_some(file)
 }
 
 async fn open_sqlite(url: &str) -> Result<Pools, OpenError> {
-    let options = SqliteConnectOptions::from_str(url)?
-        .create_if_missing(true)
-        .journal_mode(SqliteJournalMode::Wal)
-        .synchronous(SqliteSynchronous::Full)
-        .busy_timeout(STATEMENT_LIMIT)
-        .pragma("journal_size_limit", WAL_BYTES_KEPT.to_string())
-        .disable_statement_logging();
+    let location = Location::parse(url).map_err(OpenError::configuration)?;
     if let Some(file) = sqlite_file(url) {
         create_private_file(&file);
     }
-    let writer = SqlitePool::new(options.clone(), 1);
+    let writer = SqlitePool::new(location.clone(), 1);
     first_connection(&writer).await?;
-    let readers = SqlitePool::new(options, CONNECTIONS_MAX);
+    let readers = SqlitePool::new(location, CONNECTIONS_MAX);
     Ok(Pools::Sqlite { writer, readers })
 }
 
@@ -224,20 +209,18 @@ async fn first_connection(pool: &SqlitePool) -> sqlx::Result<PooledConnection> {
 
 #[cfg(test)]
 mod tests {
-    use sqlx::Connection;
-
     use super::*;
 
     #[tokio::test]
     async fn new_database_is_opened_when_another_process_has_released_it() {
         let dir = tempfile::tempdir().unwrap();
-        let url = format!("sqlite:{}", dir.path().join("new.db").display());
-        let options = SqliteConnectOptions::from_str(&url).unwrap();
-        let mut other = options.create_if_missing(true).connect().await.unwrap();
-        let lock = other.begin_with("BEGIN IMMEDIATE").await.unwrap();
+        let path = dir.path().join("new.db");
+        let url = format!("sqlite:{}", path.display());
+        let other = rusqlite::Connection::open(path).unwrap();
+        other.execute_batch("BEGIN IMMEDIATE").unwrap();
         let release = async {
             sleep(10 * LOCKED_PAUSE).await;
-            lock.rollback().await.unwrap();
+            other.execute_batch("ROLLBACK").unwrap();
         };
         let (opened, ()) = tokio::join!(open_sqlite(&url), release);
         assert_eq!(opened.err().map(|error| error.to_string()), None);

@@ -18,7 +18,7 @@ use super::{
     Admission, Connection, DB_NOT_WRITABLE, StoreDatabase, database_error,
     signal::Signals,
     sql::{Dialect, Value, bytes_as_hex},
-    sqlite_pool::SqlitePool,
+    sqlite::SqlitePool,
 };
 
 /// How long a request waits for a connection.

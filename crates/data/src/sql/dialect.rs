@@ -67,12 +67,14 @@ impl Dialect {
         }
     }
 
-    /// The query for the time in milliseconds since 1970.
-    pub(crate) fn now(self) -> &'static str {
+    /// The query for the time in milliseconds since 1970. SQLite has the clock of this machine.
+    pub(crate) fn now(self) -> Option<&'static str> {
         match self {
-            Self::Sqlite => "SELECT CAST(unixepoch('subsec') * 1000 AS INTEGER)",
-            Self::MySql => "SELECT CAST(UNIX_TIMESTAMP(NOW(3)) * 1000 AS SIGNED)",
-            Self::Postgres => "SELECT CAST(EXTRACT(EPOCH FROM clock_timestamp()) * 1000 AS BIGINT)",
+            Self::Sqlite => None,
+            Self::MySql => Some("SELECT CAST(UNIX_TIMESTAMP(NOW(3)) * 1000 AS SIGNED)"),
+            Self::Postgres => {
+                Some("SELECT CAST(EXTRACT(EPOCH FROM clock_timestamp()) * 1000 AS BIGINT)")
+            }
         }
     }
 }

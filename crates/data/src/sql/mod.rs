@@ -16,6 +16,7 @@ pub use from_row::{Column, FromRow, Json};
 pub(crate) use journal::Journal;
 pub use row::Row;
 pub use session::Session;
+pub(crate) use statement::{Mode, Outcome, Statement};
 pub use tables::{ColumnType, ShardedTable, Tables};
 pub use trace::StatementTrace;
 pub use transaction::Transaction;

@@ -33,7 +33,7 @@ impl Database {
         let mut guard = ConnectionGuard::new(self.take_connection(access).await?);
         guard.is_reusable = self.dialect() == Dialect::Sqlite;
         let remaining = deadline.saturating_duration_since(Instant::now());
-        let limited = guard.connection.limit(access, deadline, remaining);
+        let limited = guard.connection.limit(remaining);
         wait(deadline, limited.boxed())
             .await?
             .map_err(database_error)?;

@@ -7,28 +7,24 @@ use catena_middleware::{
     error::{Error, Result, reasons},
 };
 use futures_util::{FutureExt, future::BoxFuture};
+#[cfg(feature = "database-servers")]
 use sqlx::AssertSqlSafe;
 use tokio::time::timeout;
 
-use super::{Row, Value, row::Native};
+#[cfg(feature = "database-servers")]
+use super::row::Native;
+use super::{Row, Value};
 use crate::{
-    Access, Connection, Database,
-    connection::ConnectionGuard,
-    error::{is_locked, statement_error},
+    Access, Connection, Database, connection::ConnectionGuard, error::statement_error,
     pools::STATEMENT_LIMIT,
-    sqlite_pool::PooledConnection,
 };
 
 /// How much longer than its time limit a statement is awaited, so that the database ends it first.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// How long SQLite waits for its write lock, before the statement is repeated. SQLite's own pauses
-/// grow to 100 ms, so the writer that has waited longest would be the last to get the lock.
-const LOCK_WAIT: Duration = Duration::from_millis(3);
-
 /// How a statement is run.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(crate) enum Mode {
     Query,
     Execute,
     /// Without preparing it, because MySQL cannot prepare `BEGIN`.
@@ -36,26 +32,28 @@ pub(super) enum Mode {
 }
 
 /// A statement in the database's own dialect.
-pub(super) struct Statement {
-    mode: Mode,
-    pub(super) sql: String,
-    pub(super) values: Vec<Value>,
+#[derive(Clone)]
+pub(crate) struct Statement {
+    pub(crate) mode: Mode,
+    pub(crate) sql: String,
+    pub(crate) values: Vec<Value>,
 }
 
 impl Statement {
-    pub(super) fn new(mode: Mode, sql: String, values: Vec<Value>) -> Self {
+    pub(crate) fn new(mode: Mode, sql: String, values: Vec<Value>) -> Self {
         Self { mode, sql, values }
     }
 }
 
 #[derive(Default)]
-pub(super) struct Outcome {
-    pub(super) rows: Vec<Row>,
-    pub(super) changed: u64,
+pub(crate) struct Outcome {
+    pub(crate) rows: Vec<Row>,
+    pub(crate) changed: u64,
     /// The id that MySQL has assigned to a new row.
     pub(super) mysql_id: u64,
 }
 
+#[cfg(feature = "database-servers")]
 macro_rules! run_prepared {
     ($executor:expr, $native:path, $mode:expr, $sql:expr, $values:expr $(, $id:ident)?) => {{
         let mut query = sqlx::query(AssertSqlSafe($sql));
@@ -69,7 +67,7 @@ macro_rules! run_prepared {
         }
         let mut outcome = Outcome::default();
         if $mode == Mode::Query {
-            // SQLite and MariaDB can return the rows of a write before its commit, which may fail.
+            // MariaDB can return the rows of a write before its commit, which may fail.
             let rows = query.fetch_all($executor).await?;
             outcome.rows = rows.into_iter().map(|row| Row($native(row))).collect();
         } else {
@@ -111,11 +109,10 @@ impl Connection {
         statement: &Statement,
         deadline: Instant,
     ) -> sqlx::Result<Outcome> {
+        #[cfg(feature = "database-servers")]
         let (mode, sql, values) = (statement.mode, &*statement.sql, &statement.values);
         Ok(match self {
-            Self::Sqlite(connection) => {
-                run_on_sqlite(connection, mode, sql, values, deadline).await?
-            }
+            Self::Sqlite(connection) => connection.run(statement, deadline).await?,
             #[cfg(feature = "database-servers")]
             Self::MySql(connection) if mode == Mode::Direct => {
                 sqlx::raw_sql(AssertSqlSafe(sql))
@@ -142,35 +139,6 @@ impl Connection {
     }
 }
 
-async fn run_on_sqlite(
-    connection: &mut PooledConnection,
-    mode: Mode,
-    sql: &str,
-    values: &[Value],
-    deadline: Instant,
-) -> sqlx::Result<Outcome> {
-    connection.set_deadline(deadline);
-    // SQL with several statements is not retried: an early statement may have committed before a later one finds the lock taken.
-    let is_repeatable = !sql.contains(';');
-    if mode != Mode::Query {
-        let rest = deadline.saturating_duration_since(Instant::now());
-        let wait = if is_repeatable { LOCK_WAIT } else { rest };
-        connection.set_lock_wait(wait).await?;
-    }
-    loop {
-        let executor = connection.start_statement();
-        let attempt = async { Ok(run_prepared!(executor, Native::Sqlite, mode, sql, values)) };
-        match attempt.await {
-            Ok(outcome) => {
-                connection.finish_statement();
-                return Ok(outcome);
-            }
-            Err(error) if is_repeatable && is_locked(&error) && Instant::now() < deadline => {}
-            Err(error) => return Err(error),
-        }
-    }
-}
-
 impl Database {
     /// Runs a query that changes nothing. Parameters are written as `?`.
     pub async fn query(&self, sql: &str, values: Vec<Value>) -> Result<Vec<Row>> {
@@ -191,7 +159,10 @@ impl Database {
     /// The database's time in milliseconds since 1970. Unlike their own clocks, it is the same for
     /// all processes.
     pub async fn now(&self) -> Result<i64> {
-        let rows = self.query(self.dialect().now(), Vec::new()).await?;
+        let Some(read) = self.dialect().now() else {
+            return Ok(crate::now_ms());
+        };
+        let rows = self.query(read, Vec::new()).await?;
         let row = rows.first().ok_or_else(|| Error::internal("no time"))?;
         row.integer(0)
     }
