@@ -50,6 +50,14 @@ impl Shards {
 }
 
 impl Database {
+    /// Whether the barrier has a record from before this time.
+    #[doc(hidden)]
+    pub async fn has_barrier_before(&self, before_ms: i64) -> Result<bool> {
+        let select = "SELECT 1 FROM catena_barrier WHERE owner = ? AND created_ms < ? LIMIT 1";
+        let rows = self.query(select, values![self.owner(), before_ms]).await?;
+        Ok(!rows.is_empty())
+    }
+
     /// Deletes some records of the barrier from before this time. Returns whether more may be left.
     #[doc(hidden)]
     pub async fn trim_barrier(&self, before_ms: i64) -> Result<bool> {

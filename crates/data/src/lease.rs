@@ -2,6 +2,9 @@
 //!
 //! A lease is a row with its holder and its end, by the database's clock. It is not in the store, so
 //! that messages keep flowing while the store is down.
+//!
+//! With SQLite, the holder does not renew the row, and keeps the lease for as long as its [`Pulse`] beats.
+//! A process of 0.3.0 knows only the row, so it takes the lease and keeps it.
 
 use std::time::Duration;
 
@@ -9,7 +12,7 @@ use catena_middleware::error::Result;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Database, FromRow, millis, row, values};
+use crate::{Database, FromRow, millis, pulse::Pulse, row, values};
 
 /// The longest lease that the settings allow.
 const DURATION_MAX: Duration = Duration::from_secs(300);
@@ -36,14 +39,25 @@ impl Lease {
         let (sender, receiver) = watch::channel(false);
         let task = async move {
             let (name, holder) = (database.owner(), rand::random());
+            let mut pulse = Pulse::open(&database);
+            let is_free = |found: i64, rest_ms| found == holder || !is_running(rest_ms, duration);
+            let mut is_held = false;
             while !stop.is_cancelled() {
+                let was_held = is_held;
                 // The work that needs the lease reports the errors of the database.
-                let is_free =
-                    |found: i64, rest_ms| found == holder || !is_running(rest_ms, duration);
-                let is_held = matches!(
-                    acquire(&database, name, holder, duration, &is_free).await,
-                    Ok(Some(_))
-                );
+                is_held = if was_held && pulse.as_mut().is_some_and(Pulse::beat) {
+                    matches!(read(&database, name).await, Ok(Some(row)) if row.holder == holder)
+                } else if !was_held && pulse.as_mut().is_some_and(|it| it.is_alive(duration)) {
+                    false
+                } else {
+                    let acquired = acquire(&database, name, holder, duration, &is_free);
+                    matches!(acquired.await, Ok(Some(_)))
+                };
+                match &mut pulse {
+                    Some(pulse) if is_held && !was_held => _ = pulse.beat(),
+                    Some(pulse) if was_held && !is_held => pulse.stop(),
+                    Some(_) | None => {}
+                }
                 sender.send_replace(is_held);
                 let pause = duration / if is_held { 3 } else { 10 };
                 stop.run_until_cancelled(sleep(pause)).await;
@@ -72,6 +86,11 @@ impl Lease {
 
 row! { struct LeaseRow { holder: i64, expires_ms: i64 } }
 
+async fn read(database: &Database, name: &str) -> Result<Option<LeaseRow>> {
+    let read = &LeaseRow::select("FROM catena_leases WHERE name = ?");
+    LeaseRow::first(&database.query(read, values![name]).await?)
+}
+
 /// Takes or renews a lease. Returns the time at which it begins, or `None` if it is not free.
 /// `is_free` gets the present holder, and the milliseconds until the end of its lease.
 pub(crate) async fn acquire(
@@ -83,8 +102,7 @@ pub(crate) async fn acquire(
 ) -> Result<Option<i64>> {
     let now = database.now().await?;
     let end = now + millis(duration);
-    let read = &LeaseRow::select("FROM catena_leases WHERE name = ?");
-    let is_held = match LeaseRow::first(&database.query(read, values![name]).await?)? {
+    let is_held = match read(database, name).await? {
         Some(row) if !is_free(row.holder, row.expires_ms - now) => false,
         Some(row) => {
             let take = "UPDATE catena_leases SET holder = ?, expires_ms = ? WHERE name = ? AND holder = ? AND expires_ms = ?";

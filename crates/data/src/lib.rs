@@ -73,6 +73,7 @@ mod open;
 #[doc(hidden)]
 pub mod outbox;
 mod pools;
+mod pulse;
 #[cfg_attr(not(feature = "database-servers"), path = "no_servers.rs")]
 mod servers;
 mod shards;

@@ -1,6 +1,6 @@
 //! Replaces `watcher.rs` on systems without inotify.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::signals::Channels;
 
@@ -8,7 +8,7 @@ use super::signals::Channels;
 pub(super) enum Watcher {}
 
 impl Watcher {
-    pub(super) fn start(_directory: &Path, _channels: Channels) -> Option<Self> {
+    pub(super) fn start(_directory: &Path, _wal: PathBuf, _channels: Channels) -> Option<Self> {
         None
     }
 

@@ -9,7 +9,7 @@ use std::{
 
 use tokio::{
     sync::watch,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, timeout},
 };
 
 use super::watcher::Watcher;
@@ -18,16 +18,15 @@ use crate::{Database, Transaction, murmur2};
 /// Names are hashed to this many channels. A collision only wakes a task without need.
 const CHANNELS: u32 = 251;
 
-/// The shortest time between two wake-ups of a listener. Work that arrives meanwhile shares one
-/// commit.
-const PACE: Duration = Duration::from_millis(20);
+/// The longest pause of a listener that gets the signals of other processes.
+pub(super) const POLL_WITH_SIGNALS: Duration = Duration::from_secs(1);
 
-/// The longest pause of a listener that gets the signals of other processes. A process can die
-/// between its commit and its signal.
-const POLL_WITH_SIGNALS: Duration = Duration::from_secs(1);
+/// The shortest and the longest pause of other listeners.
+const POLL_WITHOUT_SIGNALS: (Duration, Duration) =
+    (Duration::from_millis(10), Duration::from_millis(200));
 
-/// The longest pause of other listeners.
-const POLL_WITHOUT_SIGNALS: Duration = Duration::from_millis(200);
+/// The longest wait for a write. The commit of a process that dies is missed if its sync took over a second.
+const QUIET_MAX: Duration = Duration::from_secs(30);
 
 pub(super) type Channels = Arc<[watch::Sender<()>]>;
 
@@ -43,21 +42,27 @@ impl Signals {
     /// `file` is the database, if it is SQLite.
     pub(crate) fn new(file: Option<&Path>) -> Self {
         let channels: Channels = (0..CHANNELS).map(|_| watch::Sender::new(())).collect();
-        let directory = file.and_then(|file| {
-            let mut directory = file.canonicalize().ok()?.into_os_string();
-            directory.push("-signals");
-            let created = catena_util::private::create_dir_all(directory.as_ref());
-            created.ok().map(|()| PathBuf::from(directory))
-        });
-        let watcher = directory
-            .as_deref()
-            .and_then(|directory| Watcher::start(directory, channels.clone()))
+        let file = file.and_then(|file| file.canonicalize().ok());
+        let beside = |suffix: &str| {
+            let mut name = file.clone()?.into_os_string();
+            name.push(suffix);
+            Some(PathBuf::from(name))
+        };
+        let directory =
+            beside("-signals").filter(|it| catena_util::private::create_dir_all(it).is_ok());
+        let watcher = (directory.as_deref().zip(beside("-wal")))
+            .and_then(|(directory, wal)| Watcher::start(directory, wal, channels.clone()))
             .map(Arc::new);
         Self {
             channels,
             directory,
             watcher,
         }
+    }
+
+    /// The directory that the processes of an SQLite file share.
+    pub(crate) fn directory(&self) -> Option<&Path> {
+        self.directory.as_deref()
     }
 }
 
@@ -89,7 +94,6 @@ impl Database {
                 .clone()
                 .map(|watcher| (watcher, channel(name))),
             hears_other_processes: false,
-            woken: Instant::now(),
             last_work: Instant::now(),
         }
     }
@@ -111,7 +115,6 @@ pub struct Listener {
     /// The channel is watched from the first wait on, so that no signal wakes an instance that stands by.
     unwatched: Option<(Arc<Watcher>, usize)>,
     hears_other_processes: bool,
-    woken: Instant,
     last_work: Instant,
 }
 
@@ -122,18 +125,34 @@ impl Listener {
         if has_found_work {
             self.last_work = Instant::now();
         }
-        sleep_until(self.woken + PACE).await;
-        if let Some((watcher, channel)) = self.unwatched.take() {
-            self.hears_other_processes = watcher.watch(channel);
-            // Another process may have committed since the caller's last query.
+        if self.start_watching() {
             return;
         }
+        let (shortest, longest) = POLL_WITHOUT_SIGNALS;
         let pause = match self.hears_other_processes {
             true => POLL_WITH_SIGNALS,
-            false => (self.last_work.elapsed() / 8).min(POLL_WITHOUT_SIGNALS),
+            false => (self.last_work.elapsed() / 8).clamp(shortest, longest),
         };
         let _polls_otherwise = timeout(pause, self.receiver.changed()).await;
-        self.woken = Instant::now();
+    }
+
+    /// Waits for a signal, or until a second after any write to the database. Returns `false` at once
+    /// if writes cannot be noticed, as on a server.
+    #[doc(hidden)]
+    pub async fn wait_for_write(&mut self) -> bool {
+        if !self.start_watching() && self.hears_other_processes {
+            let _polls_otherwise = timeout(QUIET_MAX, self.receiver.changed()).await;
+        }
+        self.hears_other_processes
+    }
+
+    /// Returns `true` the first time: another process may have committed since the caller's last query.
+    fn start_watching(&mut self) -> bool {
+        let Some((watcher, channel)) = self.unwatched.take() else {
+            return false;
+        };
+        self.hears_other_processes = watcher.watch(channel);
+        true
     }
 }
 
@@ -142,20 +161,28 @@ mod tests {
     use crate::{Database, Tables};
 
     #[tokio::test]
-    async fn a_commit_reaches_other_users_of_the_file() {
+    async fn a_commit_reaches_other_users_of_the_file_also_without_a_signal() {
         let dir = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", dir.path().join("a.db").display());
-        let tables = Tables::new("test", &[]);
+        let tables = Tables::new("test", &["CREATE TABLE news (id {serial})"]);
         let first = Database::connect(&url, &tables).await.unwrap();
         let second = Database::connect(&url, &tables).await.unwrap();
         let mut listener = second.listen("news");
-        listener.wait(false).await;
-        let mut tx = first.begin().await.unwrap();
-        tx.signal("news");
-        assert!(!listener.receiver.has_changed().unwrap());
-        tx.commit().await.unwrap();
-        let limit = std::time::Duration::from_secs(60);
-        let changed = tokio::time::timeout(limit, listener.receiver.changed());
-        changed.await.unwrap().unwrap();
+        assert!(listener.wait_for_write().await);
+        for has_signal in [true, false, false] {
+            let mut tx = first.begin().await.unwrap();
+            if has_signal {
+                tx.signal("news");
+            } else {
+                tx.execute("INSERT INTO news VALUES (NULL)", Vec::new())
+                    .await
+                    .unwrap();
+            }
+            listener.receiver.mark_unchanged();
+            tx.commit().await.unwrap();
+            let limit = std::time::Duration::from_secs(60);
+            let changed = tokio::time::timeout(limit, listener.receiver.changed());
+            changed.await.unwrap().unwrap();
+        }
     }
 }

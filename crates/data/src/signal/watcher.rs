@@ -8,10 +8,10 @@ use std::{
 };
 
 use rustix::fs::inotify::{self, CreateFlags, Reader, WatchFlags};
-use tokio::io::unix::AsyncFd;
+use tokio::{io::unix::AsyncFd, sync::Notify, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::signals::{Channels, touch};
+use super::signals::{Channels, POLL_WITH_SIGNALS, touch};
 
 /// Passes on the signals of other processes.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(super) struct Watcher {
 
 impl Watcher {
     /// `None` if the user's limit of inotify instances is reached.
-    pub(super) fn start(directory: &Path, channels: Channels) -> Option<Self> {
+    pub(super) fn start(directory: &Path, wal: PathBuf, channels: Channels) -> Option<Self> {
         let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok()?;
         #[expect(
             deprecated,
@@ -35,17 +35,11 @@ impl Watcher {
         let watched: Arc<Mutex<HashMap<i32, usize>>> = Arc::default();
         let (source, known) = (events.clone(), watched.clone());
         let task = tokio::spawn(async move {
-            let mut buffer = [std::mem::MaybeUninit::uninit(); 1024];
-            while let Ok(mut ready) = source.readable().await {
-                let known = known.lock().unwrap_or_else(PoisonError::into_inner);
-                let mut reader = Reader::new(source.get_ref(), &mut buffer);
-                while let Ok(event) = reader.next() {
-                    if let Some(&channel) = known.get(&event.wd()) {
-                        channels[channel].send_replace(());
-                    }
-                }
-                ready.clear_ready();
-            }
+            let written = Notify::new();
+            tokio::join!(
+                read_events(&source, &known, &channels, &written),
+                report_writes(&source, &wal, &channels, &written)
+            );
         });
         Some(Self {
             directory: directory.to_owned(),
@@ -66,5 +60,43 @@ impl Watcher {
         added
             .map(|descriptor| watched.insert(descriptor, channel))
             .is_ok()
+    }
+}
+
+async fn read_events(
+    events: &AsyncFd<OwnedFd>,
+    watched: &Mutex<HashMap<i32, usize>>,
+    channels: &Channels,
+    written: &Notify,
+) {
+    let mut buffer = [std::mem::MaybeUninit::uninit(); 1024];
+    while let Ok(mut ready) = events.readable().await {
+        let watched = watched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reader = Reader::new(events.get_ref(), &mut buffer);
+        while let Ok(event) = reader.next() {
+            match watched.get(&event.wd()) {
+                Some(&channel) => channels[channel].send_replace(()),
+                None => written.notify_one(),
+            }
+        }
+        ready.clear_ready();
+    }
+}
+
+/// Wakes all listeners a second after a write to the WAL. If the WAL cannot be watched, it wakes them every second.
+async fn report_writes(
+    events: &AsyncFd<OwnedFd>,
+    wal: &Path,
+    channels: &Channels,
+    written: &Notify,
+) {
+    loop {
+        let flags = WatchFlags::MODIFY | WatchFlags::ONESHOT;
+        let is_watched = inotify::add_watch(events.get_ref(), wal, flags).is_ok();
+        channels.iter().for_each(|channel| channel.send_replace(()));
+        if is_watched {
+            written.notified().await;
+        }
+        sleep(POLL_WITH_SIGNALS).await;
     }
 }

@@ -73,6 +73,14 @@ impl Job for BarrierTrim {
             before_ms = before_ms.min(consumer.parking.measure().await?.1.unwrap_or(i64::MAX));
         }
         before_ms -= millis(self.shared.options.barrier_retention);
+        let mut has_old_records = false;
+        for database in self.shared.shards.databases() {
+            has_old_records |= database.has_barrier_before(before_ms).await?;
+        }
+        if !has_old_records {
+            self.mark = Some((now, ends));
+            return Ok(Progress::Idle);
+        }
         for (consumer, ends) in consumers.iter().zip(marked) {
             if !consumer.handler.recognises_duplicates() {
                 consumer.trimmed.write(&Trimmed { ends, before_ms }).await?;

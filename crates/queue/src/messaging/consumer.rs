@@ -104,7 +104,11 @@ impl Consumer {
         while self.lease.as_ref().is_none_or(Lease::is_held)
             && let Some(batch) = stopping.run_until_cancelled(subscription.receive()).await
         {
-            self.process(batch?).await?;
+            let batch = batch?;
+            if !batch.is_empty() {
+                let database = &self.shards.databases()[0];
+                database.in_place(self.process(batch)).await?;
+            }
             if committed.elapsed() >= COMMIT_INTERVAL {
                 match subscription.commit().await {
                     Err(error) if !error.is(&PARTITION_LOST) => return Err(error),

@@ -15,6 +15,12 @@ use super::Failures;
 pub trait Job: Send + 'static {
     /// Does a limited part of the work. After an error, it is called again within two seconds.
     async fn run(&mut self) -> Result<Progress>;
+
+    /// Whether work can become due without a write to the database. Otherwise, an idle job with
+    /// [`Schedule::Signal`] does not poll SQLite.
+    fn has_later_work(&self) -> bool {
+        true
+    }
 }
 
 /// The result of one call of a job.
@@ -61,10 +67,13 @@ pub(super) async fn repeat(
     });
     loop {
         lease.held().await;
-        match (failures.check(job.run().await).await, schedule) {
+        let result = database.in_place(job.run()).await;
+        match (failures.check(result).await, schedule) {
             (None | Some(Progress::More), _) => {}
             (Some(progress), Schedule::Signal(_)) => {
-                listener.wait(progress == Progress::Done).await
+                if job.has_later_work() || !listener.wait_for_write().await {
+                    listener.wait(progress == Progress::Done).await;
+                }
             }
             (Some(_), Schedule::Every(pause)) => sleep(pause).await,
         }

@@ -177,7 +177,10 @@ impl Messaging {
         self.repeat(
             "repeat failed messages",
             Schedule::Signal(parking::SIGNAL),
-            Box::new(Retries(consumer)),
+            Box::new(Retries {
+                consumer,
+                has_parked: true,
+            }),
         );
         Ok(())
     }

@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use catena_data::outbox;
+use catena_data::{Database, Listener, outbox};
 use catena_middleware::{Error, Reason, Result};
+use futures_util::future::select_all;
 use tokio::time::sleep;
 
 use super::messaging::Shared;
@@ -42,12 +43,32 @@ impl Status {
     }
 }
 
+/// The databases that a measurement reads.
+struct Sources(Vec<Listener>);
+
+impl Sources {
+    /// `None` stands for Kafka.
+    fn new<'a>(databases: impl IntoIterator<Item = Option<&'a Database>>) -> Self {
+        let listeners = databases.into_iter().map(|it| Some(it?.listen("")));
+        Self(listeners.collect::<Option<_>>().unwrap_or_default())
+    }
+
+    /// Pauses. A measurement that `is_stable` changes only with a write, so the pause then lasts until there is one.
+    async fn pause(&mut self, pause: Duration, is_stable: bool) {
+        sleep(pause).await;
+        if is_stable && !self.0.is_empty() {
+            select_all(self.0.iter_mut().map(|it| Box::pin(it.wait_for_write()))).await;
+        }
+    }
+}
+
 pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
     let outbox_max = shared
         .metrics
         .outbox_max
         .with_label_values(&[shared.service]);
     outbox_max.set(shared.options.outbox_max.try_into().unwrap_or(i64::MAX));
+    let mut sources = Sources::new(shared.shards.databases().iter().map(Some));
     let mut failures = 0;
     loop {
         let mut backlogs = Vec::new();
@@ -75,27 +96,35 @@ pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
                 .any(|backlog| backlog.messages.cast_unsigned() >= shared.options.outbox_max);
             status.database_error = error.filter(|_| failures >= FAILURES_MAX);
         });
-        sleep(CAPACITY_INTERVAL).await;
+        let are_empty = backlogs
+            .iter()
+            .all(|it| it.as_ref().is_ok_and(|it| it.messages == 0));
+        sources
+            .pause(CAPACITY_INTERVAL, are_empty && failures == 0)
+            .await;
     }
 }
 
 /// This is a task of its own, because a queue that is down answers slowly.
 pub(super) async fn watch_queue_size(shared: Arc<Shared>) {
+    let mut sources = Sources::new([shared.queue.database()]);
     loop {
-        let is_full = shared.queue.is_full().await.unwrap_or(false);
+        let is_full = shared.queue.is_full().await.ok();
         shared
             .status
-            .send_modify(|status| status.is_queue_full = is_full);
-        sleep(CAPACITY_INTERVAL).await;
+            .send_modify(|status| status.is_queue_full = is_full == Some(true));
+        sources.pause(CAPACITY_INTERVAL, is_full.is_some()).await;
     }
 }
 
 /// After an error, a metric keeps its last value. The consumers log the errors.
 pub(super) async fn watch_lag(shared: Arc<Shared>) {
     let (queue, metrics) = (&*shared.queue, &shared.metrics);
+    let mut sources = Sources::new([queue.database(), shared.shards.databases().first()]);
+    sleep(CAPACITY_INTERVAL).await;
     loop {
-        sleep(CAPACITY_INTERVAL).await;
-        if let Ok(Some((size, budget))) = queue.size().await {
+        let size = queue.size().await;
+        if let Ok(Some((size, budget))) = size {
             for (gauge, bytes) in [(&metrics.size, size), (&metrics.budget, budget)] {
                 gauge
                     .with_label_values(&[""; 0])
@@ -118,6 +147,6 @@ pub(super) async fn watch_lag(shared: Arc<Shared>) {
                 metrics.parked.with_label_values(&labels).set(parked);
             }
         }
-        sleep(LAG_INTERVAL - CAPACITY_INTERVAL).await;
+        sources.pause(LAG_INTERVAL, size.is_ok()).await;
     }
 }

@@ -162,14 +162,26 @@ impl Parking {
 }
 
 /// Tries the parked messages of a consumer again.
-pub(super) struct Retries(pub(super) Arc<Consumer>);
+pub(super) struct Retries {
+    pub(super) consumer: Arc<Consumer>,
+    pub(super) has_parked: bool,
+}
 
 row! { struct Parked { id: i64, attempts: i64, message: Message } }
 
 #[async_trait]
 impl Job for Retries {
     async fn run(&mut self) -> Result<Progress> {
-        let parking = &self.0.parking;
+        let parking = &self.consumer.parking;
+        let any = "SELECT 1 FROM catena_parked WHERE consumer = ? LIMIT 1";
+        self.has_parked = !parking
+            .database
+            .query(any, values![&parking.consumer])
+            .await?
+            .is_empty();
+        if !self.has_parked {
+            return Ok(Progress::Idle);
+        }
         let due = Parked::select(&format!("FROM catena_parked p WHERE consumer = ? AND due_ms <= ? AND NOT EXISTS (
                 SELECT 1 FROM catena_parked o WHERE o.consumer = p.consumer AND o.message_key = p.message_key AND o.id < p.id)
             ORDER BY due_ms LIMIT {RETRIES_MAX}"));
@@ -184,11 +196,15 @@ impl Job for Retries {
         // The next messages of the same keys may be due now.
         Ok(Progress::of(rows.len(), 1))
     }
+
+    fn has_later_work(&self) -> bool {
+        self.has_parked
+    }
 }
 
 impl Retries {
     async fn retry(&self, id: i64, attempts: i64, message: Message) -> Result<()> {
-        let (consumer, parking) = (&self.0, &self.0.parking);
+        let (consumer, parking) = (&self.consumer, &self.consumer.parking);
         let delete = "DELETE FROM catena_parked WHERE id = ?";
         let Err(error) = consumer.apply(&[&message]).await else {
             return parking

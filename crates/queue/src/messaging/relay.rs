@@ -134,4 +134,8 @@ impl Job for Relay {
         }
         Ok(Progress::of(messages.len(), outbox::BATCH_MAX))
     }
+
+    fn has_later_work(&self) -> bool {
+        !self.sent.is_empty()
+    }
 }

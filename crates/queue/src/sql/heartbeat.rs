@@ -6,7 +6,7 @@ use catena_data::{Database, millis};
 use catena_middleware::Result;
 use tokio::{
     sync::watch,
-    time::{Instant, timeout},
+    time::{Instant, sleep},
 };
 use tokio_util::task::AbortOnDropHandle;
 
@@ -27,17 +27,15 @@ impl Heartbeat {
         lease_time: Duration,
         patience: Duration,
     ) -> Self {
-        let (checked, mut checks) = watch::channel(Instant::now());
+        let (checked, checks) = watch::channel(Instant::now());
         let (database, topic, group) = (database.clone(), topic.to_owned(), group.to_owned());
         let task = tokio::spawn(async move {
             loop {
-                match timeout(lease_time / 4, checks.changed()).await {
-                    Ok(Err(_)) => return,
-                    Err(_) if checks.borrow().elapsed() < patience => {
-                        let renewal = renew(&database, (&topic, &group, member), lease_time);
-                        let _member_reports_errors = renewal.await;
-                    }
-                    Ok(Ok(())) | Err(_) => {}
+                sleep(lease_time / 4).await;
+                let unchecked = checks.borrow().elapsed();
+                if (lease_time / 8..patience).contains(&unchecked) {
+                    let renewal = renew(&database, (&topic, &group, member), lease_time);
+                    let _member_reports_errors = renewal.await;
                 }
             }
         });

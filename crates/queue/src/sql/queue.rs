@@ -3,14 +3,16 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
-use catena_data::{Database, Lease, Message, Tables, check_name, millis, now_ms, values};
+use catena_data::{
+    Database, Lease, Message, Tables, Transaction, check_name, millis, now_ms, values,
+};
 use catena_middleware::{Error, Result, reasons};
 use tokio::time::sleep;
 
 use super::{
     group::Group,
     retention,
-    subscription::SqlSubscription,
+    subscription::{CHECK_INTERVAL_MAX, SqlSubscription},
     topics::{self, TOTAL_BYTES, TopicRow},
 };
 use crate::{
@@ -79,6 +81,17 @@ impl SqlQueue {
             .map(drop)
     }
 
+    /// Fails if the lease of a member runs.
+    async fn lock_empty_group(&self, topic: &str, name: &str) -> Result<(Transaction, Group)> {
+        let now = self.database.now().await?;
+        let mut tx = self.database.begin().await?;
+        let group = Group::lock(&mut tx, topic, name).await?;
+        match group.members.values().any(|end| *end > now) {
+            true => Err(has_members(name)),
+            false => Ok((tx, group)),
+        }
+    }
+
     /// Adds partitions as soon as all groups have committed all messages.
     async fn grow_when_drained(&self, name: &str, partitions: u32, until_ms: i64) -> Result<()> {
         loop {
@@ -103,6 +116,11 @@ impl SqlQueue {
             sleep(Duration::from_millis(50)).await;
         }
     }
+}
+
+fn has_members(group: &str) -> Error {
+    Error::of(&reasons::CONFLICT)
+        .with_message(format!("the group {group} has members: stop them first"))
 }
 
 #[async_trait]
@@ -231,16 +249,17 @@ impl Queue for SqlQueue {
         if Group::read(&self.database, topic, name).await?.is_none() {
             return Err(not_found("group", name));
         }
-        let now = self.database.now().await?;
-        let mut tx = self.database.begin().await?;
-        if Group::lock(&mut tx, topic, name)
-            .await?
-            .members
-            .values()
-            .any(|end| *end > now)
-        {
-            let text = format!("the group {name} has members: stop them first");
-            return Err(Error::of(&reasons::CONFLICT).with_message(text));
+        let (mut tx, mut group) = self.lock_empty_group(topic, name).await?;
+        if !group.members.is_empty() {
+            // A member whose lease has ended may only rest. If so, it joins again after its removal.
+            group.members.clear();
+            tx.signal(topic);
+            group.save(tx, topic, name).await?;
+            sleep(2 * CHECK_INTERVAL_MAX).await;
+            (tx, group) = self.lock_empty_group(topic, name).await?;
+            if !group.members.is_empty() {
+                return Err(has_members(name));
+            }
         }
         let delete = "DELETE FROM catena_queue_groups WHERE topic = ? AND name = ?";
         tx.execute(delete, values![topic, name]).await?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use catena_data::{Database, FromRow, Lease, millis, now_ms, row, values};
 use catena_middleware::Result;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{
     group::Group,
@@ -20,13 +20,16 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(database: Database, mut lease: Lease, retention: Duration, max_bytes: u64) {
     let mut failures = Failures::new("queue", "delete old messages");
+    let mut listener = database.listen("");
     loop {
         lease.held().await;
-        if let Some(false) = failures
-            .check(pass(&database, retention, max_bytes).await)
-            .await
-        {
+        let has_more = database
+            .in_place(pass(&database, retention, max_bytes))
+            .await;
+        if let Some(false) = failures.check(has_more).await {
             sleep(INTERVAL).await;
+            // Without writes, messages only grow older.
+            let _either = timeout(retention / 10, listener.wait_for_write()).await;
         }
     }
 }

@@ -1,4 +1,7 @@
 //! [`SqlSubscription`]: a member of a consumer group.
+//!
+//! A member that is alone and has no messages rests: it lets its lease end, and so writes nothing. Another
+//! member may then take its partitions, so it checks the group before it receives messages again.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,6 +20,12 @@ use crate::{
     queue::{BATCH_MAX, not_found},
 };
 
+/// The longest time until a member notices a change of its group.
+pub(super) const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// After this many skipped checks, a member reads in any case, like other users of [`Listener::wait_for_write`].
+const SKIPPED_MAX: u64 = 30;
+
 pub(super) struct SqlSubscription {
     database: Database,
     topic: String,
@@ -34,6 +43,9 @@ pub(super) struct SqlSubscription {
     /// The size of the last batch.
     received: usize,
     is_caught_up: bool,
+    is_resting: bool,
+    /// The checks that were skipped, because the database had not changed.
+    skipped: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -65,9 +77,11 @@ impl SqlSubscription {
             next_check: Instant::now(),
             received: 0,
             is_caught_up: false,
+            is_resting: false,
+            skipped: 0,
         };
         let topic = this.read_topic().await?;
-        this.check_group(topic.partitions.len()).await?;
+        this.check_group(&topic).await?;
         Ok(this)
     }
 
@@ -77,7 +91,8 @@ impl SqlSubscription {
     }
 
     /// Writes to the group only if partitions move, or if a third of the lease has passed.
-    async fn check_group(&mut self, partitions: usize) -> Result<()> {
+    async fn check_group(&mut self, topic: &TopicRow) -> Result<()> {
+        let partitions = topic.partitions.len();
         let (now, lease_ms) = (self.database.now().await?, millis(self.lease_time));
         let mut group = Group::read(&self.database, &self.topic, &self.group)
             .await?
@@ -87,16 +102,72 @@ impl SqlSubscription {
             group.members.get(&self.member).copied(),
         );
         group.rebalance(self.member, partitions, now, lease_ms);
-        if group.owners != owners || end.is_none_or(|end| end - now < lease_ms * 2 / 3) {
+        let mut ends = topic.partitions.iter().zip(&group.committed);
+        let is_needed =
+            group.members.len() > 1 || ends.any(|(stored, committed)| stored.end != *committed);
+        if group.owners != owners || end.is_none_or(|end| is_needed && end - now < lease_ms * 2 / 3)
+        {
             let mut tx = self.database.begin().await?;
             group = Group::lock(&mut tx, &self.topic, &self.group).await?;
             group.rebalance(self.member, partitions, now, lease_ms);
             group.save(tx, &self.topic, &self.group).await?;
         }
         self.follow(&group);
-        self.heartbeat.on_check();
-        self.next_check = Instant::now() + (self.lease_time / 10).min(Duration::from_secs(1));
+        self.is_resting = !is_needed && group.members.len() == 1;
+        self.on_check();
         Ok(())
+    }
+
+    fn on_check(&mut self) {
+        self.heartbeat.on_check();
+        self.next_check = Instant::now() + (self.lease_time / 10).min(CHECK_INTERVAL_MAX);
+    }
+
+    /// Waits for a reason to read, or until the next check. Returns `false` if the database has not changed.
+    async fn wait(&mut self) -> bool {
+        if self.is_resting {
+            match timeout_at(self.next_check, self.listener.wait_for_write()).await {
+                Ok(true) => return true,
+                Ok(false) => {}
+                Err(_elapsed) => {
+                    self.on_check();
+                    self.skipped += 1;
+                    return self.skipped.is_multiple_of(SKIPPED_MAX);
+                }
+            }
+        }
+        let _time_to_check =
+            timeout_at(self.next_check, self.listener.wait(self.received > 0)).await;
+        true
+    }
+
+    async fn read(&mut self) -> Result<Vec<Delivery>> {
+        let topic = self.read_topic().await?;
+        if self.is_resting || Instant::now() >= self.next_check {
+            self.check_group(&topic).await?;
+        }
+        let waiting = self.positions.iter().filter_map(|(&partition, position)| {
+            let stored = topic.partitions.get(partition)?;
+            Some((partition, position.next.max(stored.start)..stored.end))
+                .filter(|(_, range)| !range.is_empty())
+        });
+        let mut ranges: Vec<_> = waiting.collect();
+        // Each partition gets an equal share of the batch.
+        let share = (BATCH_MAX / ranges.len().max(1)) as i64;
+        let is_caught_up = ranges
+            .iter()
+            .all(|(_, range)| range.end - range.start <= share);
+        for (_, range) in &mut ranges {
+            range.end = range.end.min(range.start + share);
+        }
+        let deliveries = topic.messages(&self.database, &ranges).await?;
+        for (partition, range) in ranges {
+            self.positions
+                .entry(partition)
+                .and_modify(|position| position.next = range.end);
+        }
+        (self.received, self.is_caught_up) = (deliveries.len(), is_caught_up);
+        Ok(deliveries)
     }
 
     /// Takes over the partitions that the group assigns to this member, and forgets the others. After
@@ -134,36 +205,10 @@ impl SqlSubscription {
 #[async_trait]
 impl Subscription for SqlSubscription {
     async fn receive(&mut self) -> Result<Vec<Delivery>> {
-        if self.is_caught_up {
-            let _time_to_check =
-                timeout_at(self.next_check, self.listener.wait(self.received > 0)).await;
+        if self.is_caught_up && !self.wait().await {
+            return Ok(Vec::new());
         }
-        let topic = self.read_topic().await?;
-        if Instant::now() >= self.next_check {
-            self.check_group(topic.partitions.len()).await?;
-        }
-        let waiting = self.positions.iter().filter_map(|(&partition, position)| {
-            let stored = topic.partitions.get(partition)?;
-            Some((partition, position.next.max(stored.start)..stored.end))
-                .filter(|(_, range)| !range.is_empty())
-        });
-        let mut ranges: Vec<_> = waiting.collect();
-        // Each partition gets an equal share of the batch.
-        let share = (BATCH_MAX / ranges.len().max(1)) as i64;
-        let is_caught_up = ranges
-            .iter()
-            .all(|(_, range)| range.end - range.start <= share);
-        for (_, range) in &mut ranges {
-            range.end = range.end.min(range.start + share);
-        }
-        let deliveries = topic.messages(&self.database, &ranges).await?;
-        for (partition, range) in ranges {
-            self.positions
-                .entry(partition)
-                .and_modify(|position| position.next = range.end);
-        }
-        (self.received, self.is_caught_up) = (deliveries.len(), is_caught_up);
-        Ok(deliveries)
+        self.database.clone().in_place(self.read()).await
     }
 
     async fn commit(&mut self) -> Result<()> {

@@ -60,7 +60,9 @@ impl Streams {
                 true => self.wake_after(seen).await.ok(),
                 false => None,
             };
-            listener.wait(seen != earlier).await;
+            if !listener.wait_for_write().await {
+                listener.wait(seen != earlier).await;
+            }
         }
     }
 

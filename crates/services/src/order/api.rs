@@ -1,7 +1,5 @@
 //! [`Api`]: the gRPC service `catena.order.v1.Orders`.
 
-use std::time::Duration;
-
 use catena_api::order::{
     self as pb, GetStockRequest, ListOrdersRequest, ListOrdersResponse, OrderRequest,
     PlaceOrderRequest, RequestedItem, State, Stock, orders_server::Orders,
@@ -37,9 +35,6 @@ static ORDER_NOT_CANCELLABLE: Reason = Reason::new(
 
 const ITEMS_MAX: usize = 50;
 const QUANTITY_MAX: i64 = 10_000;
-
-/// The shortest time between two reads of a stream. Every change of any order wakes all streams.
-const FOLLOW_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Api {
     pub(super) book: OrderBook,
@@ -124,7 +119,7 @@ impl Orders for Api {
                 .book
                 .shards
                 .database_of(Bucket::of_id(order.id))
-                .listen(book::SIGNAL),
+                .listen(&book::signal_of(order.id)),
             book: self.book.clone(),
             closing: self.closing.clone(),
             order,
@@ -298,7 +293,6 @@ impl Follower {
                 if has_waited {
                     self.listener.wait(false).await;
                 }
-                tokio::time::sleep(FOLLOW_PAUSE).await;
             };
             self.closing
                 .run_until_cancelled(wait)

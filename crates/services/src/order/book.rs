@@ -19,8 +19,10 @@ use crate::chain::messages::{Reply, order_id};
 
 static ORDER_NOT_FOUND: Reason = Reason::new(404, "ORDER_NOT_FOUND", "订单不存在", "no such order");
 
-/// Follows a commit that changes orders.
-pub(super) const SIGNAL: &str = "orders";
+/// The signal that follows a commit in which an order has entered a state.
+pub(super) fn signal_of(id: i64) -> String {
+    format!("order/{id}")
+}
 
 pub(super) const TABLES: Tables = Tables::new(
     "catena-order",
@@ -239,7 +241,7 @@ impl OrderBook {
         if has_new_state {
             let (id, state) = (order.id, order.state());
             let counter = self.transitions.with_label_values(&[state.as_str_name()]);
-            tx.signal(SIGNAL);
+            tx.signal(&signal_of(id));
             tx.after_commit(move || {
                 counter.inc();
                 if state == State::Manual {
@@ -264,6 +266,7 @@ impl OrderBook {
             .filter(|state| !is_final(*state))
             .map(|state| state.as_str_name())
             .collect();
+        let mut listener = self.shards.databases()[0].listen("");
         loop {
             let mut counts = Vec::new();
             for database in self.shards.databases() {
@@ -282,6 +285,9 @@ impl OrderBook {
                     .set(counts.map(|row| row.count).sum());
             }
             tokio::time::sleep(COUNT_INTERVAL).await;
+            if self.shards.databases().len() == 1 {
+                listener.wait_for_write().await;
+            }
         }
     }
 }

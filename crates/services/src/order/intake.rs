@@ -1,23 +1,16 @@
 //! [`Intake`]: stores new orders that arrive together in one commit (group commit).
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use catena_data::Bucket;
 use catena_middleware::Result;
 use catena_telemetry::trace::Span;
-use tokio::{
-    sync::{mpsc, oneshot},
-    time::{Instant, sleep_until},
-};
+use tokio::sync::{mpsc, oneshot};
 
 use super::{book::OrderBook, saga::Order};
 
 /// The most orders in one commit, and the most that wait for the next one.
 const BATCH_MAX: usize = 256;
-
-/// The shortest time between two batches. It leaves SQLite's write lock to the relay and the
-/// consumers. An order that arrives after a pause does not wait.
-const PACE: Duration = Duration::from_millis(40);
 
 pub(super) struct Intake {
     book: OrderBook,
@@ -65,7 +58,6 @@ impl Intake {
 async fn write_batches(book: OrderBook, mut receiver: mpsc::Receiver<Waiting>) {
     let mut batch = Vec::new();
     while receiver.recv_many(&mut batch, BATCH_MAX).await > 0 {
-        let next = Instant::now() + PACE;
         let mut by_shard: BTreeMap<usize, Vec<Waiting>> = BTreeMap::new();
         for waiting in batch
             .drain(..)
@@ -80,14 +72,15 @@ async fn write_batches(book: OrderBook, mut receiver: mpsc::Receiver<Waiting>) {
             // The shared statements appear in the first trace that is sampled.
             let spans = || orders.iter().filter_map(|waiting| waiting.span.clone());
             let span = spans().find(Span::is_recording).or_else(|| spans().next());
-            let results = Span::scope_of(span, write(&book, shard, &orders))
+            let write = Span::scope_of(span, write(&book, shard, &orders));
+            let results = book.shards.databases()[shard]
+                .in_place(write)
                 .await
                 .unwrap_or_default();
             for (waiting, is_new) in orders.into_iter().zip(results) {
                 let _client_has_gone = waiting.is_new.send(is_new);
             }
         }
-        sleep_until(next).await;
     }
 }
 
