@@ -133,7 +133,16 @@ mod tests {
     use super::*;
 
     /// Each text has its secrets as `S3`. `keep` must stay visible.
-    const TEXTS: [&str; 16] = [
+    const TEXTS: [&str; 25] = [
+        "url: postgres://keep:S3/S3@db/shop",
+        "dsn: keep:S3@tcp(db:3306)/shop",
+        "db.password S3\r\nkeep 1",
+        "{\n \"password\":\n\"S3\", \"keep\": 1}",
+        "é: &p S3\npassword: *p\nkeep: &q 1",
+        "<keep><password>S3 S3</password><pwd><![CDATA[S3]]></pwd></keep>",
+        "<p name=\"password\" value=\"S3\"/>keep",
+        "- name: DB_PASSWORD\n  value: S3\n- name: A\n  value: keep",
+        "Pass: S3\naws_secret_access_key: S3\nbypass: keep",
         "a: enc:v1:k:S3+/==\nkeep: 1",
         "keep $argon2id$v=19$m=1,t=2$S3$S3 é",
         "a = '$2b$12$S3.S3' # keep",

@@ -3,9 +3,9 @@
 //! A secret is recognised by its form (a sealed value, a private key, a password hash, a JSON Web
 //! Token, the password in a URL) or by the name before it, such as `password`.
 
-use std::ops::Range;
+use std::{collections::HashSet, ops::Range};
 
-use super::is_secret_name;
+use super::{forms::url_user, is_secret_name};
 
 /// The start of all placeholders.
 pub const MARK: &str = "‹hidden";
@@ -13,6 +13,9 @@ pub const MARK: &str = "‹hidden";
 pub(super) const HASHES: [&str; 8] = [
     "$argon2", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$scrypt$", "$pbkdf2",
 ];
+
+/// The longest password that is recognised in an address of Go's driver for MySQL.
+const PASSWORD_BYTES_MAX: usize = 256;
 
 /// Whether a text can have settings for authentication. A secret for HS256 has neither a form nor
 /// a name that would reveal it, so all of the text is hidden.
@@ -25,9 +28,9 @@ pub fn find(text: &str) -> Vec<Range<usize>> {
     if has_signing_keys(text) {
         return Vec::from_iter(Some(0..text.len()));
     }
-    let (mut secrets, mut at) = (Vec::new(), 0);
+    let (mut secrets, mut at, aliases) = (Vec::new(), 0, secret_aliases(text));
     while at < text.len() {
-        match secret_at(text, at).filter(|secret| !secret.is_empty()) {
+        match secret_at(text, at, &aliases).filter(|secret| !secret.is_empty()) {
             Some(secret) => {
                 at = secret.end;
                 secrets.push(secret);
@@ -38,9 +41,30 @@ pub fn find(text: &str) -> Vec<Range<usize>> {
     secrets
 }
 
+/// The names in `password: *name` of YAML, whose secret stands after `&name`.
+fn secret_aliases(text: &str) -> HashSet<&str> {
+    let aliases = text.match_indices(": *").map(|(at, _)| at);
+    let secret = aliases.filter(|at| is_secret_name(&text.as_bytes()[..*at]));
+    secret.map(|at| name_at(text, at + 3)).collect()
+}
+
+fn name_at(text: &str, start: usize) -> &str {
+    &text[start..end_of(text, start, |c| !is_in_name(c))]
+}
+
+fn anchored_value(text: &str, name_end: usize) -> Option<Range<usize>> {
+    text[name_end..]
+        .starts_with([' ', '\r', '\n'])
+        .then(|| named_value(text, name_end))
+}
+
+fn is_in_name(c: char) -> bool {
+    c.is_alphanumeric() || "-_.".contains(c)
+}
+
 /// The secret that begins at a byte, or that the byte introduces.
-fn secret_at(text: &str, at: usize) -> Option<Range<usize>> {
-    let bytes = &text.as_bytes()[at..];
+fn secret_at(text: &str, at: usize, aliases: &HashSet<&str>) -> Option<Range<usize>> {
+    let (before, bytes) = text.as_bytes().split_at(at);
     let starts = |prefix: &str| bytes.starts_with(prefix.as_bytes());
     let word = || {
         at..end_of(text, at, |c| {
@@ -52,7 +76,15 @@ fn secret_at(text: &str, at: usize) -> Option<Range<usize>> {
         b'$' if HASHES.into_iter().any(starts) => Some(word()),
         b'-' if starts("-----BEGIN ") => Some(at..pem_end(text, at)),
         b':' if starts("://") => url_password(text, at + 3),
-        b':' | b'=' if is_secret_name(&text.as_bytes()[..at]) => Some(named_value(text, at)),
+        b':' | b'=' if is_secret_name(before) || follows_secret_name(&text[..at]) => {
+            Some(named_value(text, at))
+        }
+        b':' => mysql_password(text, at + 1),
+        b' ' | b'\t' => property_password(text, at),
+        b'>' if is_secret_name(before) => element_text(text, at),
+        b'&' if aliases.contains(name_at(text, at + 1)) => {
+            anchored_value(text, at + 1 + name_at(text, at + 1).len())
+        }
         // Stored text that looks like a placeholder must survive an edit too.
         0xe2 if starts(MARK) => Some(at..at + MARK.len()),
         _ => None,
@@ -77,15 +109,70 @@ pub(super) fn pem_end(text: &str, start: usize) -> usize {
 }
 
 fn url_password(text: &str, start: usize) -> Option<Range<usize>> {
-    let end = end_of(text, start, |c| c.is_whitespace() || "/\"'".contains(c));
-    let (user, _host) = text[start..end].rsplit_once('@')?;
-    Some(start + user.find(':')? + 1..start + user.len())
+    let user = url_user(text, start)?;
+    Some(start + text[user.clone()].find(':')? + 1..user.end)
+}
+
+/// As in `root:PASSWORD@tcp(db:3306)/shop`.
+fn mysql_password(text: &str, start: usize) -> Option<Range<usize>> {
+    let rest = &text[start..text.floor_char_boundary(start + PASSWORD_BYTES_MAX)];
+    let word = rest.split(|c: char| c.is_whitespace() || c == '"').next()?;
+    Some(start..start + word.rfind("@tcp(").or_else(|| word.rfind("@unix("))?)
+}
+
+/// Whether a text ends like `name: DB_PASSWORD, value`, as in Kubernetes and in XML.
+fn follows_secret_name(text: &str) -> bool {
+    let is_between = |c: char| c.is_whitespace() || "\"',".contains(c);
+    let before = text.trim_end_matches('"').strip_suffix("value");
+    before.is_some_and(|it| {
+        it.ends_with(is_between) && is_secret_name(it.trim_end_matches(is_between).as_bytes())
+    })
+}
+
+/// As in the line `db.password PASSWORD` of Java's properties, and in the configuration of Redis.
+fn property_password(text: &str, space: usize) -> Option<Range<usize>> {
+    let before = text[..space].trim_end_matches(is_in_name);
+    let name = &text[before.len()..space];
+    // `token expired` is a sentence.
+    let is_setting = name.contains("pass") || name.contains(['-', '_', '.']);
+    let is_first = || {
+        before
+            .trim_end_matches([' ', '\t'])
+            .chars()
+            .next_back()
+            .is_none_or(|c| "\n\u{feff}".contains(c))
+    };
+    if !(is_setting && is_secret_name(name.as_bytes()) && is_first()) {
+        return None;
+    }
+    let line = text[space..].lines().next()?.trim_end();
+    let value = line.trim_start();
+    let is_value = !value.starts_with([':', '=']) && !value.contains(char::is_whitespace);
+    is_value.then(|| space + line.len() - value.len()..space + line.len())
+}
+
+/// As in `<password>PASSWORD</password>`.
+pub(super) fn element_text(text: &str, bracket: usize) -> Option<Range<usize>> {
+    let is_start_tag = text[..bracket]
+        .trim_end_matches(|c| is_in_name(c) || c == ':')
+        .ends_with('<');
+    let start = bracket + 1;
+    let mut end = end_of(text, start, |c| c == '<');
+    if text[end..].starts_with("<![CDATA[") {
+        end += text[end..].find("</").unwrap_or(text.len() - end);
+    }
+    (is_start_tag && (end == text.len() || text[end..].starts_with("</"))).then_some(start..end)
 }
 
 /// The value after a separator: a quoted text, a list or table, or the rest of the line with the
 /// lines that continue it.
 fn named_value(text: &str, separator: usize) -> Range<usize> {
-    let start = end_of(text, separator + 1, |c| !" \t".contains(c));
+    let mut start = end_of(text, separator + 1, |c| !" \t".contains(c));
+    // In JSON, the value can begin on any later line.
+    let next = end_of(text, start, |c| !c.is_whitespace());
+    if text[..separator].ends_with('"') && text[next..].starts_with('"') {
+        start = next;
+    }
     let rest = &text[start..];
     let quotes = ["\"\"\"", "'''", "\"", "'"];
     if let Some(quote) = quotes.into_iter().find(|quote| rest.starts_with(quote)) {

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::{
     attributes::HIDDEN,
-    document::{HASHES, end_of, pem_end, quoted_length},
+    document::{HASHES, element_text, end_of, pem_end, quoted_length},
     mentions_secret,
 };
 
@@ -41,12 +41,18 @@ pub fn names_secret(name: &str) -> bool {
 
 /// Whether a value is a number such as `input_tokens`.
 pub(super) fn is_count(name: &str, value: &str) -> bool {
-    ends_with(name, "tokens") && value.bytes().all(|it| it.is_ascii_digit())
+    (ends_with(name, "tokens") || name.contains("token_count"))
+        && value.bytes().all(|it| it.is_ascii_digit())
 }
 
 fn ends_with(text: &str, end: &str) -> bool {
     let tail = text.get(text.len().saturating_sub(end.len())..);
     tail.is_some_and(|tail| tail.eq_ignore_ascii_case(end))
+}
+
+/// The end of a text, so that a look back takes a limited time.
+fn last_bytes(text: &str) -> &str {
+    &text[text.ceil_char_boundary(text.len().saturating_sub(256))..]
 }
 
 fn is_word(c: char) -> bool {
@@ -107,9 +113,25 @@ fn by_form(text: &str, Range { start, end }: Range<usize>) -> Option<Range<usize
             let user = before.rsplit(|c| ends_value(c) || c == '(').next()?;
             user.contains(':').then(|| start - user.len()..start - 1)
         }
-        "Bearer" | "bearer" if rest.starts_with(' ') => {
-            Some(credential()).filter(|it| start == 0 || is_random(&text[it.clone()]))
+        // The address of Oracle's driver: `jdbc:oracle:thin:USER/PASSWORD@HOST`.
+        "thin" | "oci" if before.ends_with("oracle:") && rest.starts_with(':') => {
+            Some(end + 1..end + rest.split(ends_value).next()?.rfind('@')?)
         }
+        // The addresses of these webhooks are their passwords.
+        "hooks.slack.com" | "api.telegram.org" if rest.starts_with('/') => {
+            let path = end_of(text, end + 1, |c| ends_value(c) || "?(".contains(c));
+            let token = text[end + 1..path]
+                .split('/')
+                .next()
+                .filter(|it| it.starts_with("bot"));
+            Some(end + 1..token.map_or(path, |it| end + 1 + it.len()))
+        }
+        "-u" | "--user" if rest.starts_with(' ') && last_bytes(before).contains("curl ") => {
+            let start = end_of(text, end, |c| !ends_value(c));
+            Some(start..end_of(text, start, ends_value)).filter(|it| text[it.clone()].contains(':'))
+        }
+        "Bearer" | "bearer" if rest.starts_with(' ') => Some(credential())
+            .filter(|it| (start == 0 && it.end == text.len()) || is_random(&text[it.clone()])),
         "Basic" if rest.starts_with(' ') => Some(credential()).filter(|it| {
             let mut later = text[it.clone()].chars().skip(1);
             it.len() >= 8 && it.len().is_multiple_of(4) && later.any(|c| !c.is_ascii_lowercase())
@@ -124,7 +146,7 @@ fn is_random(value: &str) -> bool {
 }
 
 /// The user and the password of a URL whose authority begins at `start`.
-fn url_user(text: &str, start: usize) -> Option<Range<usize>> {
+pub(super) fn url_user(text: &str, start: usize) -> Option<Range<usize>> {
     let is_end = |(at, c): &(usize, char)| ends_value(*c) || text[start + at..].starts_with("://");
     let end = text[start..].char_indices().find(is_end);
     let url = end.map_or(&text[start..], |(at, _)| &text[start..start + at]);
@@ -141,7 +163,17 @@ fn url_user(text: &str, start: usize) -> Option<Range<usize>> {
 /// The value in `name=value`, `"name": "value"`, `--name value` and `PASSWORD 'value'`.
 fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
     let (before, name) = (&text[..word.start], &text[word.clone()]);
-    let after_quote = text[word.end..].trim_start_matches(['"', '\'', '\\']);
+    let after = &text[word.end..];
+    if before.ends_with('<') && after.starts_with('>') && names_secret(name) {
+        return element_text(text, word.end);
+    }
+    // As in `user[password]=`.
+    let after_bracket = [("[", "]"), ("%", "%5D")]
+        .iter()
+        .find_map(|(open, close)| after.strip_prefix(close).filter(|_| before.ends_with(open)));
+    let after_quote = after_bracket
+        .unwrap_or(after)
+        .trim_start_matches(['"', '\'', '\\']);
     let rest = after_quote.trim_start_matches(' ');
     let is_flag = name.starts_with('-');
     let separators = ["=>", "=", ":", "%3D", if is_flag { "," } else { "=" }];
@@ -149,17 +181,40 @@ fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
     let value = rest[separator.map_or(0, str::len)..].trim_start_matches([' ', '[']);
     let start = text.len() - value.len();
     // `sig` signs URLs of Azure, and `key` is the API key at Google.
-    let is_parameter =
-        before.ends_with(['?', '&']) || (before.is_empty() && separator == Some("="));
+    let is_parameter = before.ends_with(['?', '&'])
+        || after_bracket.is_some()
+        || (before.is_empty() && separator == Some("="));
+    let is_oauth_code = || {
+        name == "code"
+            && value
+                .bytes()
+                .take(TOKEN_BYTES_MIN)
+                .filter(|it| !b"&# ".contains(it))
+                .count()
+                == TOKEN_BYTES_MIN
+    };
     let is_secret = match separator {
-        Some(_) => names_secret(name) || (is_parameter && matches!(name, "sig" | "key")),
+        Some(_) => {
+            names_secret(name)
+                || (is_parameter && (matches!(name, "sig" | "key") || is_oauth_code()))
+        }
         None if is_flag => rest.len() < after_quote.len() && names_secret(name),
         None => {
-            let is_by = name.eq_ignore_ascii_case("by") && ends_with(before, "identified ");
+            let is_by = name.eq_ignore_ascii_case("by")
+                && last_bytes(before)
+                    .to_ascii_lowercase()
+                    .contains("identified ");
             (is_by || name.eq_ignore_ascii_case("password")) && text[word.end..].starts_with(" '")
         }
     };
     if !is_secret || value.starts_with(HIDDEN) {
+        return None;
+    }
+    if text[..start].ends_with('[') {
+        return Some(start..start + list_length(value));
+    }
+    // As in `Unexpected token: '<'`.
+    if name == "token" && after.starts_with(": '") && quoted_length(value, "'") < 5 {
         return None;
     }
     if let Some(quoted) = value.strip_prefix("\\\"") {
@@ -172,7 +227,9 @@ fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
     let is_end: fn(char) -> bool = match separator {
         Some(":") if is_header => |c| "\r\n\"]".contains(c),
         // The passwords in connection strings can have spaces.
-        Some("=") if before.ends_with(';') => |c| "\r\n\";".contains(c),
+        Some("=") if before.ends_with(';') && !ends_with(name, "jsessionid") => {
+            |c| "\r\n\";".contains(c)
+        }
         Some(":") => |c| ends_value(c) || ",}]".contains(c),
         _ if is_parameter => |c| ends_value(c) || "&#".contains(c),
         _ => |c| ends_value(c) || "&;".contains(c),
@@ -186,6 +243,19 @@ fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
         None => value.starts_with('-'),
     };
     (!is_other && !is_count(name, value)).then_some(start..start + value.len())
+}
+
+/// The length of a list up to its closing bracket, which is not in quotes.
+fn list_length(list: &str) -> usize {
+    let mut at = 0;
+    while let Some(next) = list.get(at..).and_then(|rest| rest.find([']', '"'])) {
+        at += next;
+        if list[at..].starts_with(']') {
+            return at;
+        }
+        at += quoted_length(&list[at..], "\"") + 1;
+    }
+    list.len()
 }
 
 /// Whether a value stands for a parameter of an SQL statement.

@@ -2,9 +2,10 @@
 
 /// In lower case, and without punctuation.
 #[rustfmt::skip]
-const WORDS: [&str; 15] = [
-    "apikey", "authorization", "catenatracekey", "credential", "passphrase", "passw", "passwd", "password",
-    "passwordhash", "privatekey", "pwd", "secret", "secretkey", "signingkey", "token",
+const WORDS: [&str; 20] = [
+    "accesskey", "accountkey", "apikey", "authorization", "catenatracekey", "credential", "jsessionid", "passphrase", "passw",
+    "passwd", "password", "passwordhash", "privatekey", "pwd", "requirepass", "secret", "secretkey", "signingkey",
+    "subscriptionkey", "token",
 ];
 
 /// These are secrets in a request. In a document they are settings, as in `hash-key: {cookie: id}`.
@@ -32,7 +33,16 @@ pub fn mentions_secret(text: &str) -> bool {
 pub fn is_secret_name(text: &[u8]) -> bool {
     let text = text.trim_ascii_end();
     let end = &text[text.len().saturating_sub(NAME_BYTES_MAX)..];
-    let name = normalized(&String::from_utf8_lossy(end));
+    let end = String::from_utf8_lossy(end);
+    // As in go-zero. `bypass` is another word.
+    let last_word = end
+        .trim_end_matches(['"', '\'', '\\'])
+        .rsplit(|c: char| !c.is_alphabetic())
+        .next();
+    if last_word.is_some_and(|it| it.eq_ignore_ascii_case("pass")) {
+        return true;
+    }
+    let name = normalized(&end);
     let singular = name.strip_suffix('s').unwrap_or(&name);
     // The digest of a document would let a reader test guesses.
     name.ends_with("sha256") || WORDS.iter().any(|word| singular.ends_with(word))
