@@ -46,7 +46,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
                 (input(t("Version", "版本"), "version", ""))
                 (input(t("Route or span", "路由或 Span"), "name", "POST /orders"))
                 (select(t("Status", "状态"), "status", &params.text("status"), &[any, ("ok", t("succeeded", "成功")), ("error", t("failed", "失败"))]))
-                (input(t("Attributes", "属性"), "attributes", "key=value, key=value"))
+                (input(t("Attributes", "属性"), "attributes", r#"key=value, key="a, b""#))
             }
             div.row {
                 (time_range::fields(&params.text("since"), &params.text("until")))
@@ -119,20 +119,40 @@ fn page_links(params: &Params, found: Option<&Found>) -> Markup {
     }
 }
 
+/// Parses `key=value, key="value, with a comma"`.
+fn attributes(text: &str) -> Result<Vec<(String, String)>> {
+    let (mut pairs, mut rest) = (Vec::new(), text);
+    let is_between = |c: char| c.is_whitespace() || c == ',' || c == '，';
+    while !rest.trim_start_matches(is_between).is_empty() {
+        let pair = rest
+            .trim_start_matches(is_between)
+            .split_once('=')
+            .filter(|it| !it.0.contains(','));
+        let (key, after) = pair.ok_or_else(|| {
+            invalid(t(
+                "write an attribute as key=value, and a value with a comma in double quotes",
+                "属性的格式为 key=value；含逗号的值请加双引号",
+            ))
+        })?;
+        let after = after.trim();
+        let value;
+        let quoted = after.strip_prefix('"').and_then(|it| {
+            it.split_once("\",")
+                .or_else(|| Some((it.strip_suffix('"')?, "")))
+        });
+        (value, rest) = quoted
+            .or(after.split_once([',', '，']))
+            .unwrap_or((after, ""));
+        pairs.push((key.trim().to_owned(), value.trim().to_owned()));
+    }
+    Ok(pairs)
+}
+
 fn search(params: &Params) -> Result<Search> {
     let duration = |name| -> Result<Option<Duration>> {
         let text = Some(params.text(name)).filter(|text| !text.is_empty());
         text.map(|text| catena_text::duration(&text).map_err(invalid))
             .transpose()
-    };
-    let attribute = |pair: &str| {
-        let (key, value) = pair.split_once('=').ok_or_else(|| {
-            invalid(t(
-                "write an attribute as key=value",
-                "属性的格式为 key=value",
-            ))
-        })?;
-        Ok((key.trim().to_owned(), value.trim().to_owned()))
     };
     let (now, period) = (now_ms(), duration("since").unwrap_or_default());
     Ok(Search {
@@ -147,10 +167,10 @@ fn search(params: &Params) -> Result<Search> {
         },
         min_duration: duration("min")?,
         max_duration: duration("max")?,
-        attributes: catena_text::list(&params.text("attributes"))
-            .map(attribute)
-            .collect::<Result<_>>()?,
+        attributes: attributes(&params.text("attributes"))?,
         period,
+        after_key: None,
+        id: String::new(),
         since_ms: time_range::read(params, "since", now)?.filter(|_| period.is_none()),
         until_ms: time_range::read(params, "until", now)?,
         sort: match &*params.text("sort") {
@@ -200,4 +220,15 @@ pub(super) fn summaries(traces: &[TraceSummary]) -> Markup {
         ],
         &rows,
     )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_quoted_value_can_have_commas() {
+        let pairs = super::attributes(r#" a = 1, sql="SET b=1, c=2", d="e", "#).unwrap();
+        let pairs = Vec::from_iter(pairs.iter().map(|(key, value)| (&**key, &**value)));
+        assert_eq!(pairs, [("a", "1"), ("sql", "SET b=1, c=2"), ("d", "e")]);
+        assert!(super::attributes("a=1, 2").is_err());
+    }
 }

@@ -128,6 +128,13 @@ pub(super) fn pattern(key: &str, value: &str) -> Vec<u8> {
     pattern
 }
 
+/// The bytes before the value of this attribute.
+pub(super) fn key_pattern(key: &str) -> Vec<u8> {
+    let mut pattern = Vec::new();
+    write_pair(&mut pattern, NEXT, key, "");
+    pattern
+}
+
 pub(super) fn read(column: &[u8]) -> Attributes {
     column.split(|it| *it == NEXT).filter_map(pair).collect()
 }

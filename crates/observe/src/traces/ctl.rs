@@ -115,6 +115,8 @@ fn search(flags: &ArgMatches) -> Search {
         until_ms: moment("until"),
         sort: Sort::of(&text("sort").to_ascii_lowercase()).unwrap_or_default(),
         after: text("after"),
+        after_key: None,
+        id: String::new(),
         limit: flags.get_one::<u64>("limit").map(|limit| *limit as usize),
     }
 }

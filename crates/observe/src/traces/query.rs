@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use catena_data::{Value, values};
 
-use super::{Search, Sort, Status, attributes};
+use super::{Search, Sort, Status, attributes, batch::NAME_BYTES_MAX};
 
 /// The attribute of a resource that has the version of its service.
 pub(super) const VERSION: &str = "service.version";
 
 const SPANS_OF_TRACE: &str = "SELECT 1 FROM spans s WHERE s.trace = t.number";
+
+/// Whether the value that begins with the first parameter contains the second. Agents record headers as arrays.
+const IN_ARRAY: &str = "(SELECT instr(substr(rest, 1, instr(rest, x'ff')), element)
+    FROM (SELECT substr(s.attributes, NULLIF(instr(s.attributes, ?), 0) + 1) AS rest, ? AS element))";
 
 /// SQL that begins with ` AND`, and its parameters.
 #[derive(Default)]
@@ -69,11 +73,28 @@ impl Query {
             of_spans.add(&format!("EXISTS ({SPANS_OF_TRACE}{})", span.0), span.1);
         }
         for (key, value) in &search.attributes {
-            let has = "instr(s.attributes, ?) OR s.resource IN (SELECT id FROM resources WHERE instr(attributes, ?))";
-            let pattern = attributes::pattern(key, value);
+            let has = format!(
+                "instr(s.attributes, ?) AND (instr(s.attributes, ?) OR {IN_ARRAY}) OR instr(s.events, ?)
+                    OR s.resource IN (SELECT id FROM resources WHERE instr(attributes, ?))"
+            );
+            let (pair, key) = (
+                attributes::pattern(key, value),
+                attributes::key_pattern(key),
+            );
+            let (array, element) = (
+                [&key[..], b"["].concat(),
+                serde_json::Value::from(&**value).to_string(),
+            );
             of_spans.add(
                 &format!("EXISTS ({SPANS_OF_TRACE} AND ({has}))"),
-                values![pattern.clone(), pattern],
+                values![
+                    key,
+                    &pair[..],
+                    array,
+                    element.into_bytes(),
+                    &pair[..],
+                    &pair[..]
+                ],
             );
         }
         Self {
@@ -147,17 +168,30 @@ fn names(search: &Search) -> Conditions {
             values![attributes::pattern(VERSION, &search.version)],
         );
     }
-    match search
+    let words = search
         .name
         .strip_prefix('"')
-        .and_then(|it| it.strip_suffix('"'))
-    {
-        Some(words) => span.add(
-            "instr(' ' || lower(s.name) || ' ', lower(?))",
-            values![format!(" {words} ")],
-        ),
-        None if search.name.is_empty() => {}
-        None => span.add("instr(lower(s.name), lower(?))", values![&search.name]),
+        .and_then(|it| it.strip_suffix('"'));
+    let (name, part) = match words {
+        Some(words) => ("' ' || s.name || ' '", format!(" {words} ")),
+        None => ("s.name", search.name.clone()),
+    };
+    if !part.is_ascii() {
+        span.add(&format!("{name} GLOB ?"), values![in_any_case(&part)]);
+    } else if !part.is_empty() {
+        span.add(&format!("instr(lower({name}), lower(?))"), values![part]);
     }
     span
+}
+
+/// A pattern for `GLOB`, because SQLite's `lower` knows only ASCII.
+fn in_any_case(part: &str) -> String {
+    let class = |c: char| match c.is_alphabetic() || "*?[".contains(c) {
+        true => format!("[{c}{}{}]", c.to_lowercase(), c.to_uppercase()),
+        false => c.to_string(),
+    };
+    format!(
+        "*{}*",
+        String::from_iter(part.chars().take(NAME_BYTES_MAX + 2).map(class))
+    )
 }

@@ -143,8 +143,15 @@ async fn each_condition_selects_its_traces() {
     let collector = Collector::new().await;
     let mut failed = span([2, 5, 90, 3], "SELECT", &[("k", "12")]);
     failed["status"] = json!({"code": 2, "message": "DB_BUSY"});
+    failed["name"] = "Заказ [1]".into();
+    failed["events"] =
+        json!([{"name": "exception", "attributes": attributes(&[("type", "Boom")])}]);
     let shop = [
-        span([1, 10, 0, 2], "GET /tea", &[("k", "1")]),
+        span(
+            [1, 10, 0, 2],
+            "GET /tea",
+            &[("k", "1"), ("h", r#"["x","y"]"#), ("i", r#""z""#)],
+        ),
         span([2, 90, 0, 2], "POST /tea", &[("j", "é")]),
     ];
     let other = [failed, span([3, 50, 0, 2], "GET /", &[])];
@@ -175,6 +182,10 @@ async fn each_condition_selects_its_traces() {
         (json!({"attributes": [["k", "1"]]}), &[1]),
         (json!({"attributes": [["k", "12"], ["j", "é"]]}), &[2]),
         (json!({"attributes": [["zone", "a"]]}), &[3, 2]),
+        (json!({"attributes": [["h", "y"]]}), &[1]),
+        (json!({"attributes": [["h", "z"]]}), &[]),
+        (json!({"attributes": [["type", "Boom"]]}), &[2]),
+        (json!({"name": "зАКАЗ [1]"}), &[2]),
     ] {
         let found = collector
             .find(serde_json::from_value(search.clone()).unwrap())
