@@ -25,8 +25,7 @@ const LATE_US: i64 = 1_000_000;
 /// this much too early, because its span can include the wait for the message.
 const WAIT_US: i64 = 60_000_000;
 
-/// The time under which a trace is found is corrected if a span seems to begin this long after another
-/// one, or after the arrival of the trace.
+/// A trace that seems to begin this long after its arrival has a wrong clock.
 const SUSPECT_US: i64 = 30_000_000;
 
 /// That correction reads the trace again whenever it gets spans, so larger traces are left as they are.
@@ -99,14 +98,16 @@ impl Store {
             return Ok(());
         }
         let ids = serde_json::Value::from_iter(traces.iter().map(|id| format!("{id:032x}")));
-        let select = Suspect::select(
-            "FROM traces WHERE id IN (SELECT unhex(value) FROM json_each(?)) AND spans <= ?
-                AND (SELECT MAX(start_us) FROM spans WHERE trace = number)
-                    - MIN((SELECT MIN(start_us) FROM spans WHERE trace = number), received_ms * 1000) > ?",
-        );
+        // Only traces in which `correct` may move a span so that their start or end changes.
+        let first = "(SELECT MIN(start_us) FROM spans WHERE trace = number)";
+        let select = Suspect::select(&format!(
+            "FROM traces WHERE id IN (SELECT unhex(value) FROM json_each(?)) AND spans <= {SPANS_MAX} AND (
+                (SELECT MAX(start_us) FROM spans WHERE trace = number) > MIN({first} + {LATE_US}, received_ms * 1000 + {SUSPECT_US})
+                OR (SELECT start_us FROM spans WHERE trace = number AND parent IS NULL ORDER BY start_us LIMIT 1) > {first} + {EARLY_US})"
+        ));
         let rows = self
             .database
-            .query(&select, values![ids.to_string(), SPANS_MAX, SUSPECT_US])
+            .query(&select, values![ids.to_string()])
             .await?;
         for trace in Suspect::all(&rows)? {
             let select = Times::select("FROM spans WHERE trace = ?");

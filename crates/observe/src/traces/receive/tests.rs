@@ -334,6 +334,8 @@ async fn a_wrong_clock_hides_no_trace() {
     let clocks = [
         (0, -WRONG_MS),
         (0, WRONG_MS),
+        (0, -300),
+        (0, 3000),
         (-WRONG_MS, 0),
         (WRONG_MS, 0),
         (WRONG_MS, WRONG_MS),
@@ -365,10 +367,10 @@ async fn a_wrong_clock_hides_no_trace() {
     let found = collector.store.search(&recent, now_ms()).await.unwrap();
     assert_eq!(
         Vec::from_iter(found.iter().map(|it| it.duration_us)),
-        [100_000; 6]
+        [100_000; 8]
     );
     assert!(
-        found[..5]
+        found[..7]
             .iter()
             .all(|it| (now..=now_ms()).contains(&(it.start_us / 1000))),
         "{found:?}"
