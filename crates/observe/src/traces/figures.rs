@@ -49,6 +49,8 @@ const NAMES_KEPT_MS: i64 = 3_600_000;
 /// The most requests that are remembered, to recognise those that a sender repeats.
 const REQUESTS_MAX: usize = 4096;
 
+const OPERATIONS: [&str; 2] = ["messaging.operation.type", "messaging.operation"];
+
 const CACHES: [&str; 3] = ["redis", "valkey", "memcached"];
 
 /// A span that counts for a series or an edge.
@@ -74,6 +76,12 @@ impl Observation {
         let topic = || find(&["messaging.destination.name"]).unwrap_or(name);
         let (kind, peer, detail) = match SpanKind::of(span.kind.into()) {
             SpanKind::Internal => return None,
+            // It has not ended yet.
+            SpanKind::Server | SpanKind::Client if span.end_time_unix_nano == 0 => return None,
+            // Its time is the wait for messages, which have spans of their own.
+            SpanKind::Consumer if !head.has_failed && find(&OPERATIONS) == Some("receive") => {
+                return None;
+            }
             SpanKind::Server => (Kind::Request, String::new(), name),
             SpanKind::Consumer => (Kind::Consume, String::new(), topic()),
             SpanKind::Producer => (Kind::Publish, QUEUE.to_owned(), topic()),
@@ -81,12 +89,16 @@ impl Observation {
                 Some(_) if resource.is_own => return None,
                 Some(system) if CACHES.contains(&system) => (
                     Kind::Cache,
-                    store_name(system, find(&["server.address"])),
+                    store_name(system, [find(&["server.address"]), None]),
                     "",
                 ),
                 Some(system) => {
-                    let database = find(&["db.namespace", "db.name", "server.address"]);
-                    (Kind::Database, store_name(system, database), "")
+                    let database = find(&["db.namespace", "db.name"]);
+                    (
+                        Kind::Database,
+                        store_name(system, [find(&["server.address"]), database]),
+                        "",
+                    )
                 }
                 None if find(&["messaging.system"]).is_some() => {
                     (Kind::Publish, QUEUE.to_owned(), topic())
@@ -141,8 +153,15 @@ struct Counted {
     figures: Figures,
 }
 
-fn store_name(system: &str, name: Option<&str>) -> String {
-    name.map_or_else(|| system.to_owned(), |name| format!("{system}:{name}"))
+/// Such as `mysql:db1/shop`.
+fn store_name(system: &str, host_and_database: [Option<&str>; 2]) -> String {
+    match host_and_database {
+        [Some(host), Some(database)] => {
+            cut(&format!("{system}:{host}/{database}"), NAME_BYTES_MAX).to_owned()
+        }
+        [Some(name), None] | [None, Some(name)] => format!("{system}:{name}"),
+        [None, None] => system.to_owned(),
+    }
 }
 
 fn figures(count: u64, latency_us: i64, has_failed: bool) -> Figures {

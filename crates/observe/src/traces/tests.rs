@@ -486,7 +486,11 @@ fn only_figures_that_no_report_has_are_derived() {
                 span(
                     [1, 4, 2, 3],
                     "SELECT",
-                    &[("db.system.name", "mysql"), ("db.namespace", "shop")],
+                    &[
+                        ("db.system.name", "mysql"),
+                        ("db.namespace", "shop"),
+                        ("server.address", "db1"),
+                    ],
                 ),
                 span([1, 5, 2, 3], "GET", &[("peer.service", "b")]),
                 span([1, 6, 2, 3], "GET", &[("peer.service", "down")]),
@@ -500,7 +504,13 @@ fn only_figures_that_no_report_has_are_derived() {
                 span([1, 9, 8, 3], "SELECT", &[("db.system.name", "sqlite")]),
             ],
         ),
-        group("go", &[span([1, 10, 7, 5], "process", &[])]),
+        group(
+            "go",
+            &[
+                span([1, 10, 7, 5], "process", &[]),
+                span([1, 11, 0, 5], "poll", &[("messaging.operation", "receive")]),
+            ],
+        ),
     ];
     let expected = [
         ("go", Kind::Consume, ""),
@@ -508,7 +518,7 @@ fn only_figures_that_no_report_has_are_derived() {
         ("py", Kind::Request, ""),
         ("py", Kind::Call, "catena-b"),
         ("py", Kind::Call, "down"),
-        ("py", Kind::Database, "mysql:shop"),
+        ("py", Kind::Database, "mysql:db1/shop"),
         ("py", Kind::Cache, "redis"),
         ("py", Kind::Publish, "queue"),
     ];
