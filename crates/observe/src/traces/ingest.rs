@@ -103,14 +103,19 @@ impl Ingest {
     ) -> Result<i64> {
         let now = now_ms();
         // The room stays taken until the work has ended, even if the sender leaves.
-        let convert = move || {
+        let read = move || {
             let mut export = Export::default();
-            decode(&bytes, &mut export)?;
+            decode(&bytes, &mut export).map(|()| (export, room))
+        };
+        let (mut export, room) = spawn_blocking(read).await.map_err(Error::internal)??;
+        let placed = self.store.place_parts(&mut export.spans).await;
+        placed.map_err(|error| self.store.explain(error))?;
+        let convert = move || {
             let batch = Batch::new(&export.spans, now);
-            Ok::<_, Error>((batch, logs::rows(export.logs, now), export.rejected, room))
+            (batch, logs::rows(export.logs, now), export.rejected, room)
         };
         let (batch, logs, mut rejected, _room) =
-            spawn_blocking(convert).await.map_err(Error::internal)??;
+            spawn_blocking(convert).await.map_err(Error::internal)?;
         for chunk in batch.chunks {
             self.add_versions(&chunk, now);
             let added = self.store.add(chunk, now).await;

@@ -20,6 +20,7 @@ mod ids;
 mod ingest;
 mod logs;
 mod model;
+mod parts;
 mod query;
 mod receive;
 mod routes;

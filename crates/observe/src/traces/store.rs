@@ -30,7 +30,7 @@ const WAL_BYTES_MAX: u64 = 6 << 20;
 const CHECKPOINT_ATTEMPTS: usize = 250;
 const CHECKPOINT_PAUSE: Duration = Duration::from_millis(20);
 
-/// A row in the view `new_spans` adds a span, and its trace if that is new. A trace has at most
+/// A row in the view `new_spans` adds a span or a part of it, and its trace if that is new. A trace has at most
 /// 50,000 spans. `resources.received_ms` is the arrival of its last span, and that of `traces` of its first.
 pub(crate) const TABLES: Tables = Tables::new(
     "catena-traces",
@@ -60,6 +60,25 @@ pub(crate) const TABLES: Tables = Tables::new(
         "CREATE TABLE logs (number INTEGER PRIMARY KEY, trace BLOB NOT NULL, hash BIGINT NOT NULL, received_ms BIGINT NOT NULL,
             span BIGINT NOT NULL, time_us BIGINT NOT NULL, severity BIGINT NOT NULL, service TEXT NOT NULL, message TEXT NOT NULL,
             attributes BLOB NOT NULL, UNIQUE (trace, severity, hash) ON CONFLICT IGNORE)",
+        "DROP TRIGGER add_span",
+        "CREATE TRIGGER add_span INSTEAD OF INSERT ON new_spans BEGIN
+            INSERT INTO traces (id, received_ms, start_us, end_us, spans, errors, dropped)
+                SELECT NEW.trace, NEW.received_ms, NEW.start_us, NEW.start_us, 0, 0, 0
+                WHERE NOT EXISTS (SELECT 1 FROM traces WHERE id = NEW.trace);
+            UPDATE traces SET dropped = dropped + 1 WHERE id = NEW.trace AND spans >= 50000;
+            INSERT OR IGNORE INTO spans VALUES ((SELECT number FROM traces WHERE id = NEW.trace AND spans < 50000), NEW.id, NEW.start_us,
+                NEW.duration_us, NEW.parent, NEW.resource, NEW.kind, NEW.name, NEW.error, NEW.event_names, NEW.attributes, NEW.events,
+                NEW.links)
+            ON CONFLICT DO UPDATE SET duration_us = MAX(duration_us, NEW.duration_us), error = COALESCE(error, NEW.error),
+                parent = COALESCE(parent, NEW.parent), name = IIF(name = '', NEW.name, name),
+                event_names = IIF(event_names = '', NEW.event_names, event_names),
+                attributes = IIF(instr(attributes, NEW.attributes) OR length(attributes) > 32768, attributes, CAST(attributes || NEW.attributes AS BLOB)),
+                events = IIF(instr(events, NEW.events) OR length(events) > 32768, events, CAST(events || NEW.events AS BLOB));
+        END",
+        "CREATE TRIGGER merge_span AFTER UPDATE ON spans BEGIN
+            UPDATE traces SET errors = errors + (NEW.error IS NOT NULL AND OLD.error IS NULL),
+                end_us = MAX(end_us, NEW.start_us + NEW.duration_us) WHERE number = NEW.trace;
+        END",
     ],
 );
 

@@ -328,6 +328,28 @@ async fn an_odd_value_loses_no_other_span() {
 }
 
 #[tokio::test]
+async fn the_parts_of_a_span_are_merged() {
+    let collector = Collector::new().await;
+    let parts = [
+        json!({"name": "get", "timestamp": 1_000_000, "tags": {"a": "1"}}),
+        json!({"name": "get", "timestamp": 1_000_000, "duration": 5000, "tags": {"b": "2"}}),
+        json!({"tags": {"error": "boom"}}),
+    ];
+    for mut part in [&parts[..], &parts].concat() {
+        (part["traceId"], part["id"]) =
+            (format!("{:032x}", 1).into(), format!("{:016x}", 2).into());
+        collector.post_json("/api/v2/spans", json!([part])).await;
+    }
+    let found = &collector.store.search(&Search::default(), 0).await.unwrap()[0];
+    assert_eq!(
+        (&*found.name, found.spans, found.errors, found.duration_us),
+        ("get", 1, 1, 5000)
+    );
+    let span = collector.store.span(1_u128.to_be_bytes(), 2).await.unwrap();
+    assert_eq!(Vec::from_iter(span.attributes.keys()), ["a", "b", "error"]);
+}
+
+#[tokio::test]
 async fn a_wrong_clock_hides_no_trace() {
     const WRONG_MS: i64 = 1_200_000;
     let (collector, now) = (Collector::new().await, now_ms());

@@ -63,7 +63,11 @@ fn span(span: Node<'_>) -> Span {
     };
     let events = Vec::from_iter(span.field("annotations").items().iter().map(event));
     let start = match span.field("timestamp").nanos(MICROSECOND) {
-        0 => events.first().map_or(0, |it| it.time_unix_nano),
+        // Without any time, it is a part that has only tags.
+        0 => events.first().map_or_else(
+            || catena_util::since_1970().as_nanos() as u64,
+            |it| it.time_unix_nano,
+        ),
         start => start,
     };
     Span {
@@ -73,7 +77,10 @@ fn span(span: Node<'_>) -> Span {
         name: span.field("name").text(),
         kind: span.field("kind").one_of(&KINDS),
         start_time_unix_nano: start,
-        end_time_unix_nano: start.saturating_add(span.field("duration").nanos(MICROSECOND)),
+        end_time_unix_nano: match span.field("duration").nanos(MICROSECOND) {
+            0 => 0,
+            duration => start.saturating_add(duration),
+        },
         attributes,
         events,
         status: has_failed.then(|| failure(error.text())),
