@@ -7,7 +7,7 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -15,7 +15,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use http::{Response, StatusCode, Version};
-use http_body::{Body as _, Frame, SizeHint};
+use http_body::{Frame, SizeHint};
+use hyper::body::Incoming;
 use tokio::time::{Instant, sleep};
 
 use super::CloseSignal;
@@ -29,6 +30,11 @@ pub(super) struct Activity {
     /// Whether the client is sending the headers of a request. On HTTP/2, this is only true until
     /// the preface has arrived.
     is_reading_head: AtomicBool,
+    /// The number of HTTP/1 requests with a body, and the number of the last one whose body was read.
+    bodies: AtomicU64,
+    last_read_body: AtomicU64,
+    /// Whether a write has not been flushed, or the stream is being shut down.
+    is_writing: AtomicBool,
     /// Whether the last request has used HTTP/1.0.
     is_http10: AtomicBool,
     opened: Instant,
@@ -47,6 +53,9 @@ impl Activity {
         Self {
             active: AtomicUsize::new(0),
             is_reading_head: AtomicBool::new(true),
+            bodies: AtomicU64::new(0),
+            last_read_body: AtomicU64::new(0),
+            is_writing: AtomicBool::new(false),
             is_http10: AtomicBool::new(false),
             opened: Instant::now(),
             last_response_micros: AtomicU64::new(0),
@@ -66,6 +75,28 @@ impl Activity {
 
     pub(super) fn set_reading_head(&self, is_reading: bool) {
         self.is_reading_head.store(is_reading, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_writing(&self, is_writing: bool) {
+        self.is_writing.store(is_writing, Ordering::Relaxed);
+    }
+
+    /// Whether an HTTP/1 connection has read all of its requests, and written all of their responses.
+    pub(super) fn is_between_requests(&self) -> bool {
+        !self.is_responding()
+            && !self.is_reading_head()
+            && !self.is_writing.load(Ordering::Relaxed)
+            && self.last_read_body.load(Ordering::Relaxed) == self.bodies.load(Ordering::Relaxed)
+    }
+
+    /// Counts the body of an HTTP/1 request as unread until its end.
+    pub(super) fn track_body(self: &Arc<Self>, body: Incoming) -> Body {
+        let number = self.bodies.fetch_add(1, Ordering::Relaxed) + 1;
+        Body::new(RequestBody {
+            body,
+            number,
+            activity: self.clone(),
+        })
     }
 
     pub(super) fn is_http10(&self) -> bool {
@@ -102,7 +133,7 @@ impl Activity {
     }
 
     /// The time since the last response ended. `None` if a request is arriving or being handled.
-    fn idle_time(&self) -> Option<Duration> {
+    pub(super) fn idle_time(&self) -> Option<Duration> {
         if self.is_responding() || self.is_reading_head() {
             return None;
         }
@@ -140,10 +171,9 @@ impl Activity {
 pub(super) struct ActiveRequest(Arc<Activity>);
 
 impl ActiveRequest {
-    /// Counts the request until the last byte of its response was sent. A response of known length is
-    /// not tracked, because its body is usually in memory. An upgraded connection counts as handling a
-    /// request until it is closed.
-    pub(super) fn track(self, mut response: Response<Body>) -> Response<Body> {
+    /// Counts the request until hyper has taken the last byte of its response. An upgraded connection
+    /// counts as handling a request until it is closed.
+    pub(super) fn track(self, mut response: Response<Body>) -> Response<TrackedBody> {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             // This extra count is never removed, so the connection is never idle.
             self.0.active.fetch_add(1, Ordering::Relaxed);
@@ -152,14 +182,9 @@ impl ActiveRequest {
                 let _is_first = self.0.close_signal.set(close_signal);
             }
         }
-        if response.body().size_hint().exact().is_some() {
-            return response;
-        }
-        response.map(|body| {
-            Body::new(TrackedBody {
-                body,
-                _request: self,
-            })
+        response.map(|body| TrackedBody {
+            body,
+            _request: self,
         })
     }
 }
@@ -175,7 +200,43 @@ impl Drop for ActiveRequest {
     }
 }
 
-struct TrackedBody {
+struct RequestBody {
+    body: Incoming,
+    number: u64,
+    activity: Arc<Activity>,
+}
+
+impl http_body::Body for RequestBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        // After the response, hyper reports the end of a body only with the next request, or as an error.
+        if self.body.is_end_stream() {
+            return Poll::Ready(None);
+        }
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if frame.is_none() || self.body.is_end_stream() {
+            self.activity
+                .last_read_body
+                .fetch_max(self.number, Ordering::Relaxed);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+pub(super) struct TrackedBody {
     body: Body,
     _request: ActiveRequest,
 }

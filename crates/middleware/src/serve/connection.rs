@@ -11,14 +11,14 @@ use std::{
     time::Duration,
 };
 
-use axum::body::Body;
-use futures_util::{StreamExt, TryFutureExt, stream::FuturesUnordered};
+use axum::{BoxError, body::Body};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, stream::FuturesUnordered};
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
-use hyper::{body::Incoming, service::service_fn};
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::conn::auto,
+use hyper::{
+    body::{Body as _, Incoming},
+    service::service_fn,
 };
+use hyper_util::rt::TokioIo;
 use tokio::{
     net::TcpStream,
     time::{Instant, sleep, timeout_at},
@@ -27,27 +27,10 @@ use tokio_util::{either::Either, sync::CancellationToken};
 use tower::{Service, ServiceExt};
 
 use super::{
-    ConnectionLimits, OverTls, PeerUri, ServerTls, activity::Activity, linger::LingeringBody,
-    timed_stream::TimedStream, write_timeout::WriteTimeout,
+    ConnectionLimits, OverTls, PeerUri, ServerTls, activity::Activity, http1, http2,
+    linger::LingeringBody, timed_stream::TimedStream, write_timeout::WriteTimeout,
 };
-use crate::{admit::target::HeadLimits, observe::Peer};
-
-/// Flow control window of a stream: bytes that a client may send before the handler reads them.
-const STREAM_WINDOW_BYTES: u32 = 256 << 10;
-
-/// Flow control window of a connection: bytes that a client may send on all streams together before
-/// the handlers read them. So 63 unread streams leave room for another one.
-const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-
-/// Streams that a client may reset before they are accepted. With more, the connection is closed
-/// (rapid reset, CVE-2023-44487).
-const RESET_STREAMS_MAX: usize = 20;
-
-/// Idle time after which an HTTP/2 connection is pinged.
-const PING_INTERVAL: Duration = Duration::from_secs(20);
-
-/// The time limit for the reply to a ping.
-const PING_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::{future::boxed, observe::Peer};
 
 /// How long a stopped server waits for the head of a request that is arriving.
 const ARRIVING_REQUEST_MAX: Duration = Duration::from_secs(1);
@@ -103,7 +86,7 @@ pub(super) async fn serve_connection<S>(
     };
     let activity = Arc::new(Activity::new());
     let closed = CancellationToken::new();
-    let stream = TimedStream::new(
+    let mut stream = TimedStream::new(
         stream,
         activity.clone(),
         limits,
@@ -113,7 +96,11 @@ pub(super) async fn serve_connection<S>(
     let handler = service_fn(|request: Request<Incoming>| {
         let active = activity.start_request();
         activity.set_version(request.version());
-        let mut request = LingeringBody::wrap(request);
+        let mut request = match request.version() {
+            _ if request.body().is_end_stream() => request.map(|_empty| Body::empty()),
+            Version::HTTP_2 => LingeringBody::wrap(request),
+            _ => request.map(|body| activity.track_body(body)),
+        };
         request.extensions_mut().insert(Peer(peer));
         if let Some(over_tls) = over_tls {
             request.extensions_mut().insert(over_tls);
@@ -133,21 +120,31 @@ pub(super) async fn serve_connection<S>(
                 active.track(response)
             })
     });
-    let builder = builder(limits);
-    let result = {
-        let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), handler);
-        let mut connection = std::pin::pin!(connection);
-        // In this set, the future is polled only when its own timer or signal fires, and not for
-        // each request.
-        let shutdown = shutdown_requested(&stopping, &activity, limits.idle);
-        let mut shutdown = FuturesUnordered::from_iter([shutdown]);
-        tokio::select! {
-            biased;
-            _requested = shutdown.next() => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
-            }
-            result = connection.as_mut() => result,
+    // In this set, the future is polled only when its own timer or signal fires, and not for each request.
+    let mut shutdown =
+        FuturesUnordered::from_iter([shutdown_requested(&stopping, &activity, limits.idle)]);
+    let shutdown = &mut shutdown.next().map(drop);
+    let result = match http1::wait_for_request(&mut stream, shutdown).await {
+        Ok(true) if stream.is_http2() => {
+            let serve = || async move {
+                let mut connection = std::pin::pin!(
+                    http2::builder(limits).serve_connection(TokioIo::new(stream), handler)
+                );
+                tokio::select! {
+                    biased;
+                    () = shutdown => {
+                        connection.as_mut().graceful_shutdown();
+                        connection.await
+                    }
+                    result = connection.as_mut() => result,
+                }
+            };
+            boxed(serve).await.map_err(BoxError::from)
+        }
+        Ok(true) => http1::serve(stream, handler, &activity, shutdown).await,
+        ended => {
+            drop(stream);
+            ended.map(drop).map_err(BoxError::from)
         }
     };
     // An upgraded connection, such as a WebSocket, is still open after hyper has finished with it.
@@ -185,30 +182,4 @@ async fn shutdown_requested(
     while activity.is_reading_head() && Instant::now() < end {
         sleep(ARRIVING_REQUEST_MAX / 100).await;
     }
-}
-
-fn builder(limits: ConnectionLimits) -> auto::Builder<TokioExecutor> {
-    let head = HeadLimits::current();
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder
-        .http1()
-        .timer(TokioTimer::new())
-        // `TimedStream` replaces this timeout, since it distinguishes slow headers from idle
-        // connections.
-        .header_read_timeout(None)
-        .max_headers(head.headers)
-        // `admit::target` enforces the exact limits and sends an error. This limit only bounds the
-        // buffer.
-        .max_buf_size(head.buffer_bytes());
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(limits.streams_max)
-        .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
-        .max_header_list_size(u32::try_from(head.buffer_bytes()).unwrap_or(u32::MAX))
-        .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT);
-    builder
 }

@@ -16,8 +16,8 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::{Request, Version};
-use http_body::{Body as _, Frame, SizeHint};
+use http::Request;
+use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::{
@@ -83,12 +83,9 @@ impl Linger {
 pub(super) struct LingeringBody(Option<Incoming>);
 
 impl LingeringBody {
-    /// Wraps the body of a request if it needs that. gRPC clients expect the reset.
+    /// Wraps the body of an HTTP/2 request if it needs that. gRPC clients expect the reset.
     pub(super) fn wrap(request: Request<Incoming>) -> Request<Body> {
-        if request.body().is_end_stream() {
-            return request.map(|_empty| Body::empty());
-        }
-        match request.version() == Version::HTTP_2 && Protocol::of(&request) == Protocol::Http {
+        match Protocol::of(&request) == Protocol::Http {
             true => request.map(|body| Body::new(Self(Some(body)))),
             false => request.map(Body::new),
         }

@@ -17,6 +17,8 @@ mod activity;
 mod close_signal;
 mod connection;
 mod early_response;
+mod http1;
+mod http2;
 mod limits;
 mod linger;
 mod listener;

@@ -161,3 +161,58 @@ async fn unread_uploads_leave_room_for_other_requests_of_their_connection() {
     let echoed = timeout(STEP_TIMEOUT, echoed).await.unwrap().unwrap();
     assert!(echoed.to_bytes() == sent);
 }
+
+/// Between these requests, hyper gives the connection back.
+#[tokio::test]
+async fn no_byte_is_lost_or_misread_while_a_connection_is_idle() {
+    let (_server, mut client) = start().await;
+    let steps: [(&str, &str); 3] = [
+        ("GET / HTTP/1.1\r\n\r\nGET /str", "GMT\r\n\r\n"),
+        ("eam HTTP/1.1\r\n\r\n", "part\r\n0\r\n\r\n"),
+        ("GET / HTTP/1.1\r\n\r\n", "GMT\r\n\r\n"),
+    ];
+    for (request, end) in steps {
+        client.write_all(request.as_bytes()).await.unwrap();
+        let mut response = Vec::new();
+        while !response.ends_with(end.as_bytes()) {
+            response.push(
+                timeout(STEP_TIMEOUT, client.read_u8())
+                    .await
+                    .unwrap()
+                    .unwrap(),
+            );
+        }
+    }
+    let last = exchange(
+        &mut client,
+        b"GET /refuse HTTP/1.1\r\nconnection: close\r\n\r\n",
+    )
+    .await;
+    assert!(last.unwrap().starts_with("HTTP/1.1 413"));
+}
+
+#[tokio::test]
+async fn a_body_that_arrives_after_its_response_is_no_request() {
+    let (sender, mut bodies) = tokio::sync::mpsc::channel(2);
+    let service = service_fn(move |request: Request<Body>| {
+        sender.try_send(request.into_body()).unwrap();
+        async { Ok::<_, Infallible>(Response::new(Body::empty())) }
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = serve_on(
+        Threads::Shared,
+        listener,
+        service,
+        ConnectionLimits::HTTP,
+        None,
+    )
+    .unwrap();
+    let mut client = TcpStream::connect(server.address()).await.unwrap();
+    let body = "GET / HTTP/1.1\r\n\r\n";
+    let head = format!("POST / HTTP/1.1\r\ncontent-length: {}\r\n\r\n", body.len());
+    client.write_all(head.as_bytes()).await.unwrap();
+    client.peek(&mut [0]).await.unwrap();
+    client.write_all(body.as_bytes()).await.unwrap();
+    let received = bodies.recv().await.unwrap().collect().await;
+    assert_eq!(received.unwrap().to_bytes(), body);
+}

@@ -19,14 +19,16 @@
 //! ([`Linger`]), and with a reset if the response to an HTTP/1.0 client is cut off.
 
 use std::{
-    future::Future,
+    future::{Future, poll_fn},
     io,
+    mem::MaybeUninit,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
+use bytes::Bytes;
 use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -44,6 +46,9 @@ use crate::error::reasons;
 /// The start of an HTTP/2 connection.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0";
 
+/// The most bytes that are read before hyper has the connection.
+const FIRST_READ_BYTES: usize = 4 << 10;
+
 /// A connection without or with TLS. The state of TLS is boxed, so that other connections need no
 /// memory for it.
 pub(super) type Stream = Either<WriteTimeout, Box<TlsStream<WriteTimeout>>>;
@@ -53,6 +58,8 @@ pub(super) struct TimedStream {
     activity: Arc<Activity>,
     limits: ConnectionLimits,
     preface: Preface,
+    /// Received bytes that the next read returns.
+    unread: Bytes,
     /// The time limit for the headers of the latest request. After the first request, the timer is
     /// created only if the headers do not arrive at once.
     head_timer: Option<Pin<Box<Sleep>>>,
@@ -102,12 +109,69 @@ impl TimedStream {
             activity,
             limits,
             preface: Preface(Some(HTTP2_PREFACE)),
+            unread: Bytes::new(),
             head_timer: Some(Box::pin(sleep_until(head_deadline))),
             is_shut_down: false,
             is_client_slow: false,
             linger: None,
             _closed: closed,
         }
+    }
+
+    pub(super) fn is_http2(&self) -> bool {
+        self.preface.is_http2()
+    }
+
+    /// Takes back what hyper has read and not used, between two requests.
+    pub(super) fn put_back(&mut self, bytes: &[u8]) {
+        (self.unread, self.head_timer) = ([bytes, &self.unread].concat().into(), None);
+    }
+
+    /// Waits without a buffer until there are unread bytes, and the protocol is known. Returns `false` if
+    /// the client has closed the connection.
+    pub(super) async fn wait_for_bytes(&mut self) -> io::Result<bool> {
+        poll_fn(|cx| {
+            while self.unread.is_empty() || !(self.preface.is_http1() || self.preface.is_http2()) {
+                let mut bytes = [MaybeUninit::uninit(); FIRST_READ_BYTES];
+                let mut buffer = ReadBuf::uninit(&mut bytes);
+                ready!(self.poll_receive(cx, &mut buffer))?;
+                if buffer.filled().is_empty() {
+                    return Poll::Ready(Ok(false));
+                }
+                self.unread = [&self.unread, buffer.filled()].concat().into();
+            }
+            Poll::Ready(Ok(true))
+        })
+        .await
+    }
+
+    fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buf.filled().len();
+        self.check_open()?;
+        if let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, buf) {
+            self.received(&buf.filled()[before..]);
+            return Poll::Ready(read);
+        }
+        if !self.activity.is_reading_head() {
+            self.activity.register_reader(cx);
+            // The signal may have arrived before the waker was registered.
+            self.check_open()?;
+            return Poll::Pending;
+        }
+        let limit = self.limits.head;
+        let timer = self
+            .head_timer
+            .get_or_insert_with(|| Box::pin(sleep(limit)));
+        ready!(timer.as_mut().poll(cx));
+        // The connection is closed in any case, even if this write fails.
+        let response = early_response(&reasons::REQUEST_TIMEOUT);
+        let _written = Pin::new(&mut self.stream).poll_write(cx, response.as_bytes());
+        self.is_shut_down = true;
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
     /// Processes received bytes.
@@ -152,29 +216,12 @@ impl AsyncRead for TimedStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        let before = buf.filled().len();
-        this.check_open()?;
-        if let Poll::Ready(read) = Pin::new(&mut this.stream).poll_read(cx, buf) {
-            this.received(&buf.filled()[before..]);
-            return Poll::Ready(read);
+        if self.unread.is_empty() {
+            return self.poll_receive(cx, buf);
         }
-        if !this.activity.is_reading_head() {
-            this.activity.register_reader(cx);
-            // The signal may have arrived before the waker was registered.
-            this.check_open()?;
-            return Poll::Pending;
-        }
-        let limit = this.limits.head;
-        let timer = this
-            .head_timer
-            .get_or_insert_with(|| Box::pin(sleep(limit)));
-        ready!(timer.as_mut().poll(cx));
-        // The connection is closed in any case, even if this write fails.
-        let response = early_response(&reasons::REQUEST_TIMEOUT);
-        let _written = Pin::new(&mut this.stream).poll_write(cx, response.as_bytes());
-        this.is_shut_down = true;
-        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+        let length = self.unread.len().min(buf.remaining());
+        buf.put_slice(&self.unread.split_to(length));
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -185,15 +232,19 @@ impl AsyncWrite for TimedStream {
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.check_open()?;
+        self.activity.set_writing(true);
         Pin::new(&mut self.stream).poll_write(cx, data)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        self.activity.set_writing(flushed.is_pending());
+        flushed
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
+        this.activity.set_writing(true);
         if !this.is_shut_down {
             let shut_down = Pin::new(&mut this.stream).poll_shutdown(cx);
             this.is_client_slow |= shut_down.is_pending();
@@ -215,6 +266,7 @@ impl AsyncWrite for TimedStream {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.check_open()?;
+        self.activity.set_writing(true);
         Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
     }
 
