@@ -23,6 +23,9 @@ use crate::{
 /// How often the size is checked. A check reads a few counters.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The same without writes. A defragmentation still changes the size.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Pause after a failed round. Writes fail for the same reasons: no leader, or a full disk.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
@@ -48,7 +51,18 @@ pub(crate) async fn run(server: Arc<Server>) {
             Some(())
         };
         let pause = done.map_or(RETRY_PAUSE, |()| CHECK_INTERVAL);
+        let next = server
+            .reader
+            .applied()
+            .map_or(0, |applied| applied.index + 1);
         server.runtime.clock.sleep(pause).await;
+        if server.size_for_quota() == size {
+            tokio::select! {
+                biased;
+                () = server.reader.wait_applied(next) => {}
+                () = server.runtime.clock.sleep(IDLE_INTERVAL) => {}
+            }
+        }
     }
 }
 

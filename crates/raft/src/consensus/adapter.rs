@@ -24,6 +24,7 @@ use openraft::{
 use super::{ChangeOutcome, Configuration, Consensus, ReadIndexError, WriteOutcome, rpc_handler};
 use crate::{
     Leadership, PeerStatus, Role, Status,
+    leadership::LeaderContact,
     runtime::timeout,
     storage::{EntryApplier, StateMachineHandle},
     types::{
@@ -37,6 +38,8 @@ pub(crate) struct OpenraftAdapter<C: TypeConfig> {
     pub(crate) raft: Raft<C, StateMachineHandle>,
     pub(crate) applier: Arc<EntryApplier>,
     pub(crate) id: u64,
+    /// Unlike the applier's contact, it leaves out the messages of a former leader.
+    pub(crate) accepted_heartbeat: LeaderContact,
     /// After this time without a message from the leader, a follower reports no leader. After this
     /// time without an answer from a quorum, a leader no longer reports itself as leader.
     pub(crate) contact_timeout: Duration,
@@ -49,6 +52,7 @@ impl<C: TypeConfig> Clone for OpenraftAdapter<C> {
         Self {
             raft: self.raft.clone(),
             applier: self.applier.clone(),
+            accepted_heartbeat: self.accepted_heartbeat.clone(),
             ..*self
         }
     }
@@ -352,6 +356,12 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
                 let age = clock.now().saturating_sub(last_seen.1);
                 let known = adapter.forget_stale_leader(now, age);
                 sender.send_if_modified(|before| std::mem::replace(before, known) != known);
+                // openraft ticks five times for each heartbeat. A follower needs that only for an election,
+                // which cannot begin until 3/4 of `contact_timeout` after a heartbeat.
+                let is_following = matches!(now.role, Role::Follower | Role::Learner)
+                    && (adapter.accepted_heartbeat.elapsed())
+                        .is_some_and(|it| it < adapter.contact_timeout / 4);
+                adapter.raft.runtime_config().tick(!is_following);
                 // A leader that becomes silent changes no metrics, so the contact is checked
                 // regularly.
                 let changed = timeout(

@@ -11,7 +11,10 @@ use bytes::Bytes;
 use catena_runtime::{Clock, Duplex, NetError};
 use catena_store::backend::{Loader, StagedEngine};
 use futures_util::{StreamExt, pin_mut, stream};
-use openraft::{raft::AppendEntriesRequest, storage::Snapshot};
+use openraft::{
+    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    storage::Snapshot,
+};
 use tokio::sync::mpsc;
 
 use super::OpenraftAdapter;
@@ -86,6 +89,9 @@ pub(crate) async fn handle_call<C: TypeConfig>(
                 .append_entries(request)
                 .await
                 .map_err(stopped)?;
+            if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                adapter.accepted_heartbeat.record();
+            }
             let result = answer.into_stream_result(prev, last);
             Ok(wire::encode_message(&AppendResponse::new(&result)))
         }

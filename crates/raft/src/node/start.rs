@@ -20,6 +20,7 @@ use crate::{
     Remedy, StartError,
     consensus::{Consensus, OpenraftAdapter},
     data_dir::{DataDirPaths, checks, force_new_cluster, identity},
+    leadership::LeaderContact,
     log_retention::{LogBounds, LogMeter},
     proposals::ProposalQueue,
     read_index::ReadIndexQueue,
@@ -86,6 +87,7 @@ pub(crate) async fn start<C: TypeConfig>(
         raft,
         applier: applier.clone(),
         id: config.identity.member_id,
+        accepted_heartbeat: LeaderContact::new(applier.runtime.clock.clone()),
         contact_timeout: 2 * config.election,
         snapshot_timeout: openraft_config.install_snapshot_timeout(),
     });
