@@ -297,7 +297,12 @@ fn next_report(process: &Process, started: Duration) -> Report {
     Report {
         instances: instances.filter(|it| !it.id.is_empty()).collect(),
         series: report::series(process.recorder.take_figures()),
-        metrics: report::metrics(&process.metrics.render().unwrap_or_default()),
+        metrics: report::metrics(
+            &process
+                .metrics
+                .render_some(report::is_reported)
+                .unwrap_or_default(),
+        ),
         machine: process.machine.clone(),
         is_last: false,
     }

@@ -185,14 +185,20 @@ pub(crate) fn series(all: Vec<trace::Figures>) -> Vec<Series> {
     series.into_iter().collect()
 }
 
+pub(crate) fn is_reported(name: &str, is_gauge: bool) -> bool {
+    is_gauge
+        || name == CPU_SECONDS
+        || (name.starts_with(POLICY_COUNTERS) && name.ends_with("_total"))
+}
+
 /// The gauges, the CPU time and the counters of policies in a text in Prometheus's format.
 pub fn metrics(text: &str) -> Vec<Metric> {
     let mut is_wanted = false;
     let samples = text.lines().filter(|line| {
         if let Some(declared) = line.strip_prefix("# TYPE ") {
-            is_wanted = declared.ends_with(" gauge")
-                || declared.starts_with(CPU_SECONDS)
-                || (declared.starts_with(POLICY_COUNTERS) && declared.ends_with(" counter"));
+            is_wanted = declared
+                .split_once(' ')
+                .is_some_and(|(name, kind)| is_reported(name, kind == "gauge"));
         }
         is_wanted && !line.starts_with('#')
     });

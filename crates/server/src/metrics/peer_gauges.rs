@@ -17,6 +17,16 @@ use crate::server::Server;
 /// Peer method that answers an empty request with text in Prometheus's format.
 const GAUGES: u32 = CUSTOM_METHOD_MIN + 20;
 
+/// The gauges that the health checks read, besides those of the disk and of the certificates.
+const NAMES: [&str; 6] = [
+    "etcd_debugging_server_alarms",
+    "etcd_mvcc_db_total_size_in_bytes",
+    "etcd_server_has_leader",
+    "etcd_server_id",
+    "etcd_server_is_leader",
+    "etcd_server_quota_backend_bytes",
+];
+
 /// How the refusal of a release without this method begins.
 const UNKNOWN_METHOD: &str = "unknown method";
 
@@ -58,17 +68,15 @@ impl Handler for GaugesHandler {
 /// Some gauges read files, so they are not rendered on the threads of consensus.
 async fn own(server: Arc<Server>) -> Result<String, NetError> {
     let measured = server.clone();
-    let text = server.run_blocking("gauges", move || measured.render_metrics());
-    let text = text.await.map_err(|_| stopped())?;
-    let text = text.map_err(|error| NetError::Refused(error.to_string()))?;
-    let mut is_gauge = false;
-    let lines = text.split_inclusive('\n').filter(|line| {
-        if line.starts_with('#') {
-            is_gauge = line.starts_with("# TYPE ") && line.ends_with(" gauge\n");
-        }
-        is_gauge
+    let text = server.run_blocking("gauges", move || {
+        measured.refresh_state();
+        measured
+            .metrics
+            .registry
+            .render_some(|name, _| NAMES.contains(&name))
     });
-    Ok(lines.collect())
+    let text = text.await.map_err(|_| stopped())?;
+    text.map_err(|error| NetError::Refused(error.to_string()))
 }
 
 fn stopped() -> NetError {

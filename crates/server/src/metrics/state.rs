@@ -126,7 +126,7 @@ impl Server {
         self.metrics.registry.render()
     }
 
-    fn refresh_state(&self) {
+    pub(super) fn refresh_state(&self) {
         let state = &self.metrics.state;
         let raft = self.node.status();
         state.has_leader.set(i64::from(raft.leader.is_some()));

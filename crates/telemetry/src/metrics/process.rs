@@ -5,12 +5,14 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use prometheus::{Counter, Error, Gauge, Registry};
+use prometheus::{Counter, Error, Gauge};
 
-use super::registry::decimal_gauge;
+use super::registry::Collectors;
 
 /// Clock ticks per second in `/proc`. Linux uses this value for user space on every architecture.
 const TICKS_PER_SEC: f64 = 100.0;
+
+pub(super) const CPU_SECONDS: &str = "process_cpu_seconds_total";
 
 /// The metrics `process_*` and `os_fd_*`.
 pub(super) struct Process {
@@ -26,15 +28,15 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn register(registry: &Registry) -> Result<Self, Error> {
-        let gauge = |name, help| decimal_gauge(registry, name, help);
+    pub(super) fn register(collectors: &Collectors) -> Result<Self, Error> {
+        // These have decimals in etcd.
+        let gauge = |name, help| collectors.register(Gauge::new(name, help)?);
         let cpu_seconds = Counter::new(
-            "process_cpu_seconds_total",
+            CPU_SECONDS,
             "Total user and system CPU time spent in seconds.",
         )?;
-        registry.register(Box::new(cpu_seconds.clone()))?;
         Ok(Self {
-            cpu_seconds: Mutex::new(cpu_seconds),
+            cpu_seconds: Mutex::new(collectors.register(cpu_seconds)?),
             resident_bytes: gauge(
                 "process_resident_memory_bytes",
                 "Resident memory size in bytes.",
@@ -67,8 +69,10 @@ impl Process {
         let cpu_seconds = cpu_seconds.unwrap_or_else(PoisonError::into_inner);
         cpu_seconds.inc_by((times.cpu_secs - cpu_seconds.get()).max(0.0));
         drop(cpu_seconds);
-        let boot = word_after(&read("/proc/stat"), "btime");
-        self.start_time.set(boot + times.started_secs);
+        if self.start_time.get() == 0.0 {
+            let boot = word_after(&read("/proc/stat"), "btime");
+            self.start_time.set(boot + times.started_secs);
+        }
         let used = fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count());
         let limit = open_files_max().unwrap_or_default();
         for gauge in [&self.open_fds, &self.fd_used] {

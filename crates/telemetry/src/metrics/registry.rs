@@ -3,11 +3,13 @@
 use std::sync::{Mutex, PoisonError};
 
 use prometheus::{
-    Encoder, Error, Gauge, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec,
-    IntGauge, IntGaugeVec, Opts, TextEncoder, core::Collector,
+    Error, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge,
+    IntGaugeVec, Opts, TextEncoder,
+    core::Collector,
+    proto::{MetricFamily, MetricType},
 };
 
-use super::process::Process;
+use super::process::{CPU_SECONDS, Process};
 
 /// Content type of the text from [`Registry::render`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
@@ -17,10 +19,39 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escapi
 /// Registering only fails if the name is invalid or already used. That is a programming error,
 /// which shows when the program starts.
 pub struct Registry {
-    registry: prometheus::Registry,
+    collectors: Collectors,
     process: Process,
     /// Functions that write metrics of their own, in the order in which they were added.
     writers: Mutex<Vec<Writer>>,
+}
+
+#[derive(Default)]
+pub(super) struct Collectors {
+    registry: prometheus::Registry,
+    /// The same collectors, which `registry` gathers only all together.
+    list: Mutex<Vec<Listed>>,
+}
+
+/// A collector, after its name and whether it is a gauge.
+type Listed = (String, bool, Box<dyn Collector>);
+
+impl Collectors {
+    pub(super) fn register<C: Collector + Clone + 'static>(
+        &self,
+        collector: C,
+    ) -> Result<C, Error> {
+        self.registry.register(Box::new(collector.clone()))?;
+        let mut list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(family) = collector.collect().first() {
+            let is_gauge = family.get_field_type() == MetricType::GAUGE;
+            list.push((
+                family.name().to_owned(),
+                is_gauge,
+                Box::new(collector.clone()),
+            ));
+        }
+        Ok(collector)
+    }
 }
 
 /// Appends metrics in Prometheus's text format.
@@ -29,10 +60,10 @@ type Writer = Box<dyn Fn(&mut String) + Send + Sync>;
 impl Registry {
     /// Creates a registry with the metrics of the process.
     pub fn new() -> Result<Self, Error> {
-        let registry = prometheus::Registry::new();
-        let process = Process::register(&registry)?;
+        let collectors = Collectors::default();
+        let process = Process::register(&collectors)?;
         Ok(Self {
-            registry,
+            collectors,
             process,
             writers: Mutex::default(),
         })
@@ -46,8 +77,7 @@ impl Registry {
     }
 
     fn register<C: Collector + Clone + 'static>(&self, collector: C) -> Result<C, Error> {
-        self.registry.register(Box::new(collector.clone()))?;
-        Ok(collector)
+        self.collectors.register(collector)
     }
 
     /// Registers a counter.
@@ -95,9 +125,32 @@ impl Registry {
     /// moment.
     pub fn render(&self) -> Result<String, Error> {
         self.process.refresh();
-        let mut out = Vec::new();
-        TextEncoder::new().encode(&self.registry.gather(), &mut out)?;
-        let mut text = String::from_utf8(out).map_err(|error| Error::Msg(error.to_string()))?;
+        self.write(&self.collectors.registry.gather())
+    }
+
+    /// Like [`render`](Self::render), and much cheaper for a few metrics. `is_wanted` gets the name of each
+    /// registered metric, and whether it is a gauge. All metrics of the writers follow.
+    #[doc(hidden)]
+    pub fn render_some(&self, is_wanted: impl Fn(&str, bool) -> bool) -> Result<String, Error> {
+        if is_wanted(CPU_SECONDS, false) {
+            self.process.refresh();
+        }
+        let list = self
+            .collectors
+            .list
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let wanted = list
+            .iter()
+            .filter(|(name, is_gauge, _)| is_wanted(name, *is_gauge));
+        let families = wanted.flat_map(|(_, _, collector)| collector.collect());
+        let families = Vec::from_iter(families.filter(|it| !it.get_metric().is_empty()));
+        drop(list);
+        self.write(&families)
+    }
+
+    fn write(&self, families: &[MetricFamily]) -> Result<String, Error> {
+        let mut text = TextEncoder::new().encode_to_string(families)?;
         let writers = self.writers.lock().unwrap_or_else(PoisonError::into_inner);
         writers.iter().for_each(|write| write(&mut text));
         Ok(text)
@@ -123,17 +176,6 @@ impl Buckets {
         let bounds = prometheus::exponential_buckets(self.start, 2.0, self.count)?;
         Ok(HistogramOpts::new(name, help).buckets(bounds))
     }
-}
-
-/// Registers a gauge that can have decimals, for metrics that have them in etcd.
-pub(super) fn decimal_gauge(
-    registry: &prometheus::Registry,
-    name: &str,
-    help: &str,
-) -> Result<Gauge, Error> {
-    let gauge = Gauge::new(name, help)?;
-    registry.register(Box::new(gauge.clone()))?;
-    Ok(gauge)
 }
 
 #[cfg(test)]
