@@ -23,9 +23,9 @@ use crate::error::Error;
 /// value is `1`.
 pub const STALE: HeaderName = HeaderName::from_static("x-stale");
 
-/// The paths of health checks and other routes for tools, which are not traced.
-const UNTRACED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
-const UNTRACED_PREFIXES: [&str; 2] = ["/grpc.health.v1.", "/grpc.reflection."];
+/// The paths of health checks and of the order chain's reconciliation. They are not traced, and logged only if they fail.
+const QUIET: [&str; 2] = ["/healthz", "/readyz"];
+const QUIET_PREFIXES: [&str; 2] = ["/grpc.health.v1.", "/catena.ledger.v1."];
 
 tokio::task_local! {
     static CURRENT: Arc<RequestContext>;
@@ -220,9 +220,13 @@ impl RequestContext {
 
 fn server_span(path: &str, headers: &HeaderMap, tracer: &Tracer) -> Span {
     let parent = trace::parent(headers);
-    match UNTRACED.contains(&path) || UNTRACED_PREFIXES.iter().any(|it| path.starts_with(it)) {
-        true => Tracer::off(tracer.origin().service()).accept(parent, SpanKind::Server),
-        false => tracer.accept(parent, SpanKind::Server),
+    let service = tracer.origin().service();
+    if QUIET.contains(&path) || QUIET_PREFIXES.iter().any(|it| path.starts_with(it)) {
+        Tracer::quiet(service).accept(parent, SpanKind::Server)
+    } else if path == "/metrics" || path.starts_with("/grpc.reflection.") {
+        Tracer::off(service).accept(parent, SpanKind::Server)
+    } else {
+        tracer.accept(parent, SpanKind::Server)
     }
 }
 
