@@ -102,6 +102,7 @@ impl App {
     /// also the application whose configuration documents [`config`](Self::config) follows. Must be
     /// called within a tokio runtime.
     pub fn from_args(defaults: impl Into<Settings>) -> Result<Self, StartError> {
+        catena_client::cadence::align();
         let settings = defaults.into().with_args()?;
         settings.start_log()?;
         Self::new(settings)

@@ -9,6 +9,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use catena_client::cadence;
 use catena_middleware::Health;
 use catena_registry::{
     Instance, Readiness, RegisterOptions, Registration, RegistrationState, Registry, ServiceName,
@@ -27,6 +28,9 @@ use crate::App;
 /// Interval for checking conditions that have no notification. It is also the shortest time between
 /// two changes of the status, so that a check that flaps does not flood the store.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The same while all is well. Then only the other registrations of the process have no notification.
+const SETTLED_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time limit for each call to the store during shutdown. If it is exceeded, the leases expire by
 /// themselves.
@@ -209,12 +213,19 @@ async fn report_readiness(
                 Ok(())
             }
         });
+        let is_settled = !has_changed
+            && registered.is_ok()
+            && matches!(*state.borrow(), RegistrationState::Registered { .. });
+        let pause = match is_settled {
+            true => cadence::pause(SETTLED_INTERVAL),
+            false => sleep(POLL_INTERVAL),
+        };
         check.set(&service, registered);
         // The senders live as long as `registration` and `check`, so waiting cannot fail.
         tokio::select! {
             _changed = state.changed() , if !has_changed => {}
             _changed = checks.changed(), if !has_changed => {}
-            () = sleep(POLL_INTERVAL) => {}
+            () = pause => {}
         }
     }
 }

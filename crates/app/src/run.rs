@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use catena_client::cadence;
 use catena_middleware::lifecycle;
 use catena_registry::Registration;
 use futures_util::future::join_all;
@@ -128,7 +129,7 @@ impl App {
                 (true, true) | (false, false) => {}
             }
             was_up = is_up;
-            sleep(STORE_CHECK_INTERVAL).await;
+            cadence::pause(STORE_CHECK_INTERVAL).await;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! [`KeepAlive`]: renews a lease until it is lost.
 //!
 //! With a TTL of 60 seconds, for example:
-//! - A renewal is due 20 seconds (a third of the TTL) after the last one.
+//! - A renewal is due at most 20 seconds (a third of the TTL) after the last one.
 //! - If there is no response within 10 seconds (a sixth of the TTL), the request is cancelled,
 //!   which makes a remote store use another member, and retried with backoff.
 //! - The lease counts as lost 60 seconds after the last successful renewal *was sent*. From then on
@@ -19,7 +19,7 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use crate::{Backoff, Error, Kv};
+use crate::{Backoff, Error, Kv, cadence};
 
 /// The upper limit of the first pause after a failed renewal. It doubles with each further failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
@@ -123,19 +123,19 @@ impl Renewer {
             let pause = match self.renew().await {
                 Ok(()) => {
                     backoff.reset();
-                    self.ttl / 3
+                    cadence::pause(self.ttl / 3)
                 }
                 Err(error) if error.is_lease_not_found() => return self.report_lost(),
                 Err(error) => {
                     debug!(lease = self.lease, %error, "lease renewal failed, retrying");
-                    backoff.pause(&mut rand::rng())
+                    sleep(backoff.pause(&mut rand::rng()))
                 }
             };
-            if Instant::now() + pause >= self.until {
+            if pause.deadline() >= self.until {
                 sleep_until(self.until).await;
                 return self.report_lost();
             }
-            sleep(pause).await;
+            pause.await;
         }
     }
 

@@ -21,6 +21,8 @@
 //! [`catena_api`]. Only locks and elections repeat a write: the conditional deletion of their key.
 
 mod backoff;
+#[doc(hidden)]
+pub mod cadence;
 mod deprecated;
 pub mod election;
 mod error;

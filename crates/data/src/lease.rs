@@ -8,8 +8,9 @@
 
 use std::time::Duration;
 
+use catena_client::cadence;
 use catena_middleware::error::Result;
-use tokio::{sync::watch, time::sleep};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{Database, FromRow, millis, pulse::Pulse, row, values};
@@ -60,7 +61,7 @@ impl Lease {
                 }
                 sender.send_replace(is_held);
                 let pause = duration / if is_held { 3 } else { 10 };
-                stop.run_until_cancelled(sleep(pause)).await;
+                stop.run_until_cancelled(cadence::pause(pause)).await;
             }
             if sender.send_replace(false) {
                 let release =

@@ -2,18 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use catena_client::Kv;
+use catena_client::{Kv, cadence};
 use catena_registry::{Registry, channel::ChannelOptions};
 use catena_telemetry::{
     metrics::{self, prometheus::IntCounterVec},
     trace::{Attribute, LogLine, Recorder, attribute},
 };
 use parking_lot::Mutex;
-use tokio::{
-    sync::watch,
-    task::JoinSet,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, task::JoinSet, time::timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
@@ -235,7 +231,7 @@ impl Export {
                     let task = send_reports(self.process.clone(), collector.clone(), started);
                     reports = Some(AbortOnDropHandle::new(tokio::spawn(task)));
                 }
-                () = sleep(SPAN_INTERVAL), if !self.queues.is_empty() => self.take_spans(),
+                () = cadence::pause(SPAN_INTERVAL), if !self.queues.is_empty() => self.take_spans(),
                 () = stopping.cancelled() => {}
             }
         }
@@ -269,7 +265,7 @@ impl Export {
 async fn send_reports(process: Arc<Process>, collector: Arc<Collector>, started: Duration) {
     let mut interval = REPORT_INTERVAL;
     loop {
-        sleep(interval).await;
+        cadence::pause(interval).await;
         match collector.report(&next_report(&process, started)).await {
             Ok(receipt) => {
                 let (min, max) = REPORT_INTERVAL_MS;

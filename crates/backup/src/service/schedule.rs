@@ -15,7 +15,7 @@ use anyhow::{Context, Result, anyhow};
 use catena_api::errors::NO_SPACE;
 use catena_app::{Discovery, ServiceName};
 use catena_client::{
-    Error, Session, SessionOptions,
+    Error, Session, SessionOptions, cadence,
     pb::{PutRequest, TxnRequest},
     request::{self, Operation},
 };
@@ -143,7 +143,7 @@ impl Scheduler {
                 break error;
             }
             tokio::select! {
-                () = sleep(ROUND_PAUSE) => {}
+                () = cadence::pause(ROUND_PAUSE) => {}
                 error = session.lost() => break error.into(),
             }
         };

@@ -73,6 +73,7 @@ pub(crate) fn read_values(options: &RunOptions) -> Result<SettingValues> {
 
 #[tokio::main]
 async fn run_until_stopped(settings: RunSettings, log_level: LevelControl) -> Result<ExitCode> {
+    catena_client::cadence::align();
     let mut requests = StopRequests::listen().context("cannot listen for signals")?;
     let process = tokio::select! {
         process = Process::start(settings, log_level) => process.context("failed to start")?,

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use catena_client::Remote;
+use catena_client::{Remote, cadence};
 use catena_observe::health::{StoreState, set_own_store};
 use catena_telemetry::metrics::{Registry, prometheus::IntGauge};
-use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::store::Store;
@@ -35,7 +34,7 @@ pub(super) fn start(store: &Store, metrics: Option<&Registry>) -> AbortOnDropHan
             tokio::spawn(async move {
                 loop {
                     publish(probe.read(TIME_LIMIT).await, &gauges);
-                    sleep(INTERVAL).await;
+                    cadence::pause(INTERVAL).await;
                 }
             })
         }
@@ -45,7 +44,7 @@ pub(super) fn start(store: &Store, metrics: Option<&Registry>) -> AbortOnDropHan
                 loop {
                     let state = probe();
                     publish(state.await, &gauges);
-                    sleep(INTERVAL).await;
+                    cadence::pause(INTERVAL).await;
                 }
             })
         }

@@ -21,7 +21,7 @@
 use std::{sync::Arc, time::Duration};
 
 use catena_client::{
-    Backoff, Kv, Watcher, pb,
+    Backoff, Kv, Watcher, cadence, pb,
     pb::{EventType, KeyValueView, WatchCreateRequest},
     request,
 };
@@ -30,10 +30,7 @@ use futures_util::{
     future::{try_join, try_join_all},
     stream::SelectAll,
 };
-use tokio::{
-    sync::mpsc,
-    time::{sleep, timeout},
-};
+use tokio::{sync::mpsc, time::sleep};
 use tracing::{debug, info};
 
 use super::{
@@ -51,7 +48,7 @@ const WATCHED_KINDS: [KeyKind; 2] = [KeyKind::Document, KeyKind::Gray];
 /// Documents that are read concurrently, each with up to two requests.
 const CONCURRENT_READS_MAX: usize = 16;
 
-/// Time without an event after which the store's history is checked.
+/// The longest time without an event after which the store's history is checked.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pauses between attempts after a failure.
@@ -132,14 +129,11 @@ impl StoreWatcher {
         self.send_documents(updates, None).await?;
         loop {
             let (index, response) = tokio::select! {
-                next = timeout(IDLE_TIMEOUT, watches.next()) => match next {
-                    Ok(Some(next)) => next,
-                    Ok(None) => return Err(Interruption::Resync),
-                    Err(_idle) => {
-                        self.check_history().await?;
-                        continue;
-                    }
-                },
+                next = watches.next() => next.ok_or(Interruption::Resync)?,
+                () = cadence::pause(IDLE_TIMEOUT) => {
+                    self.check_history().await?;
+                    continue;
+                }
                 () = updates.closed() => return Err(Interruption::ReceiverDropped),
             };
             match response {

@@ -17,6 +17,7 @@ use std::{
 };
 
 use catena_app::App;
+use catena_client::cadence;
 use catena_config::{AppName, ConfigCenter, SHARED};
 use catena_data::{Database, now_ms};
 use catena_middleware::{Error, Result, reasons};
@@ -24,7 +25,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
     task::spawn_blocking,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -221,7 +222,7 @@ impl Alerts {
             detector = result
                 .inspect_err(|error| tracing::error!(?error, "cannot evaluate alerts"))
                 .ok();
-            sleep((self.history.resolution() / 5).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            cadence::pause((self.history.resolution() / 5).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 

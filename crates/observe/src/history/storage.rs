@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use catena_client::cadence;
 use catena_data::{Database, FromRow, Tables, now_ms, row, values};
 use catena_middleware::{Error, Result};
-use tokio::time::sleep;
 
 use super::{Bucket, History, lines::Lines};
 
@@ -36,7 +36,7 @@ pub(crate) async fn keep(history: History, database: Database, file_bytes_max: i
             );
         }
         is_failing = result.is_err();
-        sleep(storage.history.resolution().max(INTERVAL_MIN)).await;
+        cadence::pause(storage.history.resolution().max(INTERVAL_MIN)).await;
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::body::Body;
+use catena_client::cadence;
 use catena_data::now_ms;
 use catena_exporter::{Instance, Report};
 use catena_middleware::{Error, Reason, Result, admit::body::body_error, reasons};
@@ -11,7 +12,6 @@ use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::spawn_blocking,
-    time::sleep,
 };
 
 use super::{
@@ -191,7 +191,7 @@ impl Ingest {
                 let error = self.store.explain(error);
                 tracing::warn!(cause = error.message(), "cannot delete old traces");
             }
-            sleep(MAINTENANCE_INTERVAL).await;
+            cadence::pause(MAINTENANCE_INTERVAL).await;
             self.count(Vec::new());
             result = self.store.expire(now_ms()).await;
         }

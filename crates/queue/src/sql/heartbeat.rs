@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use catena_client::cadence;
 use catena_data::{Database, millis};
 use catena_middleware::Result;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep},
-};
+use tokio::{sync::watch, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::group::{Group, MemberId};
@@ -31,7 +29,7 @@ impl Heartbeat {
         let (database, topic, group) = (database.clone(), topic.to_owned(), group.to_owned());
         let task = tokio::spawn(async move {
             loop {
-                sleep(lease_time / 4).await;
+                cadence::pause(lease_time / 4).await;
                 let unchecked = checks.borrow().elapsed();
                 if (lease_time / 8..patience).contains(&unchecked) {
                     let renewal = renew(&database, (&topic, &group, member), lease_time);

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
+use catena_client::cadence;
 use catena_data::{Database, Listener, millis};
 use catena_middleware::{Error, Result};
 use tokio::time::{Instant, timeout_at};
@@ -120,7 +121,7 @@ impl SqlSubscription {
 
     fn on_check(&mut self) {
         self.heartbeat.on_check();
-        self.next_check = Instant::now() + (self.lease_time / 10).min(CHECK_INTERVAL_MAX);
+        self.next_check = cadence::pause((self.lease_time / 10).min(CHECK_INTERVAL_MAX)).deadline();
     }
 
     /// Waits for a reason to read, or until the next check. Returns `false` if the database has not changed.

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use catena_client::cadence;
 use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
 use rand::{SeedableRng, rngs::SmallRng};
@@ -220,14 +221,13 @@ pub(super) async fn follow_service(
     every: Duration,
     sweep: impl Fn(&[InstanceView]) + Send,
 ) {
-    let mut ticks = tokio::time::interval(every);
     let mut changes = pin!(changes.fuse());
     let mut numbers = slot.as_ref().map(ClientSlot::number);
     loop {
         tokio::select! {
             Some(change) = changes.next() => balancer.apply(&change),
             Some(number) = next_number(&mut numbers) => balancer.set_slot(number),
-            _ = ticks.tick() => {}
+            () = cadence::pause(every) => {}
         }
         sweep(&balancer.instances());
     }

@@ -18,21 +18,24 @@ mod schedule;
 pub use probe::{TRACE_ID, unsampled_headers};
 use std::{
     collections::{HashMap, VecDeque},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
+use catena_client::cadence;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use rand::{SeedableRng, rngs::SmallRng};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{sleep, timeout};
 use tracing::info;
 
 pub(crate) use self::probe::{GrpcProbe, HttpProbe, Probe};
 use self::schedule::Schedule;
 use crate::{balance::InstanceView, channel::SharedBalancer};
 
-/// How often the task looks for instances that are due.
-const TICK: Duration = Duration::from_millis(100);
+/// The task looks for instances that are due five times in each interval, within these limits.
+const TICK_MIN: Duration = Duration::from_millis(100);
+const TICK_MAX: Duration = Duration::from_secs(1);
 
 /// Checks pause when the channel has made no call for this time and none is running. They resume
 /// with its next call.
@@ -86,8 +89,8 @@ pub(crate) async fn run<P: Probe>(balancer: Arc<SharedBalancer>, probe: P, optio
     // check has ended.
     let mut due = VecDeque::new();
     let mut running = FuturesUnordered::new();
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let period = (options.interval / 5).clamp(TICK_MIN, TICK_MAX);
+    let mut tick = pin!(sleep(Duration::ZERO));
     loop {
         while running.len() < options.concurrency
             && let Some(view) = due.pop_front()
@@ -107,13 +110,15 @@ pub(crate) async fn run<P: Probe>(balancer: Arc<SharedBalancer>, probe: P, optio
                 }
             }
             // This copies all instances, so it is not done after each check.
-            _ = ticks.tick() => {
+            () = &mut tick => {
+                tick.set(cadence::pause(period));
                 if balancer.unused_for() < IDLE_AFTER || balancer.has_running_calls() {
                     let now = balancer.now();
                     let views = balancer.candidates().into_iter();
                     let mut views: HashMap<_, _> = views.map(|view| (view.key, view)).collect();
                     schedule.set_targets(views.values().map(|view| (view.key, view.alive)), now);
-                    let keys = schedule.due(now).into_iter();
+                    // A check is rather early than late.
+                    let keys = schedule.due(now + period - TICK_MIN).into_iter();
                     due.extend(keys.filter_map(|key| views.remove(&key)));
                 }
             }

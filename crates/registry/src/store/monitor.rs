@@ -13,7 +13,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use catena_client::{Error, Kv, pb::ResponseHeader, request};
+use catena_client::{Error, Kv, cadence, pb::ResponseHeader, request};
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::{
     sync::watch,
@@ -147,7 +147,7 @@ pub(crate) async fn monitor(kv: Arc<dyn Kv>, key: Bytes, status: watch::Sender<S
             sleep(backoff.pause(&mut rng)).await;
         } else {
             backoff.reset();
-            sleep(PROBE_INTERVAL).await;
+            cadence::pause(PROBE_INTERVAL).await;
         }
     }
 }

@@ -7,6 +7,7 @@ use catena_api::{
     example::user_service_server::UserServiceServer, user::users_server::UsersServer,
 };
 use catena_app::{App, ProcessState, Service, auth::Operation};
+use catena_client::cadence;
 use catena_data::{Database, IdentityGuard, OpenError};
 use catena_middleware::{
     Health, LocalCalls, Outbound, admit::host::Hosts, chain::ChainService, observe::RequestMetrics,
@@ -163,7 +164,7 @@ async fn check_database(store: UserStore, health: Health) {
     let mut reachable = Ok(());
     loop {
         let ping = async {
-            tokio::time::sleep(PING_INTERVAL).await;
+            cadence::pause(PING_INTERVAL).await;
             store.database().ping().await
         };
         tokio::select! {

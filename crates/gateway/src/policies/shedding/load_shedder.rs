@@ -8,8 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use catena_client::cadence;
 use parking_lot::Mutex;
-use tokio::time::{MissedTickBehavior, interval};
 
 use super::{cpu::CpuMeter, window::Window};
 
@@ -78,10 +78,8 @@ impl LoadShedder {
     pub(crate) async fn follow_cpu(self: Arc<Self>) {
         let mut meter = CpuMeter::new();
         let mut average = 0.0;
-        let mut ticks = interval(CPU_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            ticks.tick().await;
+            cadence::pause(CPU_INTERVAL).await;
             if !self.is_on() {
                 average = 0.0;
             } else if let Some(usage) = meter.usage() {
