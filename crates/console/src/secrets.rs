@@ -133,7 +133,9 @@ mod tests {
     use super::*;
 
     /// Each text has its secrets as `S3`. `keep` must stay visible.
-    const TEXTS: [&str; 25] = [
+    const TEXTS: [&str; 27] = [
+        "shop: {db-password: S3 S3, keep: 1}",
+        r#"{"a": 1, "tokens": ["S3],", {"b": "S3"}], "keep": 1}"#,
         "url: postgres://keep:S3/S3@db/shop",
         "dsn: keep:S3@tcp(db:3306)/shop",
         "db.password S3\r\nkeep 1",

@@ -178,6 +178,9 @@ fn named_value(text: &str, separator: usize) -> Range<usize> {
     if let Some(quote) = quotes.into_iter().find(|quote| rest.starts_with(quote)) {
         return start + quote.len()..start + quoted_length(rest, quote);
     }
+    if is_in_braces(text, separator) {
+        return start..start + rest[..flow_length(rest)].trim_end().len();
+    }
     let line = text[..separator].rfind('\n').map_or(0, |end| end + 1);
     let indent = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
     let own_indent = end_of(text, line, |c| !" \t-".contains(c)) - line;
@@ -194,6 +197,33 @@ fn named_value(text: &str, separator: usize) -> Range<usize> {
         (length, previous) = (length + next.len(), next);
     }
     start..start + rest[..length].trim_end().len()
+}
+
+/// Whether a separator belongs to a map such as `{a: 1, password: x}`.
+fn is_in_braces(text: &str, separator: usize) -> bool {
+    let before = text[..separator]
+        .trim_end_matches(|c| is_in_name(c) || "\"'".contains(c))
+        .trim_end();
+    let near = &before[before.ceil_char_boundary(before.len().saturating_sub(4096))..];
+    text[separator..].starts_with(':')
+        && before.ends_with(['{', ','])
+        && near.matches('{').count() > near.matches('}').count()
+}
+
+/// The length of a value in such a map.
+fn flow_length(value: &str) -> usize {
+    let (mut depth, mut at) = (0, 0);
+    while let Some(&byte) = value.as_bytes().get(at) {
+        match byte {
+            b'"' | b'\'' if depth > 0 => at += quoted_length(&value[at..], &value[at..=at]),
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' if depth > 0 => depth -= 1,
+            b',' | b'}' if depth == 0 => return at,
+            _ => {}
+        }
+        at += 1;
+    }
+    value.len()
 }
 
 /// The position of the closing quote. YAML escapes `'` by doubling it.
