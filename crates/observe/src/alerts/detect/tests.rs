@@ -191,6 +191,18 @@ fn change_just_before_a_fault_is_its_cause() {
 }
 
 #[test]
+fn instance_that_is_faulty_from_its_start_stays_the_cause() {
+    let mut system = warm(1);
+    (system.shops[1].id, system.fault) = ("3".to_owned(), ("shop 3", 0.0, 0.5));
+    system.run(80);
+    let causes = Vec::from_iter(system.incidents.iter().map(|it| &it.causes[0]));
+    assert_eq!(
+        Vec::from_iter(causes.iter().map(|it| (&*it.name, it.instance.as_deref()))),
+        [("shop", Some("3"))]
+    );
+}
+
+#[test]
 fn growing_gauges_alert_before_their_limits() {
     #[rustfmt::skip]
     let cases = [

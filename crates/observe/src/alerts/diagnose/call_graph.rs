@@ -57,9 +57,24 @@ impl<'a> CallGraph<'a> {
         let mut periods: Vec<&Bucket> = earlier.iter().map(|it| &**it).collect();
         let normal_seconds = periods.iter().map(|it| it.seconds()).sum();
         periods.push(recent);
-        let figures = by_place(&periods);
+        let all = by_place(&periods);
         let node = |(place, figures): (&Place<'_>, &Vec<Figures>)| {
             let mut normal: Vec<Sample> = figures.iter().map(sample).collect();
+            // A new instance, such as a canary, may have been faulty from its start. Until then, its service stands in.
+            let service = match *place {
+                Place::Instance(service, _) => all.get(&Place::Service(service)),
+                Place::Call { to, .. } if !to.1.is_empty() => all.get(&Place::Callers(to.0)),
+                _ => None,
+            };
+            let unused = normal[..earlier.len()]
+                .iter_mut()
+                .take_while(|it| it.count == 0.0);
+            for (own, of_service) in unused.zip(service.into_iter().flatten()) {
+                *own = Sample {
+                    count: 0.0,
+                    ..sample(of_service)
+                };
+            }
             if let Place::Instance(service, id) = *place
                 && let Some(member) = fleet.get(service, id)
             {
@@ -87,9 +102,9 @@ impl<'a> CallGraph<'a> {
             _ => None,
         };
         let mut graph = Self {
-            calls: figures.keys().filter_map(call).collect(),
-            places: figures.keys().copied().collect(),
-            nodes: figures.iter().map(node).collect(),
+            calls: all.keys().filter_map(call).collect(),
+            places: all.keys().copied().collect(),
+            nodes: all.iter().map(node).collect(),
             recent_seconds: recent.seconds(),
             normal_seconds,
         };
