@@ -48,11 +48,12 @@ impl Grouping<'_> {
     }
 
     /// Alerts are related if they share a service or their first cause, or if they begin together and
-    /// one first cause calls the other. There are two exceptions:
+    /// one first cause calls the other. There are three exceptions:
     ///
     /// - An outage or a full disk must notify even if an earlier incident is open or silenced, so it only
     ///   joins alerts that begin at the same time, or that the same fault has raised.
     /// - Members, disks, certificates and backups can alert for days, so they would collect unrelated alerts.
+    /// - What fails just after a member has probably failed with its machine.
     fn is_related(&self, incident: &Incident, finding: &Finding, causes: &[Cause]) -> bool {
         let alert = &finding.alert;
         let has =
@@ -61,8 +62,19 @@ impl Grouping<'_> {
         let is_repeated = incident.alerts.iter().any(|it| {
             it.key() == alert.key() && it.resolved_ms >= Some(alert.started_ms - RELAPSE_MS)
         });
+        let (age_ms, is_heard) = (
+            alert.started_ms - incident.opened_ms,
+            !self.silenced.contains(&incident.id),
+        );
+        let is_after_member =
+            |limit_ms| is_heard && age_ms <= limit_ms && has(|it| it == AlertKind::Member);
         match alert.kind {
-            AlertKind::Service if is_repeated => !self.silenced.contains(&incident.id),
+            AlertKind::Service if is_after_member(REGISTRY_DELAY_MS) => true,
+            kind if is_symptom(kind) && is_after_member(SPREAD_MS) => true,
+            AlertKind::Member if !has(|it| !is_symptom(it)) => {
+                is_heard && incident.opened_ms >= finding.onset_ms
+            }
+            AlertKind::Service if is_repeated => is_heard,
             AlertKind::Service if !has(AlertKind::is_outage) => {
                 self.is_raised_by(incident, finding)
             }
@@ -77,10 +89,9 @@ impl Grouping<'_> {
     /// Whether the callers of a lost service have opened an incident before the registry has noticed.
     fn is_raised_by(&self, incident: &Incident, outage: &Finding) -> bool {
         let service = &outage.alert.service;
-        let is_symptom = |it: &Alert| matches!(it.kind, AlertKind::Errors | AlertKind::Latency);
         incident.opened_ms >= outage.onset_ms - REGISTRY_DELAY_MS
             && !self.silenced.contains(&incident.id)
-            && incident.alerts.iter().all(is_symptom)
+            && incident.alerts.iter().all(|it| is_symptom(it.kind))
             && incident
                 .causes
                 .first()
@@ -99,6 +110,10 @@ impl Grouping<'_> {
                 && !self.silenced.contains(&incident.id)
                 && known.zip(new).is_some_and(is_on_path))
     }
+}
+
+fn is_symptom(kind: AlertKind) -> bool {
+    matches!(kind, AlertKind::Errors | AlertKind::Latency)
 }
 
 fn can_last_for_days(kind: AlertKind) -> bool {
@@ -133,6 +148,8 @@ mod tests {
         /// Whether the last of them is dead, and whether the registry has noticed that.
         is_dead: bool,
         is_deregistered: bool,
+        /// Whether its machine is lost, with a member of the store.
+        is_member_lost: bool,
         /// Whether the spans of the last of them have not arrived yet.
         is_late: bool,
         /// Whether the services call each other through the gateway.
@@ -184,7 +201,10 @@ mod tests {
                 let check = |name| {
                     Check::of_alert(AlertKind::Service, (name, ""), "").with(State::Failure, "")
                 };
-                let checks = Vec::from_iter(lost.map(check));
+                let mut checks = Vec::from_iter(lost.map(check));
+                let member = Check::of_alert(AlertKind::Member, ("store", "m3"), "")
+                    .with(State::Failure, "");
+                checks.extend(situation.is_member_lost.then_some(member));
                 self.detector
                     .observe(&Objectives::default(), checks, self.now_ms);
                 self.detector.update(&mut self.incidents, &[]);
@@ -302,6 +322,32 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn lost_machine_opens_one_incident_that_names_its_member() {
+        let mut system = System::warm(Situation::default());
+        let dead = Situation {
+            failing: Some(3),
+            is_dead: true,
+            is_member_lost: true,
+            ..Situation::default()
+        };
+        system.run(dead, 1);
+        system.run(
+            Situation {
+                is_deregistered: true,
+                ..dead
+            },
+            20,
+        );
+        let causes = Vec::from_iter(
+            system
+                .incidents
+                .iter()
+                .map(|it| it.causes[0].instance.as_deref()),
+        );
+        assert_eq!(causes, [Some("m3")]);
     }
 
     #[test]

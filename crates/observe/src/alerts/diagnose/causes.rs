@@ -30,6 +30,10 @@ const BACKLOG_SCORE: f64 = 0.4;
 /// of the time. A process that is paused measures almost nothing.
 const PAUSED_SCORE: f64 = 0.15;
 
+/// A lost member comes before the services of its incident, which have probably run on its machine.
+/// So it scores this much for each alert of the incident.
+const MEMBER_SCORE: f64 = 2.0;
+
 /// A change just before a fault scores this much, relative to the service that it has changed. A
 /// new version or document comes before the service, and a mere restart after it.
 const CHANGE_WEIGHT: f64 = 1.1;
@@ -66,7 +70,7 @@ impl Diagnosis<'_> {
     pub(crate) fn causes(&self, findings: &[&Finding]) -> Vec<Cause> {
         let mut causes = Vec::new();
         for finding in findings {
-            for cause in self.candidates(finding) {
+            for cause in self.candidates(finding, findings.len()) {
                 merge(&mut causes, cause);
             }
         }
@@ -81,7 +85,7 @@ impl Diagnosis<'_> {
         causes
     }
 
-    fn candidates(&self, finding: &Finding) -> Vec<Cause> {
+    fn candidates(&self, finding: &Finding, alerts: usize) -> Vec<Cause> {
         let (alert, service) = (&finding.alert, &*finding.alert.service);
         let limit = match alert.signal {
             Signal::Forecast { value, limit, .. } => {
@@ -94,10 +98,13 @@ impl Diagnosis<'_> {
             AlertKind::Errors => self.ranked(service, Measure::Errors),
             AlertKind::Latency | AlertKind::LatencyForecast => self.of_latency(service),
             AlertKind::Lag => return self.of_backlog(finding),
+            AlertKind::Member => vec![Cause {
+                instance: Some(alert.route.clone()),
+                ..cause(CauseKind::Store, STORE, MEMBER_SCORE * alerts as f64, limit)
+            }],
             AlertKind::StoreQuota
             | AlertKind::Disk
             | AlertKind::Certificate
-            | AlertKind::Member
             | AlertKind::Quorum
                 if service == STORE =>
             {
