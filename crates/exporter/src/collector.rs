@@ -83,6 +83,19 @@ impl CollectorClient {
             .map_err(|failure| failure.cause)
     }
 
+    /// The number of collectors that may have data of their own. Those on one machine share a file.
+    pub fn files_max(&self) -> usize {
+        let views = self.0.instances();
+        let mut hosts = views
+            .iter()
+            .filter_map(|it| Some(&it.endpoint.as_ref()?.host));
+        let first = hosts.next();
+        match hosts.all(|it| Some(it) == first) {
+            true => 1,
+            false => views.len(),
+        }
+    }
+
     async fn exchange(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, Failure> {
         request.extensions_mut().insert(CallOptions {
             hash: Some(0),

@@ -1,15 +1,17 @@
 //! [`Client`]: queries the collector.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use catena_app::{App, module::SharedKey};
 use catena_exporter::{CollectorClient, KEY_HEADER};
 use catena_middleware::{Error, Reason, Result, reasons};
+use catena_registry::channel::UsedInstances;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use tokio::time::timeout;
 
 use crate::access::query_key;
 
@@ -20,6 +22,9 @@ static NO_COLLECTOR: Reason = Reason::new(
     "cannot reach a collector: `catena run collector` starts one",
 );
 
+/// The time for a collector that is not in use. It may be down, and still registered.
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A client of the collector. Each module adds the methods for its queries.
 #[derive(Clone)]
 pub struct Client {
@@ -27,6 +32,8 @@ pub struct Client {
     key: SharedKey,
     /// Read only if the collector asks for it, so that queries work while the store is down.
     known_key: Arc<Mutex<Option<HeaderValue>>>,
+    /// The collectors that this query has been sent to, if it is for all of them.
+    asked: Option<UsedInstances>,
 }
 
 impl Client {
@@ -36,7 +43,33 @@ impl Client {
             collector: CollectorClient::new(app.registry(), app.channel_options(), |_| {}),
             key: query_key(app),
             known_key: Arc::default(),
+            asked: None,
         }
+    }
+
+    /// Asks the collector in use, and then those on other machines, which have the data of the times when
+    /// they were in use. Fails if the first one fails, unless it only lacks what another one has.
+    pub(crate) async fn ask_all<T, F>(&self, query: impl Fn(Self) -> F) -> Result<Vec<T>>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let client = Self {
+            asked: Some(UsedInstances::default()),
+            ..self.clone()
+        };
+        let (mut answers, lack) = match query(client.clone()).await {
+            Ok(answer) => (vec![answer], None),
+            Err(error) if error.is(&reasons::NOT_FOUND) || error.is(&reasons::BAD_REQUEST) => {
+                (Vec::new(), Some(error))
+            }
+            Err(error) => return Err(error),
+        };
+        for _ in 1..self.collector.files_max() {
+            if let Ok(Ok(answer)) = timeout(STANDBY_TIMEOUT, query(client.clone())).await {
+                answers.push(answer);
+            }
+        }
+        lack.filter(|_| answers.is_empty()).map_or(Ok(answers), Err)
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
@@ -69,11 +102,14 @@ impl Client {
 
     /// Returns the body of a successful response.
     pub(crate) async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes> {
-        let mut response = self.exchange(&method, path, &body).await?;
+        let mut response = self
+            .exchange(&method, path, &body, self.asked.clone())
+            .await?;
         if response.status() == StatusCode::FORBIDDEN {
             let key = HeaderValue::from_bytes(&self.key.value().await?);
             *self.known_key.lock() = key.ok();
-            response = self.exchange(&method, path, &body).await?;
+            // Only the first collector of a query refuses it, because all have the same key.
+            response = self.exchange(&method, path, &body, None).await?;
         }
         let reason = match response.status() {
             status if status.is_success() => return Ok(response.into_body()),
@@ -89,10 +125,19 @@ impl Client {
         })
     }
 
-    async fn exchange(&self, method: &Method, path: &str, body: &Bytes) -> Result<Response<Bytes>> {
+    async fn exchange(
+        &self,
+        method: &Method,
+        path: &str,
+        body: &Bytes,
+        asked: Option<UsedInstances>,
+    ) -> Result<Response<Bytes>> {
         let request = Request::builder().method(method).uri(path);
         let request = request.header(header::CONTENT_TYPE, "application/json");
         let mut request = request.body(body.clone()).map_err(Error::internal)?;
+        if let Some(asked) = asked {
+            request.extensions_mut().insert(asked);
+        }
         if let Some(key) = self.known_key.lock().clone() {
             request.headers_mut().insert(KEY_HEADER, key);
         }

@@ -1,11 +1,11 @@
 //! The traces of the chain, in the built-in collector.
 
-use std::{collections::BTreeSet, fs};
+use std::{collections::BTreeSet, fs, time::UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use axum::{Router, routing::post};
 use catena_observe::traces::Trace;
-use framework::{case, http_get, http_request};
+use framework::{case, free_port, http_get, http_request};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -24,6 +24,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(spans_have_no_secrets_and_need_the_key),
     case!(a_collector_that_hangs_fails_no_request),
     case!(a_damaged_file_stops_no_other_service),
+    case!(a_search_finds_the_traces_of_collectors_on_all_machines),
 ];
 
 /// Records all traces, and starts a collector.
@@ -297,5 +298,45 @@ async fn a_damaged_file_stops_no_other_service(chain: &mut Chain) -> Result<()> 
         &body,
     );
     assert_eq!(refused.await?.status, 503);
+    Ok(())
+}
+
+async fn a_search_finds_the_traces_of_collectors_on_all_machines(chain: &mut Chain) -> Result<()> {
+    let mut ids = Vec::new();
+    for machine in 1..=3 {
+        let (name, id) = (format!("collector-{machine}"), format!("{machine:032x}"));
+        let address = format!("127.0.0.{machine}:{}", free_port());
+        let listen = format!("--collector-listen={address}");
+        let database = format!("--collector-database={}", chain.sqlite(&name));
+        chain.add_with(&name, &[], &["collector", &listen, &database])?;
+        let now = UNIX_EPOCH.elapsed()?.as_nanos().to_string();
+        let span = json!({"traceId": id, "spanId": &id[16..], "name": "work", "startTimeUnixNano": now, "endTimeUnixNano": now});
+        let service = json!({"key": "service.name", "value": {"stringValue": "shop"}});
+        let body = json!({"resourceSpans": [{"resource": {"attributes": [service]}, "scopeSpans": [{"spans": [span]}]}]});
+        poll("the collector takes the span", async || {
+            let response = http_request(&address, "POST", "/v1/traces", &body.to_string()).await;
+            (response.ok()?.status == 200).then_some(())
+        })
+        .await?;
+        ids.insert(0, id);
+    }
+    let listed = |lines: &[String]| {
+        Vec::from_iter(
+            lines
+                .iter()
+                .skip(1)
+                .filter_map(|it| Some(it.get(..32)?.to_owned())),
+        )
+    };
+    chain
+        .ctl_until("trace ls --service shop", |lines| listed(lines) == ids)
+        .await?;
+    for (at, id) in ids.iter().enumerate() {
+        trace_with(chain, id, &["shop work"]).await?;
+        let next_page = format!("trace ls --service shop --after {id}");
+        chain
+            .ctl_until(&next_page, |lines| listed(lines) == ids[at + 1..])
+            .await?;
+    }
     Ok(())
 }

@@ -38,6 +38,39 @@ pub struct Chart {
     pub new_versions: Vec<NewVersion>,
 }
 
+impl Chart {
+    /// Adds the periods of another collector. Where both have figures, it keeps those with more operations.
+    pub(super) fn with(mut self, other: Self) -> Self {
+        let count = |it: &Point| it.own.count + it.of_callers.count;
+        for point in other.points {
+            let start = self
+                .points
+                .partition_point(|it| it.end_ms <= point.start_ms);
+            let end = self
+                .points
+                .partition_point(|it| it.start_ms < point.end_ms)
+                .max(start);
+            if start == end || count(&point) > self.points[start..end].iter().map(count).sum() {
+                self.points.splice(start..end, [point]);
+            }
+        }
+        for (version, summary) in other.versions {
+            let known = self.versions.entry(version).or_default();
+            if summary.count > known.count {
+                *known = summary;
+            }
+        }
+        self.routes.extend(other.routes);
+        self.selected_routes.extend(other.selected_routes);
+        let is_new =
+            |new: &NewVersion| self.new_versions.iter().all(|it| it.version != new.version);
+        let new_versions = Vec::from_iter(other.new_versions.into_iter().filter(is_new));
+        self.new_versions.extend(new_versions);
+        self.new_versions.sort_by_key(|it| it.at_ms);
+        self
+    }
+}
+
 /// The figures of a period. Recent periods can be shorter than older ones.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Point {

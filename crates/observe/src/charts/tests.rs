@@ -133,3 +133,25 @@ fn callers_measure_a_registered_version_and_gaps_have_no_points() {
     };
     assert!(build(&history, &selection, 610_000).versions.is_empty());
 }
+
+#[test]
+fn another_collector_fills_the_gaps() {
+    let chart = |points: &[(i64, u64)]| {
+        let point = |&(start_ms, count)| {
+            let mut point = super::Point {
+                start_ms,
+                end_ms: start_ms + 10,
+                ..Default::default()
+            };
+            point.own.count = count;
+            point
+        };
+        super::Chart {
+            points: points.iter().map(point).collect(),
+            ..Default::default()
+        }
+    };
+    let both = chart(&[(0, 5), (10, 1), (30, 5)]).with(chart(&[(10, 4), (20, 5), (30, 2)]));
+    let points = Vec::from_iter(both.points.iter().map(|it| (it.start_ms, it.own.count)));
+    assert_eq!(points, [(0, 5), (10, 4), (20, 5), (30, 5)]);
+}

@@ -1,19 +1,51 @@
 //! The queries for traces.
 
-use catena_middleware::Result;
+use std::collections::{BTreeSet, HashSet};
+
+use catena_middleware::{Error, Result};
 use catena_util::hex;
 
-use super::{Search, Sort, SpanDetails, Trace, TraceSummary, ids};
+use super::{Search, Sort, SpanDetails, Trace, TraceSummary, ids, search::RESULTS_DEFAULT};
 use crate::Client;
 
 impl Client {
     /// The traces that match, in the order of the search. The trace of an order has the attribute
     /// `messaging.message.key` with its id. An unknown service is a bad request.
     pub async fn search_traces(&self, search: &Search) -> Result<Vec<TraceSummary>> {
+        let mut search = search.clone();
+        if !search.after.is_empty() {
+            let last = Search {
+                id: search.after.clone(),
+                ..Search::default()
+            };
+            search.after_key = self
+                .search_all(&last)
+                .await?
+                .first()
+                .map(|it| search.sort.key(it));
+        }
+        let (mut found, mut ids) = (self.search_all(&search).await?, HashSet::new());
+        found.retain(|it| ids.insert(it.id.clone()));
+        found.sort_by_key(|it| {
+            search.sort.key(it) * if search.sort.is_descending() { -1 } else { 1 }
+        });
+        found.truncate(search.limit.unwrap_or(RESULTS_DEFAULT));
+        Ok(found)
+    }
+
+    async fn search_all(&self, search: &Search) -> Result<Vec<TraceSummary>> {
+        Ok(self
+            .ask_all(|client| async move { client.search_one(search).await })
+            .await?
+            .concat())
+    }
+
+    async fn search_one(&self, search: &Search) -> Result<Vec<TraceSummary>> {
         // Collectors of 0.3.0 would ignore these conditions, so they go to a route of their own.
         let is_plain = search.since_ms.or(search.until_ms).is_none()
             && search.sort == Sort::Newest
             && search.after.is_empty()
+            && search.id.is_empty()
             && search.version.is_empty()
             && !search.name.starts_with('"');
         match is_plain {
@@ -24,20 +56,30 @@ impl Client {
 
     /// The names of the services that have spans, sorted.
     pub async fn traced_services(&self) -> Result<Vec<String>> {
-        self.get("/v1/trace-services").await
+        let lists = self
+            .ask_all(|client| async move { client.get::<Vec<String>>("/v1/trace-services").await });
+        Ok(Vec::from_iter(BTreeSet::from_iter(lists.await?.concat())))
     }
 
     /// A trace. `id` can also be a `traceparent` header. Fails with `BAD_REQUEST` if it is no id,
     /// and with `NOT_FOUND` if the collector does not have the trace.
     pub async fn trace(&self, id: &str) -> Result<Trace> {
         let id = hex(&ids::trace(id)?);
-        self.get(&format!("/v1/traces/{id}")).await
+        let path = &format!("/v1/traces/{id}");
+        let parts = self
+            .ask_all(|client| async move { client.get::<Trace>(path).await })
+            .await?;
+        let largest = parts.into_iter().max_by_key(|it| it.rows.len());
+        largest.ok_or_else(|| Error::internal("no answer"))
     }
 
     /// The attributes, events and links of a span.
     pub async fn span(&self, trace: &str, span: &str) -> Result<SpanDetails> {
         let (trace, span) = (hex(&ids::trace(trace)?), ids::span(span)?);
-        self.get(&format!("/v1/traces/{trace}/spans/{span:016x}"))
-            .await
+        let path = &format!("/v1/traces/{trace}/spans/{span:016x}");
+        let mut found = self
+            .ask_all(|client| async move { client.get(path).await })
+            .await?;
+        found.pop().ok_or_else(|| Error::internal("no answer"))
     }
 }

@@ -37,6 +37,10 @@ pub struct Search {
     pub sort: Sort,
     /// The id of the last trace of the previous page. New traces do not shift the pages.
     pub after: String,
+    /// The start or the duration of that trace, for the collectors that lack it.
+    pub after_key: Option<i64>,
+    /// The id of the only trace that can match.
+    pub id: String,
     /// The most results, up to [`RESULTS_MAX`]. Default: 20.
     pub limit: Option<usize>,
 }
@@ -57,6 +61,18 @@ pub enum Sort {
 }
 
 impl Sort {
+    pub(super) fn is_descending(self) -> bool {
+        matches!(self, Self::Newest | Self::Slowest)
+    }
+
+    /// The value by which a trace is sorted.
+    pub(super) fn key(self, trace: &TraceSummary) -> i64 {
+        match self.is_by_duration() {
+            true => trace.duration_us,
+            false => trace.start_us,
+        }
+    }
+
     /// The order with this name in lower case.
     pub fn of(name: &str) -> Option<Self> {
         serde_json::from_value(name.into()).ok()

@@ -116,13 +116,13 @@ impl Query {
         }
     }
 
-    fn is_descending(&self) -> bool {
-        matches!(self.sort, Sort::Newest | Sort::Slowest)
+    pub(super) fn select(&mut self, id: [u8; 16]) {
+        self.of_trace.add("t.id = ?", values![&id[..]]);
     }
 
     /// Leaves out a trace and all before it (keyset pagination).
     pub(super) fn begin_after(&mut self, key: i64, number: i64) {
-        let beyond = if self.is_descending() { "<" } else { ">" };
+        let beyond = if self.sort.is_descending() { "<" } else { ">" };
         let condition = format!("({}, t.number) {beyond} (?, ?)", self.key());
         self.of_trace.add(&condition, values![key, number]);
     }
@@ -131,7 +131,11 @@ impl Query {
     /// resource. With `candidates`, it reads the spans of only so many traces.
     pub(super) fn sql(&self, candidates: Option<i64>, limit: usize) -> (String, Vec<Value>) {
         let (key, of_trace, of_spans) = (self.key(), &self.of_trace.0, &self.of_spans.0);
-        let direction = if self.is_descending() { "DESC" } else { "ASC" };
+        let direction = if self.sort.is_descending() {
+            "DESC"
+        } else {
+            "ASC"
+        };
         let order = format!("ORDER BY {key} {direction}, t.number {direction}");
         let source = match candidates {
             Some(count) => format!(

@@ -15,7 +15,7 @@ use super::{
     waterfall::{self, Placed},
 };
 
-const RESULTS_DEFAULT: usize = 20;
+pub(super) const RESULTS_DEFAULT: usize = 20;
 
 /// The most attributes in a search. Each of them can read all spans.
 const ATTRIBUTES_MAX: usize = 8;
@@ -44,8 +44,11 @@ impl Store {
         }
         self.check_version(search).await?;
         let mut query = Query::new(search, now_ms);
+        if !search.id.is_empty() {
+            query.select(ids::trace(&search.id)?);
+        }
         if !search.after.is_empty() {
-            self.continue_after(&mut query, &search.after).await?;
+            self.continue_after(&mut query, search).await?;
         }
         if search.sort.is_by_duration() && query.reads_spans() {
             let found = self.summaries(query.sql(Some(CANDIDATES), limit)).await?;
@@ -75,7 +78,8 @@ impl Store {
         }
     }
 
-    async fn continue_after(&self, query: &mut Query, id: &str) -> Result<()> {
+    async fn continue_after(&self, query: &mut Query, search: &Search) -> Result<()> {
+        let id = &search.after;
         let select = format!(
             "SELECT {}, t.number FROM traces t WHERE t.id = ?",
             query.key()
@@ -89,8 +93,17 @@ impl Store {
                 "the collector no longer has the trace {id}; go back to the first page"
             ))
         };
-        let last = rows.first().ok_or_else(gone)?;
-        query.begin_after(last.integer(0)?, last.integer(1)?);
+        match rows.first() {
+            Some(last) => query.begin_after(last.integer(0)?, last.integer(1)?),
+            None => query.begin_after(
+                search.after_key.ok_or_else(gone)?,
+                if search.sort.is_descending() {
+                    0
+                } else {
+                    i64::MAX
+                },
+            ),
+        }
         Ok(())
     }
 
