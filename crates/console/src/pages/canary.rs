@@ -79,8 +79,8 @@ async fn content(
         @if !splits.iter().any(|it| it.is_shared() && !it.entries.is_empty()) { (card.versions()) }
         @for split in &splits { (card.split(split)) }
         p.muted { (t(
-            "The figures cover all calls of these instances in the last minute. Latencies are those of the slowest instance.",
-            "指标涵盖这些实例最近一分钟的全部调用。延迟取最慢实例的值。",
+            "The figures are from the last minute, and are estimates if they come from sampled spans. Latencies are those of the slowest instance.",
+            "指标取自最近一分钟；来自采样 Span 的指标为估计值。延迟取最慢实例的值。",
         )) }
         @if user.may_change {
             details {

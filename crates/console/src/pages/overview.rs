@@ -4,7 +4,7 @@ use std::{future::ready, time::Duration};
 
 use catena_middleware::Result;
 use catena_observe::{
-    alerts::Incident,
+    alerts::{AlertKind, Incident},
     health::{self, Check, State},
     topology::{NodeKind, Topology},
 };
@@ -26,6 +26,7 @@ use crate::{
 pub(super) const PERIOD: Duration = Duration::from_secs(60);
 
 const PAGE_EDGES: usize = 100;
+const ALERTS_SHOWN: usize = 3;
 const LAST_CHANGES: usize = 5;
 
 pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
@@ -49,11 +50,21 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     }
     let edge_count = topology.as_ref().map_or(0, |it| it.edges.len());
     let paging = Paging::new(params, edge_count, PAGE_EDGES)?;
+    let firing = incidents.iter().flatten().flat_map(|it| &it.alerts);
+    let mut firing = Vec::from_iter(firing.filter(|it| it.resolved_ms.is_none()));
+    firing.sort_by_key(|it| !matches!(it.kind, AlertKind::Quorum | AlertKind::Member));
+    let down = checks
+        .iter()
+        .filter(|it| it.name == "member" && it.state == State::Failure);
+    let down = Vec::from_iter(down.map(|it| it.subject.as_str()));
     let content = html! {
-        (totals(topology.as_ref().ok(), cluster.as_ref().ok(), incidents.as_deref().ok()))
+        (totals(topology.as_ref().ok(), cluster.as_ref().ok(), &down, incidents.as_deref().ok()))
         div #open-alerts {
-            @for alert in incidents.iter().flatten().flat_map(|it| &it.alerts).filter(|it| it.resolved_ms.is_none()).take(3) {
+            @for alert in firing.iter().take(ALERTS_SHOWN) {
                 p.problem { a href="alerts" { (alerts::headline(alert)) } }
+            }
+            @if firing.len() > ALERTS_SHOWN {
+                p { a href="alerts" { (t("Further alerts: ", "更多告警：")) (firing.len() - ALERTS_SHOWN) } }
             }
         }
         div #health { (health_card(&checks)) }
@@ -77,7 +88,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         div.columns {
             div #edges { (try_card(t("Edges", "调用关系"), &topology, |topology| edges(topology, &paging))) }
             div {
-                (try_card(t("Members of the store", "存储成员"), &cluster, members))
+                (try_card(t("Members of the store", "存储成员"), &cluster, |it| members(it, &down)))
                 (try_card(t("Last changes", "最近的变更"), &changes, |entries| html! {
                     (entries_table(entries))
                     p { a href="changes" { (t("All changes", "全部变更")) } }
@@ -93,8 +104,16 @@ fn health_card(checks: &[Check]) -> Markup {
     let mut checks = health::summary(checks);
     checks.retain(|it| it.name != "incident");
     let (good, bad): (Vec<_>, Vec<_>) = checks.into_iter().partition(|it| it.state == State::Ok);
+    let (failures, warnings): (Vec<_>, Vec<_>) =
+        bad.into_iter().partition(|it| it.state == State::Failure);
     let content = html! {
-        @if !bad.is_empty() { (checks_table(&bad)) }
+        @if !failures.is_empty() { (checks_table(&failures)) }
+        @if !warnings.is_empty() {
+            details #warnings open[warnings.len() <= ALERTS_SHOWN] {
+                summary { (t("Warnings: ", "警告：")) (warnings.len()) }
+                (checks_table(&warnings))
+            }
+        }
         details #passed-checks {
             summary { (t("Checks that pass", "通过的检查")) }
             (checks_table(&good))
@@ -129,6 +148,7 @@ fn checks_table(checks: &[Check]) -> Markup {
 fn totals(
     topology: Option<&Topology>,
     cluster: Option<&Cluster>,
+    down: &[&str],
     open: Option<&[Incident]>,
 ) -> Markup {
     let services = topology.map(|it| {
@@ -154,13 +174,16 @@ fn totals(
             open.map(|it| it.len().to_string()),
         ),
         (
-            t("Services", "服务"),
+            t("Services with traffic", "有流量的服务"),
             services.map(|it| it.len().to_string()),
         ),
         (t("Errors", "错误率"), errors),
         (
             t("Members", "存储成员"),
-            cluster.map(|it| it.1.len().to_string()),
+            cluster.map(|(_, all)| match down.len() {
+                0 => all.len().to_string(),
+                down => format!("{} / {}", all.len().saturating_sub(down), all.len()),
+            }),
         ),
         (t("Leader", "主节点"), leader.map(|it| it.name.clone())),
         (
@@ -186,13 +209,14 @@ fn edges(topology: &Topology, paging: &Paging) -> Markup {
     html! { (table(&figure_titles(&[t("From", "来源"), t("To", "目标")], &[]), &rows)) (paging.links) }
 }
 
-fn members((status, members): &Cluster) -> Markup {
+fn members((status, members): &Cluster, down: &[&str]) -> Markup {
     let rows = html! {
         @for member in members {
             tr {
                 td { (member.name) }
                 td {
-                    @if member.id == status.leader { (badge(Tone::Good, t("leader", "主节点"))) }
+                    @if down.contains(&member.name.as_str()) { (badge(Tone::Bad, t("down", "已下线"))) }
+                    @else if member.id == status.leader { (badge(Tone::Good, t("leader", "主节点"))) }
                     @else if member.is_learner { (t("learner", "学习者")) }
                     @else { (t("voter", "投票成员")) }
                 }

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use catena_middleware::Result;
 use catena_observe::{
     ProcessReport,
+    health::lost_services,
     topology::{Node, NodeKind, Topology},
 };
 use catena_registry::{Instance, Status};
@@ -13,7 +14,7 @@ use maud::{Markup, html};
 
 use super::{Page, canary, mesh, overview::PERIOD, scaling};
 use crate::{
-    console::{Console, part, unavailable},
+    console::{Console, PART_TIMEOUT, part, unavailable},
     params::{Params, link, link_to},
     secrets::{hide, hide_value},
     session::User,
@@ -50,12 +51,14 @@ fn node<'a>(topology: &'a Result<Topology>, name: &str) -> Option<&'a Node> {
 }
 
 pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
-    let ((names, topology), scaling, mesh) = tokio::join!(
+    let ((names, topology), lost, scaling, mesh) = tokio::join!(
         names(console),
+        lost_services(&console.app, PART_TIMEOUT),
         scaling::overview(console),
         mesh::overview(console)
     );
     let (mut names, searches_all) = (names?, params.text("layouts") == "all");
+    names.extend(lost.iter().cloned());
     if searches_all {
         let listing = console
             .store
@@ -73,7 +76,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
             @let node = node(&topology, name);
             tr id={ "service " (name) } {
                 td { a href=(link_to("service", "name", name)) { (name) } }
-                td { (health(instances.as_deref().unwrap_or_default(), node)) }
+                td { (health(instances.as_deref().unwrap_or_default(), node, lost.contains(name))) }
                 (figure_cells(node.map(|node| &node.summary)))
             }
         }
@@ -92,9 +95,10 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
     Ok(if searches_all { page.once() } else { page })
 }
 
-fn health(instances: &[Arc<Instance>], node: Option<&Node>) -> Markup {
+fn health(instances: &[Arc<Instance>], node: Option<&Node>, is_lost: bool) -> Markup {
     let callable = instances.iter().filter(|it| it.is_callable()).count();
     let tone = match (callable, instances.len()) {
+        (_, 0) if is_lost => return lost_badge(),
         (_, 0) => {
             return badge(
                 Tone::Plain,
@@ -119,6 +123,10 @@ fn health(instances: &[Arc<Instance>], node: Option<&Node>) -> Markup {
     )
 }
 
+fn lost_badge() -> Markup {
+    badge(Tone::Bad, t("no instance is up", "没有可用实例"))
+}
+
 pub(crate) fn state(instance: &Instance) -> Markup {
     match instance.status {
         _ if !instance.enabled => badge(Tone::Bad, t("disabled", "已禁用")),
@@ -131,8 +139,9 @@ pub(crate) fn state(instance: &Instance) -> Markup {
 
 pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let name = params.text("name");
-    let (instances, topology, mut processes, scaling, mesh) = tokio::join!(
+    let (instances, lost, topology, mut processes, scaling, mesh) = tokio::join!(
         console.store.instances(&name),
+        lost_services(&console.app, PART_TIMEOUT),
         part(console.collector.topology(PERIOD)),
         part(console.collector.processes()),
         scaling::decisions(console, &name),
@@ -154,6 +163,9 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         processes.retain(|process| process.instances.iter().any(|it| it.service == name));
     }
     let instances = match &instances {
+        Ok(all) if all.is_empty() && lost.contains(&name) => {
+            html! { p { (lost_badge()) " " a href="alerts" { (t("Alerts", "告警")) } } }
+        }
         Ok(all) if all.is_empty() => {
             unregistered(processes.as_deref().unwrap_or_default(), &name, node)
         }
@@ -187,7 +199,8 @@ fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user: &User) -> 
                     (instance.id)
                     div.muted {
                         @for endpoint in &instance.endpoints { (hide(&endpoint.to_string())) " " }
-                        (instance.version) " " (instance.zone.as_deref().unwrap_or_default())
+                        @if !instance.version.is_empty() { (t("version ", "版本 ")) (instance.version) " " }
+                        (instance.zone.as_deref().unwrap_or_default())
                         @for (name, value) in &instance.metadata { " " (name) "=" (hide_value(name.as_bytes(), value.as_bytes())) }
                     }
                 }

@@ -21,6 +21,16 @@ const INCIDENT: &str = "incident";
 /// The most services without a problem that a summary lists.
 const SERVICES_SHOWN: usize = 12;
 
+/// The services that have run, and have no instance that is up now.
+pub async fn lost_services(app: &App, limit: Duration) -> Vec<String> {
+    let checks = services::checks(&Roster::new(app), limit).await.into_iter();
+    Vec::from_iter(
+        checks
+            .filter(|it| it.state == State::Failure)
+            .map(|it| it.subject),
+    )
+}
+
 /// All checks and the open incidents, within `limit`. `store` has the checks of the store.
 pub async fn list(
     app: &App,

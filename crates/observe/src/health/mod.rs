@@ -24,5 +24,5 @@ mod store;
 mod tests;
 
 pub use check::{Check, State};
-pub use list::{list, summary};
+pub use list::{list, lost_services, summary};
 pub use store::{Answer, Contact, MemberState, Quorum, StoreState, own_store, set_own_store};

@@ -77,7 +77,8 @@ fn check((name, service): (&String, &Service)) -> Check {
     let not_ready = "`/readyz` of an instance says why it is not ready";
     match &service.machines {
         Some(machines) if up == 0 => {
-            let advice = if all == 0 { START } else { not_ready };
+            let start = START.replace("SERVICE", name);
+            let advice = if all == 0 { &start } else { not_ready };
             check(format!("no instance is up; the last ran on {machines}"))
                 .with(State::Failure, advice)
         }
