@@ -33,6 +33,7 @@ mod histogram;
 mod orders;
 mod process;
 mod scratch;
+mod up;
 
 mod load;
 

@@ -15,7 +15,7 @@ use crate::{
 #[derive(Args, Debug)]
 pub(crate) struct Orders {
     /// Orders per second
-    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
     /// Orders in each part, after which the sizes are measured
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..))]
@@ -23,6 +23,9 @@ pub(crate) struct Orders {
     /// Number of parts
     #[arg(long, default_value_t = 10)]
     parts: u32,
+    /// Keep the databases and the queue in PostgreSQL, and write `orders-postgres.md`
+    #[arg(long)]
+    postgres: bool,
     /// Directory for the report
     #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
     output: PathBuf,
@@ -30,7 +33,7 @@ pub(crate) struct Orders {
 
 impl Orders {
     /// Prints the report, and writes it to `orders.md`.
-    #[tokio::main(flavor = "current_thread")]
+    #[tokio::main]
     pub(crate) async fn run(self) -> Result<()> {
         let Machine {
             commit, cpu, cores, ..
@@ -38,15 +41,20 @@ impl Orders {
         let mut out = format!(
             "# Order chain\n\n\
              Commit {commit}, {cpu} ({cores} cores, shared with the load generator).\n\n\
-             `catena up` runs three members with all services on SQLite, and syncs every commit. Queue and barrier have a retention of 10 s.\n\
+             `catena up` runs three members with all services and traces on {}, and syncs every commit. Queue and barrier have a retention of 10 s.\n\
              Orders of one item from 100 users go to the three gateways at {} per second. The time of an order begins when its request is\n\
              due, and ends when the notification service stores its confirmation. CPU and memory are those of the three processes. The\n\
              sizes are the rows at the end of each part.\n\n\
              | orders | confirmed per second | p50 ms | p99 ms | CPU ms per order | memory MiB | outbox | barrier | queue | store revision |\n\
              |--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n",
+            if self.postgres {
+                "PostgreSQL"
+            } else {
+                "SQLite"
+            },
             self.rate
         );
-        let chain = Chain::start(&program::of_working_tree()?).await?;
+        let chain = Chain::start(&program::of_working_tree()?, self.postgres).await?;
         for part in 0..self.parts {
             let row = chain
                 .measure(part * self.orders..(part + 1) * self.orders, self.rate)
@@ -55,13 +63,20 @@ impl Orders {
             out = format!("{out}{row}\n");
         }
         drop(chain);
-        let rate = orders::queue_rate().await?;
-        out += &format!(
-            "\nThe SQL queue on SQLite carries **{rate:.0} messages per second**: one task publishes 100,000 messages of 500 bytes in batches\n\
-             of 100, while another receives them and commits each batch.\n"
-        );
+        if !self.postgres {
+            let rate = orders::queue_rate().await?;
+            out += &format!(
+                "\nThe SQL queue on SQLite carries **{rate:.0} messages per second**: one task publishes 100,000 messages of 500 bytes in batches\n\
+                 of 100, while another receives them and commits each batch.\n"
+            );
+        }
         fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("orders.md"), &out)?;
+        let name = if self.postgres {
+            "orders-postgres.md"
+        } else {
+            "orders.md"
+        };
+        fs::write(self.output.join(name), &out)?;
         println!("\n{out}\nwritten to {}", self.output.display());
         Ok(())
     }
