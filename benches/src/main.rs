@@ -16,6 +16,7 @@
 //! - [`micro`]: the components of a request;
 //! - [`services`]: the gateway and the user service compared with minimal servers;
 //! - [`orders`]: the order chain and the SQL queue;
+//! - [`soak`]: a mixed load on a whole system, which [`up`] starts;
 //! - [`collector`]: the collector under a stream of spans;
 //! - [`proxy`]: the gateway compared with nginx, HAProxy, Envoy and grpc-gateway;
 //! - [`mesh`]: the control plane of the mesh with many proxies;
@@ -57,6 +58,7 @@ mod mesh;
 mod nacos;
 mod proxy;
 mod services;
+mod soak;
 
 mod command;
 
@@ -66,8 +68,8 @@ use mimalloc::MiMalloc;
 
 use crate::{
     command::{
-        Causes, EtcdBenchmark, Full, Growth, Mesh, Micro, Nacos, One, Orders, Proxy, Quick,
-        Scenarios, Services, Spans,
+        Causes, EtcdBenchmark, Full, Growth, Idle, Mesh, Micro, Nacos, One, Orders, Proxy, Quick,
+        Scenarios, Services, SoakRun, Spans,
     },
     scratch::Scratch,
 };
@@ -111,6 +113,11 @@ enum Command {
     /// Order chain of `catena up` and the SQL queue, about 12 minutes; writes the report to
     /// benches/results
     Orders(Orders),
+    /// Idle `catena up` compared with three idle members of etcd, about 6 minutes; writes the report to
+    /// benches/results
+    Idle(Idle),
+    /// Mixed load on `catena up` while members are killed, one hour; writes the report to benches/results
+    Soak(SoakRun),
     /// Collector at 5,000 spans per second, about 5 minutes; writes the report to benches/results
     Spans(Spans),
     /// Control plane of the mesh with 1,000 services and 2,000 simulated proxies, about 2 minutes;
@@ -146,6 +153,8 @@ fn main() -> Result<()> {
         Command::Micro(micro) => micro.run(),
         Command::Services(services) => services.run(),
         Command::Orders(orders) => orders.run(),
+        Command::Idle(idle) => idle.run(),
+        Command::Soak(soak) => soak.run(),
         Command::Spans(spans) => spans.run(),
         Command::Mesh(mesh) => mesh.run(),
         Command::Nacos(nacos) => nacos.run(),

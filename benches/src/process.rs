@@ -116,6 +116,24 @@ impl Servers {
         Ok(())
     }
 
+    /// The bytes that the servers have written to disks so far.
+    pub(crate) fn written_bytes(&self) -> Result<u64> {
+        let written = |pid| {
+            let io = fs::read_to_string(format!("/proc/{pid}/io"))?;
+            let bytes = io
+                .lines()
+                .find_map(|line| line.strip_prefix("write_bytes: "));
+            Ok(bytes.context("no write_bytes")?.parse::<u64>()?)
+        };
+        self.pids.iter().map(written).sum()
+    }
+
+    /// The number of their open files.
+    pub(crate) fn open_files(&self) -> Result<usize> {
+        let count = |pid| Ok(fs::read_dir(format!("/proc/{pid}/fd"))?.count());
+        self.pids.iter().map(count).sum()
+    }
+
     fn memory_bytes(&self, field: &str) -> Result<u64> {
         self.pids.iter().map(|pid| memory_bytes(*pid, field)).sum()
     }

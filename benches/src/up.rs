@@ -27,7 +27,7 @@ pub(crate) struct Up {
     up: Child,
     pub(crate) dir: TempDir,
     client: WebClient,
-    /// The client port of the first member. Those of the others are 2 and 4 higher.
+    /// The client port of the first member.
     pub(crate) store_port: u16,
     gateway_port: u16,
 }
@@ -49,7 +49,7 @@ impl Up {
             .stdout(Stdio::null())
             .spawn()?;
         let client = WebClient::new(&"http://127.0.0.1".parse()?).map_err(anyhow::Error::msg)?;
-        let this = Self {
+        let mut this = Self {
             up,
             dir,
             client,
@@ -59,7 +59,7 @@ impl Up {
         let begun = Instant::now();
         while let Err(error) = this.stock_up().await {
             ensure!(
-                begun.elapsed() < START_TIMEOUT,
+                begun.elapsed() < START_TIMEOUT && this.up.try_wait()?.is_none(),
                 "`catena up` does not start: {error}"
             );
             sleep(Duration::from_millis(500)).await;
@@ -148,8 +148,10 @@ impl Up {
 
 impl Drop for Up {
     fn drop(&mut self) {
-        let up = rustix::process::Pid::from_child(&self.up);
-        let _has_exited = rustix::process::kill_process(up, rustix::process::Signal::INT);
-        let _has_exited = self.up.wait();
+        if let Ok(None) = self.up.try_wait() {
+            let up = rustix::process::Pid::from_child(&self.up);
+            let _has_exited = rustix::process::kill_process(up, rustix::process::Signal::INT);
+            let _has_exited = self.up.wait();
+        }
     }
 }
