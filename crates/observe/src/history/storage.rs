@@ -57,6 +57,8 @@ struct Storage {
     writer: i64,
     read_ms: Option<i64>,
     written_ms: i64,
+    /// The start of the newest bucket, and its operations in the file.
+    last_written: Option<(i64, u64)>,
 }
 
 impl Storage {
@@ -68,6 +70,7 @@ impl Storage {
             writer: rand::random(),
             read_ms: None,
             written_ms: 0,
+            last_written: None,
         }
     }
 
@@ -79,9 +82,20 @@ impl Storage {
         }
         let mut changed = self.history.coarse();
         changed.retain(|bucket| bucket.end_ms >= self.written_ms && !bucket.series.is_empty());
+        let count = |bucket: &Bucket| {
+            bucket
+                .series
+                .values()
+                .fold(0_u64, |sum, it| sum.wrapping_add(it.count))
+        };
+        let last = changed.last().map(|it| (it.start_ms, count(it)));
+        // A bucket without new figures is written once more at its end, which then becomes known.
+        changed
+            .retain(|it| it.end_ms <= now || Some((it.start_ms, count(it))) != self.last_written);
         if !changed.is_empty() {
             self.write(&changed, now).await?;
         }
+        self.last_written = last;
         self.written_ms = now;
         Ok(())
     }
