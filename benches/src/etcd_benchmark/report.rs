@@ -73,7 +73,10 @@ fn row(rounds: &[&Outcome]) -> String {
     };
     let Outcome { security, case, .. } = rounds[0];
     let ratio = spread(&|it| it.catena.cpu_us / it.etcd.cpu_us);
-    let goal = if case.clients < 1000 { 0.5 } else { 0.4 };
+    let goal = match case.is_put && case.clients == 1000 {
+        true => 0.33,
+        false => 0.4,
+    };
     format!(
         "| {} | {} | {} | {} | ≤ {goal} | {} | {} | {} | {} | {} |\n",
         if case.is_put {

@@ -71,7 +71,8 @@ impl Case {
     /// The highest ratio of Catena's CPU time per request to that of a peer.
     pub(super) fn goal(self) -> Option<(f64, Proxy)> {
         match self {
-            Case::Small | Case::Large => Some((1.3, Proxy::Nginx)),
+            Case::Small => Some((1.15, Proxy::Nginx)),
+            Case::Large => Some((1.1, Proxy::Nginx)),
             Case::Token | Case::TokenLarge => Some((1.5, Proxy::Nginx)),
             Case::Grpc => Some((0.7, Proxy::Envoy)),
             Case::RestToGrpc => Some((0.5, Proxy::GrpcGateway)),

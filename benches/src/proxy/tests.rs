@@ -58,15 +58,15 @@ fn only_loads_without_errors_are_reported() {
     let h2load = parse_h2load(H2LOAD, H2LOAD_LOG, 14).unwrap();
     assert_eq!((wrk.requests, h2load.requests), (55592, 2));
     let text = tables(&[
-        outcome(Case::Small, Proxy::Catena, [12.0, 40.0, 33.0], wrk),
+        outcome(Case::Small, Proxy::Catena, [11.0, 40.0, 33.0], wrk),
         outcome(Case::Small, Proxy::Nginx, [10.0, 20.0, 30.0], wrk),
         outcome(Case::Large, Proxy::Catena, [1.0; 3], wrk),
         outcome(Case::Grpc, Proxy::Catena, [8.0; 3], h2load),
         outcome(Case::Grpc, Proxy::Envoy, [10.0; 3], h2load),
     ]);
     for row in [
-        "| small JSON | nginx | ≤ 1.3 | 1.20 (1.10–2.00) | met |",
-        "| 64 KiB | nginx | ≤ 1.3 |  | not measured |",
+        "| small JSON | nginx | ≤ 1.15 | 1.10 (1.10–2.00) | met |",
+        "| 64 KiB | nginx | ≤ 1.1 |  | not measured |",
         "| gRPC passed through | Envoy | ≤ 0.7 | 0.80 (0.80–0.80) | **missed** |",
         "| small JSON | Catena | 33.0 |  | 55412 | 0.97 | 1.5 | 12.0 |",
         "| gRPC passed through | Envoy | 10.0 | 0.80 (0.80–0.80) | 2 | 2.52 | 1.5 |  |",
