@@ -25,6 +25,7 @@ mod incarnations;
 mod level;
 mod network;
 mod peer_connection;
+mod reused_stream;
 mod server;
 mod sessions;
 mod status;

@@ -46,6 +46,7 @@ use super::{
     dial::{dial, uses_tls},
     incarnations::IncarnationCheck,
     network::TransportShared,
+    reused_stream::ReusedStreams,
     status::{from_status, is_unknown_session},
 };
 use crate::{CUSTOM_METHOD_MIN, runtime::timeout, wire::method};
@@ -101,6 +102,7 @@ struct OpenConnection {
     url: String,
     client: PeerClient<Channel>,
     session: MetadataValue<Ascii>,
+    streams: ReusedStreams,
     silent_calls: AtomicU32,
 }
 
@@ -185,13 +187,14 @@ impl PeerConnection {
             let connected = timeout(clock.as_ref(), left(), self.connected()).await;
             let connection = connected
                 .unwrap_or_else(|| Err(NetError::Unreachable("still connecting".to_owned())))?;
-            let mut client = connection.client.clone();
-            let body = body.clone();
-            let request = connection.request(Frame { method, body });
-            match timeout(clock.as_ref(), left(), client.call(request)).await {
+            let call = connection.call(Frame {
+                method,
+                body: body.clone(),
+            });
+            match timeout(clock.as_ref(), left(), call).await {
                 Some(Ok(answer)) => {
                     connection.silent_calls.store(0, Ordering::Relaxed);
-                    return Ok(answer.into_inner().body);
+                    return Ok(answer);
                 }
                 Some(Err(status)) => {
                     let error = self.call_failed(&connection, &status);
@@ -322,6 +325,18 @@ impl PeerConnection {
 }
 
 impl OpenConnection {
+    async fn call(&self, frame: Frame) -> Result<Bytes, Status> {
+        if let Some(answer) = self
+            .streams
+            .call(&self.client, &self.session, frame.clone())
+            .await
+        {
+            return Ok(answer);
+        }
+        let answer = self.client.clone().call(self.request(frame)).await?;
+        Ok(answer.into_inner().body)
+    }
+
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request
@@ -406,6 +421,7 @@ impl Inner {
             url: url.to_owned(),
             client,
             session,
+            streams: ReusedStreams::default(),
             silent_calls: AtomicU32::new(0),
         })
     }

@@ -27,7 +27,7 @@ use super::{
     sessions::Sessions,
     status::{from_status, to_status},
 };
-use crate::{Node, Observer};
+use crate::{Node, Observer, wire::method};
 
 /// Largest handshake message: it has a few numbers.
 const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
@@ -63,6 +63,7 @@ impl Transport {
             node: node.clone(),
         };
         let peers = PeerServer::new(PeerRpcService {
+            node: node.clone(),
             service: node.service(),
             observer: self.shared.observer.clone(),
         })
@@ -113,9 +114,31 @@ fn authenticate(sessions: &Sessions, mut request: Request<()>) -> Result<Request
 }
 
 /// Passes calls to the service of the member.
+#[derive(Clone)]
 struct PeerRpcService {
+    node: Node,
     service: Arc<dyn Service>,
     observer: Arc<dyn Observer>,
+}
+
+impl PeerRpcService {
+    async fn answer(&self, from: u64, Frame { method, body }: Frame) -> Result<Frame, Status> {
+        self.observer.peer_received(from, body.len());
+        let answer = self.service.call(from, method, body).await;
+        let body = answer.map_err(to_status)?;
+        self.observer.peer_sent(from, body.len());
+        Ok(Frame { method, body })
+    }
+
+    /// The stream ends when the member stops, because the server waits for all of its streams.
+    fn answer_all(&self, from: u64, calls: Streaming<Frame>) -> <Self as Peer>::StreamStream {
+        let (this, node) = (Arc::new(self.clone()), self.node.clone());
+        let calls = calls.take_until(async move { node.stopped().await });
+        Box::pin(calls.then(move |call| {
+            let this = this.clone();
+            async move { this.answer(from, call?).await }
+        }))
+    }
 }
 
 #[allow(clippy::result_large_err, reason = "statuses are what tonic returns")]
@@ -130,12 +153,9 @@ fn caller<T>(request: &Request<T>) -> Result<u64, Status> {
 impl Peer for PeerRpcService {
     async fn call(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         let from = caller(&request)?;
-        let Frame { method, body } = request.into_inner();
-        self.observer.peer_received(from, body.len());
-        let answer = self.service.call(from, method, body).await;
-        let body = answer.map_err(to_status)?;
-        self.observer.peer_sent(from, body.len());
-        Ok(Response::new(Frame { method, body }))
+        Ok(Response::new(
+            self.answer(from, request.into_inner()).await?,
+        ))
     }
 
     type StreamStream = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
@@ -150,6 +170,9 @@ impl Peer for PeerRpcService {
             .get(METHOD_KEY)
             .and_then(|method| method.to_str().ok()?.parse().ok())
             .ok_or_else(|| Status::invalid_argument("the stream names no method"))?;
+        if method == method::CALLS {
+            return Ok(Response::new(self.answer_all(from, request.into_inner())));
+        }
         let (tx, answers) = mpsc::channel::<Bytes>(STREAM_FRAMES_MAX);
         let (frames, rx) = mpsc::channel(STREAM_FRAMES_MAX);
         // Both tasks end with the stream: the first when the caller drops it, the second when the

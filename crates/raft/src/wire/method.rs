@@ -22,6 +22,8 @@ pub(crate) const MEMBERS: u32 = 9;
 pub(crate) const GET_VOTE: u32 = 10;
 /// Exchanges the level of the cluster. Members of level 0 do not know this method.
 pub(crate) const LEVEL: u32 = 11;
+/// A stream of calls, each with its own method. The transport serves it.
+pub(crate) const CALLS: u32 = 12;
 
 /// The beginning of the text with which all versions refuse a method that they do not have.
 const UNKNOWN_METHOD: &str = "unknown method";

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catena_raft::transport::{ClusterInfo, discover};
+use catena_runtime::Network;
 use catena_tls::TlsContext;
 use framework::until;
+use futures_util::FutureExt;
 
 use crate::cluster::{TestCluster, TestMember, listen, put, put_with_retry};
 
@@ -30,6 +32,25 @@ async fn three_members_write_read_and_agree() {
         hashes.windows(2).all(|pair| pair[0] == pair[1])
     })
     .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn answer_to_a_cancelled_call_reaches_no_later_call() {
+    const READ_INDEX: u32 = 8;
+    const GET_VOTE: u32 = 10;
+    let cluster = TestCluster::new(2).await;
+    let (from, to) = (&cluster.running[0], cluster.running[1].identity.member_id);
+    put_with_retry(&from.node, "key").await;
+    let call = |method| {
+        from.transport
+            .call(to, method, Bytes::new(), Duration::from_secs(60))
+    };
+    for _ in 0..20 {
+        let vote = call(GET_VOTE).await.unwrap();
+        let _cancelled = call(GET_VOTE).now_or_never();
+        assert_ne!(call(READ_INDEX).await.unwrap(), vote);
+    }
     cluster.stop().await;
 }
 
