@@ -48,7 +48,7 @@ impl Progress {
 /// When a job runs.
 #[derive(Clone, Copy, Debug)]
 pub enum Schedule {
-    /// After each signal of the database with this name, and about once a second.
+    /// After each signal of the database with this name, and about once a second: see [`Job::has_later_work`].
     Signal(&'static str),
     /// With this pause.
     Every(Duration),
