@@ -174,6 +174,11 @@ impl Node {
         status
     }
 
+    /// Whether the cluster has no other member.
+    pub fn is_single_member(&self) -> bool {
+        self.inner.shared.applier.single_member.is_single()
+    }
+
     /// The current leader, as it changes.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.shared.leadership.clone()

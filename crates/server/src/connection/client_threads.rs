@@ -4,6 +4,9 @@
 //! ready before it writes to the connection, so one system call sends many responses. With a
 //! work-stealing runtime, each response would need its own system call, which is the largest part
 //! of the cost of a small read.
+//!
+//! With several members, consensus takes about half of the CPU time, so new connections avoid as many
+//! threads as it has. Fewer threads wake each other less often, and their batches are larger.
 
 use std::{io, sync::Arc, thread};
 
@@ -19,6 +22,9 @@ const CLIENT_THREADS_MAX: usize = 16;
 /// The threads that serve clients. Dropping this stops them and aborts their tasks.
 pub(crate) struct ClientThreads {
     threads: Vec<ClientThread>,
+    /// How many of the threads get connections if the cluster has several members.
+    used_in_cluster: usize,
+    node: Node,
     _stop_on_drop: DropGuard,
 }
 
@@ -32,7 +38,7 @@ pub(crate) struct ClientThread {
 
 impl ClientThreads {
     /// Starts one thread per core.
-    pub(crate) fn start(node: &Node) -> Self {
+    pub(crate) fn start(node: &Node, consensus_threads: usize) -> Self {
         let stop = CancellationToken::new();
         let cores = thread::available_parallelism().map_or(1, usize::from);
         let threads = (0..cores.min(CLIENT_THREADS_MAX)).map(|_| {
@@ -41,6 +47,8 @@ impl ClientThreads {
         });
         Self {
             threads: threads.collect(),
+            used_in_cluster: cores.saturating_sub(consensus_threads).max(1),
+            node: node.clone(),
             _stop_on_drop: stop.drop_guard(),
         }
     }
@@ -48,7 +56,11 @@ impl ClientThreads {
     /// The thread with the fewest connections.
     pub(crate) fn least_loaded(&self) -> ClientThread {
         let load = |thread: &&ClientThread| Arc::strong_count(&thread.load);
-        let least = self.threads.iter().min_by_key(load);
+        let used = match self.node.is_single_member() {
+            true => self.threads.len(),
+            false => self.used_in_cluster,
+        };
+        let least = self.threads.iter().take(used).min_by_key(load);
         least.expect("there is at least one thread").clone()
     }
 }

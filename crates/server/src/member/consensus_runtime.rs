@@ -19,6 +19,12 @@ const WORKERS_MAX: usize = 4;
 /// Blocking tasks that still run after this time are abandoned.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The number of threads of the runtime.
+pub(super) fn consensus_threads() -> usize {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    (cores / 4).clamp(1, WORKERS_MAX)
+}
+
 /// The runtime. Dropping it aborts its tasks.
 pub(crate) struct ConsensusRuntime {
     /// `None` once the runtime is being shut down.
@@ -29,9 +35,8 @@ pub(crate) struct ConsensusRuntime {
 impl ConsensusRuntime {
     /// Starts the threads.
     pub(crate) fn start() -> Self {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
         let runtime = runtime::Builder::new_multi_thread()
-            .worker_threads((cores / 4).clamp(1, WORKERS_MAX))
+            .worker_threads(consensus_threads())
             .thread_name("consensus")
             .enable_all()
             .build()

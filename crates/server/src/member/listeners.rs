@@ -7,7 +7,7 @@ use catena_runtime::{Runtime, Task};
 use catena_text::MemberUrl;
 use catena_tls::TlsContext;
 
-use super::StartError;
+use super::{StartError, consensus_runtime::consensus_threads};
 use crate::{
     MemberOptions, Url,
     config::ServerConfig,
@@ -153,7 +153,7 @@ pub(super) fn serve_clients(
         ),
     ];
     let mut tasks = Vec::new();
-    let threads = Arc::new(ClientThreads::start(&server.node));
+    let threads = Arc::new(ClientThreads::start(&server.node, consensus_threads()));
     for (listeners, handlers, traffic, limit) in ports {
         let handlers = Arc::new(handlers);
         for port in listeners {
