@@ -22,6 +22,8 @@ pub(super) struct AttemptTrace {
     deadline: Option<Instant>,
     /// The time until the head of the response.
     pub(super) latency: Option<Duration>,
+    /// Whether the attempt has failed, although the balancer takes it for a success.
+    pub(super) has_failed: bool,
 }
 
 impl AttemptTrace {
@@ -54,6 +56,7 @@ impl AttemptTrace {
             picked: picked.clone(),
             deadline: call.deadline,
             latency: None,
+            has_failed: false,
         })
     }
 
@@ -72,7 +75,7 @@ impl AttemptTrace {
     pub(super) fn finish(self, class: Class, started: Instant) {
         let is_overdue = |deadline| Instant::now() + DEADLINE_TOLERANCE >= deadline;
         let failure = match class {
-            Class::Success => None,
+            Class::Success => self.has_failed.then_some("CALL_FAILED"),
             Class::Unreachable => Some("UNREACHABLE"),
             _ if self.deadline.is_some_and(is_overdue) => Some("DEADLINE_EXCEEDED"),
             Class::Failure => Some("CALL_FAILED"),

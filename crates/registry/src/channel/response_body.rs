@@ -45,6 +45,16 @@ struct Call {
     timer: Option<Pin<Box<Sleep>>>,
 }
 
+impl Call {
+    /// `UNKNOWN` is the status of an exception in Java, and of a plain error in Go. It counts in figures and
+    /// alerts. The balancer ignores it, because the request may be its cause.
+    fn count_unknown_status(&mut self, headers: &HeaderMap) {
+        if let (Protocol::Grpc, Some(trace)) = (self.protocol, &mut self.guard.trace) {
+            trace.has_failed |= header_number(headers, &GRPC_STATUS) == Some(2);
+        }
+    }
+}
+
 impl ResponseBody {
     /// Continues a call whose response has started.
     pub(super) fn start(
@@ -55,7 +65,7 @@ impl ResponseBody {
         deadline: Option<Instant>,
     ) -> http::Response<Self> {
         let (parts, inner) = response.into_parts();
-        let call = Call {
+        let mut call = Call {
             guard,
             picked,
             protocol,
@@ -63,6 +73,7 @@ impl ResponseBody {
             deadline,
             timer: None,
         };
+        call.count_unknown_status(&parts.headers);
         let mut body = Self {
             inner,
             call: Some(call),
@@ -153,8 +164,9 @@ impl Body for ResponseBody {
                 Poll::Ready(Some(Err(Error::Deadline)))
             }
             Some(Ok(frame)) => {
-                let call = self.call.as_ref();
+                let call = self.call.as_mut();
                 if let (Some(call), Some(trailers)) = (call, frame.trailers_ref()) {
+                    call.count_unknown_status(trailers);
                     let outcome = trailers_outcome(call.protocol, trailers);
                     match outcome {
                         Some(outcome) => self.finish_with(outcome),

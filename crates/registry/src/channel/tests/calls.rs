@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use catena_telemetry::trace::{Kind, Recorder, Sampling, SpanKind};
 use futures_util::stream;
 use http_body_util::{BodyExt, Empty, StreamBody};
 use hyper::body::Frame;
@@ -53,6 +54,32 @@ async fn calls_reach_every_instance() {
             .iter()
             .all(|view| view.in_flight == 0 && view.rtt.is_some())
     );
+}
+
+#[tokio::test]
+async fn status_unknown_counts_in_figures_and_ejects_no_instance() {
+    let servers = [Server::start("a").await, Server::start("b").await];
+    let list = List::of(&[servers[0].instance(), servers[1].instance()]);
+    let channel = list.channel(options());
+    let client = Client::new(channel.clone());
+    let recorder = Recorder::new(Sampling::default());
+    recorder.start_figures();
+    let span = recorder.tracer("caller").accept(None, SpanKind::Server);
+    span.scope(async {
+        for _ in 0..40 {
+            assert_eq!(
+                client.call("Throw").await.unwrap_err().code(),
+                Code::Unknown
+            );
+        }
+    })
+    .await;
+    let calls = recorder
+        .take_figures()
+        .into_iter()
+        .filter(|it| it.kind == Kind::Call);
+    assert_eq!(calls.map(|it| it.errors).sum::<u32>(), 40);
+    assert!(servers.iter().all(|server| server.calls() == 20));
 }
 
 #[tokio::test]

@@ -195,6 +195,7 @@ async fn answer(shared: Arc<Shared>, request: Request<Body>) -> Response<Body> {
         return Status::cancelled(error.to_string()).into_http();
     }
     match method {
+        "Throw" => Status::unknown("exception").into_http(),
         "Hang" => std::future::pending().await,
         "HangInBody" => {
             let hangs = stream::pending::<Result<Frame<Bytes>, Status>>().map(move |frame| {
