@@ -3,7 +3,7 @@
 //! A lease is a row with its holder and its end, by the database's clock. It is not in the store, so
 //! that messages keep flowing while the store is down.
 //!
-//! With SQLite, the holder does not renew the row, and keeps the lease for as long as its [`Pulse`] beats.
+//! With SQLite, the holder does not renew the row, and keeps the lease by renewing its [`LeaseLocks`].
 //! A process of 0.3.0 knows only the row, so it takes the lease and keeps it.
 
 use std::time::Duration;
@@ -13,7 +13,7 @@ use catena_middleware::error::Result;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Database, FromRow, millis, pulse::Pulse, row, values};
+use crate::{Database, FromRow, lease_locks::LeaseLocks, millis, row, values};
 
 /// The longest lease that the settings allow.
 const DURATION_MAX: Duration = Duration::from_secs(300);
@@ -40,23 +40,24 @@ impl Lease {
         let (sender, receiver) = watch::channel(false);
         let task = async move {
             let (name, holder) = (database.owner(), rand::random());
-            let mut pulse = Pulse::open(&database);
+            let mut lease_locks = LeaseLocks::open(&database);
             let is_free = |found: i64, rest_ms| found == holder || !is_running(rest_ms, duration);
             let mut is_held = false;
             while !stop.is_cancelled() {
                 let was_held = is_held;
                 // The work that needs the lease reports the errors of the database.
-                is_held = if was_held && pulse.as_mut().is_some_and(Pulse::beat) {
+                is_held = if was_held && lease_locks.as_mut().is_some_and(LeaseLocks::renew) {
                     matches!(read(&database, name).await, Ok(Some(row)) if row.holder == holder)
-                } else if !was_held && pulse.as_mut().is_some_and(|it| it.is_alive(duration)) {
+                } else if !was_held && lease_locks.as_mut().is_some_and(|it| it.is_alive(duration))
+                {
                     false
                 } else {
                     let acquired = acquire(&database, name, holder, duration, &is_free);
                     matches!(acquired.await, Ok(Some(_)))
                 };
-                match &mut pulse {
-                    Some(pulse) if is_held && !was_held => _ = pulse.beat(),
-                    Some(pulse) if was_held && !is_held => pulse.stop(),
+                match &mut lease_locks {
+                    Some(lease_locks) if is_held && !was_held => _ = lease_locks.renew(),
+                    Some(lease_locks) if was_held && !is_held => lease_locks.stop(),
                     Some(_) | None => {}
                 }
                 sender.send_replace(is_held);

@@ -67,13 +67,13 @@ mod hash;
 mod identity;
 mod ids;
 mod lease;
+mod lease_locks;
 mod message;
 mod message_trace;
 mod open;
 #[doc(hidden)]
 pub mod outbox;
 mod pools;
-mod pulse;
 #[cfg_attr(not(feature = "database-servers"), path = "no_servers.rs")]
 mod servers;
 mod shards;

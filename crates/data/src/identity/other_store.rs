@@ -2,19 +2,19 @@
 //!
 //! An example is `catena dev` in a shell with the variables of production. It would send production's
 //! outbox to its own queue. Its store knows nothing of the database, but the lease of the relay in the
-//! database is being renewed, in its row or by its [`Pulse`].
+//! database is being renewed, in its row or by its [`LeaseLocks`].
 
 use std::time::Duration;
 
 use catena_middleware::error::Result;
 
 use super::claim::Finding;
-use crate::{Access, Database, lease::is_running, now_ms, pulse::Pulse, values};
+use crate::{Access, Database, lease::is_running, lease_locks::LeaseLocks, now_ms, values};
 
 pub(super) struct OtherStore {
     database: Database,
-    pulse: Option<Pulse>,
-    /// The end of the lease and the locks of its pulse at the last look.
+    lease_locks: Option<LeaseLocks>,
+    /// The end of the lease and its file locks at the last look.
     last: Option<(Option<i64>, [bool; 2])>,
     /// A lease that is not renewed may be left from a crash.
     was_renewed: bool,
@@ -25,7 +25,7 @@ impl OtherStore {
     pub(super) fn new(database: &Database, service: &str) -> Option<Self> {
         (database.owner() == service).then(|| Self {
             database: database.patient(),
-            pulse: Pulse::open(database),
+            lease_locks: LeaseLocks::open(database),
             last: None,
             was_renewed: false,
         })
@@ -33,7 +33,11 @@ impl OtherStore {
 
     /// Call it while the store has no keys of the service.
     pub(super) async fn step(&mut self) -> Finding {
-        let locks = self.pulse.as_ref().map(Pulse::locks).unwrap_or_default();
+        let locks = self
+            .lease_locks
+            .as_ref()
+            .map(LeaseLocks::locks)
+            .unwrap_or_default();
         let seen = lease_end(&self.database).await.map(|end| (end, locks));
         let is_free = seen.as_ref().is_ok_and(|seen| *seen == (None, [false; 2]));
         if let (Ok(seen), false) = (seen, is_free) {

@@ -251,7 +251,7 @@ impl Queue for SqlQueue {
         }
         let (mut tx, mut group) = self.lock_empty_group(topic, name).await?;
         if !group.members.is_empty() {
-            // A member whose lease has ended may only rest. If so, it joins again after its removal.
+            // A member whose lease has ended may just be idle. If so, it joins again after its removal.
             group.members.clear();
             tx.signal(topic);
             group.save(tx, topic, name).await?;

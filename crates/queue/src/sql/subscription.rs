@@ -1,6 +1,6 @@
 //! [`SqlSubscription`]: a member of a consumer group.
 //!
-//! A member that is alone and has no messages rests: it lets its lease end, and so writes nothing. Another
+//! A member that is alone and has no messages is idle: it lets its lease end, and so writes nothing. Another
 //! member may then take its partitions, so it checks the group before it receives messages again.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -44,7 +44,7 @@ pub(super) struct SqlSubscription {
     /// The size of the last batch.
     received: usize,
     is_caught_up: bool,
-    is_resting: bool,
+    is_idle: bool,
     /// The checks that were skipped, because the database had not changed.
     skipped: u64,
 }
@@ -78,7 +78,7 @@ impl SqlSubscription {
             next_check: Instant::now(),
             received: 0,
             is_caught_up: false,
-            is_resting: false,
+            is_idle: false,
             skipped: 0,
         };
         let topic = this.read_topic().await?;
@@ -114,7 +114,7 @@ impl SqlSubscription {
             group.save(tx, &self.topic, &self.group).await?;
         }
         self.follow(&group);
-        self.is_resting = !is_needed && group.members.len() == 1;
+        self.is_idle = !is_needed && group.members.len() == 1;
         self.on_check();
         Ok(())
     }
@@ -126,7 +126,7 @@ impl SqlSubscription {
 
     /// Waits for a reason to read, or until the next check. Returns `false` if the database has not changed.
     async fn wait(&mut self) -> bool {
-        if self.is_resting {
+        if self.is_idle {
             match timeout_at(self.next_check, self.listener.wait_for_write()).await {
                 Ok(true) => return true,
                 Ok(false) => {}
@@ -144,7 +144,7 @@ impl SqlSubscription {
 
     async fn read(&mut self) -> Result<Vec<Delivery>> {
         let topic = self.read_topic().await?;
-        if self.is_resting || Instant::now() >= self.next_check {
+        if self.is_idle || Instant::now() >= self.next_check {
             self.check_group(&topic).await?;
         }
         let waiting = self.positions.iter().filter_map(|(&partition, position)| {

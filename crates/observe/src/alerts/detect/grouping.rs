@@ -53,7 +53,7 @@ impl Grouping<'_> {
     /// - An outage or a full disk must notify even if an earlier incident is open or silenced, so it only
     ///   joins alerts that begin at the same time, or that the same fault has raised.
     /// - Members, disks, certificates and backups can alert for days, so they would collect unrelated alerts.
-    /// - What fails just after a member has probably failed with its machine.
+    /// - Services that fail just after a member probably ran on its machine, so their alerts join its incident.
     fn is_related(&self, incident: &Incident, finding: &Finding, causes: &[Cause]) -> bool {
         let alert = &finding.alert;
         let has =
@@ -62,19 +62,19 @@ impl Grouping<'_> {
         let is_repeated = incident.alerts.iter().any(|it| {
             it.key() == alert.key() && it.resolved_ms >= Some(alert.started_ms - RELAPSE_MS)
         });
-        let (age_ms, is_heard) = (
+        let (age_ms, is_not_silenced) = (
             alert.started_ms - incident.opened_ms,
             !self.silenced.contains(&incident.id),
         );
         let is_after_member =
-            |limit_ms| is_heard && age_ms <= limit_ms && has(|it| it == AlertKind::Member);
+            |limit_ms| is_not_silenced && age_ms <= limit_ms && has(|it| it == AlertKind::Member);
         match alert.kind {
             AlertKind::Service if is_after_member(REGISTRY_DELAY_MS) => true,
             kind if is_symptom(kind) && is_after_member(SPREAD_MS) => true,
             AlertKind::Member if !has(|it| !is_symptom(it)) => {
-                is_heard && incident.opened_ms >= finding.onset_ms
+                is_not_silenced && incident.opened_ms >= finding.onset_ms
             }
-            AlertKind::Service if is_repeated => is_heard,
+            AlertKind::Service if is_repeated => is_not_silenced,
             AlertKind::Service if !has(AlertKind::is_outage) => {
                 self.is_raised_by(incident, finding)
             }

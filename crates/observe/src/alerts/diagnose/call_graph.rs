@@ -60,7 +60,7 @@ impl<'a> CallGraph<'a> {
         let all = by_place(&periods);
         let node = |(place, figures): (&Place<'_>, &Vec<Figures>)| {
             let mut normal: Vec<Sample> = figures.iter().map(sample).collect();
-            // A new instance, such as a canary, may have been faulty from its start. Until then, its service stands in.
+            // A new instance, such as a canary, may have been faulty from its start. So its baseline begins with that of its service.
             let service = match *place {
                 Place::Instance(service, _) => all.get(&Place::Service(service)),
                 Place::Call { to, .. } if !to.1.is_empty() => all.get(&Place::Callers(to.0)),

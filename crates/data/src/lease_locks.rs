@@ -1,4 +1,4 @@
-//! [`Pulse`]: shows the processes of one machine that the holder of a lease is alive, without any write.
+//! [`LeaseLocks`]: file locks that tell other processes, without a write, that the holder of a lease is alive.
 //!
 //! The holder has a lock on one of two files, and changes to the other file at each renewal. The kernel
 //! releases the lock of a process that dies. The lock of a process that stalls stays on one file.
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::{Database, murmur2};
 
-pub(crate) struct Pulse {
+pub(crate) struct LeaseLocks {
     files: [File; 2],
     /// The file that this process has locked last.
     own: usize,
@@ -21,8 +21,8 @@ pub(crate) struct Pulse {
     seen: Option<([bool; 2], Instant)>,
 }
 
-impl Pulse {
-    /// The pulse of the service that has opened an SQLite database.
+impl LeaseLocks {
+    /// The locks of the service that has opened an SQLite database.
     pub(crate) fn open(database: &Database) -> Option<Self> {
         Self::open_in(database.signals().directory()?, database.owner())
     }
@@ -45,7 +45,7 @@ impl Pulse {
     }
 
     /// Changes to the other file. Returns `false` if that fails.
-    pub(crate) fn beat(&mut self) -> bool {
+    pub(crate) fn renew(&mut self) -> bool {
         let is_locked = self.files[1 - self.own].try_lock_shared().is_ok();
         if is_locked {
             let _released_at_the_end = self.files[self.own].unlock();
@@ -59,7 +59,7 @@ impl Pulse {
         self.seen = None;
     }
 
-    /// Which files other processes have locked. Only for a process that does not beat.
+    /// Which files other processes have locked. Only for a process that holds neither lock.
     pub(crate) fn locks(&self) -> [bool; 2] {
         self.files.each_ref().map(|file| match file.try_lock() {
             Ok(()) => file.unlock().is_err(),
@@ -88,14 +88,14 @@ mod tests {
     async fn a_holder_that_stalls_or_dies_is_not_alive() {
         let dir = tempfile::tempdir().unwrap();
         let [mut stalled, mut next, mut observer] =
-            [(); 3].map(|()| Pulse::open_in(dir.path(), "a").unwrap());
+            [(); 3].map(|()| LeaseLocks::open_in(dir.path(), "a").unwrap());
         assert!(!observer.is_alive(LIMIT));
-        assert!(stalled.beat() && observer.is_alive(LIMIT));
+        assert!(stalled.renew() && observer.is_alive(LIMIT));
         advance(LIMIT).await;
         assert!(!observer.is_alive(LIMIT));
-        assert!(next.beat());
+        assert!(next.renew());
         for _ in 0..4 {
-            assert!(next.beat() && observer.is_alive(LIMIT));
+            assert!(next.renew() && observer.is_alive(LIMIT));
             advance(LIMIT / 2).await;
         }
         stalled.stop();
