@@ -230,10 +230,12 @@ mod tests {
     async fn a_connection_returns_after_its_abandoned_statement() {
         let pool = pool(1);
         let mut connection = pool.acquire(LONG).await.unwrap();
-        let abandoned = query(&mut connection, ENDLESS, Duration::from_secs(1));
+        let (begun, limit) = (Instant::now(), Duration::from_secs(1));
+        let abandoned = query(&mut connection, ENDLESS, limit);
         assert!(futures_util::FutureExt::now_or_never(abandoned).is_none());
         drop(connection);
         let mut connection = pool.acquire(LONG).await.unwrap();
+        assert!(Instant::now() >= begun + limit);
         assert_eq!(query(&mut connection, "SELECT 1", LONG).await.unwrap(), [1]);
     }
 
