@@ -93,14 +93,9 @@ impl Current {
     }
 
     pub(crate) fn is_editable(&self) -> bool {
-        // A text area has one kind of line ends.
-        let is_plain = |text: &str| match text.contains("\r\n") {
-            true => text
-                .split("\r\n")
-                .all(|line| !line.contains(['\0', '\r', '\n'])),
-            false => !text.contains(['\0', '\r']),
-        };
-        !self.is_hidden() && str::from_utf8(self.content()).is_ok_and(is_plain)
+        !self.is_hidden()
+            && str::from_utf8(self.content())
+                .is_ok_and(crate::sources::protected::survives_text_area)
     }
 }
 

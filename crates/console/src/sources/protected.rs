@@ -78,13 +78,16 @@ impl Protected {
     }
 }
 
+/// Whether a browser returns a text unchanged: it has one kind of line ends, and no other control characters than tabs.
+pub(crate) fn survives_text_area(text: &str) -> bool {
+    let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let mut characters = text.split(line_end).flat_map(str::chars);
+    characters.all(|c| c == '\t' || !c.is_control())
+}
+
 /// Returns a value as text, if a text area keeps all of its bytes.
 pub(crate) fn check_value(value: &[u8]) -> Result<&str> {
-    let is_plain = |text: &&str| {
-        let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
-        let mut characters = text.split(line_end).flat_map(str::chars);
-        text.len() <= VALUE_BYTES_MAX && characters.all(|c| c == '\t' || !c.is_control())
-    };
+    let is_plain = |text: &&str| text.len() <= VALUE_BYTES_MAX && survives_text_area(text);
     match str::from_utf8(value).ok().filter(is_plain) {
         Some(text) if has_signing_keys(text) => Err(failure(
             403,
