@@ -1,6 +1,6 @@
 //! [`Client`]: queries the collector.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use catena_app::{App, module::SharedKey};
@@ -11,7 +11,6 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use tokio::time::timeout;
 
 use crate::access::query_key;
 
@@ -21,9 +20,6 @@ static NO_COLLECTOR: Reason = Reason::new(
     "无法连接采集器，请用 `catena run collector` 启动",
     "cannot reach a collector: `catena run collector` starts one",
 );
-
-/// The time for a collector that is not in use. It may be down, and still registered.
-const STANDBY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client of the collector. Each module adds the methods for its queries.
 #[derive(Clone)]
@@ -48,7 +44,8 @@ impl Client {
     }
 
     /// Asks the collector in use, and then those on other machines, which have the data of the times when
-    /// they were in use. Fails if the first one fails, unless it only lacks what another one has.
+    /// they were in use. Fails if the first one fails, unless it only lacks what another one has. Another one
+    /// is left out if it is down, but not if it is slow.
     pub(crate) async fn ask_all<T, F>(&self, query: impl Fn(Self) -> F) -> Result<Vec<T>>
     where
         F: Future<Output = Result<T>>,
@@ -65,8 +62,10 @@ impl Client {
             Err(error) => return Err(error),
         };
         for _ in 1..self.collector.files_max() {
-            if let Ok(Ok(answer)) = timeout(STANDBY_TIMEOUT, query(client.clone())).await {
-                answers.push(answer);
+            match query(client.clone()).await {
+                Ok(answer) => answers.push(answer),
+                Err(error) if error.is(&reasons::DEADLINE_EXCEEDED) => return Err(error),
+                Err(_lacks_it_or_is_down) => {}
             }
         }
         lack.filter(|_| answers.is_empty()).map_or(Ok(answers), Err)
@@ -116,6 +115,7 @@ impl Client {
             StatusCode::BAD_REQUEST => &reasons::BAD_REQUEST,
             StatusCode::FORBIDDEN => &reasons::PERMISSION_DENIED,
             StatusCode::NOT_FOUND => &reasons::NOT_FOUND,
+            StatusCode::GATEWAY_TIMEOUT => &reasons::DEADLINE_EXCEEDED,
             _ => &reasons::UNAVAILABLE,
         };
         let error: Value = serde_json::from_slice(response.body()).unwrap_or_default();
