@@ -1,10 +1,10 @@
-//! Notifies a webhook when an incident opens, gets another first cause, or is resolved.
+//! Notifies a webhook when an incident opens, gets another first cause, spreads from a member to services, or is resolved.
 
 use serde_json::json;
 
 use super::receiver::{Failure, Receiver};
 use crate::alerts::{
-    Alerts, Incident,
+    AlertKind, Alerts, Incident,
     record::Sent,
     text::{advice_lines, cause_lines},
 };
@@ -55,10 +55,46 @@ fn next(incident: &Incident, known: &Sent) -> Option<Sent> {
         next.is_resolved |= is_wanted || !known.causes.is_empty();
     } else if !incident.is_silenced() && known.causes.len() < FIRING_MAX {
         let cause = incident.causes.first().map(|it| it.name.clone());
-        let cause = cause.unwrap_or_default();
+        let mut cause = cause.unwrap_or_default();
+        // A lost member stays the first cause, and is less urgent than the services that fail after it.
+        let mut are_members = incident
+            .alerts
+            .iter()
+            .map(|it| it.kind == AlertKind::Member);
+        if are_members.clone().any(|it| it) && !are_members.all(|it| it) {
+            cause += " and services";
+        }
         if !known.causes.contains(&cause) {
             next.causes.push(cause);
         }
     }
     (next != *known).then_some(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::alerts::{Alert, Signal};
+
+    #[test]
+    fn services_that_fail_after_a_member_are_notified_once() {
+        let (mut incident, mut known) = (Incident::default(), Sent::default());
+        let kinds = [AlertKind::Member, AlertKind::Errors, AlertKind::Latency];
+        let is_notified = kinds.map(|kind| {
+            incident.alerts.push(Alert {
+                kind,
+                service: String::new(),
+                route: String::new(),
+                started_ms: 0,
+                resolved_ms: None,
+                is_silenced: false,
+                signal: Signal::Check,
+                series: Vec::new(),
+                detail: String::new(),
+                advice: String::new(),
+            });
+            next(&incident, &known).map(|next| known = next).is_some()
+        });
+        assert_eq!(is_notified, [true, true, false]);
+    }
 }
