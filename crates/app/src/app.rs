@@ -236,11 +236,15 @@ impl App {
         if let Some(files) = tls_files {
             self.inner.resources.add_certificate(&service.name, files);
         }
+        let quiet_paths = service.quiet_paths;
         let started = RunningService {
             address,
             id,
             scheme: schemes.last().copied().unwrap_or(Scheme::Http),
-            routes: service.into_chained(&process)?.with_tracer(tracer),
+            routes: service
+                .into_chained(&process)?
+                .with_tracer(tracer)
+                .with_quiet_paths(quiet_paths),
         };
         if let Some(prepare) = before_serving {
             prepare(started.clone()).await;

@@ -54,6 +54,7 @@ pub struct Service {
     pub(crate) listen_flag: &'static str,
     pub(crate) should_register: bool,
     pub(crate) is_traced: bool,
+    pub(crate) quiet_paths: Option<&'static str>,
     pub(crate) registration: RegistrationSettings,
     pub(crate) gate: Option<Gate>,
     pub(crate) mesh_role: Role,
@@ -99,6 +100,7 @@ impl Service {
             listen_flag: "--listen",
             should_register: true,
             is_traced: true,
+            quiet_paths: None,
             registration: RegistrationSettings::default(),
             gate: None,
             mesh_role: Role::Member,
@@ -332,6 +334,14 @@ impl Service {
     #[must_use]
     pub fn without_traces(mut self) -> Self {
         self.is_traced = false;
+        self
+    }
+
+    /// Like [`without_traces`](Self::without_traces), for the paths with this prefix.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn quiet_paths(mut self, prefix: &'static str) -> Self {
+        self.quiet_paths = Some(prefix);
         self
     }
 

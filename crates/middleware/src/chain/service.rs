@@ -31,6 +31,7 @@ impl<S> Layer<S> for Chain {
                 find_rules: None,
                 trusted_proxies: None,
                 tracer: Tracer::default(),
+                quiet: None,
                 handler: None,
             }),
             inner: Some(inner),
@@ -75,6 +76,16 @@ impl<S> ChainService<S> {
     #[must_use]
     pub fn with_tracer(mut self, tracer: Tracer) -> Self {
         Arc::make_mut(&mut self.steps).tracer = tracer;
+        self
+    }
+
+    /// Requests whose paths have this prefix are not traced, and logged only if they fail. Call it after
+    /// [`with_tracer`](Self::with_tracer).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_quiet_paths(mut self, prefix: Option<&'static str>) -> Self {
+        let steps = Arc::make_mut(&mut self.steps);
+        steps.quiet = prefix.map(|it| (it, Tracer::quiet(steps.tracer.origin().service())));
         self
     }
 

@@ -41,6 +41,8 @@ pub(super) struct Steps {
     pub(super) find_rules: Option<FindRules>,
     pub(super) trusted_proxies: Option<TrustedProxies>,
     pub(super) tracer: Tracer,
+    /// A prefix of paths, and the tracer for them.
+    pub(super) quiet: Option<(&'static str, Tracer)>,
     pub(super) handler: Option<RequestHandler>,
 }
 
@@ -63,7 +65,11 @@ impl Steps {
             Some(_) => GrpcWebCall::begin(request),
             None => None,
         };
-        let context = RequestContext::with_tracer(request, &self.tracer);
+        let tracer = match &self.quiet {
+            Some((prefix, tracer)) if request.uri().path().starts_with(prefix) => tracer,
+            Some(_) | None => &self.tracer,
+        };
+        let context = RequestContext::with_tracer(request, tracer);
         let cors = self.cors.check(request);
         let peer = request.extensions().get().copied();
         let observer = RequestObserver::start(context.clone(), self.chain.metrics.clone(), peer);

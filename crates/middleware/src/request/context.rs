@@ -23,9 +23,8 @@ use crate::error::Error;
 /// value is `1`.
 pub const STALE: HeaderName = HeaderName::from_static("x-stale");
 
-/// The paths of health checks and of the order chain's reconciliation. They are not traced, and logged only if they fail.
+/// The paths of health checks. They are not traced, and logged only if they fail.
 const QUIET: [&str; 2] = ["/healthz", "/readyz"];
-const QUIET_PREFIXES: [&str; 2] = ["/grpc.health.v1.", "/catena.ledger.v1."];
 
 tokio::task_local! {
     static CURRENT: Arc<RequestContext>;
@@ -221,7 +220,7 @@ impl RequestContext {
 fn server_span(path: &str, headers: &HeaderMap, tracer: &Tracer) -> Span {
     let parent = trace::parent(headers);
     let service = tracer.origin().service();
-    if QUIET.contains(&path) || QUIET_PREFIXES.iter().any(|it| path.starts_with(it)) {
+    if QUIET.contains(&path) || path.starts_with("/grpc.health.v1.") {
         Tracer::quiet(service).accept(parent, SpanKind::Server)
     } else if path == "/metrics" || path.starts_with("/grpc.reflection.") {
         Tracer::off(service).accept(parent, SpanKind::Server)

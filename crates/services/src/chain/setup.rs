@@ -38,6 +38,8 @@ pub(crate) fn service(name: &str) -> Service {
         .descriptors(catena_api::SERVICES)
         .time_limit(CALL_LIMIT)
         .connection_limits(ConnectionLimits::GRPC)
+        // The reconciliation calls it also in an idle system.
+        .quiet_paths("/catena.ledger.v1.")
         .access("/catena.ledger.v1.Ledger/{method}", Access::Public)
         .access("/catena.order.v1.OrderOperations/{method}", Access::Public)
         .access("/catena.order.v1.QueueOperations/{method}", Access::Public)
