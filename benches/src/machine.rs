@@ -3,12 +3,11 @@
 use std::{
     fs::{self, File},
     io::Write,
-    process::Command,
     thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::histogram::Histogram;
@@ -43,26 +42,10 @@ impl Machine {
             cpu: cpu.to_owned(),
             cores: thread::available_parallelism()?.get(),
             kernel: kernel.trim().to_owned(),
-            commit: git(&["describe", "--always", "--dirty"])?,
+            commit: framework::commit()?,
             fdatasync_us: fdatasync()?.as_secs_f64() * 1e6,
         })
     }
-}
-
-/// Runs git in this repository and returns its output.
-pub(crate) fn git(args: &[&str]) -> Result<String> {
-    let output = Command::new("git")
-        .args(args)
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .context("git cannot be run")?;
-    anyhow::ensure!(
-        output.status.success(),
-        "git {}: {}",
-        args.join(" "),
-        String::from_utf8_lossy(&output.stderr).trim()
-    );
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
 /// Blocks that are written to measure the latency of the disk.

@@ -6,9 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use framework::programs::target_dir;
-
-use crate::machine::git;
+use framework::{git, programs::target_dir};
 
 /// Returns the program that `CATENA_BINARY` names. Without this variable, builds the working tree.
 pub(crate) fn of_working_tree() -> Result<PathBuf> {

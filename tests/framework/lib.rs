@@ -15,6 +15,7 @@
 //! printed.
 
 pub mod client;
+mod git;
 pub mod members;
 pub mod programs;
 pub mod suite;
@@ -24,6 +25,7 @@ pub use client::{
     Client, HttpResponse, Load, NacosClient, WatchStream, format_events, http_get, http_request,
     http_request_with, message, prefix_end, verify_acknowledged,
 };
+pub use git::{commit, git};
 pub use members::{
     Authority, Cluster, CpuQuota, Member, Migration, Pair, Placement, Security, Setup, Target,
     catena_binary, free_port, free_port_range,

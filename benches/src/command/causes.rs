@@ -33,13 +33,14 @@ impl Causes {
         };
         let mut out = format!(
             "# Ranking of causes\n\n\
-             Written by `cargo run --release -p catena-benches -- causes DIRECTORY`, with the function that ranks the causes of\n\
+             Commit {}. `cargo run --release -p catena-benches -- causes DIRECTORY` calls the function that ranks the causes of\n\
              [incidents](../../docs/alerts.md). The faults are from the\n\
              [PetShop data set](https://github.com/amazon-science/petshop-root-cause-analysis), copyright Amazon.com, Inc. or its\n\
              affiliates, licensed under CC-BY-4.0.\n\n\
              The true cause is among the first three in **{}**, and first in {}.\n\n\
              The ranking was developed on the faults in the folders `train`, so its results on them do not predict those on other faults.\n\n\
              | fault | violated objective | place of the true cause |\n|---|---|--:|\n",
+            framework::commit()?,
             within(3),
             within(1)
         );

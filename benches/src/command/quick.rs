@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use super::full;
 use crate::{
     load::Op,
-    machine::{Machine, git},
+    machine::Machine,
     program,
     report::Results,
     rounds::{Contender, Rounds},
@@ -81,6 +81,6 @@ impl Quick {
 
 /// The commit to compare with by default.
 fn before() -> Result<String> {
-    let changed = !git(&["status", "--porcelain", "--untracked-files=no"])?.is_empty();
+    let changed = !framework::git(&["status", "--porcelain", "--untracked-files=no"])?.is_empty();
     Ok(if changed { "HEAD" } else { "HEAD~1" }.to_owned())
 }
