@@ -42,7 +42,7 @@ mod summary;
 mod testbed;
 mod users;
 
-use std::{fs, path::PathBuf, process::ExitCode, sync::Arc};
+use std::{fs, iter, panic::resume_unwind, path::PathBuf, process::ExitCode, sync::Arc, thread};
 
 use anyhow::{Result, bail};
 use framework::{Suite, programs::target_dir, skip};
@@ -52,7 +52,7 @@ use arguments::Arguments;
 use run::{Plan, Report, RunResult};
 use summary::Summary;
 
-/// Runs of CI that are executed at the same time. While one waits, the other can use the CPUs.
+/// Runs that are executed at the same time. While one waits, the other can use the CPUs.
 const CONCURRENT_RUNS: usize = 2;
 
 /// Maximum length of printed evidence, in characters.
@@ -125,38 +125,59 @@ fn run_selected(arguments: &Arguments) -> Result<bool> {
     if let Some(missing) = machine::missing() {
         bail!("{missing}");
     }
-    let mut summary = Summary::default();
-    let mut all_passed = true;
-    for number in 0..arguments.runs {
-        let plan = plan::selected(arguments, number)?;
-        let report = run_until_valid(&plan, arguments.keep.clone())?;
-        let (result, passed) = match &report.result {
-            RunResult::Passed => ("passed".to_owned(), !plan.loses_writes()),
-            RunResult::Violation(why) => (format!("VIOLATION: {why}"), plan.loses_writes()),
-            RunResult::Invalid(why) => (format!("INVALID: {why}"), false),
-        };
-        println!(
-            "{} seed {}: {} operations in {:.0?}, {result}",
-            plan.name(),
-            plan.seed,
-            report.operations,
-            report.took
-        );
-        for fault in &report.faults {
-            let evidence: String = fault.evidence.chars().take(EVIDENCE_SHOWN).collect();
-            println!("  {}: {evidence}", fault.name);
+    let (summary, numbers) = (
+        Mutex::new(Summary::default()),
+        Mutex::new(0..arguments.runs),
+    );
+    let commit = framework::commit()?;
+    let work = || {
+        let mut all_passed = true;
+        for number in iter::from_fn(|| numbers.lock().next()) {
+            let plan = plan::selected(arguments, number)?;
+            let report = run_until_valid(&plan, arguments.keep.clone())?;
+            let mut summary = summary.lock();
+            all_passed &= print_result(&plan, &report);
+            summary.add(&plan, &report);
         }
-        all_passed &= passed;
-        summary.add(&plan, &report);
-    }
+        anyhow::Ok(all_passed)
+    };
+    let results = thread::scope(|scope| {
+        let workers = [(); CONCURRENT_RUNS].map(|()| scope.spawn(work));
+        workers.map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    });
+    let summary = summary.into_inner();
     println!("\n{summary}");
+    let all_passed = results
+        .into_iter()
+        .try_fold(true, |all, it| it.map(|it| all && it))?;
     if let Some(path) = &arguments.report {
-        fs::write(
-            framework::root().join(path),
-            format!("# Runs with faults\n\n{summary}"),
-        )?;
+        let seed = arguments.seed;
+        let text =
+            format!("# Runs with faults\n\nCommit {commit}, seeds from {seed}.\n\n{summary}");
+        fs::write(framework::root().join(path), text)?;
     }
     Ok(all_passed)
+}
+
+/// Returns whether the run had the expected result.
+fn print_result(plan: &Plan, report: &Report) -> bool {
+    let (result, passed) = match &report.result {
+        RunResult::Passed => ("passed".to_owned(), !plan.loses_writes()),
+        RunResult::Violation(why) => (format!("VIOLATION: {why}"), plan.loses_writes()),
+        RunResult::Invalid(why) => (format!("INVALID: {why}"), false),
+    };
+    println!(
+        "{} seed {}: {} operations in {:.0?}, {result}",
+        plan.name(),
+        plan.seed,
+        report.operations,
+        report.took
+    );
+    for fault in &report.faults {
+        let evidence: String = fault.evidence.chars().take(EVIDENCE_SHOWN).collect();
+        println!("  {}: {evidence}", fault.name);
+    }
+    passed
 }
 
 /// Fails if a run left something on the machine.

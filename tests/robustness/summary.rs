@@ -1,6 +1,10 @@
 //! The table of all runs, in Markdown.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
 
 use crate::run::{Plan, Report, RunResult};
 
@@ -10,10 +14,11 @@ pub(crate) struct Summary {
     runs: Vec<(Plan, Report)>,
 }
 
-/// Totals of the runs with the same faults.
+/// Totals of the runs with one kind of fault.
 #[derive(Default)]
 struct Row {
     runs: usize,
+    single_member_runs: usize,
     faults: usize,
     operations: usize,
     unknown: usize,
@@ -36,22 +41,27 @@ impl fmt::Display for Summary {
         }
         writeln!(
             f,
-            "| faults | members | runs | proven | operations | unknown | events | violations | invalid |"
+            "A run with several kinds of fault counts in the row of each.\n"
+        )?;
+        writeln!(
+            f,
+            "| fault | runs | with 1 member | proven faults | operations | unknown | events | violations | invalid |"
         )?;
         writeln!(f, "|---|--:|--:|--:|--:|--:|--:|--:|--:|")?;
-        let mut rows: BTreeMap<(String, usize), Row> = BTreeMap::new();
+        let mut rows: BTreeMap<&str, Row> = BTreeMap::new();
         let mut total = Row::default();
         for (plan, report) in &self.runs {
-            let mut names: Vec<_> = plan.faults.iter().map(|fault| fault.name).collect();
+            let mut names = BTreeSet::from_iter(plan.faults.iter().map(|fault| fault.name));
             names.extend(plan.secure.then_some("with TLS and passwords"));
-            let row = rows.entry((names.join(", "), plan.members)).or_default();
-            row.add(report);
-            total.add(report);
+            for name in names {
+                rows.entry(name).or_default().add(plan, report);
+            }
+            total.add(plan, report);
         }
-        for ((names, members), row) in &rows {
-            writeln!(f, "| {names} | {members} | {} |", row.cells())?;
+        for (name, row) in &rows {
+            writeln!(f, "| {name} | {} |", row.cells())?;
         }
-        writeln!(f, "| **all** | | {} |", total.cells())?;
+        writeln!(f, "| **all** | {} |", total.cells())?;
         self.write_times(
             f,
             "Time from the kill of a leader to the first successful write",
@@ -90,8 +100,9 @@ impl Summary {
 }
 
 impl Row {
-    fn add(&mut self, report: &Report) {
+    fn add(&mut self, plan: &Plan, report: &Report) {
         self.runs += 1;
+        self.single_member_runs += usize::from(plan.members == 1);
         self.faults += report.faults.len();
         self.operations += report.operations;
         self.unknown += report.unknown;
@@ -106,6 +117,7 @@ impl Row {
     fn cells(&self) -> String {
         let Row {
             runs,
+            single_member_runs,
             faults,
             operations,
             unknown,
@@ -114,7 +126,7 @@ impl Row {
             invalid,
         } = self;
         format!(
-            "{runs} | {faults} | {operations} | {unknown} | {events} | {violations} | {invalid}"
+            "{runs} | {single_member_runs} | {faults} | {operations} | {unknown} | {events} | {violations} | {invalid}"
         )
     }
 }
