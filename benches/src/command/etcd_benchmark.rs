@@ -1,4 +1,4 @@
-//! `etcd-benchmark`: three members under etcd's own load generator.
+//! `etcd-benchmark`: members under etcd's own load generator.
 
 use std::{fs, path::PathBuf};
 
@@ -8,7 +8,7 @@ use framework::programs::etcd_benchmark;
 use tokio::runtime::Runtime;
 
 use crate::{
-    etcd_benchmark::{Case, Outcome, Security, Testbed, report},
+    etcd_benchmark::{Layout, Outcome, Testbed, report},
     machine::Machine,
     rounds::Contender,
     system::System,
@@ -41,13 +41,13 @@ impl EtcdBenchmark {
         let mut outcomes = Vec::new();
         for round in 0..self.rounds as usize {
             println!("round {} of {}", round + 1, self.rounds);
-            for security in [Security::Plain, Security::Secured] {
+            for layout in Layout::ALL {
                 let mut figures = [Vec::new(), Vec::new()];
                 for index in [round % 2, 1 - round % 2] {
                     let Contender { system, program } = contenders[index].clone();
-                    let testbed = runtime.block_on(Testbed::start(system, program, security))?;
-                    for case in Case::ALL {
-                        let about = format!("{}, {security:?}, {case:?}", system.title());
+                    let testbed = runtime.block_on(Testbed::start(system, program, layout))?;
+                    for case in layout.cases() {
+                        let about = format!("{}, {layout:?}, {case:?}", system.title());
                         let measured = testbed
                             .measure(&tool, case, requests)
                             .context(about.clone())?;
@@ -55,17 +55,12 @@ impl EtcdBenchmark {
                         figures[index].push(measured);
                     }
                 }
-                outcomes.extend(
-                    Case::ALL
-                        .into_iter()
-                        .enumerate()
-                        .map(|(index, case)| Outcome {
-                            security,
-                            case,
-                            catena: figures[0][index],
-                            etcd: figures[1][index],
-                        }),
-                );
+                outcomes.extend(layout.cases().enumerate().map(|(index, case)| Outcome {
+                    layout,
+                    case,
+                    catena: figures[0][index],
+                    etcd: figures[1][index],
+                }));
             }
         }
         let report = report(&machine, &outcomes, self.rounds, requests);

@@ -1,4 +1,4 @@
-//! Three members of Catena and of etcd, loaded by etcd's own `benchmark` tool.
+//! Members of Catena and of etcd, loaded by etcd's own `benchmark` tool.
 //!
 //! The tool uses etcd's Go client, as most programs do. It needs far more CPU time than the load
 //! generator of this package, and sends each client's requests to all members in turn. So requests
@@ -8,4 +8,4 @@ mod report;
 mod testbed;
 
 pub(crate) use report::{Outcome, report};
-pub(crate) use testbed::{Case, Security, Testbed};
+pub(crate) use testbed::{Layout, Testbed};

@@ -1,6 +1,6 @@
 //! The results and the method, in Markdown.
 
-use super::testbed::{Case, Figures, Security, VALUE_BYTES};
+use super::testbed::{Case, Figures, Layout, VALUE_BYTES};
 use crate::{
     load::connections,
     machine::Machine,
@@ -10,8 +10,8 @@ use crate::{
 /// The results of one case in one round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outcome {
-    /// How clients and members connected.
-    pub(crate) security: Security,
+    /// The members.
+    pub(crate) layout: Layout,
     /// The case.
     pub(crate) case: Case,
     /// Catena's results.
@@ -28,18 +28,18 @@ pub(crate) fn report(
     requests: usize,
 ) -> String {
     let mut rows = String::new();
-    for security in [Security::Plain, Security::Secured] {
-        for case in Case::ALL {
-            let is_of_row = |it: &&Outcome| (it.security, it.case) == (security, case);
+    for layout in Layout::ALL {
+        for case in layout.cases() {
+            let is_of_row = |it: &&Outcome| (it.layout, it.case) == (layout, case);
             rows += &row(&outcomes.iter().filter(is_of_row).collect::<Vec<_>>());
         }
     }
     format!(
-        "# Three members under etcd's `benchmark` tool
+        "# The store under etcd's `benchmark` tool
 
 Commit {}, {} ({} cores, shared by members and tool), Linux {}, append + fdatasync {:.0} µs.
 
-| operation | clients | TLS and password | CPU ratio | goal | | CPU, µs | requests/s | p50, ms | p99, ms |
+| operation | clients | members | CPU ratio | goal | | CPU, µs | requests/s | p50, ms | p99, ms |
 | --- | --: | --- | --: | --: | --- | --: | --: | --: | --: |
 {rows}
 ## Method
@@ -49,7 +49,7 @@ Commit {}, {} ({} cores, shared by members and tool), Linux {}, append + fdatasy
 - Each round starts new clusters with default settings, and the system that runs first alternates.
 - The tool is that of etcd 3.7.1. It sends {requests} requests, with values of {VALUE_BYTES} bytes; puts write 10,000 keys, and gets read one key.
 - 64 clients share {} instances of etcd's client, and 1000 share {}. Each instance sends its requests to all members in turn.
-- CPU time is the user and system time of the three members. The time to connect and log in is measured by a separate run, and subtracted.
+- CPU time is the user and system time of all members. The time to connect and log in is measured by a separate run, and subtracted.
 - With TLS, both client and peer ports use it, with client certificates. The password is that of a user without the role `root`, and the tokens are simple tokens.
 ",
         machine.commit,
@@ -71,11 +71,18 @@ fn row(rounds: &[&Outcome]) -> String {
         let etcd = spread(&|it| figure(it.etcd)).median;
         format!("{catena:.digits$} / {etcd:.digits$}")
     };
-    let Outcome { security, case, .. } = rounds[0];
+    let Outcome { layout, case, .. } = rounds[0];
     let ratio = spread(&|it| it.catena.cpu_us / it.etcd.cpu_us);
-    let goal = match case.is_put && case.clients == 1000 {
-        true => 0.33,
-        false => 0.4,
+    let members = match layout {
+        Layout::Plain => "3",
+        Layout::Secured => "3, TLS and password",
+        Layout::Single => "1",
+        Layout::Sled => "1, on sled",
+    };
+    let goal = match (layout, case.is_put, case.clients) {
+        (Layout::Sled, ..) => 0.5,
+        (_, true, 1000) => 0.33,
+        _ => 0.4,
     };
     format!(
         "| {} | {} | {} | {} | ≤ {goal} | {} | {} | {} | {} | {} |\n",
@@ -85,11 +92,7 @@ fn row(rounds: &[&Outcome]) -> String {
             "get, linearizable"
         },
         case.clients,
-        if *security == Security::Secured {
-            "yes"
-        } else {
-            "no"
-        },
+        members,
         shown(ratio),
         if ratio.median <= goal {
             "met"

@@ -1,4 +1,4 @@
-//! [`Testbed`]: a cluster of three members, and the tool that loads it.
+//! [`Testbed`]: a cluster, and the tool that loads it.
 
 use std::{
     path::{Path, PathBuf},
@@ -39,13 +39,34 @@ const ENABLE_AUTH: [&[&str]; 7] = [
     &["auth", "enable"],
 ];
 
-/// How clients and members connect.
+/// The members, and how they are set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Security {
-    /// No TLS and no authentication.
+pub(crate) enum Layout {
+    /// Three members without TLS and authentication.
     Plain,
-    /// TLS on the client and peer ports, and a password.
+    /// Three members with TLS on the client and peer ports, and a password.
     Secured,
+    /// One member.
+    Single,
+    /// One member. Catena's storage engine is sled.
+    Sled,
+}
+
+impl Layout {
+    pub(crate) const ALL: [Self; 4] = [Self::Plain, Self::Secured, Self::Single, Self::Sled];
+
+    fn members(self) -> usize {
+        match self {
+            Self::Plain | Self::Secured => 3,
+            Self::Single | Self::Sled => 1,
+        }
+    }
+
+    /// The cases that are measured.
+    pub(crate) fn cases(self) -> impl Iterator<Item = Case> {
+        let is_wanted = move |it: &Case| self.members() == 3 || (it.is_put && it.clients == 64);
+        Case::ALL.into_iter().filter(is_wanted)
+    }
 }
 
 /// One row of the report.
@@ -59,7 +80,7 @@ pub(crate) struct Case {
 
 impl Case {
     /// All cases. The puts come last, because their background work would slow down the gets.
-    pub(crate) const ALL: [Case; 4] = [
+    const ALL: [Case; 4] = [
         Case {
             is_put: false,
             clients: 64,
@@ -102,11 +123,14 @@ impl Testbed {
     pub(crate) async fn start(
         system: System,
         program: Option<PathBuf>,
-        security: Security,
+        layout: Layout,
     ) -> Result<Self> {
-        let mut setup = system.setup(3, program)?;
+        let mut setup = system.setup(layout.members(), program)?;
+        if (system, layout) == (System::Catena, Layout::Sled) {
+            setup = setup.flags(&["--storage-engine=sled"]);
+        }
         let mut connect = Vec::new();
-        if security == Security::Secured {
+        if layout == Layout::Secured {
             let certificates = framework::Security::new(&[])?;
             connect.extend(certificates.client_flags()?);
             setup.security = Some(certificates.into());
@@ -118,7 +142,7 @@ impl Testbed {
             .iter()
             .fold(etcdctl, |tool, flag| tool.leading_arg(flag));
         repeat(&etcdctl, &["put", KEY, &"v".repeat(VALUE_BYTES)]).await?;
-        if security == Security::Secured {
+        if layout == Layout::Secured {
             for command in ENABLE_AUTH {
                 repeat(&etcdctl, command).await?;
             }
