@@ -86,17 +86,21 @@ impl Activity {
         !self.is_responding()
             && !self.is_reading_head()
             && !self.is_writing.load(Ordering::Relaxed)
-            && self.last_read_body.load(Ordering::Relaxed) == self.bodies.load(Ordering::Relaxed)
+            && !self.has_unread_body()
+    }
+
+    fn has_unread_body(&self) -> bool {
+        self.last_read_body.load(Ordering::Relaxed) != self.bodies.load(Ordering::Relaxed)
     }
 
     /// Counts the body of an HTTP/1 request as unread until its end.
-    pub(super) fn track_body(self: &Arc<Self>, body: Incoming) -> Body {
+    pub(super) fn track_body(self: &Arc<Self>, body: Incoming) -> CountedBody {
         let number = self.bodies.fetch_add(1, Ordering::Relaxed) + 1;
-        Body::new(RequestBody {
+        CountedBody {
             body,
             number,
             activity: self.clone(),
-        })
+        }
     }
 
     pub(super) fn is_http10(&self) -> bool {
@@ -171,6 +175,11 @@ impl Activity {
 pub(super) struct ActiveRequest(Arc<Activity>);
 
 impl ActiveRequest {
+    /// Whether the body of this HTTP/1 request has not been read to its end.
+    pub(super) fn has_unread_body(&self) -> bool {
+        self.0.has_unread_body()
+    }
+
     /// Counts the request until hyper has taken the last byte of its response. An upgraded connection
     /// counts as handling a request until it is closed.
     pub(super) fn track(self, mut response: Response<Body>) -> Response<TrackedBody> {
@@ -200,13 +209,13 @@ impl Drop for ActiveRequest {
     }
 }
 
-struct RequestBody {
+pub(super) struct CountedBody {
     body: Incoming,
     number: u64,
     activity: Arc<Activity>,
 }
 
-impl http_body::Body for RequestBody {
+impl http_body::Body for CountedBody {
     type Data = Bytes;
     type Error = hyper::Error;
 

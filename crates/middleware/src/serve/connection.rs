@@ -27,8 +27,12 @@ use tokio_util::{either::Either, sync::CancellationToken};
 use tower::{Service, ServiceExt};
 
 use super::{
-    ConnectionLimits, OverTls, PeerUri, ServerTls, activity::Activity, http1, http2,
-    linger::LingeringBody, timed_stream::TimedStream, write_timeout::WriteTimeout,
+    ConnectionLimits, OverTls, PeerUri, ServerTls,
+    activity::Activity,
+    http1, http2,
+    linger::{LingeringBody, discards_body},
+    timed_stream::TimedStream,
+    write_timeout::WriteTimeout,
 };
 use crate::{future::boxed, observe::Peer};
 
@@ -96,10 +100,12 @@ pub(super) async fn serve_connection<S>(
     let handler = service_fn(|request: Request<Incoming>| {
         let active = activity.start_request();
         activity.set_version(request.version());
+        let has_body = !request.body().is_end_stream();
+        let discards = has_body && discards_body(&request);
         let mut request = match request.version() {
-            _ if request.body().is_end_stream() => request.map(|_empty| Body::empty()),
-            Version::HTTP_2 => LingeringBody::wrap(request),
-            _ => request.map(|body| activity.track_body(body)),
+            _ if !has_body => request.map(|_empty| Body::empty()),
+            Version::HTTP_2 => request.map(|body| LingeringBody::wrap(body, discards)),
+            _ => request.map(|body| LingeringBody::wrap(activity.track_body(body), discards)),
         };
         request.extensions_mut().insert(Peer(peer));
         if let Some(over_tls) = over_tls {
@@ -113,6 +119,7 @@ pub(super) async fn serve_connection<S>(
             .clone()
             .oneshot(request)
             .map_ok(move |mut response| {
+                let is_last = is_last || (has_body && !discards && active.has_unread_body());
                 if is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
                     let close = HeaderValue::from_static("close");
                     response.headers_mut().insert(header::CONNECTION, close);

@@ -6,7 +6,9 @@
 //! direction, and discards what arrives (RFC 9112, section 9.6).
 //!
 //! In HTTP/2, hyper resets the stream of a body that is dropped. Some clients, such as curl 7.88, then
-//! discard the response. So the rest of such a body is discarded too.
+//! discard the response. So the rest of such a body is discarded too. In HTTP/1, hyper closes the connection
+//! without notice, and the client's next request fails. So the rest of a small body is discarded, and the
+//! response to a larger one announces the end.
 
 use std::{
     pin::Pin,
@@ -16,8 +18,8 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::Request;
-use http_body::{Frame, SizeHint};
+use http::{Request, Version, header::EXPECT};
+use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::{
@@ -36,6 +38,9 @@ const SLOW_CLIENT_IDLE_MAX: Duration = Duration::from_secs(5);
 
 /// The longest time for which a client's data is discarded.
 const TOTAL_MAX: Duration = Duration::from_secs(30);
+
+/// The largest body of HTTP/1 that is discarded to keep its connection.
+const HTTP1_BODY_BYTES_MAX: u64 = 256 << 10;
 
 const READ_BYTES: usize = 16 << 10;
 
@@ -79,20 +84,39 @@ impl Linger {
     }
 }
 
-/// The body of an HTTP/2 request, whose rest is discarded when it is dropped. `None` after its end.
-pub(super) struct LingeringBody(Option<Incoming>);
+/// The body of a request, whose rest is discarded when it is dropped. `None` after its end.
+pub(super) struct LingeringBody<B: RequestBody>(Option<B>);
 
-impl LingeringBody {
-    /// Wraps the body of an HTTP/2 request if it needs that. gRPC clients expect the reset.
-    pub(super) fn wrap(request: Request<Incoming>) -> Request<Body> {
-        match Protocol::of(&request) == Protocol::Http {
-            true => request.map(|body| Body::new(Self(Some(body)))),
-            false => request.map(Body::new),
+pub(super) trait RequestBody:
+    http_body::Body<Data = Bytes, Error = hyper::Error> + Send + Unpin + 'static
+{
+}
+
+impl<B: http_body::Body<Data = Bytes, Error = hyper::Error> + Send + Unpin + 'static> RequestBody
+    for B
+{
+}
+
+/// Whether the rest of this request's body is discarded, if its handler does not read it.
+pub(super) fn discards_body(request: &Request<Incoming>) -> bool {
+    if request.version() == Version::HTTP_2 {
+        // gRPC clients expect the reset.
+        return Protocol::of(request) == Protocol::Http;
+    }
+    let length = request.body().size_hint().exact();
+    length.is_some_and(|it| it <= HTTP1_BODY_BYTES_MAX) && !request.headers().contains_key(EXPECT)
+}
+
+impl<B: RequestBody> LingeringBody<B> {
+    pub(super) fn wrap(body: B, discards: bool) -> Body {
+        match discards {
+            true => Body::new(Self(Some(body))),
+            false => Body::new(body),
         }
     }
 }
 
-impl http_body::Body for LingeringBody {
+impl<B: RequestBody> http_body::Body for LingeringBody<B> {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -116,11 +140,11 @@ impl http_body::Body for LingeringBody {
 
     fn size_hint(&self) -> SizeHint {
         let body = self.0.as_ref();
-        body.map_or(SizeHint::with_exact(0), Incoming::size_hint)
+        body.map_or(SizeHint::with_exact(0), B::size_hint)
     }
 }
 
-impl Drop for LingeringBody {
+impl<B: RequestBody> Drop for LingeringBody<B> {
     fn drop(&mut self) {
         if let Some(mut body) = self.0.take()
             && let Ok(runtime) = Handle::try_current()

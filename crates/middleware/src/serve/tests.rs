@@ -41,9 +41,12 @@ fn respond(request: &Request<Body>) -> Response<Body> {
 }
 
 async fn start() -> (ServerHandle, TcpStream) {
+    start_with(ConnectionLimits::HTTP).await
+}
+
+async fn start_with(limits: ConnectionLimits) -> (ServerHandle, TcpStream) {
     let service = service_fn(async |request| Ok::<_, Infallible>(respond(&request)));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let limits = ConnectionLimits::HTTP;
     let server = serve_on(Threads::PerCore, listener, service, limits, None).unwrap();
     let client = TcpStream::connect(server.address()).await.unwrap();
     (server, client)
@@ -65,6 +68,42 @@ async fn early_response_reaches_a_client_that_sends_everything_first() {
     let request = [head.into_bytes(), vec![0; UPLOAD_BYTES]].concat();
     let response = exchange(&mut client, &request).await.unwrap();
     assert!(response.starts_with("HTTP/1.1 413"), "{response}");
+    assert!(response.contains("connection: close\r\n"), "{response}");
+}
+
+#[tokio::test]
+async fn connection_serves_further_requests_after_a_small_unread_body() {
+    let (_server, mut client) = start().await;
+    let body = " ".repeat(200_000);
+    let requests = format!(
+        "POST /refuse HTTP/1.1\r\ncontent-length: {}\r\n\r\n{body}GET / HTTP/1.1\r\nconnection: close\r\n\r\n",
+        body.len()
+    );
+    let responses = exchange(&mut client, requests.as_bytes()).await.unwrap();
+    assert!(
+        responses.starts_with("HTTP/1.1 413") && responses.contains("HTTP/1.1 200"),
+        "{responses}"
+    );
+}
+
+#[tokio::test]
+async fn time_limits_apply_to_bytes_that_arrive_with_the_previous_request() {
+    let limit = Duration::from_secs(2);
+    let limits = ConnectionLimits {
+        head: limit,
+        idle: limit,
+        ..ConnectionLimits::HTTP
+    };
+    for (rest, is_refused) in [("\r\n", false), ("GET /ha", true)] {
+        let (_server, mut client) = start_with(limits).await;
+        let request = format!("GET / HTTP/1.1\r\n\r\n{rest}");
+        let responses = exchange(&mut client, request.as_bytes()).await.unwrap();
+        assert_eq!(
+            responses.contains("HTTP/1.1 408"),
+            is_refused,
+            "{responses}"
+        );
+    }
 }
 
 #[cfg(target_os = "linux")]

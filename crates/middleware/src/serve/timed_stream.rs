@@ -124,7 +124,12 @@ impl TimedStream {
 
     /// Takes back what hyper has read and not used, between two requests.
     pub(super) fn put_back(&mut self, bytes: &[u8]) {
-        (self.unread, self.head_timer) = ([bytes, &self.unread].concat().into(), None);
+        let mut unread = [bytes, &self.unread].concat();
+        // Some clients send an empty line after a body (RFC 9112, section 2.2).
+        let blank = unread.iter().take_while(|it| b"\r\n".contains(it)).count();
+        unread.drain(..blank);
+        self.activity.set_reading_head(!unread.is_empty());
+        (self.unread, self.head_timer) = (unread.into(), None);
     }
 
     /// Waits without a buffer until there are unread bytes, and the protocol is known. Returns `false` if
