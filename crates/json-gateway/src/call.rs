@@ -111,6 +111,10 @@ impl Call {
 
     /// The next piece; `None` when the call has succeeded. This is not cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Piece>, Status> {
+        if self.is_within_message() {
+            // Other clients share this thread, and a range can have hundreds of pieces.
+            tokio::task::yield_now().await;
+        }
         let mut json = String::new();
         if self.is_stream && !self.is_within_message() {
             json.push_str("{\"result\":");
