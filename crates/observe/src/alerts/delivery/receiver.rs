@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use catena_client::cadence;
 use catena_middleware::{Error, web_client::WebClient, webhook::WebhookKeys};
 use catena_util::secrets::without_path;
 use http::{Method, Request, Response, header, request::Builder};
@@ -16,6 +17,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause after a failure doubles up to this many intervals: a minute by default.
 const PAUSE_MAX: u32 = 6;
+
+/// How long a notification waits for its first attempt. A webhook gets no request unless one is due.
+const WEBHOOK_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// What a receiver expects.
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +65,12 @@ impl Receiver {
     pub(crate) async fn deliver(self, alerts: Arc<Alerts>) {
         let (mut pause, mut sent) = (1, alertmanager::Sent::default());
         loop {
-            sleep(alerts.interval() * pause).await;
+            match (self.protocol, pause) {
+                (Protocol::Webhook, 1) => {
+                    cadence::pause(alerts.interval().min(WEBHOOK_DELAY_MAX)).await
+                }
+                _ => sleep(alerts.interval() * pause).await,
+            }
             let result = match self.protocol {
                 _ if !alerts.is_active() => Ok(()),
                 Protocol::Webhook => Box::pin(webhook::update(&self, &alerts)).await,
