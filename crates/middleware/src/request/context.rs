@@ -23,8 +23,8 @@ use crate::error::Error;
 /// value is `1`.
 pub const STALE: HeaderName = HeaderName::from_static("x-stale");
 
-/// The paths of health checks. They are not traced, and logged only if they fail.
-const QUIET: [&str; 2] = ["/healthz", "/readyz"];
+/// The paths of health checks and scrapes. They are not traced, and logged only if they fail.
+const QUIET: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 
 tokio::task_local! {
     static CURRENT: Arc<RequestContext>;
@@ -222,7 +222,7 @@ fn server_span(path: &str, headers: &HeaderMap, tracer: &Tracer) -> Span {
     let service = tracer.origin().service();
     if QUIET.contains(&path) || path.starts_with("/grpc.health.v1.") {
         Tracer::quiet(service).accept(parent, SpanKind::Server)
-    } else if path == "/metrics" || path.starts_with("/grpc.reflection.") {
+    } else if path.starts_with("/grpc.reflection.") {
         Tracer::off(service).accept(parent, SpanKind::Server)
     } else {
         tracer.accept(parent, SpanKind::Server)
