@@ -5,6 +5,7 @@
 
 use std::{
     fs::{File, OpenOptions, TryLockError},
+    os::unix::fs::MetadataExt,
     path::Path,
     time::Duration,
 };
@@ -42,6 +43,13 @@ impl LeaseLocks {
             own: 0,
             seen: None,
         })
+    }
+
+    /// Whether someone has deleted the files, so that a new process would not see their locks.
+    pub(crate) fn are_deleted(&self) -> bool {
+        self.files[self.own]
+            .metadata()
+            .is_ok_and(|it| it.nlink() == 0)
     }
 
     /// Changes to the other file. Returns `false` if that fails.

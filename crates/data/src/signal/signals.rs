@@ -184,5 +184,19 @@ mod tests {
             let changed = tokio::time::timeout(limit, listener.receiver.changed());
             changed.await.unwrap().unwrap();
         }
+
+        let signals = dir.path().join("a.db-signals");
+        std::fs::remove_dir_all(&signals).unwrap();
+        let file = signals.join(super::channel("news").to_string());
+        for _ in 0..10 {
+            if !file.exists() {
+                first
+                    .execute("INSERT INTO news VALUES (NULL)", Vec::new())
+                    .await
+                    .unwrap();
+                listener.wait_for_write().await;
+            }
+        }
+        assert!(file.exists(), "the deleted file is not watched again");
     }
 }
