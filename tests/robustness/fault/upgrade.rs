@@ -44,6 +44,9 @@ fn release_of_level_0() -> Result<PathBuf> {
 
 /// Builds a release, and returns its program.
 fn build(commit: &str) -> Result<PathBuf> {
+    // Concurrent runs would build in the same directory.
+    static BUILDING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _building = BUILDING.lock();
     let script = framework::root().join("tests/upgrade/build-release");
     let built = Command::new(script)
         .arg(commit)
