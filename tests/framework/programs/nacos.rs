@@ -44,6 +44,7 @@ impl NacosServer {
             "-Dnacos.standalone=true".to_owned(),
             format!("-Dnacos.home={}", home.path().display()),
             format!("-Duser.home={}", home.path().display()),
+            format!("-Dderby.system.home={}", home.path().display()),
             "NacosServer".to_owned(),
         ];
         let running = java.spawn(&[&opened[..], &arguments].concat())?;
