@@ -15,6 +15,7 @@ use http::Method;
 use tower::{ServiceExt, service_fn};
 
 use crate::{
+    audit::Reporter,
     gate::Gate,
     mesh::Guard,
     module::Visitors,
@@ -32,6 +33,7 @@ pub(crate) struct Dispatcher {
     pub(crate) compression: Option<Compression>,
     pub(crate) gate: Option<Gate>,
     pub(crate) guard: Option<Arc<Guard>>,
+    pub(crate) reporter: Option<Reporter>,
     pub(crate) routers: Routers,
     pub(crate) visitors: Option<Visitors>,
 }
@@ -41,7 +43,13 @@ impl Dispatcher {
         let dispatcher = Arc::new(self);
         Arc::new(move |mut request| {
             let dispatcher = dispatcher.clone();
-            boxed(|| async move { dispatcher.respond(&mut request).await })
+            let reporter = dispatcher.reporter.as_ref();
+            let audited = reporter.and_then(|reporter| reporter.begin(&request));
+            let response = boxed(|| async move { dispatcher.respond(&mut request).await });
+            match audited {
+                Some(audited) => audited.scope(response).boxed(),
+                None => response,
+            }
         })
     }
 

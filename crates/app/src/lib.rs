@@ -56,6 +56,8 @@
 mod address;
 mod app;
 mod attributes;
+#[doc(hidden)]
+pub mod audit;
 mod authentication;
 mod clients;
 mod dispatcher;

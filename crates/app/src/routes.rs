@@ -187,6 +187,7 @@ mod tests {
             gate: None,
             guard: None,
             visitors: None,
+            reporter: None,
             routers: routes.into_routers(&process).unwrap(),
         };
         router_for(dispatcher.into_handler())

@@ -20,6 +20,7 @@ use tower::{Layer, Service as TowerService};
 use crate::{
     ProcessState, StartError,
     address::listen_address,
+    audit::Reporter,
     authentication::common_access,
     dispatcher::Dispatcher,
     gate::Gate,
@@ -60,6 +61,7 @@ pub struct Service {
     pub(crate) mesh_role: Role,
     pub(crate) guard: Option<Arc<Guard>>,
     pub(crate) visitors: Option<Visitors>,
+    reporter: Option<Reporter>,
     pub(crate) before_serving: Option<BeforeServing>,
 }
 
@@ -106,6 +108,7 @@ impl Service {
             mesh_role: Role::Member,
             guard: None,
             visitors: None,
+            reporter: None,
             before_serving: None,
         }
     }
@@ -345,6 +348,14 @@ impl Service {
         self
     }
 
+    /// For a built-in service: its changes and refusals go to the store's audit log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn audited(mut self, app: &crate::App) -> Self {
+        self.reporter = Some(Reporter::start(app.kv()));
+        self
+    }
+
     /// For a service whose clients have no certificate of the mesh, even if its process has one.
     #[doc(hidden)]
     #[must_use]
@@ -389,6 +400,7 @@ impl Service {
             guard: self.guard,
             routers: self.routes.into_routers(process)?,
             visitors: self.visitors,
+            reporter: self.reporter,
         };
         let service = chain.layer(Router::new());
         let service = service.with_handler(dispatcher.into_handler());

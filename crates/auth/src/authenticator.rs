@@ -128,6 +128,7 @@ impl Authenticator {
             Some(identity) => identity,
             None => self.verify_boxed(token).await?,
         };
+        catena_client::actor::Actor::identify(identity.subject());
         match self.revoked_ids().contains(&identity) {
             true => Err(Error::of(&TOKEN_INVALID).with_source("the token was revoked")),
             false => Ok(identity),

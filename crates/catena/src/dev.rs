@@ -81,6 +81,7 @@ fn settings(options: &Options, mut values: Values, dir: &Path) -> Result<RunSett
     for (flag, text) in [
         ("name", "dev"),
         ("data-dir", &dir.join("dev.etcd").display().to_string()),
+        ("audit-log-dir", &dir.join("audit").display().to_string()),
         ("listen-client-urls", &client_url),
         ("advertise-client-urls", &client_url),
         ("listen-peer-urls", &peer_url),

@@ -1,9 +1,10 @@
 //! [`Kv`]: the interface of the store.
 
 use async_trait::async_trait;
+use bytes::Bytes;
 
 use crate::{
-    Result, Watcher,
+    Result, Retry, Watcher,
     pb::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
         LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse,
@@ -71,4 +72,10 @@ pub trait Kv: Send + Sync + 'static {
     /// `watch_id` is ignored. `fragment` limits the size of messages on the wire; fragments are
     /// joined before delivery.
     async fn watch(&self, request: WatchCreateRequest) -> Result<Watcher>;
+
+    /// Calls a gRPC method that only Catena's members have. Both messages have one field of bytes.
+    #[doc(hidden)]
+    async fn call_extension(&self, path: &'static str, _: Retry, _: Bytes) -> Result<Bytes> {
+        Err(tonic::Status::unimplemented(format!("unknown method {path}")).into())
+    }
 }

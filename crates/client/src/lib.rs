@@ -20,6 +20,8 @@
 //! requests (members, maintenance, auth). [`Remote::call`] sends them with the stubs of
 //! [`catena_api`]. Only locks and elections repeat a write: the conditional deletion of their key.
 
+#[doc(hidden)]
+pub mod actor;
 mod backoff;
 #[doc(hidden)]
 pub mod cadence;

@@ -33,3 +33,13 @@ pub struct Limits {
     /// Number of calls that may be open at a time. Further calls wait.
     pub calls_max: usize,
 }
+
+/// Describes the client of a request for the audit log, and gives it no rights. `Arc<ClientInfo>`
+/// is the only extension of a request that the gateway passes on to the [`Backend`].
+#[derive(Debug)]
+pub struct ClientInfo {
+    /// The address of the client, or `unix`.
+    pub address: String,
+    /// The common name of its verified certificate.
+    pub certificate: Option<String>,
+}

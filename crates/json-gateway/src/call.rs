@@ -4,7 +4,7 @@ use std::{future::ready, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
-use http::{HeaderMap, Method, Request, Response, Version};
+use http::{HeaderMap, Method, Request, Response, Version, request::Parts};
 use http_body_util::BodyStream;
 use prost_reflect::MethodDescriptor;
 use tokio::{
@@ -14,7 +14,7 @@ use tokio::{
 use tonic::{Code, Status, body::Body};
 
 use crate::{
-    ByteStream, Gateway, error,
+    ByteStream, ClientInfo, Gateway, error,
     json_writer::{JsonWriter, Progress},
     metadata,
     request::RequestReader,
@@ -60,7 +60,11 @@ impl Call {
     pub(crate) async fn prepare(
         gateway: &Arc<Gateway>,
         rpc: &MethodDescriptor,
-        headers: &HeaderMap,
+        Parts {
+            headers,
+            extensions,
+            ..
+        }: &Parts,
         body: ByteStream,
         transport: Transport,
     ) -> Result<Self, Status> {
@@ -71,7 +75,7 @@ impl Call {
             true => reader.into_stream(),
             false => reader.into_single(transport == Transport::Http).await?,
         };
-        // A new request has no extensions, so the services do not see the client's certificate.
+        // The request is new, so the client's certificate gives it no rights.
         let mut request = Request::builder()
             .method(Method::POST)
             .version(Version::HTTP_2)
@@ -83,6 +87,9 @@ impl Call {
             .body(messages)
             .expect("names of services and methods are valid in a path");
         *request.headers_mut() = metadata::of_request(headers);
+        if let Some(client) = extensions.get::<Arc<ClientInfo>>() {
+            request.extensions_mut().insert(client.clone());
+        }
         let gateway = gateway.clone();
         let response = async move {
             let permit = gateway.call_permits.clone().acquire_owned().await;

@@ -69,7 +69,7 @@ impl Gateway {
             .into_data_stream()
             .map_err(|error| Status::invalid_argument(format!("cannot read the request: {error}")))
             .boxed();
-        let mut call = Call::prepare(&self, rpc, &head.headers, body, Transport::Http).await?;
+        let mut call = Call::prepare(&self, rpc, &head, body, Transport::Http).await?;
         // The HTTP status depends on whether the call fails before its first message.
         let body = match call.next_chunk(&self.piece_permits).await {
             Err(status) if call.is_stream() => {

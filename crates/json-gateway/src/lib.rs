@@ -38,5 +38,5 @@ mod splitter;
 mod tests;
 mod websocket;
 
-pub use backend::{Backend, ByteStream, Limits, Reservation};
+pub use backend::{Backend, ByteStream, ClientInfo, Limits, Reservation};
 pub use gateway::Gateway;

@@ -63,15 +63,14 @@ pub(crate) async fn upgrade(
         .read_buffer_size(READ_BUFFER_BYTES)
         .max_frame_size(gateway.json_bytes_max)
         .max_message_size(gateway.json_bytes_max);
-    let mut headers = head.headers;
-    if let Some(authorization) = browser_authorization(&headers) {
-        headers.insert(header::AUTHORIZATION, authorization);
+    if let Some(authorization) = browser_authorization(&head.headers) {
+        head.headers.insert(header::AUTHORIZATION, authorization);
     }
     // While the service does not read, the gateway does not read from the client either.
     let (requests, mut receiver) = mpsc::channel(1);
     let body = stream::poll_fn(move |cx| receiver.poll_recv(cx)).map(Ok);
     let responses = async move {
-        match Call::prepare(&gateway, rpc, &headers, body.boxed(), Transport::WebSocket).await {
+        match Call::prepare(&gateway, rpc, &head, body.boxed(), Transport::WebSocket).await {
             Ok(call) => messages(gateway, call),
             Err(status) => stream::iter([(error::body(&status), None)]).boxed(),
         }

@@ -59,6 +59,7 @@ impl Server {
     pub fn http(&self) -> Service {
         Service::new("nacos")
             .http(self.router())
+            .audited(&self.app)
             .forms_below(PREFIX)
             .without_time_limit(PREFIX)
             .checked_by_handlers(PREFIX)

@@ -22,6 +22,7 @@
 //! | `server` | the state that all handlers share |
 //! | `write` | the path of a write: quota, validation, Raft proposal |
 //! | `auth` | credentials, tokens and passwords of clients |
+//! | `audit` | the records of the audit log, and their search |
 //! | `lease` | lease expiry, which only the leader decides |
 //! | `corruption` | compares the data of the members |
 //! | `level` | refuses commands that older members cannot apply |
@@ -32,6 +33,7 @@
 //! | `metrics` | metrics under etcd's names |
 //! | `error` | maps errors of store and raft to gRPC codes and etcd's texts |
 
+mod audit;
 mod auth;
 mod compactor;
 mod config;
@@ -54,6 +56,7 @@ mod v3rpc;
 mod write;
 
 pub use self::http::HttpConfig;
+pub use audit::AuditConfig;
 pub use auth::{AuthConfig, AuthConfigError};
 pub use catena_raft::Remedy;
 pub use catena_runtime::Runtime;

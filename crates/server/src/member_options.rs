@@ -1,6 +1,6 @@
 //! [`MemberOptions`]: the settings of a member beside [`ServerConfig`](crate::ServerConfig).
 
-use crate::{AuthConfig, HttpConfig, MemberTls, RecoveryConfig};
+use crate::{AuditConfig, AuthConfig, HttpConfig, MemberTls, RecoveryConfig};
 
 /// Settings for [`Member::start_with`](crate::Member::start_with). New settings go here, because a new
 /// field of [`ServerConfig`](crate::ServerConfig) would break programs that name all its fields.
@@ -17,4 +17,6 @@ pub struct MemberOptions {
     pub reuse_port: bool,
     /// Corruption checks, the log directory, and `--force-new-cluster`.
     pub recovery: RecoveryConfig,
+    /// The audit log; `None` if it is off.
+    pub audit: Option<AuditConfig>,
 }

@@ -10,7 +10,7 @@ use catena_store::Reader;
 use parking_lot::Mutex;
 use tonic::Status;
 
-use crate::auth::Caller;
+use crate::auth::{Caller, Credentials};
 
 /// The first bytes of the member id in the alarms of `catena migrate`.
 #[doc(hidden)]
@@ -47,7 +47,7 @@ impl OldTokens {
 
     /// Whether a watch that got this refusal should end its stream with `Unavailable` instead.
     pub(crate) fn asks_for_new_stream(&self, caller: &Caller, refusal: &Status) -> bool {
-        let (Some(seen), Caller::Token(token)) = (&self.seen, caller) else {
+        let (Some(seen), Credentials::Token(token)) = (&self.seen, &caller.credentials) else {
             return false;
         };
         if refusal.message() != errors::INVALID_AUTH_TOKEN.text || token.len() > TOKEN_BYTES_MAX {

@@ -13,6 +13,7 @@ use tonic::Status;
 
 use crate::{
     MemberOptions,
+    audit::Audit,
     auth::{PasswordHasher, TokenCache},
     config::ServerConfig,
     connection,
@@ -76,6 +77,8 @@ pub(crate) struct Server {
     pub(crate) old_tokens: OldTokens,
     pub(crate) passwords: PasswordHasher,
     pub(crate) metrics: ServerMetrics,
+    /// `None` if the audit log is off.
+    pub(crate) audit: Option<Audit>,
     /// Memory of incomplete requests.
     pub(crate) request_memory: MemoryBudget,
     /// Memory of large responses that clients have not read yet.
@@ -99,6 +102,7 @@ impl Server {
         runtime: Runtime,
         node: Node,
         metrics: ServerMetrics,
+        audit: Option<Audit>,
     ) -> Self {
         let reader = node.reader().clone();
         let leadership = node.leadership();
@@ -120,8 +124,14 @@ impl Server {
             node,
             reader,
             metrics,
+            audit,
             leadership,
         }
+    }
+
+    /// Whether more than one write of clients is in progress.
+    pub(crate) fn has_several_writes(&self) -> bool {
+        CONCURRENT_WRITES_MAX - self.write_permits.available_permits() > 1
     }
 
     /// The leader, term and role as far as this member knows.

@@ -16,7 +16,12 @@ use catena_store::{
 use prost::Message;
 use tonic::Status;
 
-use crate::{auth::Caller, error::to_status, server::Server};
+use crate::{
+    audit::AuditedWrite,
+    auth::{Caller, Credentials},
+    error::to_status,
+    server::Server,
+};
 
 /// etcd measures a request together with an internal header (request id, tags and lengths). This is
 /// the size of that header.
@@ -38,12 +43,11 @@ impl Server {
         request: Request,
     ) -> Result<(Response, pb::ResponseHeader), Status> {
         let cost = quota::cost(&request);
-        if cost > 0 && !self.has_space_for(cost) {
-            return Err(Box::pin(self.raise_no_space()).await);
-        }
-        self.check(&request).map_err(to_status)?;
-        if encoded_len(&request) + INTERNAL_HEADER_BYTES > self.config.max_request_bytes {
-            return Err(errors::REQUEST_TOO_LARGE.into());
+        if let Err(status) = self.admit_write(&request, cost).await {
+            if let Some(mut audited) = AuditedWrite::begin(self, caller, &request) {
+                audited.end(Err(&status));
+            }
+            return Err(status);
         }
         let outcome = self.propose_for(caller, request).await?;
         let response = outcome.result.map_err(to_status)?;
@@ -56,20 +60,52 @@ impl Server {
         Ok((response, header))
     }
 
+    /// Checks the quota, the request and its size.
+    async fn admit_write(&self, request: &Request, cost: u64) -> Result<(), Status> {
+        if cost > 0 && !self.has_space_for(cost) {
+            return Err(Box::pin(self.raise_no_space()).await);
+        }
+        self.check(request).map_err(to_status)?;
+        if encoded_len(request) + INTERNAL_HEADER_BYTES > self.config.max_request_bytes {
+            return Err(errors::REQUEST_TOO_LARGE.into());
+        }
+        Ok(())
+    }
+
     /// Replicates a request of the member itself, without validation.
     pub(crate) async fn propose(&self, request: Request) -> Result<Outcome, Status> {
         Box::pin(self.propose_for(&Caller::MEMBER, request)).await
     }
 
+    /// Replicates a request, and records the result in the audit log.
+    async fn propose_for(&self, caller: &Caller, request: Request) -> Result<Outcome, Status> {
+        let mut audited = AuditedWrite::begin(self, caller, &request);
+        let result = self
+            .replicate(caller, request, audited.as_deref_mut())
+            .await;
+        if let Some(audited) = &mut audited {
+            audited.end(result.as_ref());
+        }
+        result
+    }
+
     /// Replicates a request if the caller may make it. This check only keeps refused requests out
     /// of the log: the store decides when it applies the command.
-    async fn propose_for(&self, caller: &Caller, mut request: Request) -> Result<Outcome, Status> {
+    async fn replicate(
+        &self,
+        caller: &Caller,
+        mut request: Request,
+        mut audited: Option<&mut AuditedWrite<'_>>,
+    ) -> Result<Outcome, Status> {
         let mut may_repeat = matches!(
-            caller,
-            Caller::Token(_) | Caller::Verified(Identity::Member)
+            caller.credentials,
+            Credentials::Token(_) | Credentials::Verified(Identity::Member)
         );
         loop {
             let identity = self.authorize(caller, Operation::Command(&request)).await?;
+            if let Some(audited) = &mut audited {
+                audited.set_identity(&identity);
+            }
             // A member that has not yet applied that authentication is enabled ignores credentials.
             // The store then refuses the command, and the member proposes it again with them.
             let copy =

@@ -43,6 +43,8 @@ pub(super) async fn survive(site: &Site) -> Result<()> {
         out.code == 1 && out.stdout.contains("FAIL")
     })
     .await?;
+    site.prints("catena ctl audit", "the answer is incomplete")
+        .await?;
     site.run("ssh root@10.0.0.1 systemctl disable --now catena-member")?
         .ok()?;
     site.network.run("heal")?;
@@ -92,6 +94,8 @@ async fn replace_lost_machine(site: &Site) -> Result<()> {
     site.network.run("link 3 down")?;
     destroy(site, 3)?;
     site.notified("firing", &["\"member\"", "10.0.0.3"]).await?;
+    site.prints("catena ctl audit greeting", "its records are missing")
+        .await?;
     let [replace, restore, start] = blocks("Replacing a machine")?[..] else {
         bail!("the section has other blocks");
     };

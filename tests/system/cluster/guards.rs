@@ -24,6 +24,7 @@ pub(super) async fn check(site: &Site) -> Result<()> {
     strangers_are_refused(site).await?;
     site.follow("Clients of the store").await?;
     rights_are_limited(site).await?;
+    super::audit::check(site).await?;
     program_is_called_only_through_gateways(site).await?;
     renewed_certificate_is_served(site).await?;
     machine_joins_and_leaves(site).await

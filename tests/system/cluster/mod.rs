@@ -2,6 +2,7 @@
 //!
 //! `tests/run system quiet_for_ten_minutes` runs only if it is named.
 
+mod audit;
 mod faults;
 mod guards;
 mod site;

@@ -227,6 +227,7 @@ impl Context<'_> {
         let settings = &self.settings;
         let flag = format!("--{}-listen", self.module.name()).leak();
         let service = service.listen(settings.text(LISTEN.name), flag);
+        let service = service.audited(self.app());
         let mut service = service.operations((self.host.operations)(self.module));
         service.visitors = Some(Visitors::new(self.app(), self.module.is_entry_point()));
         service.registration.is_built_in = true;

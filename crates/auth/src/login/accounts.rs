@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catena_client::{Kv, Result as StoreResult, request};
+use catena_client::{Kv, Result as StoreResult, actor::Actor, request};
 use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -119,6 +119,10 @@ impl Accounts {
         let stored = self.read(name).await.map_err(store_error)?;
         let hash = stored.as_ref().map(|(stored, _)| stored.password.clone());
         let is_right = passwords::verify(password, hash).await?;
+        // An unknown name may be a password that was typed in the wrong place.
+        if let Some(actor) = Actor::current().filter(|_| !is_right && stored.is_some()) {
+            actor.attempt("login", name);
+        }
         let stored = stored.filter(|_| is_right);
         Ok(stored.map(|(stored, account_revision)| {
             let account_hash = Some(sessions::hash(&stored.password));

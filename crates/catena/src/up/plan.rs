@@ -352,6 +352,10 @@ fn members(
         if *store == StoreKind::Catena {
             let engine = &options.storage_engine;
             member.flags.push(format!("--storage-engine={engine}"));
+            let audit = data_dir.join(format!("{}.audit", member.name));
+            member
+                .flags
+                .push(format!("--audit-log-dir={}", audit.display()));
         }
     }
     Ok((members, note))

@@ -21,7 +21,7 @@ use super::{
     endpoints::Endpoints,
     member::Member,
 };
-use crate::{Error, Result};
+use crate::{Error, Result, actor::Actor};
 
 /// The most attempts of one request.
 const ATTEMPTS_MAX: usize = 100;
@@ -59,6 +59,9 @@ where
         let mut message = tonic::Request::new(request.clone());
         message.set_timeout(deadline.saturating_duration_since(Instant::now()));
         authenticate(&mut message, token.as_ref());
+        if let Some(actor) = Actor::current() {
+            actor.add_to(message.metadata_mut());
+        }
         let error = match timeout_at(deadline, send(member, message)).await {
             Ok(Ok(response)) => {
                 attempt.keep_endpoint();

@@ -20,10 +20,12 @@ mod watch;
 use std::{future::Future, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use catena_api::etcd::etcdserverpb::{kv_client::KvClient, lease_client::LeaseClient};
 use futures_util::stream;
 use tokio::time::Instant;
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
+use tonic_prost::ProstCodec;
 
 pub use self::{builder::RemoteBuilder, call::Retry};
 use self::{credentials::Credentials, endpoints::Endpoints, member::Member};
@@ -240,6 +242,17 @@ impl Kv for Remote {
 
     async fn watch(&self, request: WatchCreateRequest) -> Result<Watcher> {
         watch::open(self.clone(), request).await
+    }
+
+    async fn call_extension(&self, path: &'static str, retry: Retry, body: Bytes) -> Result<Bytes> {
+        self.call(retry, body, |channel, request| async move {
+            let mut grpc = Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            let ready = grpc.ready().await;
+            ready.map_err(|error| Status::from_error(error.into()))?;
+            let path = PathAndQuery::from_static(path);
+            grpc.unary(request, path, ProstCodec::default()).await
+        })
+        .await
     }
 }
 

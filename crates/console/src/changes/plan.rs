@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use catena_app::audit::note_change;
 use catena_middleware::{Error, Result};
 use futures_util::future::BoxFuture;
 use maud::{Markup, html};
@@ -10,6 +11,7 @@ use super::{document, instance, key, log, operations, request, route, share};
 use crate::{
     console::{Console, failure, invalid, unavailable},
     params::Params,
+    secrets::hide,
     session::User,
     view::{notice, t},
 };
@@ -65,7 +67,8 @@ pub(crate) async fn handle(
         let outcome = request::plan(console, user, &params)?.run.await?;
         return Ok(outcome.details.unwrap_or_default());
     }
-    user.check_may_change()?;
+    user.check_may_change()
+        .inspect_err(|_| note_change(&format!("console-{action:.32}"), &params.text("key")))?;
     if !console.store.has_quorum() {
         let text = t(
             "nothing can be changed without a quorum",
@@ -83,6 +86,7 @@ pub(crate) async fn handle(
     if seen != fingerprint.as_bytes() {
         return Err(changed());
     }
+    note_change(&format!("console-{action}"), &hide(&plan.object));
     let record = log::begin(console, &user.name, &action, &plan.object).await?;
     let outcome = plan.run.await;
     record

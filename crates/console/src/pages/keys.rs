@@ -4,7 +4,7 @@ use catena_client::pb::KeyValueView;
 use catena_middleware::Result;
 use maud::{Markup, html};
 
-use super::Page;
+use super::{Page, audit};
 use crate::{
     changes::log,
     console::{Console, not_found, part},
@@ -30,6 +30,7 @@ pub(super) fn tabs(is_keys: bool) -> Markup {
         p.row {
             a.tab href="keys" aria-current=[is_keys.then_some("true")] { (t("Keys", "键")) }
             a.tab href="documents" aria-current=[(!is_keys).then_some("true")] { (t("Documents", "配置文档")) }
+            a.tab href="audit" { (audit::title()) }
         }
     }
 }
@@ -115,11 +116,14 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     let editor = user
         .may_change
         .then(|| editor(console, key, versions.first()));
+    let audit_link = html! {
+        @if user.may_change { p { a href=(link_to("audit", "target", key)) { (t("Who has changed this key?", "谁修改过此键？")) } } }
+    };
     let Some(current) = versions.first() else {
         let editor = editor.ok_or_else(|| not_found(&text(key)))?;
         let editor =
             editor.map_err(|error| not_found(&format!("{}; {}", text(key), error.message())))?;
-        let content = html! { (path(key)) (card(t("New key", "新建键"), &editor)) };
+        let content = html! { (path(key)) (audit_link) (card(t("New key", "新建键"), &editor)) };
         return Ok(Page::new(&text(key), content));
     };
     let lease = match current.lease {
@@ -137,6 +141,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     };
     let content = html! {
         (path(key))
+        (audit_link)
         section.card {
             @if let Some(Ok(editor)) = &editor { (editor) } @else { pre tabindex="0" { (values[0]) } }
             @if let Some(Err(error)) = &editor { p.muted { (t("Read only: ", "只读：")) (error.message()) } }

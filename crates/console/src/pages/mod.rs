@@ -2,6 +2,7 @@
 
 pub(crate) mod alerts;
 pub(crate) mod api;
+mod audit;
 mod canary;
 mod changes;
 mod charts;

@@ -67,6 +67,7 @@ pub(crate) fn render<'a>(
         "charts" => Box::pin(charts::page(console, params)),
         "routes" => Box::pin(super::routes::page(console, user, params)),
         "keys" => Box::pin(keys::list(console, user, params)),
+        "audit" => Box::pin(super::audit::page(console, user, params)),
         "key" => Box::pin(keys::one(console, user, params)),
         "documents" => Box::pin(documents::list(console, user, params)),
         "document" => Box::pin(documents::one(console, user, params)),
@@ -88,7 +89,7 @@ pub(crate) fn section(name: &str) -> &str {
     match name {
         "" | "changes" => "./",
         "service" | "charts" => "services",
-        "key" | "documents" | "document" => "keys",
+        "key" | "documents" | "document" | "audit" => "keys",
         "trace" => "traces",
         "order" | "dead-letters" => "orders",
         other => other,

@@ -204,6 +204,12 @@ pub(crate) static TOPICS: &[Topic] = &[
         flag("distributed-tracing-instance-id", Text, "", NO_TRACING, "Instance id in traces."),
         flag("distributed-tracing-sampling-rate", Int, "0", NO_TRACING, "Number of traces to export per million requests."),
     ]},
+    Topic { title: "Audit log", flags: &[
+        flag("audit-log-dir", Text, "", Full, "Directory in which this member records who has changed what; if empty, there is no audit log."),
+        flag("audit-log-max-bytes", UnsignedSize, "268435456", Full, "Size of all files of the audit log, above which the oldest are deleted; at least 1 MiB."),
+        flag("audit-log-routine", Bool, "false", Full, "Also record the routine writes of services, such as registrations."),
+        flag("audit-log-routine-prefixes", Text, "", Full, "Further prefixes, separated by commas, whose keys with a lease are routine."),
+    ]},
     Topic { title: "Checks and compaction", flags: &[
         flag("corrupt-check-time", Duration, "0s", Full, "Time between two comparisons of the data of all members; 0 disables them."),
         flag("compact-hash-check-time", Duration, "1m", Full, "Time between checks of compaction hashes, with the feature gate CompactHashCheck."),

@@ -12,6 +12,7 @@
 //! its variable is an error. Warnings are collected as [`Notice`]s, because logging only starts
 //! once the settings are known.
 
+mod audit;
 mod auth;
 pub(crate) mod auto_tls;
 mod config_file;

@@ -60,8 +60,15 @@ pub(crate) fn command_line(arguments: &[String]) -> Result<CommandLine, String> 
                 .next()
                 .ok_or_else(|| format!("flag needs an argument: -{name}"))?,
         };
+        // As in etcd, a repeated flag replaces its value. Catena's own list keeps all values.
+        let joined = (flag.name == super::audit::PREFIXES && values.is_set(flag.name))
+            .then(|| format!("{},{value}", values.text(flag.name)));
         values
-            .set(flag, value, &format!("--{name}"))
+            .set(
+                flag,
+                joined.as_deref().unwrap_or(value),
+                &format!("--{name}"),
+            )
             .map_err(|error| wrong_value(flag, value, &error))?;
     }
     let action = match values.bool("version") && unexpected.is_none() {

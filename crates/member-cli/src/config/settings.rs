@@ -117,6 +117,7 @@ fn options(
 ) -> Result<MemberOptions, String> {
     let mut options = MemberOptions::default();
     options.auth = auth::settings(values, notices)?;
+    options.audit = super::audit::settings(values)?;
     options.http = super::http::settings(values)?;
     options.reuse_port = values.bool("socket-reuse-port");
     options.recovery = recovery(values, server);

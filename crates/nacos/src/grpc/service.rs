@@ -85,6 +85,7 @@ pub(crate) fn service(
     Service::new("nacos-grpc")
         .grpc(Methods::<false>(state.clone()))
         .grpc(Methods::<true>(state))
+        .audited(app)
         // Tokens are in the messages.
         .access(CALL_PATH, Access::Public)
         .access(STREAM_PATH, Access::Public)
@@ -236,6 +237,9 @@ async fn respond(state: &State, peer: SocketAddr, payload: Payload) -> Payload {
     match result.map_err(Error::from) {
         Ok(fields) => Payload::success(kind, fields),
         Err(error) => {
+            if matches!(error.code(), 401 | 403) {
+                catena_app::audit::note_refusal(payload.kind(), error.reason());
+            }
             if error.is(&TOKEN_EXPIRED) && SENT_ONCE.contains(&payload.kind()) {
                 connection.has_missed_request.store(true, Relaxed);
             }

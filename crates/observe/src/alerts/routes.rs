@@ -7,6 +7,7 @@ use axum::{
     extract::{Path, State},
     routing::{delete, get, post},
 };
+use catena_app::audit::note_change;
 use catena_data::now_ms;
 use catena_middleware::{Error, Result, reasons};
 
@@ -37,6 +38,7 @@ async fn incident(
 }
 
 async fn close(State(alerts): State<Arc<Alerts>>, Path(id): Path<u64>) -> Result<Json<Incident>> {
+    note_change("incident-close", &id.to_string());
     alerts.close(&find(&alerts, id)?).await?;
     find(&alerts, id).map(Json)
 }
@@ -62,6 +64,11 @@ async fn silence(
     if let Some(id) = new.incident {
         find(&alerts, id)?;
     }
+    let incident = new.incident.map(|id| id.to_string());
+    note_change(
+        "silence-add",
+        &incident.or(new.service.clone()).unwrap_or_default(),
+    );
     let add = |silences: &mut Silences| silences.add(new, now_ms());
     alerts.change_silences(add).await.map(Json)
 }
@@ -70,6 +77,7 @@ async fn unsilence(
     State(alerts): State<Arc<Alerts>>,
     Path(id): Path<u64>,
 ) -> Result<Json<Silence>> {
+    note_change("silence-remove", &id.to_string());
     let remove = |silences: &mut Silences| silences.remove(id);
     alerts.change_silences(remove).await.map(Json)
 }

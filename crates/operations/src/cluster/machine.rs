@@ -164,6 +164,7 @@ fn member(hosts: &[Host], host: &Host, token: Option<&str>) -> Settings {
     let entry = |host: &Host| format!("{}={}", host.member_name(), host.url(PEER_PORT));
     let members = Vec::from_iter(hosts.iter().map(entry)).join(",");
     set("name", host.member_name().into());
+    set("audit-log-dir", "audit".into());
     set("initial-cluster", members.into());
     match token {
         Some(token) => set("initial-cluster-token", token.into()),

@@ -13,7 +13,7 @@ use catena_member_cli::remote_store::{PERMISSION_DENIED, RemoteStore, TlsFiles};
 use catena_registry::{Registry, RegistryOptions};
 use tokio::time::timeout;
 
-use super::{auth, config, database, grant, queue, service::ServiceCommand, svc};
+use super::{audit, auth, config, database, grant, queue, service::ServiceCommand, svc};
 use crate::modules;
 
 /// Time for the store to answer, after which the command fails.
@@ -73,6 +73,9 @@ enum Resource {
     /// role are named SERVICE~NAMESPACE. The password of a new user is read from standard input; an
     /// existing user keeps its password. The role gets exactly the rights that the flags describe.
     Grant(grant::Command),
+    /// Show who has changed what, from the audit logs of all members; exits with 1 if a member
+    /// cannot be searched
+    Audit(audit::Command),
     /// Change the database that the store remembers for a service
     #[command(subcommand)]
     Database(database::Command),
@@ -139,9 +142,15 @@ pub async fn run(mut options: CtlOptions) -> Result<ExitCode> {
             }
             done?;
         }
-        Resource::Service(command) => command.run(kv, &namespace).await?,
+        Resource::Audit(command) => audit::run(&store, command).await?,
+        Resource::Service(command) => {
+            audit::reported(&store, command.change(), command.run(kv, &namespace)).await?
+        }
         Resource::Database(command) => database::run(kv, &namespace, command).await?,
-        Resource::Queue(command) => queue::run(kv, &namespace, command).await?,
+        Resource::Queue(command) => {
+            let change = command.change();
+            audit::reported(&store, change, queue::run(kv, &namespace, command)).await?;
+        }
         Resource::Auth(command) => auth::run(kv, &namespace, command).await?,
         Resource::Grant(command) => grant::run(&store, &namespace, command).await?,
     }
@@ -156,6 +165,8 @@ impl CtlOptions {
         let needs_store = match &self.resource {
             Resource::Auth(command) => command.needs_store(),
             Resource::Queue(command) => command.given_url().is_none(),
+            // This check needs a quorum, and a search does not.
+            Resource::Audit(_) => false,
             _ => true,
         };
         if !needs_store {

@@ -4,6 +4,7 @@
 //! There is one module per resource. For keys, leases and members, use etcdctl, which works
 //! unchanged.
 
+mod audit;
 mod auth;
 mod command;
 mod config;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use catena_app::{App, Settings, data::sqlite_file};
+use catena_audit::Record;
 use catena_client::{Kv, request};
 use catena_services::{
     chain::{QueueAction, queue_location},
@@ -36,6 +37,16 @@ pub(super) struct Command {
 }
 
 impl Command {
+    /// The record for the audit log; `None` if the command only reads.
+    pub(super) fn change(&self) -> Option<Record<'static>> {
+        let (action, target) = self.action.change()?;
+        Some(Record {
+            action: format!("ctl-{action}").into(),
+            target: target.into(),
+            ..Record::default()
+        })
+    }
+
     /// The URL in the flag or the variable.
     pub(super) fn given_url(&self) -> Option<&str> {
         self.queue_url

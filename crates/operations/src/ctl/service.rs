@@ -4,13 +4,20 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use catena_app::{App, Settings};
+use catena_audit::Record;
 use catena_client::Kv;
-use clap::{Arg, ArgMatches, Command, error::ErrorKind};
+use clap::{Arg, ArgMatches, Command, error::ErrorKind, parser::ValueSource};
 
 use crate::modules;
 
 const SERVICES_CA: &str = "services-ca";
 const MESH_TOKEN: &str = "mesh-token";
+
+/// The last words of the commands that only read. All others are reported to the audit log.
+#[rustfmt::skip]
+const READS: [&str; 12] = [
+    "ls", "show", "shards", "topology", "trace", "key", "alerts", "objectives", "silences", "check", "authority", "scale",
+];
 
 /// The command of a service.
 #[derive(Clone, Debug)]
@@ -20,6 +27,43 @@ pub(super) struct ServiceCommand {
 }
 
 impl ServiceCommand {
+    /// The record for the audit log; `None` if the command only reads.
+    pub(super) fn change(&self) -> Option<Record<'static>> {
+        let top = commands().find(|command| command.get_name() == self.name)?;
+        let (mut command, mut flags) = (&top, &self.flags);
+        let mut action = format!("ctl-{}", self.name);
+        while let Some((name, inner)) = flags.subcommand() {
+            (command, flags) = (command.find_subcommand(name)?, inner);
+            action = format!("{action}-{name}");
+        }
+        let switch = |name| flags.try_get_one::<bool>(name).ok().flatten().copied();
+        let is_preview = switch("dry-run") == Some(true) || switch("yes") == Some(false);
+        if is_preview || READS.contains(&command.get_name()) {
+            return None;
+        }
+        let (mut words, mut options) = (Vec::new(), Vec::new());
+        for argument in command.get_arguments().filter(|it| !it.is_global_set()) {
+            let id = argument.get_id().as_str();
+            // A comment is free text, which can have a secret.
+            if flags.value_source(id) != Some(ValueSource::CommandLine) || id == "comment" {
+                continue;
+            }
+            for value in flags.get_raw(id).into_iter().flatten() {
+                match argument.get_long() {
+                    Some(flag) => options.push(format!("--{flag}={}", value.display())),
+                    None => words.push(value.display().to_string()),
+                }
+            }
+        }
+        let mut words = words.into_iter();
+        Some(Record {
+            action: action.into(),
+            target: words.next().unwrap_or_default().into(),
+            detail: Vec::from_iter(words.chain(options)).join(" ").into(),
+            ..Record::default()
+        })
+    }
+
     /// Runs the command, and prints its result.
     pub(super) async fn run(&self, kv: Arc<dyn Kv>, namespace: &str) -> Result<()> {
         let mut modules = modules::all().iter();

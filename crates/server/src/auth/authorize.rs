@@ -3,7 +3,7 @@
 use catena_store::{AuthError, Command, Identity, Operation, Request};
 use tonic::Status;
 
-use super::{Caller, config::TokenKind, simple_token, token_cache};
+use super::{Caller, Credentials, config::TokenKind, simple_token, token_cache};
 use crate::{error::to_status, server::Server};
 
 impl Server {
@@ -16,12 +16,17 @@ impl Server {
         caller: &Caller,
         operation: Operation<'_>,
     ) -> Result<Identity, Status> {
+        let refuse = |refusal: AuthError| {
+            let status = to_status(refusal);
+            self.audit_refused_operation(caller, operation, &status);
+            status
+        };
         match self.authorize_locally(caller, operation) {
             Ok(identity) => Ok(identity),
-            Err(refusal) if self.leader().is_none() => Err(to_status(refusal)),
+            Err(refusal) if self.leader().is_none() => Err(refuse(refusal)),
             Err(_) => {
                 Box::pin(self.ensure_linearizable()).await?;
-                self.authorize_locally(caller, operation).map_err(to_status)
+                self.authorize_locally(caller, operation).map_err(refuse)
             }
         }
     }
@@ -56,14 +61,14 @@ impl Server {
     /// or role exists, all callers are anonymous, so members of level 0 can decode their
     /// commands.
     pub(crate) fn identify(&self, caller: &Caller) -> Result<Identity, AuthError> {
-        match caller {
-            Caller::Verified(Identity::Certificate(_))
+        match &caller.credentials {
+            Credentials::Verified(Identity::Certificate(_))
                 if !self.options.auth.has_certificate_users =>
             {
                 Ok(Identity::Anonymous)
             }
-            Caller::Verified(identity) if self.reader.is_auth_used() => Ok(identity.clone()),
-            Caller::Token(token) if self.reader.is_auth_enabled() => self
+            Credentials::Verified(identity) if self.reader.is_auth_used() => Ok(identity.clone()),
+            Credentials::Token(token) if self.reader.is_auth_enabled() => self
                 .verify_token(token.as_bytes())
                 .ok_or(AuthError::InvalidToken),
             _ => Ok(Identity::Anonymous),

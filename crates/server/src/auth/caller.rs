@@ -1,5 +1,10 @@
-//! The credentials of a call.
+//! The sender of a call, and its credentials.
 
+use std::sync::Arc;
+
+use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD};
+use catena_client::actor::{self, Actor};
+use catena_json_gateway::ClientInfo;
 use catena_store::Identity;
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION};
 
@@ -10,9 +15,21 @@ static TOKEN: HeaderName = HeaderName::from_static("token");
 /// grpc-gateway sets this on the calls that it makes for HTTP clients.
 static GATEWAY_ACCEPT: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
+static ACTOR: HeaderName = HeaderName::from_static(actor::METADATA);
+
+/// The sender of a call. Only its credentials give it rights; the rest is for the audit log.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(crate) credentials: Credentials,
+    /// `None` within the member's process, and if the audit log is off.
+    pub(crate) client: Option<Arc<ClientInfo>>,
+    /// The client of the calling service, as that service says.
+    pub(crate) actor: Option<Arc<Actor>>,
+}
+
 /// The credentials of a call.
 #[derive(Clone)]
-pub(crate) enum Caller {
+pub(crate) enum Credentials {
     /// No credentials.
     Anonymous,
     /// A token that is not verified yet.
@@ -23,10 +40,45 @@ pub(crate) enum Caller {
 
 impl Caller {
     /// The member itself, or a service in its process.
-    pub(crate) const MEMBER: Self = Self::Verified(Identity::Member);
+    pub(crate) const MEMBER: Self = Self::local(Credentials::Verified(Identity::Member));
 
-    /// The credentials of a request. As in etcd, a token takes precedence over a certificate.
+    /// A caller in the member's process.
+    pub(crate) const fn local(credentials: Credentials) -> Self {
+        Self {
+            credentials,
+            client: None,
+            actor: None,
+        }
+    }
+
+    /// The sender of a request.
     pub(crate) fn new(headers: &HeaderMap, extensions: &Extensions) -> Self {
+        let client = extensions.get::<Arc<ClientInfo>>().cloned();
+        let actor = client.as_ref().and_then(|_| {
+            let value = BASE64_STANDARD_NO_PAD.decode(headers.get(&ACTOR)?).ok()?;
+            Actor::decode(&value)
+        });
+        Self {
+            credentials: Credentials::new(headers, extensions),
+            client,
+            actor,
+        }
+    }
+
+    /// The sender of a request to a service that tonic serves.
+    pub(crate) fn of<T>(request: &tonic::Request<T>) -> Self {
+        Self::new(request.metadata().as_ref(), request.extensions())
+    }
+
+    /// The sender and the message of such a request.
+    pub(crate) fn split<T>(request: tonic::Request<T>) -> (Self, T) {
+        (Self::of(&request), request.into_inner())
+    }
+}
+
+impl Credentials {
+    /// As in etcd, a token takes precedence over a certificate.
+    fn new(headers: &HeaderMap, extensions: &Extensions) -> Self {
         if let Some(token) = headers.get(&TOKEN).or_else(|| headers.get(&AUTHORIZATION)) {
             return Self::Token(token.clone());
         }
@@ -37,11 +89,6 @@ impl Caller {
             }
             _ => Self::Anonymous,
         }
-    }
-
-    /// The credentials of a request to a service that tonic serves.
-    pub(crate) fn of<T>(request: &tonic::Request<T>) -> Self {
-        Self::new(request.metadata().as_ref(), request.extensions())
     }
 }
 
@@ -59,10 +106,10 @@ mod tests {
                 .extensions_mut()
                 .insert(ClientCertificate { common_name });
         }
-        match Caller::of(&request) {
-            Caller::Anonymous => "anonymous".to_owned(),
-            Caller::Token(token) => format!("token {}", token.to_str().unwrap()),
-            Caller::Verified(identity) => format!("user {}", identity.user().unwrap()),
+        match Caller::of(&request).credentials {
+            Credentials::Anonymous => "anonymous".to_owned(),
+            Credentials::Token(token) => format!("token {}", token.to_str().unwrap()),
+            Credentials::Verified(identity) => format!("user {}", identity.user().unwrap()),
         }
     }
 

@@ -5,7 +5,7 @@ use catena_api::errors;
 use catena_store::{AuthChange, AuthError, AuthInfo, Identity};
 use tonic::Status;
 
-use super::{Caller, config::TokenKind, simple_token};
+use super::{Caller, Credentials, config::TokenKind, simple_token};
 use crate::{error::to_status, server::Server};
 
 impl Server {
@@ -50,7 +50,8 @@ impl Server {
         let (token, id) = simple_token::generate(now.saturating_add(ttl.as_secs()));
         let identity = Identity::Session(login.clone());
         let issue = AuthChange::IssueToken { id, login, now };
-        self.change_auth(&Caller::Anonymous, issue).await?;
+        self.change_auth(&Caller::local(Credentials::Anonymous), issue)
+            .await?;
         self.tokens.insert(id.digest, identity, clock.now(), ttl);
         Ok(token)
     }

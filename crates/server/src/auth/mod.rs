@@ -29,4 +29,8 @@ mod simple_token;
 mod token_cache;
 
 pub use self::config::{AuthConfig, AuthConfigError};
-pub(crate) use self::{caller::Caller, password::PasswordHasher, token_cache::TokenCache};
+pub(crate) use self::{
+    caller::{Caller, Credentials},
+    password::PasswordHasher,
+    token_cache::TokenCache,
+};

@@ -12,6 +12,7 @@ use std::{convert::Infallible, future::ready, pin::pin, sync::Arc, time::Duratio
 
 use axum::{BoxError, Router, body::Body};
 use bytes::Bytes;
+use catena_json_gateway::ClientInfo;
 use catena_raft::transport::Transport;
 use catena_runtime::BoxFuture;
 use catena_tls::Stream;
@@ -80,16 +81,26 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 struct ConnectionInfo {
     is_tls: bool,
     certificate: Option<ClientCertificate>,
+    /// `None` if the audit log is off.
+    client: Option<Arc<ClientInfo>>,
 }
 
 impl ConnectionInfo {
-    fn of(opened: &Opened) -> Self {
+    fn of(opened: &Opened, address: &str, server: &Server) -> Self {
+        let client = server.audit.as_ref().map(|_| ClientInfo {
+            address: address.to_owned(),
+            certificate: opened
+                .client
+                .as_ref()
+                .map(|names| names.common_name.clone()),
+        });
         let certificate = opened.client.as_ref().map(|names| ClientCertificate {
             common_name: names.common_name.as_str().into(),
         });
         Self {
             is_tls: opened.is_tls,
             certificate,
+            client: client.map(Arc::new),
         }
     }
 
@@ -101,6 +112,9 @@ impl ConnectionInfo {
         }
         if let Some(certificate) = &self.certificate {
             request.extensions_mut().insert(certificate.clone());
+        }
+        if let Some(client) = &self.client {
+            request.extensions_mut().insert(client.clone());
         }
     }
 
@@ -225,7 +239,7 @@ fn serve_on_thread(
             () = server.stopping.cancelled() => None,
         };
         let Some(opened) = opened else { return };
-        let info = ConnectionInfo::of(&opened);
+        let info = ConnectionInfo::of(&opened, &peer, &server);
         let stream = FloodGuard::new(opened.stream, server.clone(), peer, permit);
         let served = serve_connection(stream, info, handlers, server);
         wake_batch::with_batched_wakes(Box::pin(served)).await;

@@ -8,7 +8,7 @@ use catena_raft::ProposeError;
 use catena_store::{Command, LeaseChange, LeaseCheckpoint, LeaseFeed, Request};
 
 use super::lessor::ObsoleteCheckpoint;
-use crate::server::Server;
+use crate::{audit::AuditedWrite, server::Server};
 
 /// Interval between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -125,8 +125,15 @@ async fn revoke(server: &Server, term: u64, expired: &[i64]) {
         server.own_command(Request::LeaseRevoke(request))
     };
     let commands: Vec<Command> = expired.iter().map(revoke).collect();
+    let audit = |command: &Command| AuditedWrite::begin_expiry(server, &command.request);
+    let audited: Vec<_> = commands.iter().filter_map(audit).collect();
     match server.node.propose_as_leader(term, &commands).await {
-        Ok(outcomes) => server.metrics.leases_expired.inc_by(outcomes.len() as u64),
+        Ok(outcomes) => {
+            server.metrics.leases_expired.inc_by(outcomes.len() as u64);
+            for (mut audited, outcome) in audited.into_iter().zip(&outcomes) {
+                audited.end(Ok(outcome));
+            }
+        }
         // The next check tries again.
         Err(error) => {
             tracing::warn!(leases = expired.len(), %error, "failed to revoke expired leases");

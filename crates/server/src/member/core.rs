@@ -36,7 +36,7 @@ impl MemberCore {
             .map_err(StartError::metrics)?;
         let client_urls = config.advertise_client.clone();
         let options = MemberOptions::default();
-        let server = Arc::new(Server::new(config, options, runtime, node, metrics));
+        let server = Arc::new(Server::new(config, options, runtime, node, metrics, None));
         Ok(Self::start(server, client_urls))
     }
 

@@ -9,8 +9,11 @@ use std::{
 };
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use catena_api::etcd::etcdserverpb::{self as pb, watch_request::RequestUnion};
-use catena_client::{Error, Kv, Result, WatchResponse, WatchSender, Watcher, watch};
+use catena_client::{
+    Error, Kv, Result, Retry, WatchResponse, WatchSender, Watcher, actor::Actor, watch,
+};
 use catena_runtime::Task;
 use catena_store::Operation;
 use catena_telemetry::panic::abort_on_panic;
@@ -62,6 +65,13 @@ impl EmbeddedKv {
             server,
         }
     }
+
+    /// The caller, with the client that the current task of a service works for.
+    fn writer(&self) -> Caller {
+        let mut caller = self.caller.clone();
+        caller.actor = caller.actor.or_else(Actor::current);
+        caller
+    }
 }
 
 /// Runs a handler for a caller in this process. A panic in it ends the process instead of being
@@ -79,22 +89,22 @@ impl Kv for EmbeddedKv {
     }
 
     async fn put(&self, request: pb::PutRequest) -> Result<pb::PutResponse> {
-        run_handler(self.kv.put(&self.caller, request)).await
+        run_handler(self.kv.put(&self.writer(), request)).await
     }
 
     async fn delete_range(
         &self,
         request: pb::DeleteRangeRequest,
     ) -> Result<pb::DeleteRangeResponse> {
-        run_handler(self.kv.delete_range(&self.caller, request)).await
+        run_handler(self.kv.delete_range(&self.writer(), request)).await
     }
 
     async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse> {
-        run_handler(self.kv.txn(&self.caller, request)).await
+        run_handler(self.kv.txn(&self.writer(), request)).await
     }
 
     async fn compact(&self, request: pb::CompactionRequest) -> Result<pb::CompactionResponse> {
-        run_handler(self.kv.compact(&self.caller, request)).await
+        run_handler(self.kv.compact(&self.writer(), request)).await
     }
 
     async fn lease_grant(&self, request: pb::LeaseGrantRequest) -> Result<pb::LeaseGrantResponse> {
@@ -103,7 +113,7 @@ impl Kv for EmbeddedKv {
 
     async fn lease_revoke(&self, lease: i64) -> Result<pb::LeaseRevokeResponse> {
         let request = pb::LeaseRevokeRequest { id: lease };
-        run_handler(self.lease.lease_revoke(&self.caller, request)).await
+        run_handler(self.lease.lease_revoke(&self.writer(), request)).await
     }
 
     async fn lease_renew(&self, lease: i64) -> Result<pb::LeaseKeepAliveResponse> {
@@ -167,6 +177,10 @@ impl Kv for EmbeddedKv {
             },
         );
         Ok(watcher)
+    }
+
+    async fn call_extension(&self, path: &'static str, _: Retry, body: Bytes) -> Result<Bytes> {
+        run_handler(self.server.call_audit(&self.caller, path, &body)).await
     }
 }
 

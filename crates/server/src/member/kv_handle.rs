@@ -3,8 +3,9 @@
 use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use catena_api::{errors, etcd::etcdserverpb as pb};
-use catena_client::{Error, Kv, Result, Watcher};
+use catena_client::{Error, Kv, Result, Retry, Watcher};
 use tonic::Status;
 
 /// A handle of a member's store. It does not keep the store open: once the member has stopped, its
@@ -72,5 +73,9 @@ impl Kv for KvHandle {
 
     async fn watch(&self, request: pb::WatchCreateRequest) -> Result<Watcher> {
         self.kv()?.watch(request).await
+    }
+
+    async fn call_extension(&self, path: &'static str, retry: Retry, body: Bytes) -> Result<Bytes> {
+        self.kv()?.call_extension(path, retry, body).await
     }
 }

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     MemberOptions,
+    audit::{self, Audit},
     config::ServerConfig,
     connection, corruption, level,
     metrics::{MetricsObserver, ServerMetrics, peer_gauges},
@@ -90,7 +91,18 @@ impl Member {
             .set_member_id(node.member_id())
             .map_err(StartError::metrics)?;
         metrics.add_certificates(&options.tls);
-        let server = Arc::new(Server::new(config, options, member_runtime, node, metrics));
+        let member = (node.member_id(), existing.is_none());
+        let audit = match Audit::start(options.audit.as_ref(), &config, &metrics, member) {
+            Ok(audit) => audit,
+            Err(error) => {
+                node.shutdown().await;
+                consensus.stop().await;
+                return Err(error);
+            }
+        };
+        let server = Server::new(config, options, member_runtime, node, metrics, audit);
+        let server = Arc::new(server);
+        audit::register_handler(&server);
         peer_gauges::register_handler(&server);
         // Members that start together need each other's answers for their checks.
         corruption::register_handler(&server);
@@ -275,6 +287,9 @@ impl Member {
         server.node.shutdown().await;
         drop(background);
         consensus.stop().await;
+        if let Some(audit) = &server.audit {
+            audit.stop();
+        }
         tracing::info!(name, %data_dir, "closed etcd server");
     }
 }

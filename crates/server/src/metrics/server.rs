@@ -32,6 +32,7 @@ pub(crate) struct ServerMetrics {
     pub(crate) leases_renewed: IntCounter,
     pub(crate) leases_revoked: IntCounter,
     pub(crate) leases_expired: IntCounter,
+    pub(crate) audit_records_lost: IntCounter,
     pub(crate) watch_streams: IntGauge,
     pub(crate) watchers: IntGauge,
     rejected: IntCounterVec,
@@ -84,6 +85,7 @@ impl ServerMetrics {
                 "The number of renewed leases seen by the leader.",
             )?,
             leases_revoked: debug_lease("revoked", "The total number of revoked leases.")?,
+audit_records_lost: r.counter("catena_server_audit_records_lost_total", "Records that could not be written to the audit log.")?,
             leases_expired: r.counter(
                 "etcd_debugging_server_lease_expired_total",
                 "The total number of expired leases.",

@@ -17,6 +17,7 @@ pub(super) struct StateMetrics {
     has_leader: IntGauge,
     is_leader: IntGauge,
     is_learner: IntGauge,
+    audit_failing: IntGauge,
     proposals_committed: IntGauge,
     proposals_applied: IntGauge,
     db_total: IntGauge,
@@ -46,6 +47,7 @@ impl StateMetrics {
                 "etcd_server_is_leader",
                 "Whether or not this member is a leader. 1 if is, 0 otherwise.",
             )?,
+audit_failing: r.gauge("catena_server_audit_log_failing", "1 while the audit log cannot be written, 0 otherwise.")?,
             is_learner: r.gauge(
                 "etcd_server_is_learner",
                 "Whether or not this member is a learner. 1 if is, 0 otherwise.",
@@ -132,6 +134,8 @@ impl Server {
         state.has_leader.set(i64::from(raft.leader.is_some()));
         state.is_leader.set(i64::from(raft.role == Role::Leader));
         state.is_learner.set(i64::from(self.is_learner()));
+        let is_failing = self.audit.iter().any(|audit| audit.log.is_failing());
+        state.audit_failing.set(i64::from(is_failing));
         state.proposals_committed.set(raft.committed as i64);
         state.proposals_applied.set(raft.applied as i64);
         let sizes = self.reader.sizes();

@@ -24,10 +24,6 @@ type Header = Option<pb::ResponseHeader>;
 #[derive(Clone)]
 pub(crate) struct AuthService(pub(crate) Arc<Server>);
 
-fn split<T>(request: Request<T>) -> (Caller, T) {
-    (Caller::of(&request), request.into_inner())
-}
-
 impl AuthService {
     fn header(&self) -> Header {
         Some(self.0.header(self.0.reader.revision()))
@@ -141,8 +137,9 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Answer<pb::AuthenticateResponse> {
-        let pb::AuthenticateRequest { name, password } = request.into_inner();
-        let token = self.0.login(&name, password).await?;
+        let (caller, pb::AuthenticateRequest { name, password }) = Caller::split(request);
+        let login = self.0.login(&name, password).await;
+        let token = login.inspect_err(|error| self.0.audit_failed_login(&caller, &name, error))?;
         let header = self.header();
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
@@ -151,7 +148,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthUserAddRequest>,
     ) -> Answer<pb::AuthUserAddResponse> {
-        let (caller, add) = split(request);
+        let (caller, add) = Caller::split(request);
         let password_hash = match add.options.is_some_and(|options| options.no_password) {
             true => None,
             false => Some(
@@ -171,7 +168,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthUserGetRequest>,
     ) -> Answer<pb::AuthUserGetResponse> {
-        let (caller, pb::AuthUserGetRequest { name }) = split(request);
+        let (caller, pb::AuthUserGetRequest { name }) = Caller::split(request);
         let auth = self.read(&caller, Operation::GetUser(&name)).await?;
         let (header, roles) = (self.header(), auth.roles_of(&name).map_err(to_status)?);
         Ok(Response::new(pb::AuthUserGetResponse { header, roles }))
@@ -192,7 +189,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Answer<pb::AuthUserDeleteResponse> {
-        let (caller, pb::AuthUserDeleteRequest { name: user }) = split(request);
+        let (caller, pb::AuthUserDeleteRequest { name: user }) = Caller::split(request);
         let header = self
             .change(&caller, AuthChange::DeleteUser { user })
             .await?;
@@ -203,7 +200,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Answer<pb::AuthUserChangePasswordResponse> {
-        let (caller, new) = split(request);
+        let (caller, new) = Caller::split(request);
         // As in etcd, no password matches after a change to the empty one.
         let password_hash = match new.password.is_empty() && new.hashed_password.is_empty() {
             true => Bytes::new(),
@@ -224,7 +221,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Answer<pb::AuthUserGrantRoleResponse> {
-        let (caller, pb::AuthUserGrantRoleRequest { user, role }) = split(request);
+        let (caller, pb::AuthUserGrantRoleRequest { user, role }) = Caller::split(request);
         let header = self
             .change(&caller, AuthChange::GrantRole { user, role })
             .await?;
@@ -235,7 +232,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Answer<pb::AuthUserRevokeRoleResponse> {
-        let (caller, pb::AuthUserRevokeRoleRequest { name: user, role }) = split(request);
+        let (caller, pb::AuthUserRevokeRoleRequest { name: user, role }) = Caller::split(request);
         let header = self
             .change(&caller, AuthChange::RevokeRole { user, role })
             .await?;
@@ -246,7 +243,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Answer<pb::AuthRoleAddResponse> {
-        let (caller, pb::AuthRoleAddRequest { name: role }) = split(request);
+        let (caller, pb::AuthRoleAddRequest { name: role }) = Caller::split(request);
         let header = self.change(&caller, AuthChange::AddRole { role }).await?;
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
@@ -255,7 +252,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthRoleGetRequest>,
     ) -> Answer<pb::AuthRoleGetResponse> {
-        let (caller, pb::AuthRoleGetRequest { role }) = split(request);
+        let (caller, pb::AuthRoleGetRequest { role }) = Caller::split(request);
         let auth = self.read(&caller, Operation::GetRole(&role)).await?;
         let (header, perm) = (
             self.header(),
@@ -279,7 +276,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Answer<pb::AuthRoleDeleteResponse> {
-        let (caller, pb::AuthRoleDeleteRequest { role }) = split(request);
+        let (caller, pb::AuthRoleDeleteRequest { role }) = Caller::split(request);
         let header = self
             .change(&caller, AuthChange::DeleteRole { role })
             .await?;
@@ -290,7 +287,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Answer<pb::AuthRoleGrantPermissionResponse> {
-        let (caller, grant) = split(request);
+        let (caller, grant) = Caller::split(request);
         let permission = grant.perm.ok_or(errors::PERMISSION_NOT_GIVEN)?;
         let change = AuthChange::GrantPermission {
             role: grant.name,
@@ -308,7 +305,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Answer<pb::AuthRoleRevokePermissionResponse> {
-        let (caller, revoke) = split(request);
+        let (caller, revoke) = Caller::split(request);
         let change = AuthChange::RevokePermission {
             role: revoke.role,
             key: revoke.key,

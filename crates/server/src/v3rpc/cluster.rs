@@ -8,9 +8,10 @@ use catena_api::{
 };
 use catena_store::Member;
 use catena_text::MemberUrl;
+use futures_util::TryFutureExt;
 use tonic::{Request, Response, Status};
 
-use crate::{error::to_status, server::Server};
+use crate::{auth::Caller, error::to_status, server::Server};
 
 /// No member is added if there is no leader for this number of election timeouts. By default, this
 /// is less than the timeout of etcdctl.
@@ -27,21 +28,26 @@ impl Cluster for ClusterService {
         request: Request<pb::MemberAddRequest>,
     ) -> Result<Response<pb::MemberAddResponse>, Status> {
         let Self(server) = self;
+        let caller = Caller::of(&request);
         let pb::MemberAddRequest {
             peer_urls,
             is_learner,
         } = request.into_inner();
         let mut peer_urls = parse_urls(&peer_urls)?;
         peer_urls.sort_unstable();
-        if server.config.strict_reconfig {
-            check_quorum(server).await?;
-        }
-        let added = if is_learner {
-            server.node.add_learner(peer_urls).await
-        } else {
-            server.node.add_member(peer_urls).await
+        let target = peer_urls.join(",");
+        let add = async {
+            if server.config.strict_reconfig {
+                check_quorum(server).await?;
+            }
+            let added = if is_learner {
+                server.node.add_learner(peer_urls).await
+            } else {
+                server.node.add_member(peer_urls).await
+            };
+            added.map_err(to_status)
         };
-        let (member, members) = added.map_err(to_status)?;
+        let (member, members) = server.audited(&caller, "member-add", target, add).await?;
         tracing::info!(
             added_peer_id = format!("{:x}", member.id),
             added_peer_peer_urls = ?member.peer_urls,
@@ -60,8 +66,11 @@ impl Cluster for ClusterService {
         request: Request<pb::MemberRemoveRequest>,
     ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
         let Self(server) = self;
-        let id = request.into_inner().id;
-        let members = server.node.remove_member(id).await.map_err(to_status)?;
+        let (caller, pb::MemberRemoveRequest { id }) = Caller::split(request);
+        let remove = server.node.remove_member(id).map_err(to_status);
+        let members = server
+            .audited(&caller, "member-remove", format!("{id:x}"), remove)
+            .await?;
         tracing::info!(removed_remote_peer_id = format!("{id:x}"), "removed member");
         Ok(Response::new(pb::MemberRemoveResponse {
             header: Some(server.header(0)),
@@ -74,12 +83,15 @@ impl Cluster for ClusterService {
         request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
         let Self(server) = self;
-        let pb::MemberUpdateRequest { id, peer_urls } = request.into_inner();
+        let (caller, pb::MemberUpdateRequest { id, peer_urls }) = Caller::split(request);
         let peer_urls = parse_urls(&peer_urls)?;
-        let updated = server.node.update_member(id, peer_urls).await;
+        let update = server.node.update_member(id, peer_urls).map_err(to_status);
+        let members = server
+            .audited(&caller, "member-update", format!("{id:x}"), update)
+            .await?;
         Ok(Response::new(pb::MemberUpdateResponse {
             header: Some(server.header(0)),
-            members: to_sorted_proto(updated.map_err(to_status)?),
+            members: to_sorted_proto(members),
         }))
     }
 
@@ -103,10 +115,15 @@ impl Cluster for ClusterService {
         request: Request<pb::MemberPromoteRequest>,
     ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
         let Self(server) = self;
-        let id = request.into_inner().id;
-        let promoted = server.node.promote_member(id).await;
-        server.metrics.count_promotion(&promoted);
-        let members = promoted.map_err(to_status)?;
+        let (caller, pb::MemberPromoteRequest { id }) = Caller::split(request);
+        let promote = async {
+            let promoted = server.node.promote_member(id).await;
+            server.metrics.count_promotion(&promoted);
+            promoted.map_err(to_status)
+        };
+        let members = server
+            .audited(&caller, "member-promote", format!("{id:x}"), promote)
+            .await?;
         tracing::info!(promoted_member_id = format!("{id:x}"), "promote member");
         Ok(Response::new(pb::MemberPromoteResponse {
             header: Some(server.header(0)),

@@ -14,7 +14,11 @@ use catena_client::{Error, Kv, mutex};
 use catena_store::Identity;
 use tonic::{Request, Response, Status};
 
-use crate::{auth::Caller, member::EmbeddedKv, server::Server};
+use crate::{
+    auth::{Caller, Credentials},
+    member::EmbeddedKv,
+    server::Server,
+};
 
 /// Handlers of the service.
 #[derive(Clone)]
@@ -54,7 +58,10 @@ pub(super) fn store_of_caller<T>(server: &Arc<Server>, request: &Request<T>) -> 
         Ok(Identity::Signed(login)) if login.auth_revision < server.reader.auth().revision() => {
             caller
         }
-        Ok(identity) => Caller::Verified(identity.for_open_stream()),
+        Ok(identity) => Caller {
+            credentials: Credentials::Verified(identity.for_open_stream()),
+            ..caller
+        },
     };
     Arc::new(EmbeddedKv::for_caller(server.clone(), caller))
 }

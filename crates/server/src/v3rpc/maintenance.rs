@@ -11,7 +11,7 @@ use catena_api::{
     grpc_timeout,
 };
 use catena_store::{Request as StoreRequest, Response as StoreResponse};
-use futures_util::stream::BoxStream;
+use futures_util::{TryFutureExt, stream::BoxStream};
 use http::HeaderMap;
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
@@ -60,7 +60,7 @@ impl Maintenance for MaintenanceService {
 
     async fn defragment(
         &self,
-        _request: Request<pb::DefragmentRequest>,
+        request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
         let Self(server) = self;
         tracing::info!("starting defragment");
@@ -69,11 +69,14 @@ impl Maintenance for MaintenanceService {
             // this member must apply first. Without a quorum, it defragments what it has.
             let _up_to_date = server.ensure_linearizable().await;
         }
-        let done = server.defragment().await;
-        done.map_err(|error| {
+        let defragment = server.defragment().map_err(|error| {
             tracing::error!(%error, "failed to defragment");
             Status::unknown(error.to_string())
-        })?;
+        });
+        let (caller, name) = (Caller::of(&request), server.config.name.clone());
+        server
+            .audited(&caller, "defragment", name, defragment)
+            .await?;
         tracing::info!("finished defragment");
         Ok(Response::new(pb::DefragmentResponse { header: None }))
     }
@@ -114,9 +117,12 @@ impl Maintenance for MaintenanceService {
 
     async fn snapshot(
         &self,
-        _request: Request<pb::SnapshotRequest>,
+        request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let stream = snapshot::stream(self.0.clone()).await?;
+        let Self(server) = self;
+        let (caller, name) = (Caller::of(&request), server.config.name.clone());
+        let open = snapshot::stream(server.clone());
+        let stream = server.audited(&caller, "snapshot", name, open).await?;
         Ok(Response::new(stream))
     }
 
@@ -127,11 +133,17 @@ impl Maintenance for MaintenanceService {
         let Self(server) = self;
         let limit = requested_timeout(request.metadata());
         let limit = limit.unwrap_or(server.config.request_timeout());
-        let moved = server.node.move_leader(request.into_inner().target_id);
-        match server.with_timeout(limit, moved).await {
-            Some(moved) => moved.map_err(to_status)?,
-            None => return Err(errors::TIMEOUT_LEADER_TRANSFER.into()),
-        }
+        let (caller, pb::MoveLeaderRequest { target_id }) = Caller::split(request);
+        let transfer = async {
+            let moved = server.node.move_leader(target_id);
+            match server.with_timeout(limit, moved).await {
+                Some(moved) => moved.map_err(to_status),
+                None => Err(errors::TIMEOUT_LEADER_TRANSFER.into()),
+            }
+        };
+        server
+            .audited(&caller, "move-leader", format!("{target_id:x}"), transfer)
+            .await?;
         Ok(Response::new(pb::MoveLeaderResponse { header: None }))
     }
 

@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
+use bytes::Bytes;
 use catena_api::etcd::{
     electionpb::election_server::ElectionServer,
     etcdserverpb::{
@@ -23,6 +24,7 @@ use super::{
     grpc::{
         compression,
         interceptor::{self, Call, MeteredRequest, MeteredResponse, WritePermit},
+        request::read_message,
         response::{ResponseBody, respond},
         rpc_table::{self, Access, RPCS, Service},
     },
@@ -112,7 +114,15 @@ impl Services {
                     Service::Lock => call_tonic(&self.lock, &call, request).await,
                     Service::Election => call_tonic(&self.election, &call, request).await,
                     Service::Health => call_tonic(&self.health, &call, request).await,
+                    Service::Audit => {
+                        respond(Box::pin(self.call_audit(&call, &caller, request)).await)
+                    }
                 },
+                Err(status) if self.server.audits_as_refusal(&status) => {
+                    let body = call.meter_request(request.into_body());
+                    Box::pin(self.server.audit_refused_call(&caller, rpc, body, &status)).await;
+                    status.into_http().map(ResponseBody::Tonic)
+                }
                 Err(status) => {
                     interceptor::drain(request);
                     status.into_http().map(ResponseBody::Tonic)
@@ -120,6 +130,18 @@ impl Services {
             };
             call.meter_response(response)
         }
+    }
+
+    async fn call_audit(
+        &self,
+        call: &Call,
+        caller: &Caller,
+        request: Request<Incoming>,
+    ) -> Result<ResponseBody, Status> {
+        let (head, body) = request.into_parts();
+        let json: Bytes = read_message(call.meter_request(body)).await?;
+        let answer = self.server.call_audit(caller, head.uri.path(), &json);
+        ResponseBody::message(answer.await?)
     }
 
     /// Checks a call, and waits for a write permit if it needs one.

@@ -7,7 +7,11 @@ use catena_store::{AuthVersion, Identity, Operation, WatchStream};
 use futures_util::{StreamExt, stream::BoxStream};
 use tonic::{Code, Status};
 
-use crate::{auth::Caller, error::to_status, server::Server};
+use crate::{
+    auth::{Caller, Credentials},
+    error::to_status,
+    server::Server,
+};
 
 /// A request of a watch stream, with the identity that may create its watch or the refusal. Other
 /// requests need no permission.
@@ -33,7 +37,8 @@ async fn check_request(
     let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
         return Ok((request, None));
     };
-    let is_token_ignored = matches!(caller, Caller::Token(_)) && !server.reader.is_auth_enabled();
+    let is_token_ignored =
+        matches!(caller.credentials, Credentials::Token(_)) && !server.reader.is_auth_enabled();
     if is_token_ignored && server.leader().is_some() {
         // This member may be behind. It would then end the watch as soon as it has applied that
         // authentication is enabled, which is before it knows the token.

@@ -76,6 +76,34 @@ pub struct Selection {
 }
 
 impl Action {
+    /// The action and the target for the audit log; `None` if the subcommand only reads.
+    #[doc(hidden)]
+    pub fn change(&self) -> Option<(&'static str, String)> {
+        Some(match self {
+            Self::Topics | Self::Lag | Self::Dead(_) | Self::Names { names: None, .. } => {
+                return None;
+            }
+            Self::Replay { selection, discard } => {
+                let action = if *discard {
+                    "queue-discard"
+                } else {
+                    "queue-replay"
+                };
+                let parts = [&selection.topic, &selection.group];
+                (
+                    action,
+                    parts.map(|part| part.as_deref().unwrap_or("*")).join("/"),
+                )
+            }
+            Self::Partitions { topic, .. } => ("queue-partitions", topic.clone()),
+            Self::DeleteGroup { topic, group } => {
+                ("queue-delete-group", format!("{topic}/{group}"))
+            }
+            Self::Release => ("queue-release", String::new()),
+            Self::Names { .. } => ("queue-names", String::new()),
+        })
+    }
+
     /// Runs the subcommand on the queue at this URL, and returns the text to print.
     pub async fn run(self, url: &str, namespace: &str) -> Result<String, String> {
         let mut options = Options::default();

@@ -5,6 +5,7 @@ use catena_api::order::{
     MoveBucketsRequest, ReconcileRequest, Reconciliation, Reconciliations, RepairOrderRequest,
     Shards, State, order_operations_server::OrderOperations,
 };
+use catena_app::audit::note_change;
 use catena_data::{Bucket, now_ms, values};
 use catena_middleware::{Error, Result, reasons, validate::Checker};
 use tonic::{Request, Response};
@@ -68,6 +69,7 @@ impl OrderOperations for Operations {
 
     async fn repair(&self, request: Request<RepairOrderRequest>) -> RpcResult<pb::Order> {
         let ((call, request), mut checker) = (split(request), Checker::new());
+        note_change("order-repair", &request.id);
         self.0.ledgers.key.check(&call).await?;
         let id = parse_id(&mut checker, "id", &request.id);
         checker.finish()?;
@@ -89,6 +91,9 @@ impl OrderOperations for Operations {
 
     async fn reconcile(&self, request: Request<ReconcileRequest>) -> RpcResult<Reconciliation> {
         let (call, request) = split(request);
+        if !request.dry_run {
+            note_change("order-reconcile", "");
+        }
         self.0.ledgers.key.check(&call).await?;
         Ok(Response::new(
             self.0
@@ -116,6 +121,7 @@ impl OrderOperations for Operations {
             Error::of(&reasons::INVALID_PARAM).with_message("buckets are numbered from 0 to 1023")
         })?;
         if !buckets.is_empty() {
+            note_change("order-move", &ranges(&buckets));
             shards
                 .move_buckets(&buckets, (request.shard as usize).wrapping_sub(1))
                 .await?;

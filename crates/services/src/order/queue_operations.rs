@@ -28,6 +28,9 @@ impl QueueOperations for Operations {
         chain_key(&self.app).check(&call).await?;
         let action: QueueAction = serde_json::from_str(&command.json)
             .map_err(|error| Status::invalid_argument(format!("unknown command: {error}")))?;
+        if let Some((name, target)) = action.change() {
+            catena_app::audit::note_change(name, &target);
+        }
         let text = action.run(&self.url, self.app.namespace()).await;
         let text = text.map_err(Status::failed_precondition)?;
         Ok(Response::new(QueueReport { text }))

@@ -1,11 +1,13 @@
 //! Commands, as the log carries them, and their outcomes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use catena_api::etcd::etcdserverpb as pb;
+use catena_api::{EventType, etcd::etcdserverpb as pb};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::{AuthChange, Identity, codec, error::Error};
+use crate::{AuthChange, Identity, codec, error::Error, watch::EventBatch};
 
 /// Position of an entry in the log.
 #[derive(
@@ -151,6 +153,16 @@ pub struct Outcome {
     pub revision: i64,
     /// Position of the command's entry in the log.
     pub position: Position,
+    /// `None` if no key has changed.
+    pub(crate) events: Option<Arc<EventBatch>>,
+}
+
+impl Outcome {
+    /// The keys that the command has changed, each with its new lease or 0.
+    pub fn changed_keys(&self) -> impl Iterator<Item = (EventType, &[u8], i64)> {
+        let events = self.events.iter().flat_map(|batch| batch.events());
+        events.map(|event| (event.kind(), event.key(), event.lease()))
+    }
 }
 
 /// The encoding in the log and between members: bincode, with protobuf messages as byte strings.

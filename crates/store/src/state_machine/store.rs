@@ -144,6 +144,7 @@ impl Store {
         let auth_version = self.metadata.auth.version();
         let mut outcomes = Vec::with_capacity(entry.commands.len());
         for command in &entry.commands {
+            let earlier_batches = effects.event_batches.len();
             let result = match self.execute(command, &records, &mut effects) {
                 Ok(response) => Ok(response),
                 Err(ReadError::Refused(error)) => Err(error),
@@ -158,6 +159,7 @@ impl Store {
                 result,
                 revision: self.metadata.revision,
                 position,
+                events: effects.event_batches.get(earlier_batches).cloned(),
             });
         }
         self.metadata.applied = Some(position);

@@ -89,6 +89,10 @@ impl<'a> EventRef<'a> {
         &self.change.key
     }
 
+    pub(crate) fn lease(&self) -> i64 {
+        self.change.lease
+    }
+
     pub(crate) fn kind(&self) -> EventType {
         self.change.kind
     }

@@ -24,7 +24,11 @@ pub(super) fn apply(settings: &mut SettingValues) -> Result<()> {
         }
     }
     if settings.is_embedded() {
-        for (flag, default) in [("data-dir", Some(MEMBER_DATA)), ("wal-dir", None)] {
+        for (flag, default) in [
+            ("data-dir", Some(MEMBER_DATA)),
+            ("wal-dir", None),
+            ("audit-log-dir", None),
+        ] {
             let own = settings.member_value(flag);
             let origin = own.map_or(&given.origin, |own| &own.origin).clone();
             let path = own.map(|own| catena_text::trim(&own.text));

@@ -5,7 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::config::flags::*;
 
 /// Flags that only Catena has.
-const OWN: [&str; 1] = ["storage-engine"];
+const OWN: [&str; 5] = [
+    "storage-engine",
+    "audit-log-dir",
+    "audit-log-max-bytes",
+    "audit-log-routine",
+    "audit-log-routine-prefixes",
+];
 
 /// Names and defaults in etcd's list: current flags, and old names.
 fn listed() -> (BTreeMap<&'static str, &'static str>, BTreeSet<&'static str>) {
@@ -70,6 +76,7 @@ fn every_supported_flag_is_read() {
         include_str!("../settings.rs"),
         include_str!("../tls.rs"),
         include_str!("../validate.rs"),
+        include_str!("../audit.rs"),
         include_str!("../auth.rs"),
         include_str!("../gates.rs"),
         include_str!("../http.rs"),

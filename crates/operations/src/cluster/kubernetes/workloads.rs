@@ -85,6 +85,7 @@ impl Cluster<'_> {
             "server".to_owned(),
             "--name=$(POD)".to_owned(),
             "--data-dir=/data/store".to_owned(),
+            "--audit-log-dir=/data/audit".to_owned(),
             "--listen-client-urls=http://0.0.0.0:2379".to_owned(),
             "--listen-peer-urls=http://0.0.0.0:2380".to_owned(),
             format!(

@@ -51,6 +51,7 @@ pub(crate) enum Service {
     Lock,
     Election,
     Health,
+    Audit,
 }
 
 /// The type of an RPC, as labelled in metrics.
@@ -99,12 +100,13 @@ impl Service {
             Self::Lock => "v3lockpb.Lock",
             Self::Election => "v3electionpb.Election",
             Self::Health => "grpc.health.v1.Health",
+            Self::Audit => "catena.audit.v1.Audit",
         }
     }
 
     /// Whether its metrics exist before the first call, as in etcd.
     pub(crate) fn has_initial_series(self) -> bool {
-        !matches!(self, Self::Lock | Self::Election)
+        !matches!(self, Self::Lock | Self::Election | Self::Audit)
     }
 }
 
@@ -148,10 +150,10 @@ const fn stream(service: Service, method: &'static str, kind: Kind) -> Rpc {
 const ANY_USER: Access = Access::Needs(Operation::Inspect);
 
 use Access::{ByRequest, Open};
-use Service::{Auth, Cluster, Election, Health, Kv, Lease, Lock, Maintenance, Watch};
+use Service::{Audit, Auth, Cluster, Election, Health, Kv, Lease, Lock, Maintenance, Watch};
 
 /// All RPCs.
-pub(crate) static RPCS: [Rpc; 51] = [
+pub(crate) static RPCS: [Rpc; 53] = [
     rpc(Kv, "Range", Kind::Unary, LearnerPolicy::Serializable).access(ByRequest),
     stream(Kv, "RangeStream", Kind::ServerStream).access(ByRequest),
     write(Kv, "Put").access(ByRequest),
@@ -209,6 +211,8 @@ pub(crate) static RPCS: [Rpc; 51] = [
     unary(Election, "Resign").access(ByRequest),
     unary(Health, "Check").access(Open),
     stream(Health, "Watch", Kind::ServerStream).access(Open),
+    unary(Audit, "Search").access(ByRequest),
+    unary(Audit, "Report").access(ANY_USER),
 ];
 
 /// The index in [`RPCS`] of the RPC with this path, such as `/etcdserverpb.KV/Range`.
@@ -233,6 +237,7 @@ mod tests {
             include_str!("../../../../../proto/etcd/lock.proto"),
             include_str!("../../../../../proto/etcd/election.proto"),
             include_str!("../../../../../proto/etcd/health.proto"),
+            include_str!("../../../../../proto/audit/audit.proto"),
         ] {
             declared.extend(declarations(text));
         }

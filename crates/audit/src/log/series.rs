@@ -1,0 +1,154 @@
+//! [`Series`]: numbered files with lines, of which the oldest are deleted.
+//!
+//! Files are never renamed, so neither a log shipper nor a search can miss one.
+
+use std::{
+    fs::{self, DirBuilder, File, OpenOptions},
+    io::{self, Write},
+    mem,
+    os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+use parking_lot::Mutex;
+
+use crate::Record;
+
+/// The number of files in a full series. The deletion of the oldest one frees this part of it.
+const FILES_MAX: u64 = 8;
+
+pub(super) struct Series {
+    dir: PathBuf,
+    pub(super) name: &'static str,
+    bytes_max: u64,
+    /// Lines that are not written yet.
+    buffer: Mutex<Vec<u8>>,
+    /// `None` before the first write, and after a failed one.
+    current: Mutex<Option<CurrentFile>>,
+}
+
+struct CurrentFile {
+    file: File,
+    number: u64,
+    bytes: u64,
+}
+
+/// Lines that could not be written.
+pub(super) struct WriteError {
+    pub(super) lines: u64,
+    pub(super) error: io::Error,
+}
+
+impl Series {
+    pub(super) fn new(dir: &Path, name: &'static str, bytes_max: u64) -> Self {
+        Self {
+            dir: dir.to_owned(),
+            name,
+            bytes_max,
+            buffer: Mutex::default(),
+            current: Mutex::default(),
+        }
+    }
+
+    /// Buffers a record. Returns the size of the buffer.
+    pub(super) fn append(&self, record: &Record<'_>) -> usize {
+        let mut buffer = self.buffer.lock();
+        serde_json::to_writer(&mut *buffer, record).expect("a record has only texts and numbers");
+        buffer.push(b'\n');
+        buffer.len()
+    }
+
+    /// Writes the buffer. Other threads can append meanwhile.
+    pub(super) fn flush(&self) -> Result<(), WriteError> {
+        let mut current = self.current.lock();
+        let lines = mem::take(&mut *self.buffer.lock());
+        if lines.is_empty() {
+            return Ok(());
+        }
+        let written = self.write(current.take(), &lines);
+        *current = Some(written.map_err(|error| WriteError {
+            lines: lines.iter().filter(|byte| **byte == b'\n').count() as u64,
+            error,
+        })?);
+        Ok(())
+    }
+
+    /// Makes the written lines durable. If someone has deleted the file, the next one is started.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        let mut guard = self.current.lock();
+        let Some(current) = guard.as_mut() else {
+            return Ok(());
+        };
+        if !self.path(current.number).exists() {
+            *current = self.open(current.number + 1)?;
+        }
+        let file = current.file.try_clone()?;
+        drop(guard);
+        file.sync_data()
+    }
+
+    fn write(&self, current: Option<CurrentFile>, lines: &[u8]) -> io::Result<CurrentFile> {
+        let mut current = match current {
+            Some(current) => current,
+            None => self.open(self.numbers()?.pop().unwrap_or(1))?,
+        };
+        let length = lines.len() as u64;
+        if current.bytes > 0 && current.bytes + length > self.bytes_max / FILES_MAX {
+            current = self.open(current.number + 1)?;
+        }
+        current.file.write_all(lines)?;
+        current.bytes += length;
+        Ok(current)
+    }
+
+    /// Opens a file for appending, and makes room for it.
+    fn open(&self, number: u64) -> io::Result<CurrentFile> {
+        create_dir(&self.dir)?;
+        let mut options = OpenOptions::new();
+        let options = options.read(true).append(true).create(true).mode(0o640);
+        let mut file = options.open(self.path(number))?;
+        let bytes = file.metadata()?.size();
+        // A crash or a full disk can leave half a line, which must not spoil the next one.
+        let mut last_byte = [b'\n'];
+        file.read_at(&mut last_byte, bytes.saturating_sub(1))?;
+        if last_byte != [b'\n'] {
+            file.write_all(b"\n")?;
+        }
+        let mut total = self.bytes_max / FILES_MAX;
+        for older in self.numbers()?.into_iter().rev().skip(1) {
+            total += fs::metadata(self.path(older))?.size();
+            if total > self.bytes_max {
+                fs::remove_file(self.path(older))?;
+            }
+        }
+        Ok(CurrentFile {
+            file,
+            number,
+            bytes,
+        })
+    }
+
+    /// The numbers of the files, in ascending order. The first file of a series has the number 1.
+    pub(super) fn numbers(&self) -> io::Result<Vec<u64>> {
+        let number = |name: &str| {
+            let name = name.strip_prefix(self.name)?.strip_prefix('-')?;
+            name.strip_suffix(".jsonl")?.parse::<u32>().ok()
+        };
+        create_dir(&self.dir)?;
+        let mut numbers = Vec::new();
+        for entry in fs::read_dir(&self.dir)? {
+            numbers.extend(number(&entry?.file_name().to_string_lossy()).map(u64::from));
+        }
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    pub(super) fn path(&self, number: u64) -> PathBuf {
+        self.dir.join(format!("{}-{number:06}.jsonl", self.name))
+    }
+}
+
+/// The group may read, so that a log shipper need not be the member's user.
+pub(super) fn create_dir(dir: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o750).create(dir)
+}
