@@ -68,8 +68,8 @@ use mimalloc::MiMalloc;
 
 use crate::{
     command::{
-        Causes, EtcdBenchmark, Full, Growth, Idle, Mesh, Micro, Nacos, One, Orders, Proxy, Quick,
-        Scenarios, Services, SoakRun, Spans,
+        Audit, Causes, EtcdBenchmark, Full, Growth, Idle, Mesh, Micro, Nacos, One, Orders, Proxy,
+        Quick, Scenarios, Services, SoakRun, Spans,
     },
     scratch::Scratch,
 };
@@ -95,6 +95,8 @@ enum Command {
     /// Three members under etcd's own `benchmark` tool, with and without TLS and a password, about
     /// 15 minutes; writes the report to benches/results
     EtcdBenchmark(EtcdBenchmark),
+    /// The CPU time of a put with and without the audit log
+    Audit(Audit),
     /// One operation on one system
     One(One),
     /// Scenarios on one system: watchers, a Kubernetes-like mix, a long history, a snapshot
@@ -147,6 +149,7 @@ fn main() -> Result<()> {
         Command::Full(full) => full.run(),
         Command::Quick(quick) => quick.run(),
         Command::EtcdBenchmark(benchmark) => benchmark.run(),
+        Command::Audit(audit) => audit.run(),
         Command::One(one) => one.run(),
         Command::Scenarios(scenarios) => scenarios.run(),
         Command::Growth(growth) => growth.run(),

@@ -45,7 +45,7 @@ impl EtcdBenchmark {
                 let mut figures = [Vec::new(), Vec::new()];
                 for index in [round % 2, 1 - round % 2] {
                     let Contender { system, program } = contenders[index].clone();
-                    let testbed = runtime.block_on(Testbed::start(system, program, layout))?;
+                    let testbed = runtime.block_on(Testbed::start(system, program, layout, &[]))?;
                     for case in layout.cases() {
                         let about = format!("{}, {layout:?}, {case:?}", system.title());
                         let measured = testbed

@@ -1,5 +1,6 @@
 //! The commands, one per file.
 
+mod audit;
 mod causes;
 mod etcd_benchmark;
 mod full;
@@ -17,6 +18,7 @@ mod services;
 mod soak;
 mod spans;
 
+pub(crate) use audit::Audit;
 pub(crate) use causes::Causes;
 pub(crate) use etcd_benchmark::EtcdBenchmark;
 pub(crate) use full::Full;

@@ -8,4 +8,4 @@ mod report;
 mod testbed;
 
 pub(crate) use report::{Outcome, report};
-pub(crate) use testbed::{Layout, Testbed};
+pub(crate) use testbed::{Case, Layout, Testbed};

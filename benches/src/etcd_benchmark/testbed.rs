@@ -124,8 +124,9 @@ impl Testbed {
         system: System,
         program: Option<PathBuf>,
         layout: Layout,
+        flags: &[&str],
     ) -> Result<Self> {
-        let mut setup = system.setup(layout.members(), program)?;
+        let mut setup = system.setup(layout.members(), program)?.flags(flags);
         if (system, layout) == (System::Catena, Layout::Sled) {
             setup = setup.flags(&["--storage-engine=sled"]);
         }
