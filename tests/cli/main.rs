@@ -12,6 +12,7 @@ mod cluster_files;
 mod completions;
 mod discovery;
 mod documents;
+mod exit_codes;
 mod flags;
 mod head_limits;
 mod kubernetes;

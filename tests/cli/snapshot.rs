@@ -134,17 +134,6 @@ fn flags_can_stand_before_the_command() {
 }
 
 #[test]
-fn missing_subcommand_prints_the_help() {
-    let dir = tempfile::tempdir().unwrap();
-    let no_arguments: &[&str] = &[];
-    for args in [no_arguments, &["snapshot"]] {
-        let shown = output(&mut etcdutl(dir.path(), args));
-        assert_eq!(shown.status.code(), Some(0), "{args:?}");
-        assert!(stdout(&shown).contains("Usage: etcdutl"), "{args:?}");
-    }
-}
-
-#[test]
 fn damaged_snapshot_leaves_no_usable_data_directory() {
     let dir = tempfile::tempdir().unwrap();
     let path = file(dir.path());

@@ -173,7 +173,7 @@ pub fn main_with(more: &[&'static dyn Module]) -> ExitCode {
     let name = Path::new(program)
         .file_name()
         .and_then(|name| name.to_str());
-    match (name, rest.first().map(String::as_str)) {
+    let code = match (name, rest.first().map(String::as_str)) {
         (Some("etcd"), _) => server::main(rest),
         (Some("etcdutl"), _) => snapshot::etcdutl(&arguments),
         (Some("etcdctl"), _) => etcdctl::main(&raw, &version::etcdctl_version()),
@@ -189,6 +189,12 @@ pub fn main_with(more: &[&'static dyn Module]) -> ExitCode {
             )))
         }
         _ => run_subcommand(&arguments),
+    };
+    match etcdctl::lost_output() {
+        Some(error) if code == ExitCode::SUCCESS => {
+            report_result(Err(anyhow::anyhow!("cannot write the output: {error}")))
+        }
+        _ => code,
     }
 }
 

@@ -24,7 +24,6 @@ use super::{
         CompactionCommand, DelCommand, GetCommand, LeaseCommand, PutCommand, TxnCommand,
         WatchCommand,
     },
-    output::print_bytes,
     utility::{CompletionCommand, MakeMirrorCommand},
 };
 
@@ -213,24 +212,30 @@ fn print_error(
 ) -> ExitCode {
     command.build();
     let named = named_command(&mut command, &arguments[1..]);
-    let is_group = named.has_subcommands() && named.get_name() != "etcdctl";
-    let help = match error.kind() {
-        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            error.render()
+    let path = named.get_bin_name().unwrap_or("etcdctl").to_owned();
+    let text = match (error.kind(), error.get(ContextKind::InvalidSubcommand)) {
+        (ErrorKind::DisplayHelp, _) => {
+            crate::print(error.render().to_string().trim_end());
+            return ExitCode::SUCCESS;
         }
-        // As in etcdctl, a missing subcommand is not an error.
-        ErrorKind::MissingSubcommand => named.render_help(),
-        ErrorKind::InvalidSubcommand if is_group => named.render_help(),
-        _ => {
-            let path = named.get_bin_name().unwrap_or("etcdctl");
-            crate::print_to_stderr(format_args!("Error: {}", error_text(error)));
-            crate::print_to_stderr(format_args!("Run '{path} --help' for usage."));
-            return ExitCode::FAILURE;
+        // etcd's etcdctl exits with 0 in the following cases, which a script takes for success.
+        (ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, _) => {
+            crate::print_to_stderr(named.render_help());
+            format!("{path:?} needs a command")
         }
+        (ErrorKind::InvalidSubcommand, Some(ContextValue::String(name))) => {
+            let advice = match (named.get_name(), name.as_str()) {
+                ("snapshot", "restore") => ": use `etcdutl snapshot restore` or `catena restore`",
+                ("snapshot", "status") => ": use `etcdutl snapshot status`",
+                _ => "",
+            };
+            format!("unknown command {name:?} for {path:?}{advice}")
+        }
+        _ => error_text(error),
     };
-    // The reader of the help may be gone.
-    let _closed = print_bytes(help.to_string().as_bytes());
-    ExitCode::SUCCESS
+    crate::print_to_stderr(format_args!("Error: {text}"));
+    crate::print_to_stderr(format_args!("Run '{path} --help' for usage."));
+    ExitCode::FAILURE
 }
 
 /// The innermost command that the arguments name.

@@ -14,7 +14,8 @@
 //!
 //! Deliberate differences: unverified TLS is not supported, so its flag is
 //! refused. The client does not log, so stderr has only errors and warnings. A request to a store
-//! that cannot be reached always ends after `--command-timeout`.
+//! that cannot be reached always ends after `--command-timeout`. A missing or unknown subcommand is
+//! an error.
 
 mod auth;
 mod check;
@@ -41,8 +42,9 @@ mod utility;
 use std::{
     ffi::OsString,
     fmt::Display,
-    io::{self, Write},
+    io::{self, ErrorKind, Write},
     process::ExitCode,
+    sync::OnceLock,
 };
 
 use command_line::Command;
@@ -105,10 +107,22 @@ async fn run(mut etcdctl: Etcdctl, version: &str) -> Result<(), Failure> {
     }
 }
 
-/// Prints a line to stdout. Write errors are ignored: the process keeps running when the reader of
-/// its output exits.
+static LOST_OUTPUT: OnceLock<io::Error> = OnceLock::new();
+
+/// Prints a line to stdout. The process keeps running after a write error, for example when the
+/// reader of its output exits; see [`lost_output`].
 pub fn print(text: &str) {
-    let _reader_gone = writeln!(io::stdout(), "{text}");
+    use ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+    if let Err(error) = writeln!(io::stdout(), "{text}")
+        && matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
+    {
+        LOST_OUTPUT.get_or_init(|| error);
+    }
+}
+
+/// The error, if stdout is a file that had no room for a line of [`print()`].
+pub fn lost_output() -> Option<&'static io::Error> {
+    LOST_OUTPUT.get()
 }
 
 /// Prints a line to stderr. Write errors are ignored: the process keeps running when the reader of

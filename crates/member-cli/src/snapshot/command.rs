@@ -100,11 +100,6 @@ pub fn etcdutl(arguments: &[String]) -> ExitCode {
     let etcdutl = match parsed {
         Ok(etcdutl) => etcdutl,
         Err(error) => {
-            // As in etcdutl, a missing subcommand is not an error.
-            if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
-                crate::print(error.render().to_string().trim_end());
-                return ExitCode::SUCCESS;
-            }
             // A closed terminal does not change the exit code.
             let _closed = error.print();
             return match error.exit_code() {
