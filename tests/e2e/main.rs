@@ -98,6 +98,7 @@ fn main() -> ExitCode {
     documentation::add_pages(&mut suite);
     tls::add_cases(&mut suite);
     cluster::migration::add_cases(&mut suite);
+    cluster::migration_mistakes::add_cases(&mut suite);
     for (cases, programs) in CASES {
         fixture::add_cases(&mut suite, &pools, cases, programs);
     }

@@ -220,6 +220,9 @@ async fn killed_move_is_cancelled_or_continued(store: &mut Store) -> Result<()> 
     // The commands are killed again, and continue with --switch.
     let revision = put().await?.header.unwrap_or_default().revision;
     drop(migration.copy().await?);
+    let other = as_root(&store.cluster.members[1]);
+    let refusal = first.run(&["--endpoints", &other])?.err()?;
+    ensure!(refusal.contains("must name the member infra1"), "{refusal}");
     let failed = first.run(&["--switch", "exit 3"])?.err()?;
     ensure!(failed.contains("--switch failed"), "{failed}");
     let mut running = Vec::new();
@@ -227,6 +230,12 @@ async fn killed_move_is_cancelled_or_continued(store: &mut Store) -> Result<()> 
         let command = migration.command(index);
         running.push(command.spawn(&["--switch", "echo switching"])?);
         running[index].wait_for_output("switching").await?;
+    }
+    // All machines have the same typo, so the empty members would have a quorum.
+    for member in &mut store.cluster.members {
+        migration.start_on(member, "katena")?;
+        ensure!(!member.wait_exit().await?.success());
+        ensure!(member.log().contains("has reserved the addresses"));
     }
     migration.switch(&mut store.cluster)?;
     Migration::complete(running).await?;

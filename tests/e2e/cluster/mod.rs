@@ -4,5 +4,6 @@ pub(crate) mod failure;
 pub(crate) mod kill;
 pub(crate) mod membership;
 pub(crate) mod migration;
+pub(crate) mod migration_mistakes;
 pub(crate) mod snapshot;
 pub(crate) mod upgrade;

@@ -96,6 +96,15 @@ impl Migration {
         Ok(())
     }
 
+    /// Kills one member, and starts the new program on a directory beside the first data directory.
+    pub fn start_on(&self, member: &mut Member, directory: &str) -> Result<()> {
+        member.kill()?;
+        member.set_program(Some(self.program.clone()));
+        let data_dir = member.data_dir().with_file_name(directory);
+        member.add_flag(&format!("--data-dir={}", data_dir.display()));
+        member.start()
+    }
+
     /// Waits until these commands have succeeded, and returns the output of the first.
     pub async fn complete(mut running: Vec<RunningTool>) -> Result<String> {
         wait_for_all(&running, "the move is complete").await?;

@@ -5,9 +5,11 @@ use tokio::time::sleep;
 
 use super::{
     directory::{Directory, Phase},
-    member::{Member, if_available},
+    member::Member,
+    origin::{Role, identify, identify_again, stop_wrong_store},
     plan::{Contents, Original, Plan},
-    steps::POLL_PAUSE,
+    reservation,
+    steps::{POLL_PAUSE, Waiting},
 };
 use crate::print;
 
@@ -16,22 +18,26 @@ pub(super) const CANCELLED: &str = "the move is cancelled, and the old cluster a
 /// `catena migrate --cancel`. After the switch, it waits until the operator has switched back.
 pub(super) async fn run(member: &Member, directory: &Directory) -> Result<()> {
     let Some((plan, phase)) = directory.progress()? else {
+        if let Some(other) = reservation::other_move(&member.endpoint, &directory.data) {
+            bail!("the move of this member has --data-dir {}", other.display());
+        }
         ensure!(
             member.marks().await?.is_empty(),
             "this machine has begun no move with this --data-dir: check the flag, or cancel on \
              another machine"
         );
+        member.check_writes().await?;
         print("no move is in progress");
         return Ok(());
     };
-    let status = if_available(member.status().await)?;
-    let old = status.as_ref().filter(|it| plan.is_old(it.member_id));
-    let is_old = old.is_some();
+    let (role, status) = identify_again(member, &plan).await?.unzip();
+    let is_old = role == Some(Role::Old);
     match (phase, status) {
         (Phase::Released(contents, id), Some(status)) if status.member_id == id => {
             freeze_if_unchanged(member, &plan, &contents).await?;
         }
         (Phase::Released(..), _) => return Err(directory.was_released()),
+        _ if role == Some(Role::Wrong) => return Err(directory.wrong_store()),
         // Somebody has cleared the alarms of the new cluster by hand.
         (Phase::Copied(Original { contents, .. }), Some(status))
             if !is_old && !status.marks.contains(&plan.frozen()) =>
@@ -44,26 +50,28 @@ pub(super) async fn run(member: &Member, directory: &Directory) -> Result<()> {
         directory.save(&plan, Phase::Cancelled)?;
     }
     if !is_old {
-        print("switch back now: on every machine, kill the new member and start the old one");
+        print(
+            "switch back now: on every machine, kill the new member and start the old one with --initial-cluster-state existing",
+        );
     }
-    while !if_available(is_old_cluster(member, &plan).await)?.unwrap_or(false) {
-        sleep(POLL_PAUSE).await;
-    }
+    wait_for_old_cluster(member, &plan).await?;
     withdraw(member, directory, &plan).await?;
     print(CANCELLED);
     Ok(())
 }
 
-/// Needs a quorum.
-async fn is_old_cluster(member: &Member, plan: &Plan) -> Result<bool> {
-    if !plan.is_old(member.status().await?.member_id) {
-        return Ok(false);
+async fn wait_for_old_cluster(member: &Member, plan: &Plan) -> Result<()> {
+    let mut own = Waiting::new("the old member:");
+    let mut others = Waiting::new("a majority of the old members; start them on every machine:");
+    loop {
+        match own.if_available(identify(member, plan).await)? {
+            Some((Role::Wrong, _)) => return Err(stop_wrong_store(member).await),
+            Some((Role::Old, _)) if others.if_available(member.marks().await)?.is_some() => {
+                return Ok(());
+            }
+            _ => sleep(POLL_PAUSE).await,
+        }
     }
-    let marks = member.marks().await;
-    if marks.is_err() {
-        print("waiting for a majority of the old members; start them on every machine");
-    }
-    marks.map(|_| true)
 }
 
 /// Stops the writes of the new cluster. Fails if it has accepted a write.
@@ -82,10 +90,11 @@ async fn freeze_if_unchanged(member: &Member, plan: &Plan, copied: &Contents) ->
     )
 }
 
-/// Gives up this machine's copy, and then lets the old cluster accept writes.
+/// Gives up this machine's copy, and then lets the old cluster accept writes. The move is forgotten
+/// only after a write, so that a failed cancellation can be repeated.
 pub(super) async fn withdraw(member: &Member, directory: &Directory, plan: &Plan) -> Result<()> {
     ensure!(
-        plan.is_old(member.status().await?.member_id),
+        identify(member, plan).await?.0 == Role::Old,
         "the old member does not run"
     );
     let marks = member.marks().await?;
@@ -95,6 +104,9 @@ pub(super) async fn withdraw(member: &Member, directory: &Directory, plan: &Plan
     for mark in marks {
         member.clear(mark).await?;
     }
+    // After an alarm is cleared, etcd may accept writes until its next start, even with other alarms.
+    member.status().await?.check_alarms()?;
+    member.check_writes().await?;
     member.leave(plan.machine).await;
     directory.forget()
 }

@@ -7,7 +7,9 @@ use anyhow::{Result, anyhow, bail, ensure};
 use super::{
     cancel,
     directory::{Directory, Phase},
-    member::{Member, if_available},
+    member::Member,
+    origin::{Origin, Role, identify_again},
+    reservation,
     steps::Move,
 };
 use crate::{
@@ -84,6 +86,7 @@ async fn migrate(options: &MigrateOptions) -> Result<()> {
         member,
         directory,
         plan,
+        translates_hash: true.into(),
     };
     if let Some((plan, phase)) = directory.progress()? {
         ensure!(
@@ -105,11 +108,22 @@ async fn migrate(options: &MigrateOptions) -> Result<()> {
         status.version
     );
     status.check_alarms()?;
-    let new = with_plan(member.plan().await?);
+    let mut new = with_plan(member.plan().await?);
     ensure!(
         status.copy_of(new.plan.machine).is_none(),
         "a move with another --data-dir has copied this member: name that directory"
     );
+    if let Some(other) = reservation::other_move(&member.endpoint, &directory.data) {
+        ensure!(
+            status.marks.is_empty(),
+            "a move with another --data-dir has stopped the writes: name {}",
+            other.display()
+        );
+    }
+    if !options.check {
+        new.plan.origin = Some(Origin::read(member, options.etcdutl.is_some()).await?);
+        directory.reserve(&new.plan, Phase::Started)?;
+    }
     // If an earlier command has stopped the writes, a rehearsal would make the pause longer.
     if options.check || status.marks.is_empty() {
         new.rehearse().await?;
@@ -123,25 +137,26 @@ async fn migrate(options: &MigrateOptions) -> Result<()> {
 /// Completes the move of an earlier command. Returns false if the move must begin again.
 async fn resume(earlier: &Move<'_>, phase: Phase) -> Result<bool> {
     let (member, directory, plan) = (earlier.member, earlier.directory, &earlier.plan);
-    match phase {
-        Phase::Started => return Ok(false),
-        Phase::Copied(original) => match if_available(member.status().await)? {
-            Some(status) if !plan.is_old(status.member_id) => earlier.finish(original).await?,
-            Some(status) if status.copy_of(plan.machine).is_none() => {
-                directory.give_up(plan)?;
-                return Ok(false);
-            }
-            _ => earlier.continue_with(original).await?,
-        },
-        Phase::Released(contents, id) if member.status().await?.member_id == id => {
+    directory.reserve(plan, phase)?;
+    match (phase, identify_again(member, plan).await?) {
+        (Phase::Released(contents, id), Some((Role::New, _))) => {
             earlier.release(&contents, id).await?;
         }
-        Phase::Released(..) => return Err(directory.was_released()),
-        Phase::Cancelled if plan.is_old(member.status().await?.member_id) => {
+        (Phase::Released(..), _) => return Err(directory.was_released()),
+        (_, Some((Role::Wrong, _))) => return Err(directory.wrong_store()),
+        (_, Some((Role::Old, status))) if status.member_id != plan.own().id => {
+            bail!("--endpoints must name the member {}", plan.own().name)
+        }
+        (Phase::Started, _) => return Ok(false),
+        (Phase::Copied(original), Some((Role::New, _))) => earlier.finish(original).await?,
+        (_, Some((Role::Old, status)))
+            if phase == Phase::Cancelled || status.copy_of(plan.machine).is_none() =>
+        {
             directory.give_up(plan)?;
             return Ok(false);
         }
-        Phase::Cancelled => bail!("this move cannot continue: add --cancel"),
+        (Phase::Copied(original), _) => earlier.continue_with(original).await?,
+        (Phase::Cancelled, _) => bail!("this move cannot continue: add --cancel"),
     }
     Ok(true)
 }

@@ -1,11 +1,11 @@
 //! Restores a snapshot of the member for Catena or for etcd.
 
-use std::{fs, path::Path, process::Stdio, time::Duration};
+use std::{fs, path::Path, process::Stdio, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_api::etcd::etcdserverpb::HashKvResponse;
-use catena_raft::{id, restore::Restore};
-use catena_runtime::Runtime;
+use catena_raft::{identity, restore::Restore};
+use catena_runtime::{File, Runtime};
 use catena_store::{
     Options, Store,
     backend::Engine,
@@ -21,13 +21,14 @@ use super::{
 };
 use crate::snapshot::{open_engine, open_file};
 
-/// Creates [`Directory::copy`]: with `etcdutl` for etcd, otherwise for Catena.
+/// Creates [`Directory::copy`]: with `etcdutl` for etcd, otherwise for Catena. Returns the snapshot,
+/// whose file is deleted.
 pub(super) async fn create(
     member: &Member,
     plan: &Plan,
     directory: &Directory,
     etcdutl: Option<&Path>,
-) -> Result<()> {
+) -> Result<Arc<dyn File>> {
     let (snapshot, copy) = (directory.snapshot(), directory.copy());
     directory.clean()?;
     member.save_snapshot(&snapshot).await?;
@@ -36,7 +37,15 @@ pub(super) async fn create(
         None => restore_for_catena(plan, &snapshot, &copy).await,
     };
     restored.with_context(|| format!("cannot restore the snapshot in {}", copy.display()))?;
-    fs::remove_file(&snapshot).with_context(|| format!("cannot remove {}", snapshot.display()))
+    let file = open_file(&snapshot)?;
+    fs::remove_file(&snapshot).with_context(|| format!("cannot remove {}", snapshot.display()))?;
+    Ok(file)
+}
+
+/// The incarnation of a copy for Catena.
+pub(super) fn incarnation(directory: &Directory) -> Result<Option<u64>> {
+    let identity = identity::read(Runtime::system().disk.as_ref(), &directory.copy())?;
+    Ok(identity.map(|identity| identity.incarnation))
 }
 
 /// Fails unless Catena's trial copy has the hash that the member had before the snapshot. After a
@@ -72,7 +81,7 @@ async fn restore_for_catena(plan: &Plan, snapshot: &Path, copy: &Path) -> Result
     let file = open_file(snapshot)?;
     let file = spawn_blocking(move || Reader::open(file, DigestCheck::Required)).await??;
     let member = |peer: &Peer| catena_store::Member {
-        id: id::member_id(&peer.peer_urls, &plan.token(), None),
+        id: plan.new_id(peer),
         name: peer.name.clone(),
         peer_urls: peer.peer_urls.clone(),
         ..Default::default()

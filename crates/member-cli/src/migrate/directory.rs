@@ -9,6 +9,7 @@
 //! ```
 
 use std::{
+    cell::Cell,
     fs::{self, File, TryLockError},
     io::{self, ErrorKind},
     os::unix::fs::{MetadataExt, lchown},
@@ -21,7 +22,11 @@ use catena_util::private;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
-use super::plan::{Contents, Original, Plan};
+use super::{
+    origin::WRONG_STORE,
+    plan::{Contents, Original, Plan},
+    reservation::{self, Admit},
+};
 
 const PROGRESS: &str = "progress.json";
 
@@ -44,6 +49,15 @@ pub(super) struct Directory {
     work: PathBuf,
     parent: PathBuf,
     _lock: File,
+    /// The locked files of the reservation.
+    reserved: Cell<Vec<File>>,
+}
+
+/// The directory beside a data directory.
+pub(super) fn work_dir(data_dir: &Path) -> PathBuf {
+    let mut name = data_dir.file_name().unwrap_or_default().to_owned();
+    name.push(".migration");
+    data_dir.with_file_name(name)
 }
 
 impl Directory {
@@ -51,15 +65,13 @@ impl Directory {
     pub(super) fn open(data_dir: &Path) -> Result<Self> {
         let data: PathBuf = std::path::absolute(data_dir)?.components().collect();
         let parent = data.parent().filter(|parent| parent.is_dir());
-        let (Some(parent), Some(name)) = (parent, data.file_name()) else {
+        let (Some(parent), Some(_)) = (parent, data.file_name()) else {
             bail!(
                 "the parent of {} must be a directory that belongs to the user of the new member",
                 data.display()
             );
         };
-        let mut name = name.to_owned();
-        name.push(".migration");
-        let work = parent.join(name);
+        let work = work_dir(&data);
         let lock = private::create_dir_all(&work)
             .and_then(|()| SystemDisk.sync_dir(parent))
             .and_then(|()| private::options().create(true).open(work.join("lock")))
@@ -76,6 +88,7 @@ impl Directory {
             data,
             work,
             _lock: lock,
+            reserved: Cell::default(),
         })
     }
 
@@ -99,7 +112,33 @@ impl Directory {
     pub(super) fn save(&self, plan: &Plan, phase: Phase) -> Result<()> {
         let path = self.work.join(PROGRESS);
         let saved = replace_file(&SystemDisk, &path, &serde_json::to_vec(&(plan, phase))?);
-        saved.with_context(|| format!("cannot write {}", path.display()))
+        saved.with_context(|| format!("cannot write {}", path.display()))?;
+        self.reserve(plan, phase)
+    }
+
+    /// Reserves the addresses of the member for the directory that may run in this phase.
+    pub(super) fn reserve(&self, plan: &Plan, phase: Phase) -> Result<()> {
+        let Some(origin) = &plan.origin else {
+            return Ok(());
+        };
+        let admit = match phase {
+            Phase::Released(..) => return Ok(()),
+            _ if origin.is_catena => Admit::Member(plan.own().id),
+            Phase::Copied(copy) => copy.incarnation.map_or(Admit::Nothing, Admit::Incarnation),
+            Phase::Started | Phase::Cancelled => Admit::Nothing,
+        };
+        let mut urls = plan.own().peer_urls;
+        urls.extend_from_slice(&plan.client_urls);
+        urls.push(origin.endpoint.clone());
+        let files = reservation::reserve(&self.data, urls, admit)?;
+        self.reserved.set(files);
+        Ok(())
+    }
+
+    /// The error for a store that has no part in the move of this directory.
+    pub(super) fn wrong_store(&self) -> anyhow::Error {
+        let work = self.work.display();
+        anyhow::anyhow!("{WRONG_STORE}; if the old cluster is gone for good, delete {work}")
     }
 
     /// Fails if the data directory exists.
@@ -163,8 +202,12 @@ impl Directory {
 }
 
 impl Drop for Directory {
-    /// Removes the directory beside the data directory, if it has only the lock.
+    /// Ends the reservation unless a move has begun. Removes the directory beside the data directory,
+    /// if it has only the lock.
     fn drop(&mut self) {
+        if matches!(self.progress(), Ok(None)) {
+            reservation::release(&self.data);
+        }
         if fs::read_dir(&self.work).is_ok_and(|entries| entries.count() == 1) {
             let _left_behind = fs::remove_dir_all(&self.work);
         }

@@ -12,6 +12,9 @@ use catena_server::MIGRATION_TAG as TAG;
 const FROZEN: u8 = 1;
 const COPIED: u8 = 2;
 
+/// The id of the alarm that stops a store with the wrong data. It is no mark, so no move clears it.
+pub(super) const WRONG_STORE_ALARM: u64 = u64::from_be_bytes([TAG[0], TAG[1], 3, 0, 0, 0, 0, 0]);
+
 /// A mark. A machine is the position of its member in [`Plan::members`](super::plan::Plan).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mark {

@@ -15,7 +15,7 @@ use catena_util::private;
 use tokio::time::timeout;
 
 use super::{
-    marks::Mark,
+    marks::{Mark, WRONG_STORE_ALARM},
     plan::{Auth, Contents, Plan, checksum},
 };
 use crate::{remote_store::RemoteStore, requests};
@@ -35,11 +35,14 @@ const LEASE_TTL_SECS: i64 = 10;
 /// The member at `--endpoints`.
 pub(super) struct Member {
     store: Remote,
+    /// Its URL, without the user.
+    pub(super) endpoint: String,
 }
 
 /// What a member knows without a quorum.
 pub(super) struct Status {
     pub(super) member_id: u64,
+    pub(super) revision: i64,
     pub(super) version: String,
     pub(super) has_leader: bool,
     /// The index of the last log entry that it has applied.
@@ -81,8 +84,9 @@ impl Member {
         };
         let builder = Remote::builder(&store.endpoints).options(options);
         let remote = store.tls.apply(builder)?.connect();
+        let endpoint = store.to_string();
         let store = remote.with_context(|| format!("--endpoints {store}"))?;
-        Ok(Self { store })
+        Ok(Self { store, endpoint })
     }
 
     pub(super) async fn status(&self) -> Result<Status> {
@@ -92,6 +96,7 @@ impl Member {
         let is_alarm = |text: &&str| text.contains("alarm:") && Mark::from_text(text).is_none();
         Ok(Status {
             member_id: status.header.as_ref().map_or(0, |header| header.member_id),
+            revision: status.header.as_ref().map_or(0, |header| header.revision),
             version: status.version.clone(),
             has_leader: status.leader != 0,
             applied: status.raft_applied_index,
@@ -139,9 +144,9 @@ impl Member {
         }
     }
 
-    /// The hash of the history of the keys.
-    pub(super) async fn hash(&self) -> Result<pb::HashKvResponse> {
-        let request = pb::HashKvRequest { revision: 0 };
+    /// The hash of the history of the keys up to a revision; 0 is the current one.
+    pub(super) async fn hash(&self, revision: i64) -> Result<pb::HashKvResponse> {
+        let request = pb::HashKvRequest { revision };
         let call = self
             .store
             .call(Retry::Always, request, |channel, request| async move {
@@ -152,21 +157,26 @@ impl Member {
 
     /// Needs a quorum.
     pub(super) async fn contents(&self) -> Result<Contents> {
+        Ok(self.contents_and_hash().await?.0)
+    }
+
+    pub(super) async fn contents_and_hash(&self) -> Result<(Contents, pb::HashKvResponse)> {
         // This request is linearizable, so the next two find the member up to date.
         let auth = self.auth().await?;
-        let hashed = self.hash().await?;
+        let hashed = self.hash(0).await?;
         let listed = limited(self.store.leases()).await;
         let listed = listed.context("cannot list the leases")?.leases;
         let ids = listed.iter().map(|lease| lease.id);
         let ids: BTreeSet<i64> = ids.filter(|id| id & !0xff != FIRST_LEASE).collect();
         let bytes: Vec<u8> = ids.iter().flat_map(|id| id.to_be_bytes()).collect();
-        Ok(Contents {
+        let contents = Contents {
             revision: hashed.header.unwrap_or_default().revision,
             hash: hashed.hash,
             leases: ids.len(),
             lease_checksum: checksum(&bytes),
             auth,
-        })
+        };
+        Ok((contents, hashed))
     }
 
     /// Saves a snapshot. The file is not synced, since it is deleted after the restore.
@@ -196,6 +206,28 @@ impl Member {
     pub(super) async fn clear(&self, mark: Mark) -> Result<()> {
         let cleared = self.alarm(AlarmAction::Deactivate, mark.id()).await;
         cleared.map(drop)
+    }
+
+    /// Stops the writes of a store that has no part in the move.
+    pub(super) async fn stop_writes(&self) -> Result<()> {
+        let raised = self.alarm(AlarmAction::Activate, WRONG_STORE_ALARM).await;
+        raised.map(drop)
+    }
+
+    /// Fails unless the cluster accepts a write. The write is the grant of a lease, which every alarm
+    /// forbids, and which leaves the keys and the revision unchanged.
+    pub(super) async fn check_writes(&self) -> Result<()> {
+        // No machine has this number.
+        let (id, ttl) = (lease_of(u8::MAX), LEASE_TTL_SECS);
+        match limited(self.store.lease_grant(pb::LeaseGrantRequest { id, ttl })).await {
+            // Another machine makes the same check. An alarm takes precedence over this error.
+            Err(error) if error.is(errors::LEASE_EXISTS) => {}
+            granted => {
+                granted.context("the cluster refuses writes; see `etcdctl alarm list`")?;
+            }
+        }
+        self.leave(u8::MAX).await;
+        Ok(())
     }
 
     /// The marks, confirmed by a quorum.

@@ -12,12 +12,14 @@
 //! | switch | stops the old member, starts the new one | the new member answers |
 //! | release | compares the data, reads the end of etcd's log (`etcd_log`), clears its mark `Frozen` in the new cluster | no mark is left |
 //!
-//! A mark is an alarm CORRUPT (`marks`). Two rules prevent the loss of writes:
+//! A mark is an alarm CORRUPT (`marks`). Three rules prevent the loss of writes:
 //!
 //! 1. Every snapshot has all marks `Frozen`, and each machine clears only its own. So the new cluster
 //!    accepts no write before all machines have released it.
 //! 2. The marks of the old cluster are cleared only by a machine that has first given up its copy
 //!    (`cancel`). That machine never releases the new cluster. So at most one cluster accepts writes.
+//! 3. Until the move ends, Catena starts on the member's addresses only with the copy (`reservation`).
+//!    The command never takes another store for the old or the new member (`origin`).
 //!
 //! Each machine records its progress in a file (`directory`), so a command that was killed can
 //! continue or cancel.
@@ -27,10 +29,14 @@ mod command;
 mod copy;
 mod directory;
 mod etcd_log;
+mod hash;
 mod marks;
 mod member;
+mod origin;
 mod plan;
 mod relabel;
+mod reservation;
 mod steps;
 
 pub use command::{MigrateOptions, run};
+pub(crate) use reservation::check_start;

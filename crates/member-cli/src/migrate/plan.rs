@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use catena_api::etcd::etcdserverpb as pb;
 use serde::{Deserialize, Serialize};
 
-use super::marks::Mark;
+use super::{marks::Mark, origin::Origin};
 
 /// The old cluster, and this machine's place in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +16,11 @@ pub(super) struct Plan {
     pub(super) members: Vec<Peer>,
     /// The position of this machine's member.
     pub(super) machine: u8,
+    /// The client URLs of this machine's member.
+    #[serde(default)]
+    pub(super) client_urls: Vec<String>,
+    /// `None` if Catena 0.4.0 began the move.
+    pub(super) origin: Option<Origin>,
 }
 
 /// A member of the old cluster.
@@ -28,11 +33,16 @@ pub(super) struct Peer {
 
 impl Plan {
     /// The plan of the member that has sent the list. Fails for members that cannot move.
-    pub(super) fn new(list: pb::MemberListResponse) -> Result<Self> {
+    pub(super) fn new(mut list: pb::MemberListResponse) -> Result<Self> {
         let header = list.header.unwrap_or_default();
         let (mut members, mut names) = (Vec::new(), BTreeSet::new());
+        let mut client_urls = Vec::new();
+        list.members.sort_by_key(|member| member.id);
         for member in list.members {
-            let (id, name, mut peer_urls) = (member.id, member.name, member.peer_urls);
+            if member.id == header.member_id {
+                client_urls = member.client_urls;
+            }
+            let (id, mut name, mut peer_urls) = (member.id, member.name, member.peer_urls);
             ensure!(
                 !name.is_empty(),
                 "member {id:x} has never started: start it or remove it"
@@ -41,10 +51,10 @@ impl Plan {
                 !member.is_learner,
                 "member {name} is a learner: promote it or remove it"
             );
-            ensure!(
-                names.insert(name.clone()),
-                "two members are named {name}: restart one with another --name"
-            );
+            // A restore needs distinct names. Each member publishes its own when it starts.
+            if !names.insert(name.clone()) {
+                name = format!("{name}-{id:x}");
+            }
             peer_urls.sort_unstable();
             members.push(Peer {
                 id,
@@ -61,6 +71,8 @@ impl Plan {
             cluster_id: header.cluster_id,
             members,
             machine,
+            client_urls,
+            origin: None,
         })
     }
 
@@ -92,6 +104,11 @@ impl Plan {
     /// Whether the member belongs to the old cluster.
     pub(super) fn is_old(&self, member_id: u64) -> bool {
         self.members.iter().any(|peer| peer.id == member_id)
+    }
+
+    /// The id of a member in the new cluster. etcd and Catena compute the same.
+    pub(super) fn new_id(&self, peer: &Peer) -> u64 {
+        catena_raft::id::member_id(&peer.peer_urls, &self.token(), None)
     }
 
     /// The token of the new cluster. It gives the members new ids, also on the way back.
@@ -130,9 +147,12 @@ pub(super) struct Contents {
 /// What the old member had when it was copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Original {
+    /// With the hash that the new member computes for this data.
     pub(super) contents: Contents,
     /// The copy has all changes of users, roles and members up to this entry of the member's log.
     pub(super) log_index: u64,
+    /// The random number in the identity of the copy, if the copy is for Catena.
+    pub(super) incarnation: Option<u64>,
 }
 
 /// The version of the users and roles.
@@ -193,11 +213,15 @@ mod tests {
     }
 
     #[test]
+    fn equal_names_are_made_distinct() {
+        assert_eq!(plan(&["a", "a"]).unwrap().names(|_| true), "a, a-2");
+    }
+
+    #[test]
     fn members_that_cannot_move_are_refused() {
         for (other, cause) in [
             ("", "member 2 has never started"),
             ("learner", "is a learner"),
-            ("a", "two members are named a"),
         ] {
             let error = plan(&["a", other]).unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");

@@ -1,11 +1,15 @@
 //! [`Move`]: the steps of a move on one machine.
 
 use std::{
+    cell::Cell,
     process::{Child, Command},
+    sync::Arc,
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use catena_api::etcd::etcdserverpb::HashKvResponse;
+use catena_runtime::File;
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep, timeout},
@@ -14,10 +18,12 @@ use tokio::{
 use super::{
     MigrateOptions, cancel, copy,
     directory::{Directory, Phase},
-    etcd_log,
+    etcd_log, hash,
     marks::Mark,
     member::{Member, Status, if_available},
+    origin::{Role, WRONG_STORE, identify, stop_wrong_store},
     plan::{Contents, Original, Plan},
+    reservation,
 };
 use crate::{print, shutdown::StopRequests};
 
@@ -41,6 +47,8 @@ pub(super) struct Move<'a> {
     pub(super) member: &'a Member,
     pub(super) directory: &'a Directory,
     pub(super) plan: Plan,
+    /// False if the trial copy has shown that the hash needs no translation. This shortens the pause.
+    pub(super) translates_hash: Cell<bool>,
 }
 
 impl Move<'_> {
@@ -62,13 +70,14 @@ impl Move<'_> {
     /// Returns the time for the part that is repeated while writes are stopped.
     async fn try_copy(&self) -> Result<Duration> {
         self.member.auth().await?;
-        let (applied, hashed) = (
+        let (applied, mut hashed) = (
             self.member.status().await?.applied,
-            self.member.hash().await?,
+            self.member.hash(0).await?,
         );
         self.has_changes_after(applied).await?;
         let start = Instant::now();
-        self.create_copy().await?;
+        let snapshot = self.create_copy().await?;
+        hashed.hash = self.expected_hash(snapshot, hashed).await?;
         let took = start.elapsed();
         // etcdutl 3.5 cannot hash a directory.
         if self.options.etcdutl.is_none() {
@@ -183,9 +192,19 @@ impl Move<'_> {
         status.check_alarms()
     }
 
-    async fn create_copy(&self) -> Result<()> {
+    async fn create_copy(&self) -> Result<Arc<dyn File>> {
         let etcdutl = self.options.etcdutl.as_deref();
         copy::create(self.member, &self.plan, self.directory, etcdutl).await
+    }
+
+    /// The hash that the copy must have, given that of the member.
+    async fn expected_hash(&self, snapshot: Arc<dyn File>, hashed: HashKvResponse) -> Result<u32> {
+        if !self.translates_hash.get() {
+            return Ok(hashed.hash);
+        }
+        let translated = spawn_blocking(move || hash::translate(snapshot, &hashed)).await??;
+        self.translates_hash.set(translated.is_some());
+        Ok(translated.unwrap_or(hashed.hash))
     }
 
     /// The copy is compared only after the new member has opened it, because opening it twice would
@@ -196,17 +215,23 @@ impl Move<'_> {
         }
         // etcd's alarm does not stop changes of users, roles and members.
         let auth = self.member.auth().await?;
-        let (contents, ()) = tokio::try_join!(self.member.contents(), self.create_copy())?;
+        let ((mut contents, hashed), snapshot) =
+            tokio::try_join!(self.member.contents_and_hash(), self.create_copy())?;
+        contents.hash = self.expected_hash(snapshot, hashed).await?;
         let log_index = self.member.status().await?.applied;
         ensure!(self.member.auth().await? == auth, AUTH_CHANGED);
         ensure!(
-            self.member.plan().await? == self.plan,
+            self.member.plan().await?.members == self.plan.members,
             "the members have changed during the move"
         );
         self.directory.check_absent()?;
         let original = Original {
             contents,
             log_index,
+            incarnation: match self.options.etcdutl {
+                Some(_) => None,
+                None => copy::incarnation(self.directory)?,
+            },
         };
         self.directory.save(&self.plan, Phase::Copied(original))?;
         self.directory.install()?;
@@ -226,8 +251,8 @@ impl Move<'_> {
         let mut waiting = Waiting::new("the copies of");
         let mut last_led = Instant::now();
         while last_led.elapsed() < LEADERLESS_TIMEOUT {
-            if let Some(status) = if_available(self.member.status().await)? {
-                if !self.plan.is_old(status.member_id) {
+            if let Some((role, status)) = if_available(identify(self.member, &self.plan).await)? {
+                if role != Role::Old {
                     break;
                 }
                 self.check_frozen(&status)?;
@@ -249,16 +274,26 @@ impl Move<'_> {
     /// Runs `--switch` or asks the operator, and waits until the new member answers.
     async fn switch(&self, contents: &Contents) -> Result<()> {
         let mut child = self.start_switch()?;
+        let mut waiting =
+            Waiting::new("the new member; see its log, and check its URLs and certificates:");
         loop {
-            match if_available(self.member.status().await).context(UNFINISHED)? {
-                Some(status) if !self.plan.is_old(status.member_id) => return Ok(()),
-                Some(status) => {
+            let found = identify(self.member, &self.plan).await;
+            match waiting.if_available(found).context(UNFINISHED)? {
+                Some((Role::New, _)) => return Ok(()),
+                Some((Role::Wrong, _)) => return Err(stop_wrong_store(self.member).await),
+                Some((Role::Old, status)) => {
                     let auth = if_available(self.member.auth().await)?;
                     let checked = match auth.is_some_and(|auth| auth != contents.auth) {
                         true => Err(anyhow!(AUTH_CHANGED)),
                         false => self.check_frozen(&status),
                     };
-                    checked.or_else(|error| self.refuse_copy(&error.to_string()))?;
+                    if let Err(error) = checked {
+                        // Another store may have taken the address between the two requests.
+                        let again = if_available(identify(self.member, &self.plan).await)?;
+                        if matches!(again, Some((Role::Old, _))) {
+                            return self.refuse_copy(&error.to_string());
+                        }
+                    }
                 }
                 None => {}
             }
@@ -286,7 +321,7 @@ impl Move<'_> {
         );
         let Some(command) = &self.options.switch else {
             let (old, new) = match self.options.etcdutl {
-                Some(_) => ("Catena", "etcd"),
+                Some(_) => ("Catena", "etcd with --initial-cluster-state existing and"),
                 None => ("etcd", "Catena"),
             };
             let data = data.display();
@@ -315,6 +350,7 @@ impl Move<'_> {
             !self.plan.is_old(id),
             "the old member runs again; {UNFINISHED}"
         );
+        ensure!(id == self.plan.new_id(&self.plan.own()), WRONG_STORE);
         // The new member has the address of the old one, so the old log is complete.
         let has_changes = self.has_changes_after(original.log_index).await;
         if has_changes.context(UNFINISHED)? {
@@ -357,6 +393,8 @@ impl Move<'_> {
             }
             sleep(POLL_PAUSE).await;
         }
+        reservation::release(&self.directory.data);
+        until_answered(async || self.member.check_writes().await).await?;
         print("the move is complete, and the cluster accepts writes");
         self.member.leave(self.plan.machine).await;
         Ok(())
@@ -380,16 +418,27 @@ async fn until_answered<T>(request: impl AsyncFn() -> Result<T>) -> Result<T> {
     }
 }
 
-/// Prints the members that a step waits for, whenever they change.
-struct Waiting {
+/// Prints the members that a step waits for, or the cause of the wait, whenever they change.
+pub(super) struct Waiting {
     subject: &'static str,
     names: String,
 }
 
 impl Waiting {
-    fn new(subject: &'static str) -> Self {
+    pub(super) fn new(subject: &'static str) -> Self {
         let names = String::new();
         Self { subject, names }
+    }
+
+    /// Like [`if_available`], but prints why the member does not answer.
+    pub(super) fn if_available<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        let cause = result
+            .as_ref()
+            .err()
+            .map(|error| error.root_cause().to_string());
+        let answer = if_available(result)?;
+        self.is_over(cause.unwrap_or_default());
+        Ok(answer)
     }
 
     fn is_over(&mut self, names: String) -> bool {

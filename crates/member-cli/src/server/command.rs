@@ -177,11 +177,14 @@ async fn close_stopped(member: Member, reason: StopReason) -> StopReason {
 /// first.
 pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
     let open_ports = super::open_ports::OpenPorts::of(&settings);
-    let config = settings.server;
     let runtime = Runtime::system();
+    warn_about_unknown_files(&settings.server.data_dir);
+    let identity = identity::read(runtime.disk.as_ref(), &settings.server.data_dir);
+    let identity = identity.map_err(start_failure)?;
+    crate::migrate::check_start(&settings, identity)?;
+    let config = settings.server;
     let data_dir = config.data_dir.display();
-    warn_about_unknown_files(&config.data_dir);
-    match identity::read(runtime.disk.as_ref(), &config.data_dir).map_err(start_failure)? {
+    match identity {
         Some(_) => info!(%data_dir, dir_type = "member", "server has already been initialized"),
         None => {
             if settings.discovery.is_none() {
