@@ -36,7 +36,7 @@ impl Shards {
             return Ok(false);
         }
         let select = "SELECT 1 FROM catena_barrier WHERE owner = ? AND name = ?";
-        for other in self.databases() {
+        for other in self.in_use() {
             if other.is_same(&tx.database) {
                 continue;
             }

@@ -34,7 +34,7 @@ pub static DB_NOT_WRITABLE: Reason = Reason::new(
 pub static DB_BUSY: Reason = Reason::new(503, "DB_BUSY", "数据库繁忙", "the database is busy");
 
 /// `Retry-After` of these errors.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The codes with which databases report that a statement has timed out: SQLite interrupted it (9)
 /// or did not get the lock (5, 517), PostgreSQL `query_canceled` and `lock_not_available`,

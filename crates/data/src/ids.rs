@@ -23,6 +23,9 @@ const EPOCH_MS: i64 = 1_735_689_600_000;
 const WORKERS: i64 = 64;
 const IDS_PER_MS: i64 = 64;
 
+/// The distance between the first worker numbers of two shards. It has no common factor with [`WORKERS`].
+const WORKER_STRIDE: i64 = 25;
+
 /// How long a worker number is leased. A new lease is taken only when ids are needed.
 const LEASE: Duration = Duration::from_secs(10);
 
@@ -48,10 +51,19 @@ struct State {
 impl Ids {
     /// Up to 64 processes can make ids at a time.
     pub fn new(database: Database) -> Self {
+        Self::of_shard(database, 0)
+    }
+
+    /// Each shard begins with another worker number, so that equal ids from two shards are unlikely.
+    pub(crate) fn of_shard(database: Database, index: usize) -> Self {
+        let worker = index as i64 * WORKER_STRIDE % WORKERS;
         Self {
             database,
             holder: rand::random(),
-            state: Mutex::default(),
+            state: Mutex::new(State {
+                worker,
+                ..State::default()
+            }),
         }
     }
 

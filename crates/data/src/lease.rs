@@ -44,7 +44,7 @@ impl Lease {
             let is_free = |found: i64, rest_ms| found == holder || !is_running(rest_ms, duration);
             let mut is_held = false;
             while !stop.is_cancelled() {
-                if lease_locks.as_ref().is_some_and(LeaseLocks::are_deleted) {
+                if lease_locks.as_ref().is_none_or(LeaseLocks::are_deleted) {
                     lease_locks = LeaseLocks::open(&database).or(lease_locks);
                 }
                 let was_held = is_held;

@@ -93,7 +93,7 @@ pub use error::{DB_BUSY, DB_NOT_WRITABLE, DB_POOL_EXHAUSTED, DB_UNAVAILABLE, is_
 #[doc(hidden)]
 pub use hash::murmur2;
 #[doc(hidden)]
-pub use identity::{Admission, DatabaseKeys, IdentityGuard, Replacement};
+pub use identity::{Admission, DatabaseKeys, IdentityGuard, Replacement, boot_id};
 pub use ids::Ids;
 #[doc(hidden)]
 pub use lease::{Lease, is_running as is_lease_running};
@@ -109,6 +109,8 @@ pub use open::sqlite_file;
 pub use pools::Access;
 pub use pools::Database;
 pub use shards::{BUCKET_MOVING, Bucket, Shards};
+#[doc(hidden)]
+pub use shards::{Coverage, ShardGuard};
 pub use signal::Listener;
 #[doc(hidden)]
 pub use sql::{Column, FromRow, Json, Session, StatementTrace};

@@ -51,6 +51,11 @@ impl OpenError {
         Self::configuration(error.causes().unwrap_or_else(|| error.to_string()))
     }
 
+    /// Whether the URL or a setting of the server is wrong. A failed connection has an I/O error as its cause.
+    pub(crate) fn is_of_settings(&self) -> bool {
+        matches!(self, Self::Open(sqlx::Error::Configuration(cause)) if !cause.is::<std::io::Error>())
+    }
+
     /// The cause, without the words that wrappers add.
     #[doc(hidden)]
     pub fn cause(&self) -> String {
@@ -106,10 +111,18 @@ impl Database {
     /// Like [`connect`](Self::connect), without the tables for messages, leases and shards.
     #[doc(hidden)]
     pub async fn open(url: &str, tables: &Tables) -> Result<Self, OpenError> {
-        let pools = Self::open_pools(url, UnusedParameters::Warn).await?;
-        let database = Self::new(pools, "");
+        let database = Self::open_unchanged(url).await?;
         Box::pin(database.migrate(tables)).await?;
         Ok(database)
+    }
+
+    /// Opens a database without creating any table.
+    #[doc(hidden)]
+    pub async fn open_unchanged(url: &str) -> Result<Self, OpenError> {
+        Ok(Self::new(
+            Self::open_pools(url, UnusedParameters::Warn).await?,
+            "",
+        ))
     }
 
     /// Opens an SQL database for [`connect`](Self::connect).

@@ -16,6 +16,8 @@ use sqlx::{MySqlPool, PgPool, Pool};
 use super::servers::Server;
 use super::{
     Admission, Connection, DB_NOT_WRITABLE, StoreDatabase, database_error,
+    error::unavailable,
+    shards::Gate,
     signal::Signals,
     sql::{Dialect, Value, bytes_as_hex},
     sqlite::SqlitePool,
@@ -55,6 +57,9 @@ struct Shared {
     name: String,
     signals: Signals,
     admission: OnceLock<Admission>,
+    /// For a shard: its gate, and its database once that is open. That database has the connections.
+    gate: OnceLock<Gate>,
+    attached: OnceLock<Database>,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +73,8 @@ pub(super) enum Pools {
     #[cfg(feature = "database-servers")]
     Postgres(PgPool, Arc<Server>),
     Store(StoreDatabase),
+    /// A shard that is not open yet.
+    Unopened,
 }
 
 impl Pools {
@@ -91,6 +98,7 @@ impl Pools {
                 format!("postgres:{host}:{}/{name}", url.get_port())
             }
             Self::Store(_) => "store".to_owned(),
+            Self::Unopened => "unopened shard".to_owned(),
         }
     }
 }
@@ -116,12 +124,42 @@ impl Database {
             name: pools.name(),
             signals: Signals::new(file),
             admission: OnceLock::new(),
+            gate: OnceLock::new(),
+            attached: OnceLock::new(),
             pools,
         };
         Self(
             Arc::new(Opaque::new(shared)),
             AcquireTimeout(ACQUIRE_TIMEOUT),
         )
+    }
+
+    /// A shard, whose statements fail until its database is [attached](Self::attach).
+    pub(crate) fn gated(owner: &'static str, gate: Gate) -> Self {
+        let database = Self::new(Pools::Unopened, owner);
+        database.0.gate.get_or_init(|| gate);
+        database
+    }
+
+    pub(crate) fn attach(&self, database: Self) {
+        self.0.attached.get_or_init(|| database);
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        !matches!(self.pools(), Pools::Unopened)
+    }
+
+    /// The database behind the gate of an open shard. Otherwise, this database.
+    pub(crate) fn ungated(&self) -> &Self {
+        self.0.attached.get().unwrap_or(self)
+    }
+
+    /// Adds the number of the shard to its error.
+    pub(crate) fn mark(&self, error: Error) -> Error {
+        match self.0.gate.get() {
+            Some(gate) => gate.mark(error),
+            None => error,
+        }
     }
 
     /// A clone that waits 30 s for a connection instead of 1 s, for work at the start of a service.
@@ -136,7 +174,7 @@ impl Database {
     }
 
     pub(super) fn pools(&self) -> &Pools {
-        &self.0.pools
+        &self.ungated().0.pools
     }
 
     /// The service that has opened the database, as in its [`Tables`](crate::Tables).
@@ -147,33 +185,33 @@ impl Database {
     /// Whether only one transaction can run at a time, in all processes together.
     #[doc(hidden)]
     pub fn has_single_writer(&self) -> bool {
-        matches!(self.0.pools, Pools::Sqlite { .. })
+        matches!(self.pools(), Pools::Sqlite { .. })
     }
 
     pub(crate) fn name(&self) -> &str {
-        &self.0.name
+        &self.ungated().0.name
     }
 
     pub(crate) fn signals(&self) -> &Signals {
-        &self.0.signals
+        &self.ungated().0.signals
     }
 
     pub(crate) fn dialect(&self) -> Dialect {
-        match self.0.pools {
+        match self.pools() {
             #[cfg(feature = "database-servers")]
             Pools::MySql(..) => Dialect::MySql,
             #[cfg(feature = "database-servers")]
             Pools::Postgres(..) => Dialect::Postgres,
-            Pools::Sqlite { .. } | Pools::Store(_) => Dialect::Sqlite,
+            Pools::Sqlite { .. } | Pools::Store(_) | Pools::Unopened => Dialect::Sqlite,
         }
     }
 
     /// Translates a portable statement, and its parameters if they need it.
     pub(crate) fn translate(&self, sql: &str, values: &mut [Value]) -> String {
         let sql = self.dialect().translate(sql);
-        let encodes_bytes = match self.0.pools {
+        let encodes_bytes = match self.pools() {
             #[cfg(feature = "database-servers")]
-            Pools::MySql(_, ref server) => server.is_sharding_proxy,
+            Pools::MySql(_, server) => server.is_sharding_proxy,
             _ => false,
         };
         match encodes_bytes {
@@ -184,7 +222,7 @@ impl Database {
 
     /// The size of the longest statement that the database accepts.
     pub(crate) fn statement_bytes_max(&self) -> usize {
-        match &self.0.pools {
+        match self.pools() {
             #[cfg(feature = "database-servers")]
             Pools::MySql(_, server) => server.packet_bytes_max,
             _ => usize::MAX,
@@ -194,7 +232,7 @@ impl Database {
     /// From now on, new connections to a server must find this token in `catena_identity`.
     #[cfg(feature = "database-servers")]
     pub(crate) fn expect_token(&self, token: &str) {
-        if let Pools::MySql(_, server) | Pools::Postgres(_, server) = &self.0.pools {
+        if let Pools::MySql(_, server) | Pools::Postgres(_, server) = self.pools() {
             server.token.get_or_init(|| token.to_owned());
         }
     }
@@ -202,7 +240,7 @@ impl Database {
     /// Closes the idle connections to a server that has refused a write. After a failover, they lead
     /// to the old primary, and new ones lead to the new primary.
     pub(crate) fn follow_failover(&self, error: &Error) {
-        match (&self.0.pools, error.is(&DB_NOT_WRITABLE)) {
+        match (self.pools(), error.is(&DB_NOT_WRITABLE)) {
             #[cfg(feature = "database-servers")]
             (Pools::MySql(pool, _), true) => close_idle(pool),
             #[cfg(feature = "database-servers")]
@@ -214,14 +252,25 @@ impl Database {
     /// From now on, statements and transactions fail while other instances use another database.
     #[doc(hidden)]
     pub fn require(&self, admission: Admission) {
-        self.0.admission.get_or_init(|| admission);
+        self.ungated().0.admission.get_or_init(|| admission);
+    }
+
+    /// Fails while other instances use another database.
+    pub(crate) async fn admit(&self) -> Result<()> {
+        match self.ungated().0.admission.get() {
+            Some(admission) => admission.admit().await,
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn admitted_connection(&self, access: Access) -> BoxFuture<'_, Result<Connection>> {
         Box::pin(async move {
-            if let Some(admission) = self.0.admission.get() {
-                admission.admit().await?;
+            if let Some(gate) = self.0.gate.get() {
+                // A patient caller waits for the locks of a blocked shard.
+                let is_patient = self.1.0 == START_TIMEOUT;
+                gate.admit(access == Access::Write && !is_patient).await?;
             }
+            self.admit().await?;
             self.take_connection(access).await
         })
     }
@@ -229,7 +278,7 @@ impl Database {
     /// The store, if it is the database. It has no connections for SQL statements.
     #[doc(hidden)]
     pub fn store(&self) -> Option<&StoreDatabase> {
-        match &self.0.pools {
+        match self.pools() {
             Pools::Store(store) => Some(store),
             _ => None,
         }
@@ -248,7 +297,7 @@ impl Database {
 
     /// Closes all connections. With SQLite, the writer is closed last, after all queued writes.
     pub async fn close(&self) {
-        match &self.0.pools {
+        match self.pools() {
             Pools::Sqlite { writer, readers } => {
                 readers.close().await;
                 writer.close().await;
@@ -257,7 +306,7 @@ impl Database {
             Pools::MySql(pool, server) => close_within_limit(pool, server).await,
             #[cfg(feature = "database-servers")]
             Pools::Postgres(pool, server) => close_within_limit(pool, server).await,
-            Pools::Store(_) => {}
+            Pools::Store(_) | Pools::Unopened => {}
         }
     }
 
@@ -268,7 +317,7 @@ impl Database {
 
     async fn take_from_pool(&self, access: Access) -> Result<Connection> {
         let AcquireTimeout(limit) = self.1;
-        Ok(match &self.0.pools {
+        Ok(match self.pools() {
             Pools::Sqlite { writer, readers } => {
                 let pool = match access {
                     Access::Read => readers,
@@ -285,6 +334,7 @@ impl Database {
                 Connection::Postgres(server.acquirer.acquire(pool, limit).await?)
             }
             Pools::Store(_) => return Err(Error::internal("the store has no SQL")),
+            Pools::Unopened => return Err(unavailable()),
         })
     }
 }

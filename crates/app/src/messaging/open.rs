@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use catena_data::{Admission, Database, DatabaseKeys, IdentityGuard, OpenError, Shards, Tables};
+use catena_data::{
+    Admission, Database, DatabaseKeys, IdentityGuard, OpenError, ShardGuard, Tables,
+};
 use catena_queue::{
     Messaging, Metrics, Queue,
     namespace::{self, Claimant},
@@ -68,9 +70,11 @@ impl App {
                 "cannot use the database of {service} ({flag}): {cause}"
             ))
         };
-        let shards = Shards::connect(urls, tables)
+        let keys = DatabaseKeys::new(self.kv(), self.namespace(), service);
+        let mut shard_guard = Box::pin(ShardGuard::open(urls, tables, keys.clone()))
             .await
             .map_err(|error| unusable(error.cause()))?;
+        let shards = shard_guard.shards();
         Messaging::prepare(&shards)
             .await
             .map_err(|error| unusable(error.cause()))?;
@@ -90,8 +94,8 @@ impl App {
             claimant = Some(new.await.map_err(|error| unusable(error.to_string()))?);
         }
         let guard = self.guard(database, service, flag).await?;
+        shard_guard.start(self.inner.settings.is_store_embedded, flag);
         if let Some(claimant) = claimant {
-            let keys = DatabaseKeys::new(self.kv(), self.namespace(), service);
             let claimant = claimant.with_database(guard.token(), keys);
             queue = namespace::for_service(queue, claimant, open.admission.clone());
         }
@@ -105,7 +109,10 @@ impl App {
         let admissions = [guard.admission(), open.admission.clone()];
         let check = format!("{service}-database").leak();
         self.assign_check(check, service);
-        self.health().set(check, admissions[0].check());
+        self.health().set(
+            check,
+            admissions[0].check().and(messaging.shards().readiness()),
+        );
         let readiness = follow_readiness(self.health(), check, messaging.clone(), admissions);
         let (readiness, stopped) = (
             AbortOnDropHandle::new(tokio::spawn(readiness)),
@@ -114,6 +121,7 @@ impl App {
         open.stops.lock().push(Box::pin(async move {
             drop(readiness);
             stopped.stop().await;
+            shard_guard.release().await;
             guard.release().await;
             for database in stopped.shards().databases() {
                 database.close().await;
@@ -213,15 +221,21 @@ async fn follow_readiness(
     let [mut database, mut queue] = admissions;
     let mut reachable = Ok(());
     loop {
+        let shards = messaging.shards().readiness();
         health.set(
             check,
-            database.check().and(queue.check()).and(reachable.clone()),
+            database
+                .check()
+                .and(queue.check())
+                .and(shards.clone())
+                .and(reachable.clone()),
         );
         tokio::select! {
             // The causes are not included, because anyone can read `/readyz`.
             error = messaging.next_database_error() => reachable = error.map_or(Ok(()), |error| Err(error.message().to_owned())),
             () = database.changed() => {}
             () = queue.changed() => {}
+            () = messaging.shards().readiness_changed(&shards) => {}
         }
     }
 }

@@ -24,6 +24,7 @@ use super::{
     keys::{Entry, Snapshot},
     other_store::OtherStore,
     record::{ANY_KAFKA, Record, token_of},
+    restored::Restored,
 };
 
 /// How long a claim outlives an instance that was killed.
@@ -56,6 +57,8 @@ pub(super) struct Claimant {
     pub(super) copies: Option<CopyCheck>,
     /// For a database with an outbox, until this instance serves and may hold the lease itself.
     pub(super) other_store: Option<OtherStore>,
+    /// For a file that a restore has created, until its first claim.
+    pub(super) restored: Option<Restored>,
     identity: String,
     is_in_memory: bool,
     /// Whether the store is a member in this process.
@@ -72,6 +75,7 @@ impl Claimant {
             keys,
             copies: None,
             other_store: None,
+            restored: None,
             identity: record.identity.clone(),
             is_in_memory: record.is_in_memory,
             is_embedded,
@@ -82,6 +86,12 @@ impl Claimant {
 
     /// A database that `needs_command` is accepted only if the store remembers exactly its identity.
     pub(super) async fn claim(&mut self, needs_command: bool) -> Result<Answer> {
+        if let Some(restored) = &mut self.restored
+            && !restored.step(&self.keys, &self.identity).await?
+        {
+            return Ok(Answer::Undecided);
+        }
+        self.restored = None;
         let mut opened = None;
         loop {
             let snapshot = self.keys.read().await?;
@@ -96,6 +106,7 @@ impl Claimant {
             if let Some(other_store) = &mut self.other_store
                 && snapshot.remembered.is_none()
                 && snapshot.claims.is_empty()
+                && !self.keys.may_have_unclaimed_users().await?
             {
                 match other_store.step().await {
                     Finding::Clear => {}

@@ -32,6 +32,7 @@ use super::{
     copies::CopyCheck,
     other_store::OtherStore,
     record::{Record, Verdict, token_of},
+    restored::Restored,
 };
 use crate::{Database, OpenError, error::unavailable, pools::STATEMENT_LIMIT};
 
@@ -139,11 +140,12 @@ impl IdentityGuard {
         flag: &'static str,
     ) -> Result<Self, OpenError> {
         let patient = database.patient();
-        let record = Record::load(&patient, &keys.namespace, &keys.service).boxed();
+        let record = Record::load(&patient, &keys.namespace, keys.owner()).boxed();
         let record = record.await.map_err(load_error)?;
         let mut claimant = Claimant::new(keys, &record, is_embedded);
         claimant.copies = CopyCheck::new(database);
-        claimant.other_store = OtherStore::new(database, &claimant.keys.service);
+        claimant.other_store = OtherStore::new(database, claimant.keys.owner());
+        claimant.restored = Restored::find(&patient, &claimant.keys).boxed().await;
         let (state, database) = (watch::Sender::new(State::Pending), Some(database.clone()));
         let admission = Admission(state.subscribe());
         let token = (!record.is_in_memory).then(|| token_of(&record.identity).to_owned());

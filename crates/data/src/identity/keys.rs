@@ -1,6 +1,6 @@
 //! [`DatabaseKeys`]: what the store knows about the database of a service.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use catena_client::{
     Kv, Result,
@@ -19,6 +19,12 @@ pub struct DatabaseKeys {
     pub(super) kv: Arc<dyn Kv>,
     pub(super) namespace: String,
     pub(super) service: String,
+}
+
+impl fmt::Debug for DatabaseKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.prefix())
+    }
 }
 
 /// The result of [`DatabaseKeys::replace`].
@@ -53,12 +59,12 @@ pub(super) struct Entry {
 impl Entry {
     /// The part of the key after the identity.
     pub(super) fn name(&self) -> &str {
-        self.key.rsplit('/').next().unwrap_or_default()
+        self.key.rsplit(['/', ':']).next().unwrap_or_default()
     }
 }
 
 impl DatabaseKeys {
-    /// `service` is the name of a service, or `NAME.queue` for its queue.
+    /// `service` is the name of a service, `NAME.queue` for its queue, or `NAME/shard2` for a further shard.
     pub fn new(kv: Arc<dyn Kv>, namespace: &str, service: &str) -> Self {
         let (namespace, service) = (namespace.to_owned(), service.to_owned());
         Self {
@@ -88,20 +94,101 @@ impl DatabaseKeys {
         Ok(remembered.is_some_and(|it| it.value.split_whitespace().any(|it| it == token)))
     }
 
+    /// Splits a key below `/databases/v1/NAMESPACE/` into the `service` of [`new`](Self::new), the
+    /// identity, and the rest.
+    pub fn split_key(key: &str) -> Option<(&str, &str, &str)> {
+        let separator = if key.matches('/').count() == 1 {
+            ':'
+        } else {
+            '/'
+        };
+        let (service, rest) = key.split_once(separator)?;
+        let (identity, rest) = rest.rsplit_once(separator)?;
+        Some((service, identity, rest))
+    }
+
+    /// The keys of a further shard of this service.
+    pub(crate) fn of_shard(&self, index: usize) -> Self {
+        let name = format!("{}/shard{}", self.service, index + 1);
+        Self::new(self.kv.clone(), &self.namespace, &name)
+    }
+
+    /// The indexes of the further shards that have keys, and whether an instance claims each.
+    pub(crate) async fn shards(&self) -> Result<BTreeMap<usize, bool>> {
+        let prefix = self.prefix() + "shard";
+        let found = self.kv.range(request::get_prefix(prefix.clone())).await?;
+        let index_in = |key: &str| {
+            let (number, _) = key.strip_prefix(&prefix)?.split_once(':')?;
+            number.parse::<usize>().ok()?.checked_sub(1)
+        };
+        let mut shards = BTreeMap::new();
+        for pair in &found.kvs {
+            let pair = pair.view();
+            if let Some(index) = index_in(&String::from_utf8_lossy(&pair.key)) {
+                *shards.entry(index).or_insert(false) |= pair.lease != 0;
+            }
+        }
+        Ok(shards)
+    }
+
+    /// Makes the store forget its database, unless that has this token. Returns `false` if it is in use.
+    pub(crate) async fn forget_others(&self, token: &str) -> Result<bool> {
+        let is_other = |entry: &Entry| token_of(&entry.identity) != token;
+        loop {
+            let snapshot = self.read().await?;
+            if snapshot.claims.iter().any(is_other) {
+                return Ok(false);
+            }
+            if !snapshot.remembered.as_ref().is_some_and(is_other)
+                || self.remember(&snapshot, None, None).await?
+            {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// Whether this is a shard of a service with further instances. Those of 0.4.0 claim only the first database.
+    pub(super) async fn may_have_unclaimed_users(&self) -> Result<bool> {
+        let first = Self::new(self.kv.clone(), &self.namespace, self.owner());
+        Ok(self.is_shard() && first.read().await?.claims.len() > 1)
+    }
+
+    /// The name without the shard.
+    pub(super) fn owner(&self) -> &str {
+        self.service.split('/').next().unwrap_or_default()
+    }
+
+    fn is_shard(&self) -> bool {
+        self.service.contains('/')
+    }
+
+    fn separator(&self) -> char {
+        if self.is_shard() { ':' } else { '/' }
+    }
+
     fn prefix(&self) -> String {
-        format!("/databases/v1/{}/{}/", self.namespace, self.service)
+        format!(
+            "/databases/v1/{}/{}{}",
+            self.namespace,
+            self.service,
+            self.separator()
+        )
+    }
+
+    fn key(&self, identity: &str, name: &str) -> String {
+        format!("{}{identity}{}{name}", self.prefix(), self.separator())
     }
 
     pub(super) fn claim_key(&self, identity: &str, lease: i64) -> String {
-        format!("{}{identity}/{lease:x}", self.prefix())
+        self.key(identity, &format!("{lease:x}"))
     }
 
     pub(super) fn question_key(&self, identity: &str, number: i64) -> String {
-        format!("{}{identity}/?{number}", self.prefix())
+        self.key(identity, &format!("?{number}"))
     }
 
     pub(super) fn remembered_key(&self, identity: &str) -> String {
-        format!("{}{identity}/remembered", self.prefix())
+        self.key(identity, "remembered")
     }
 
     pub(super) async fn read(&self) -> Result<Snapshot> {
@@ -111,7 +198,11 @@ impl DatabaseKeys {
             let pair = pair.view();
             let key = String::from_utf8_lossy(&pair.key).into_owned();
             Some(Entry {
-                identity: key.strip_prefix(&prefix)?.rsplit_once('/')?.0.to_owned(),
+                identity: key
+                    .strip_prefix(&prefix)?
+                    .rsplit_once(self.separator())?
+                    .0
+                    .to_owned(),
                 value: String::from_utf8_lossy(&pair.value).into_owned(),
                 lease: pair.lease,
                 mod_revision: pair.mod_revision,

@@ -14,6 +14,9 @@
 //! Earlier releases refuse to serve if the service has a key outside of their identity, and may have
 //! no rights for other prefixes. So the remembered identity is in a key's name, not in its value.
 //!
+//! The keys of a further shard are below those of its service, so they need no other rights. They have no
+//! further slash, which makes 0.4.0 skip them: `/databases/v1/default/catena-order/shard2:c901:remembered`.
+//!
 //! A Kafka cluster has the identity `kafka/ID`. Earlier releases claim `kafka` for every cluster, and so
 //! accept these keys.
 //!
@@ -27,6 +30,9 @@ mod guard;
 mod keys;
 mod other_store;
 mod record;
+mod restored;
 
 pub use guard::{Admission, IdentityGuard};
 pub use keys::{DatabaseKeys, Replacement};
+pub use record::boot_id;
+pub(crate) use record::{file_location, token};

@@ -83,17 +83,7 @@ impl Record {
         if database.store().is_some() {
             return Ok(Self::named("store"));
         }
-        let mut row = read(database).await;
-        for _ in 0..ATTEMPTS_MAX {
-            if row.is_ok() {
-                break;
-            }
-            row = match create(database).await {
-                Ok(()) => read(database).await,
-                Err(error) => Err(error),
-            };
-        }
-        let Stored { token, verdict } = row?;
+        let Stored { token, verdict } = read_or_create(database).await?;
         #[cfg(feature = "database-servers")]
         database.expect_token(&token);
         // Two namespaces would send each other's outbox. They may share users, or a queue.
@@ -165,6 +155,25 @@ async fn first_namespace(database: &Database, own: &str) -> Result<String> {
     }
 }
 
+/// The random token of a database. It is created if the database has none.
+pub(crate) async fn token(database: &Database) -> Result<String> {
+    Ok(read_or_create(database).await?.token)
+}
+
+async fn read_or_create(database: &Database) -> Result<Stored> {
+    let mut row = read(database).await;
+    for _ in 0..ATTEMPTS_MAX {
+        if row.is_ok() {
+            break;
+        }
+        row = match create(database).await {
+            Ok(()) => read(database).await,
+            Err(error) => Err(error),
+        };
+    }
+    row
+}
+
 async fn read(database: &Database) -> Result<Stored> {
     let mut session = database.acquire(Access::Read).await?;
     let select = Stored::select("FROM catena_identity");
@@ -183,7 +192,7 @@ async fn create(database: &Database) -> Result<()> {
 
 /// The machine and the inode of an SQLite file. A copy of the file has the same token, but is
 /// another database.
-fn file_location(database: &Database) -> Option<String> {
+pub(crate) fn file_location(database: &Database) -> Option<String> {
     let Pools::Sqlite { writer, .. } = database.pools() else {
         return None;
     };
@@ -191,7 +200,8 @@ fn file_location(database: &Database) -> Option<String> {
     Some(format!("-{}-{inode}", boot_id()))
 }
 
-pub(super) fn boot_id() -> String {
+/// Tells this machine from others, until it restarts.
+pub fn boot_id() -> String {
     let id = fs::read_to_string(BOOT_ID).unwrap_or_default();
     id.trim().to_owned()
 }

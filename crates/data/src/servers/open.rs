@@ -209,5 +209,5 @@ where
         sleep(RETRY_PAUSE).await;
     };
     let text = format!("cannot connect to {}: {cause}", url.address());
-    Err(OpenError::configuration(text))
+    Err(sqlx::Error::Configuration(Box::new(std::io::Error::other(text))).into())
 }

@@ -12,11 +12,24 @@
 //! | 1: the source marks the bucket, and then empties its outbox | leaving | absent | wait |
 //! | 2: the target copies the rows | leaving | owned | go to the target |
 //! | 3: the source deletes the rows | absent | owned | go to the target |
+//!
+//! Shards fail independently. `guard.rs` starts a task for each (`monitor.rs`), whose findings decide
+//! which statements may run (`gate.rs`). `loss.rs` gives up a shard.
 
+mod availability;
 mod bucket;
+mod gate;
+mod guard;
+mod lists;
+mod loss;
+mod monitor;
+mod opener;
 #[expect(clippy::module_inception, reason = "a file is named after its type")]
 mod shards;
 mod transfer;
 
 pub use bucket::Bucket;
+pub(crate) use gate::Gate;
+pub use guard::ShardGuard;
+pub use lists::Coverage;
 pub use shards::{BUCKET_MOVING, Shards};

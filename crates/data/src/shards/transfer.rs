@@ -7,7 +7,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Bucket, Shards,
-    shards::{ABSENT, LEAVING, MOVE_POLL, OWNED, ShardRow, list_in, moving, read_list, state_of},
+    lists::{ABSENT, LEAVING, OWNED, ShardRow, list_in, read_list, state_of},
+    shards::{MOVE_POLL, moving},
 };
 use crate::{
     ColumnType, Database, FromRow, Row, ShardedTable, Transaction, Value, outbox, sql::Dialect,
@@ -21,7 +22,7 @@ const PAGE_ROWS: usize = 512;
 const OUTBOX_WAIT: Duration = Duration::from_secs(30);
 
 /// A shard's row in `catena_shard`, locked by a transaction.
-struct LockedList {
+pub(super) struct LockedList {
     tx: Transaction,
     list: String,
 }
@@ -35,13 +36,16 @@ impl Shards {
             let text = format!("there is no such shard: this instance has {count} databases");
             return Err(Error::of(&reasons::INVALID_PARAM).with_message(text));
         }
+        self.check_writable(target)?;
         self.finish_moves().await?;
         for &bucket in buckets {
-            self.lists().await?;
-            let source = &self.databases()[self.index_of(bucket)];
+            self.lists().await;
+            let source = &self.databases()[self.locate(bucket).await?];
             if self.index_of(bucket) == target {
                 continue;
             }
+            // A bucket that is leaving for a blocked shard would be blocked too.
+            drop(LockedList::of(&self.databases()[target]).await?);
             // Check first that the relay works. If the queue is down, marking the bucket would block its writes until the queue is back.
             wait_for_relay(source).await?;
             let mut locked = LockedList::of(source).await?;
@@ -55,7 +59,7 @@ impl Shards {
                 .tx
                 .execute(update, values![target as i64 + 1, source.owner()])
                 .await?;
-            locked.commit(bucket, LEAVING).await?;
+            locked.commit(&[bucket], LEAVING).await?;
             self.finish_move(source).await?;
         }
         Ok(())
@@ -63,7 +67,7 @@ impl Shards {
 
     /// Completes the moves that have begun, in case their process has died.
     pub async fn finish_moves(&self) -> Result<()> {
-        for source in self.databases() {
+        for source in self.available() {
             self.finish_move(source).await?;
         }
         Ok(())
@@ -87,7 +91,7 @@ impl Shards {
             for table in self.tables() {
                 copy(table, bucket, source, &mut locked.tx).await?;
             }
-            locked.commit(bucket, OWNED).await?;
+            locked.commit(&[bucket], OWNED).await?;
         } else {
             drop(locked);
         }
@@ -97,15 +101,15 @@ impl Shards {
                 let delete = format!("DELETE FROM {} WHERE bucket = ?", table.name);
                 locked.tx.execute(&delete, values![bucket.number()]).await?;
             }
-            locked.commit(bucket, ABSENT).await?;
+            locked.commit(&[bucket], ABSENT).await?;
         }
         Ok(())
     }
 }
 
 impl LockedList {
-    async fn of(database: &Database) -> Result<Self> {
-        let mut tx = database.begin().await?;
+    pub(super) async fn of(database: &Database) -> Result<Self> {
+        let mut tx = database.patient().begin().await?;
         if database.dialect() == Dialect::Postgres {
             // New shared locks on a row overtake a waiting exclusive one, so it could wait for ever.
             let lock = "LOCK TABLE catena_shard IN EXCLUSIVE MODE";
@@ -116,9 +120,9 @@ impl LockedList {
         Ok(Self { tx, list })
     }
 
-    async fn commit(mut self, changed: Bucket, state: u8) -> Result<()> {
+    pub(super) async fn commit(mut self, changed: &[Bucket], state: u8) -> Result<()> {
         let new = |bucket| {
-            if bucket == changed {
+            if changed.contains(&bucket) {
                 state
             } else {
                 state_of(&self.list, bucket)
@@ -134,7 +138,7 @@ impl LockedList {
 }
 
 /// The bucket that is leaving a shard, and the number of its target.
-async fn current_move(source: &Database) -> Result<Option<(Bucket, usize)>> {
+pub(super) async fn current_move(source: &Database) -> Result<Option<(Bucket, usize)>> {
     let rows = source.query(&read_list(), values![source.owner()]).await?;
     let list = list_in(&rows)?;
     let leaving = Bucket::all().find(|bucket| state_of(&list, *bucket) == LEAVING);

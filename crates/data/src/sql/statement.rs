@@ -199,7 +199,7 @@ impl Database {
             let trace = self.trace(sql);
             let outcome = self.run_untraced(mode, sql, values).await;
             trace.finish(&outcome);
-            outcome
+            outcome.map_err(|error| self.mark(error))
         })
     }
 

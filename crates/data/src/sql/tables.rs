@@ -105,9 +105,14 @@ impl Database {
     /// Opens the database at a URL, and migrates it. An SQLite file is created if it is missing.
     pub async fn connect(url: &str, tables: &Tables) -> Result<Self, OpenError> {
         let database = Box::pin(Self::open_for(url, tables.owner)).await?;
-        database.migrate(&OWN).await?;
-        database.migrate(tables).await?;
+        database.migrate_all(tables).await?;
         Ok(database)
+    }
+
+    /// Migrates the tables of this crate, and those of the service.
+    pub(crate) async fn migrate_all(&self, tables: &Tables) -> Result<(), OpenError> {
+        self.migrate(&OWN).await?;
+        self.migrate(tables).await
     }
 
     /// Adds the tables of a library to the database.

@@ -55,7 +55,7 @@ impl Database {
         let trace = self.trace("BEGIN");
         let transaction = self.begin_untraced().await;
         trace.finish(&transaction);
-        transaction
+        transaction.map_err(|error| self.mark(error))
     }
 
     async fn begin_untraced(&self) -> Result<Transaction> {
@@ -175,7 +175,7 @@ impl Transaction {
             let trace = database.trace(sql);
             let outcome = self.run_untraced(mode, sql, values).await;
             trace.finish(&outcome);
-            outcome
+            outcome.map_err(|error| database.mark(error))
         })
     }
 

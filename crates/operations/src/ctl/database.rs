@@ -19,7 +19,7 @@ pub(super) enum Command {
     /// Let a service use a database that was refused; no data is copied or deleted
     Use {
         /// The service, as in the error of the refused instance
-        #[arg(value_parser = key_part)]
+        #[arg(value_parser = service)]
         service: String,
         /// The identity of the database, as in that error
         #[arg(value_parser = identity)]
@@ -32,6 +32,11 @@ fn key_part(text: &str) -> Result<String, &'static str> {
     let is_valid = !text.is_empty() && text.bytes().all(is_allowed);
     let advice = "copy the command from the log of the refused instance";
     is_valid.then(|| text.to_owned()).ok_or(advice)
+}
+
+/// A further shard has a name such as `catena-order/shard2`.
+fn service(text: &str) -> Result<String, &'static str> {
+    key_part(&text.replacen("/shard", "shard", 1)).map(|_| text.to_owned())
 }
 
 /// The identity of a Kafka cluster has a second part, which is empty if the cluster has no id.
@@ -62,7 +67,8 @@ async fn check_name(kv: &dyn Kv, namespace: &str, service: &str) -> Result<()> {
 
 pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> Result<()> {
     let Command::Use { service, identity } = command;
-    check_name(&*kv, namespace, &service).await?;
+    let owner = service.split('/').next().unwrap_or_default();
+    check_name(&*kv, namespace, owner).await?;
     let keys = DatabaseKeys::new(kv, namespace, &service);
     let end = Instant::now() + CLAIMS_TIMEOUT;
     let previous = loop {

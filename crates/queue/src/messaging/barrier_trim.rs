@@ -74,7 +74,7 @@ impl Job for BarrierTrim {
         }
         before_ms -= millis(self.shared.options.barrier_retention);
         let mut has_old_records = false;
-        for database in self.shared.shards.databases() {
+        for database in self.shared.shards.available() {
             has_old_records |= database.has_barrier_before(before_ms).await?;
         }
         if !has_old_records {
@@ -86,7 +86,7 @@ impl Job for BarrierTrim {
                 consumer.trimmed.write(&Trimmed { ends, before_ms }).await?;
             }
         }
-        for database in self.shared.shards.databases() {
+        for database in self.shared.shards.available() {
             while database.trim_barrier(before_ms).await? {
                 // Lets other writers take the lock.
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;

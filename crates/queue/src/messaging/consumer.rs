@@ -28,6 +28,10 @@ const TRANSACTION_TIME: Duration = Duration::from_millis(50);
 /// commit are delivered again.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The most messages that wait in memory while the first database cannot park them. These are the
+/// replies to the work of a few seconds, because a blocked shard accepts no new work.
+const HELD_MAX: usize = 4096;
+
 /// Handles the messages of a topic.
 #[async_trait]
 pub trait Handler: Send + Sync + 'static {
@@ -100,16 +104,16 @@ impl Consumer {
         stopping: &CancellationToken,
         failures: &mut Failures,
     ) -> Result<()> {
-        let mut committed = Instant::now();
+        let (mut committed, mut held) = (Instant::now(), Vec::new());
         while self.lease.as_ref().is_none_or(Lease::is_held)
             && let Some(batch) = stopping.run_until_cancelled(subscription.receive()).await
         {
-            let batch = batch?;
+            let batch = self.hold_back(batch?, &mut held);
             if !batch.is_empty() {
                 let database = &self.shards.databases()[0];
                 database.in_place(self.process(batch)).await?;
             }
-            if committed.elapsed() >= COMMIT_INTERVAL {
+            if held.is_empty() && committed.elapsed() >= COMMIT_INTERVAL {
                 match subscription.commit().await {
                     Err(error) if !error.is(&PARTITION_LOST) => return Err(error),
                     Ok(()) | Err(_) => committed = Instant::now(),
@@ -117,7 +121,36 @@ impl Consumer {
                 failures.on_success();
             }
         }
-        subscription.commit().await
+        match held.is_empty() {
+            true => subscription.commit().await,
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the messages to process. While the first database is blocked, it cannot park messages. So
+    /// those of unavailable shards wait in `held`, with their offsets uncommitted, and other shards continue.
+    fn hold_back(&self, batch: Vec<Delivery>, held: &mut Vec<Delivery>) -> Vec<Delivery> {
+        if self.shards.is_first_available() || held.len() >= HELD_MAX {
+            held.extend(batch);
+            return std::mem::take(held);
+        }
+        let mut ready = Vec::new();
+        for delivery in batch {
+            let message = &delivery.message;
+            let is_available = self
+                .handler
+                .bucket(message)
+                .is_some_and(|bucket| self.shards.is_available(bucket));
+            match is_available
+                && held
+                    .iter()
+                    .all(|earlier| earlier.message.key != message.key)
+            {
+                true => ready.push(delivery),
+                false => held.push(delivery),
+            }
+        }
+        ready
     }
 
     /// Removes the duplicates that are too old for the barrier.

@@ -61,6 +61,8 @@ pub(super) async fn repeat(
     mut lease: Lease,
     mut failures: Failures,
 ) {
+    // A shard has its signals only once it is open.
+    lease.held().await;
     let mut listener = database.listen(match schedule {
         Schedule::Signal(name) => name,
         Schedule::Every(_) => "",

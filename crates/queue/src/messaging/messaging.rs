@@ -191,7 +191,7 @@ impl Messaging {
         self.shared.status.borrow().check_capacity()
     }
 
-    /// Waits for the next measurement, and returns an error if the first database is down or a shard is missing.
+    /// Waits for the next measurement, and returns an error if the first database is down.
     #[doc(hidden)]
     pub async fn next_database_error(&self) -> Option<Error> {
         let mut status = self.shared.status.subscribe();

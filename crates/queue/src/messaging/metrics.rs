@@ -16,6 +16,7 @@ pub struct Metrics {
     pub(super) outbox: IntGaugeVec,
     pub(super) outbox_age: IntGaugeVec,
     pub(super) outbox_max: IntGaugeVec,
+    pub(super) unavailable_buckets: IntGaugeVec,
     /// Without labels. Kafka has no values.
     pub(super) size: IntGaugeVec,
     pub(super) budget: IntGaugeVec,
@@ -56,6 +57,10 @@ impl Metrics {
             outbox_max: of_service(
                 "catena_outbox_messages_max",
                 "Messages in an outbox at which a service refuses new work.",
+            )?,
+            unavailable_buckets: of_service(
+                "catena_buckets_unavailable",
+                "Buckets of users whose shard is blocked or missing.",
             )?,
             size: registry.gauges(
                 "catena_queue_size_bytes",

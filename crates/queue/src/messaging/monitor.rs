@@ -72,13 +72,10 @@ pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
     let mut failures = 0;
     loop {
         let mut backlogs = Vec::new();
-        for database in shared.shards.databases() {
+        for database in shared.shards.in_use() {
             backlogs.push(outbox::backlog(database).await);
         }
-        let error = match &backlogs[0] {
-            Ok(_) => shared.shards.missing_shard().await,
-            Err(error) => Some(error.clone()),
-        };
+        let error = backlogs[0].as_ref().err().cloned();
         failures = if error.is_some() { failures + 1 } else { 0 };
         let known = || backlogs.iter().flatten();
         let (metrics, service) = (&shared.metrics, [shared.service]);
@@ -86,6 +83,11 @@ pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
             .outbox
             .with_label_values(&service)
             .set(known().map(|backlog| backlog.messages).sum());
+        let unavailable = shared.shards.unavailable_buckets();
+        metrics
+            .unavailable_buckets
+            .with_label_values(&service)
+            .set(unavailable as i64);
         let age = known().map(|backlog| backlog.age).max().unwrap_or_default();
         metrics
             .outbox_age
@@ -99,9 +101,9 @@ pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
         let are_empty = backlogs
             .iter()
             .all(|it| it.as_ref().is_ok_and(|it| it.messages == 0));
-        sources
-            .pause(CAPACITY_INTERVAL, are_empty && failures == 0)
-            .await;
+        // A shard can become blocked without a write.
+        let is_stable = are_empty && backlogs.len() == 1 && unavailable == 0;
+        sources.pause(CAPACITY_INTERVAL, is_stable).await;
     }
 }
 

@@ -220,7 +220,7 @@ impl Api {
         let order = Order {
             has_current_prices: priced.iter().all(|(_, asked)| asked.is_recent(now)),
             items: priced.into_iter().map(|(item, _)| item).collect(),
-            id: self.book.shards.next_id(Bucket::of_user(user)).await?,
+            id: self.book.shards.next_row_id(Bucket::of_user(user)).await?,
             user: user.to_owned(),
             history: vec![(State::Pending, now)],
             ..Order::default()

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use catena_api::order::State;
 use catena_data::{
-    Bucket, ColumnType, FromRow, Json, Message, Row, ShardedTable, Shards, Tables, Transaction,
-    Value, now_ms, row, values,
+    Bucket, ColumnType, Database, FromRow, Json, Message, Row, ShardedTable, Shards, Tables,
+    Transaction, Value, now_ms, row, values,
 };
 use catena_middleware::{Error, Reason, Result};
 use catena_queue::Handler;
@@ -131,8 +131,25 @@ impl OrderBook {
 
     /// Reads orders of all shards, sorted by id. A limit in `rest` applies to each shard.
     pub(super) async fn read_all(&self, rest: &str, values: Vec<Value>) -> Result<Vec<Order>> {
+        Self::read_in(self.shards.in_use(), rest, values).await
+    }
+
+    /// Like [`read_all`](Self::read_all), without the shards that are blocked or missing.
+    pub(super) async fn read_available(
+        &self,
+        rest: &str,
+        values: Vec<Value>,
+    ) -> Result<Vec<Order>> {
+        Self::read_in(self.shards.available(), rest, values).await
+    }
+
+    async fn read_in(
+        databases: Vec<&Database>,
+        rest: &str,
+        values: Vec<Value>,
+    ) -> Result<Vec<Order>> {
         let mut orders = Vec::new();
-        for database in self.shards.databases() {
+        for database in databases {
             for row in database
                 .query(
                     &OrderRow::select(&format!("FROM orders WHERE {rest}")),

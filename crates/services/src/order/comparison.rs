@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use catena_api::order::{Reconciliation, State};
-use catena_data::{millis, now_ms, values};
+use catena_data::{Bucket, millis, now_ms, values};
 use catena_middleware::Result;
 use tokio::time::{Instant, sleep};
 
@@ -58,6 +58,9 @@ impl<'a> Comparison<'a> {
         let (begun, mut finished) = (Instant::now(), Vec::new());
         let (records, page_end) = self.read_page(after, end).await?;
         for (id, (mut order, mut entries)) in records {
+            if !self.reconciler.book.shards.is_available(Bucket::of_id(id)) {
+                continue;
+            }
             // The order may have been stored, or have moved, after its shard was read.
             if order.is_none() && entries.hold_stock_or_money() {
                 order = self.reconciler.book.get(id).await?;
@@ -97,7 +100,7 @@ impl<'a> Comparison<'a> {
     async fn read_page(&self, after: i64, mut end: i64) -> Result<(Records, i64)> {
         let page = format!("id > ? AND id <= ? ORDER BY id LIMIT {PAGE}");
         let book = &self.reconciler.book;
-        let orders = book.read_all(&page, values![after, end]).await?;
+        let orders = book.read_available(&page, values![after, end]).await?;
         end = orders.get(PAGE - 1).map_or(end, |order| order.id);
         let mut records: Records = orders
             .into_iter()
@@ -158,6 +161,14 @@ impl<'a> Comparison<'a> {
         }
         let book = &self.reconciler.book;
         book.change_if_unchanged(order, change).await
+    }
+
+    /// Adds a finding if a shard is blocked or missing.
+    pub(super) fn report_skipped(&mut self) {
+        let count = self.reconciler.book.shards.unavailable_buckets();
+        if count > 0 {
+            self.add(&format!("the orders of {count} buckets were not compared, because their shard is unavailable"), None);
+        }
     }
 
     /// Adds up all stock and money, which reads whole tables.

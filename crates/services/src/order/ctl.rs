@@ -17,7 +17,10 @@ use catena_data::Bucket;
 use catena_middleware::{Error, Outbound, Transport};
 use tonic::{Extensions, Request, Status, metadata::MetadataMap};
 
-use super::{book::TABLES, operations::SETTLED};
+use super::{
+    book::TABLES,
+    operations::{GIVE_UP, SETTLED},
+};
 use crate::chain::chain_key;
 
 /// The time limit of commands that read or move all orders, and that of the others.
@@ -53,6 +56,9 @@ pub(super) fn commands() -> Vec<Command> {
         Command::new("move").about("Move buckets of users to another database, while orders continue")
             .arg(Arg::new("buckets").value_name("BUCKETS").required(true).help("Buckets from 0 to 1023, such as 0-511,700").value_parser(buckets))
             .arg(flag("to", "SHARD", "1 for --order-database, 2 for the first URL in --order-shards, and so on").required(true).value_parser(value_parser!(u32))),
+        Command::new("give-up").about("Give up lost shards for good; their users continue in the first database, without their orders")
+            .arg(Arg::new("shards").value_name("SHARDS").required(true).num_args(1..).value_delimiter(',').help("2 for the first URL in --order-shards, and so on").value_parser(value_parser!(u32).range(1..)))
+            .arg(Arg::new("lose-orders").long("lose-orders").required(true).action(ArgAction::SetTrue).help("Confirm that the orders in these shards are not used again, even if a shard returns")),
     ]);
     let reconcile = Command::new("reconcile")
         .about("Compare all orders with their stock and payments, and repair them; exits with 1 if a person is needed")
@@ -93,7 +99,7 @@ pub(super) async fn run(
     {
         return Err(StartError::Setting("no order service is running: start one with `catena run order`, or check --endpoints and --namespace".to_owned()));
     }
-    let limit = if ["reconcile", "move"].contains(&action) {
+    let limit = if ["reconcile", "move", "give-up"].contains(&action) {
         LONG_LIMIT
     } else {
         LIMIT
@@ -107,6 +113,7 @@ pub(super) async fn run(
     };
     match action {
         "reconcile" => ctl.reconcile(flags.get_flag("dry-run")).await,
+        "give-up" => ctl.give_up(flags).await,
         _ => ctl.order(action, flags).await.map_err(failed),
     }
 }
@@ -220,6 +227,31 @@ impl Ctl {
                 }
                 Ok(list(&[client.repair(request).await?.into_inner()]))
             }
+        }
+    }
+
+    async fn give_up(&self, flags: &ArgMatches) -> Result<String, StartError> {
+        let mut request = self.request(MoveBucketsRequest::default());
+        for &shard in flags.get_many::<u32>("shards").into_iter().flatten() {
+            request.metadata_mut().append(GIVE_UP, shard.into());
+        }
+        let response = self
+            .client
+            .clone()
+            .move_buckets(request)
+            .await
+            .map_err(failed)?;
+        match response
+            .metadata()
+            .get(GIVE_UP)
+            .and_then(|count| count.to_str().ok())
+        {
+            Some(count) => Ok(format!(
+                "buckets that shard 1 has taken: {count}\n`catena ctl reconcile` lists the stock and the money of the lost orders"
+            )),
+            None => Err(StartError::Setting(
+                "nothing was given up: upgrade all instances of the order service first".to_owned(),
+            )),
         }
     }
 

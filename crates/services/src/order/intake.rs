@@ -1,7 +1,5 @@
 //! [`Intake`]: stores new orders that arrive together in one commit (group commit).
 
-use std::collections::BTreeMap;
-
 use catena_data::Bucket;
 use catena_middleware::Result;
 use catena_telemetry::trace::Span;
@@ -14,7 +12,8 @@ const BATCH_MAX: usize = 256;
 
 pub(super) struct Intake {
     book: OrderBook,
-    sender: mpsc::Sender<Waiting>,
+    /// One for each shard, so that no order waits for another shard than its own.
+    senders: Vec<mpsc::Sender<Waiting>>,
 }
 
 struct Waiting {
@@ -26,11 +25,14 @@ struct Waiting {
 }
 
 impl Intake {
-    /// Also returns the task that writes the batches.
-    pub(super) fn new(book: OrderBook) -> (Self, impl Future<Output = ()> + Send) {
-        let (sender, receiver) = mpsc::channel(BATCH_MAX);
-        let task = write_batches(book.clone(), receiver);
-        (Self { book, sender }, task)
+    /// Also returns the tasks that write the batches.
+    pub(super) fn new(book: OrderBook) -> (Self, Vec<impl Future<Output = ()> + Send>) {
+        let writers = (0..book.shards.databases().len()).map(|shard| {
+            let (sender, receiver) = mpsc::channel(BATCH_MAX);
+            (sender, write_batches(book.clone(), shard, receiver))
+        });
+        let (senders, tasks) = writers.unzip();
+        (Self { book, senders }, tasks)
     }
 
     /// Returns `false` if the user has used the key before.
@@ -42,7 +44,8 @@ impl Intake {
             is_new,
             span: Span::current(),
         };
-        if self.sender.send(waiting).await.is_ok()
+        let shard = self.book.shards.index_of(Bucket::of_id(order.id));
+        if self.senders[shard].send(waiting).await.is_ok()
             && let Ok(is_new) = result.await
         {
             return Ok(is_new);
@@ -55,20 +58,11 @@ impl Intake {
     }
 }
 
-async fn write_batches(book: OrderBook, mut receiver: mpsc::Receiver<Waiting>) {
-    let mut batch = Vec::new();
-    while receiver.recv_many(&mut batch, BATCH_MAX).await > 0 {
-        let mut by_shard: BTreeMap<usize, Vec<Waiting>> = BTreeMap::new();
-        for waiting in batch
-            .drain(..)
-            .filter(|waiting| !waiting.is_new.is_closed())
-        {
-            by_shard
-                .entry(book.shards.index_of(Bucket::of_id(waiting.order.id)))
-                .or_default()
-                .push(waiting);
-        }
-        for (shard, orders) in by_shard {
+async fn write_batches(book: OrderBook, shard: usize, mut receiver: mpsc::Receiver<Waiting>) {
+    let mut orders = Vec::new();
+    while receiver.recv_many(&mut orders, BATCH_MAX).await > 0 {
+        orders.retain(|waiting| !waiting.is_new.is_closed());
+        if !orders.is_empty() {
             // The shared statements appear in the first trace that is sampled.
             let spans = || orders.iter().filter_map(|waiting| waiting.span.clone());
             let span = spans().find(Span::is_recording).or_else(|| spans().next());
@@ -77,7 +71,7 @@ async fn write_batches(book: OrderBook, mut receiver: mpsc::Receiver<Waiting>) {
                 .in_place(write)
                 .await
                 .unwrap_or_default();
-            for (waiting, is_new) in orders.into_iter().zip(results) {
+            for (waiting, is_new) in orders.drain(..).zip(results) {
                 let _client_has_gone = waiting.is_new.send(is_new);
             }
         }

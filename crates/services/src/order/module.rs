@@ -162,8 +162,10 @@ impl Module for OrderModule {
             cache: cache(context)?,
             inventory: InventoryClient::new(app.grpc_client(INVENTORY)?),
         };
-        let (intake, write_orders) = Intake::new(book.clone());
-        context.spawn(write_orders);
+        let (intake, writers) = Intake::new(book.clone());
+        for writer in writers {
+            context.spawn(writer);
+        }
         let api = Api {
             intake,
             book,

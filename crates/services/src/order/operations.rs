@@ -8,7 +8,7 @@ use catena_api::order::{
 use catena_app::audit::note_change;
 use catena_data::{Bucket, now_ms, values};
 use catena_middleware::{Error, Result, reasons, validate::Checker};
-use tonic::{Request, Response};
+use tonic::{Request, Response, metadata::MetadataMap};
 
 use super::{
     api::page,
@@ -23,6 +23,10 @@ use crate::chain::{RpcResult, page_size, parse_id, split};
 
 /// The metadata of a cancellation whose money a person has returned at the provider.
 pub(super) const SETTLED: &str = "catena-settled";
+
+/// The metadata with which `MoveBuckets` gives up shards. In a request, each value is the number of a
+/// shard. In the response, it is the number of buckets that the first database has taken.
+pub(super) const GIVE_UP: &str = "catena-give-up";
 
 pub(super) struct Operations(pub(super) Reconciler);
 
@@ -55,13 +59,21 @@ impl OrderOperations for Operations {
         }
         if !request.user.is_empty() {
             conditions.push("user_name = ?");
-            values.push(request.user.into());
+            values.push((&request.user).into());
         }
         let rest = format!(
             "{} ORDER BY id DESC LIMIT {}",
             conditions.join(" AND "),
             size + 1
         );
+        if !request.user.is_empty() {
+            let orders = self
+                .0
+                .book
+                .read(Bucket::of_user(&request.user), &rest, values)
+                .await?;
+            return Ok(Response::new(page(orders, size)));
+        }
         let mut orders = self.0.book.read_all(&rest, values).await?;
         orders.reverse();
         Ok(Response::new(page(orders, size)))
@@ -126,17 +138,44 @@ impl OrderOperations for Operations {
                 .move_buckets(&buckets, (request.shard as usize).wrapping_sub(1))
                 .await?;
         }
-        let buckets = shards
-            .buckets()
-            .await?
-            .iter()
-            .map(|buckets| ranges(buckets))
-            .collect();
-        Ok(Response::new(Shards { buckets }))
+        let taken = self.give_up(call.metadata()).await?;
+        let describe = |(buckets, problem): (Vec<Bucket>, Option<&str>)| match problem {
+            Some(problem) => format!("{} ({problem})", ranges(&buckets))
+                .trim_start()
+                .to_owned(),
+            None => ranges(&buckets),
+        };
+        let buckets = shards.overview().await.into_iter().map(describe).collect();
+        let mut response = Response::new(Shards { buckets });
+        if let Some(taken) = taken {
+            response.metadata_mut().insert(GIVE_UP, taken.into());
+        }
+        Ok(response)
     }
 }
 
 impl Operations {
+    /// Gives up the shards in the metadata, if it names any. Returns the number of their buckets.
+    async fn give_up(&self, metadata: &MetadataMap) -> Result<Option<usize>> {
+        let lost: Option<Vec<usize>> = metadata
+            .get_all(GIVE_UP)
+            .iter()
+            .map(|number| number.to_str().ok()?.parse::<usize>().ok()?.checked_sub(1))
+            .collect();
+        let lost = lost.ok_or_else(|| {
+            Error::of(&reasons::INVALID_PARAM).with_message("shards are numbered from 1")
+        })?;
+        if lost.is_empty() {
+            return Ok(None);
+        }
+        let buckets = Box::pin(self.0.book.shards.give_up(&lost)).await?;
+        tracing::warn!(
+            buckets = ranges(&buckets),
+            "an operator has given up the orders of lost shards"
+        );
+        Ok(Some(buckets.len()))
+    }
+
     async fn confirm(&self, id: i64) -> Result<Order> {
         let order = self.0.book.get(id).await?.ok_or_else(not_found)?;
         order.check_manual().map_err(conflict)?;

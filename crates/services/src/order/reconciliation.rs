@@ -83,6 +83,7 @@ impl Reconciler {
             Mode::Scheduled { .. } => self.advance(&mut comparison, &mut position).await?,
             Mode::All { .. } => comparison.compare(0, i64::MAX).await?,
         }
+        comparison.report_skipped();
         if mode != (Mode::Scheduled { audits: false }) {
             comparison.audit().await?;
         }
@@ -116,7 +117,7 @@ impl Reconciler {
     /// The id after which the page begins that ends with `end`.
     async fn page_before(&self, end: i64) -> Result<i64> {
         let page = format!("id <= ? ORDER BY id DESC LIMIT {PAGE}");
-        let orders = self.book.read_all(&page, values![end]).await?;
+        let orders = self.book.read_available(&page, values![end]).await?;
         let before = orders.iter().rev().nth(PAGE - 1);
         Ok(before.map_or(0, |order| order.id))
     }

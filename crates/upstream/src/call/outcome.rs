@@ -4,11 +4,14 @@ use std::error::Error as StdError;
 
 use catena_middleware::{
     Error,
-    protocol::{Protocol, grpc_code},
+    protocol::{Protocol, grpc_code, grpc_status},
 };
 use catena_registry::{balance::Class, channel};
 use http::{HeaderMap, Response, StatusCode};
-use tonic::{Code, body::Body};
+use tonic::{Code, Status, body::Body};
+
+/// The header, or the metadata of a gRPC error, with which a service blames one of its shards.
+const SHARD: &str = "catena-shard";
 
 /// Whether a request shows that the called method works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +30,11 @@ impl Outcome {
     /// status is in the trailers.
     pub(super) fn of_head(protocol: Protocol, response: &Response<Body>) -> Option<Self> {
         match (protocol, response.status()) {
-            (Protocol::Grpc, StatusCode::OK) => grpc_code(response.headers()).map(Self::of_code),
+            (Protocol::Grpc, StatusCode::OK) => {
+                grpc_code(response.headers()).map(|_| Self::of_trailers(response.headers()))
+            }
             (_, status) => Some(match status.as_u16() {
+                500.. if response.headers().contains_key(SHARD) => Self::Unknown,
                 500 | 502 | 503 => Self::Failure,
                 504 => Self::Timeout,
                 _ => Self::Success,
@@ -38,7 +44,14 @@ impl Outcome {
 
     /// The outcome according to the trailers of a gRPC response.
     pub(super) fn of_trailers(trailers: &HeaderMap) -> Self {
-        grpc_code(trailers).map_or(Self::Failure, Self::of_code)
+        let is_of_shard = |status: Status| Error::from(status).metadata().contains_key(SHARD);
+        match grpc_code(trailers).map_or(Self::Failure, Self::of_code) {
+            // The method may work for the users of all other shards.
+            Self::Failure | Self::Timeout if grpc_status(trailers).is_some_and(is_of_shard) => {
+                Self::Unknown
+            }
+            outcome => outcome,
+        }
     }
 
     pub(super) fn of_code(code: Code) -> Self {
