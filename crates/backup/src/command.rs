@@ -25,10 +25,11 @@ use tokio::{
 
 use crate::{
     archive::{self, Manifest},
+    contents,
     databases::Databases,
     directory::{self, file_name, work_folder},
     save::{Snapshots, Sources},
-    service::Client,
+    service::{Client, EXPORTS},
 };
 
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
@@ -140,14 +141,16 @@ async fn save(
     let work = work_folder(&Path::new(".").join(dir))?;
     let (app, store) = connection.open()?;
     let databases = Databases::read(&app, modules).await.context(NO_STORE)?;
-    let (manifest, saved) = match export(&app, &databases, work.path()).await? {
+    let (manifest, saved) = match export(&app, &databases, work.path(), modules).await? {
         Some(exported) => exported,
         None => {
             print_to_stderr("saving and verifying a snapshot of the store");
             let sources = Sources {
                 store: &Snapshots::Remote(Box::new(store)),
                 databases: &databases,
-                files: &[],
+                modules,
+                configured: &[],
+                fetched: &[],
                 make_room: &|_| Ok(()),
             };
             sources.save(work.path()).await?
@@ -183,19 +186,20 @@ async fn export(
     app: &App,
     databases: &Databases,
     work: &Path,
+    modules: &[&'static dyn Module],
 ) -> Result<Option<(Manifest, PathBuf)>> {
-    for instance in candidates(app, databases.required.len()).await? {
+    for instance in candidates(app, databases).await? {
         let (machine, url) = (printable(&instance.machine), printable(&instance.url));
         print_to_stderr(format_args!(
             "saving the databases and the store on {machine}"
         ));
         let ask = async {
             let client = Client::new(app, &instance.url).await?;
-            let outcome = tokio::select! {
-                outcome = client.export() => outcome?,
-                error = watch(&client) => return Err(error),
+            let progress = |time: Duration| {
+                print_to_stderr(format_args!("still saving after {} s", time.as_secs()))
             };
-            Ok((client, outcome))
+            let outcome = client.export(EXPORTS, progress).await?;
+            anyhow::Ok((client, outcome))
         };
         let (client, outcome) = match ask.await {
             Ok(answer) => answer,
@@ -221,47 +225,38 @@ async fn export(
         };
         let received = client.download((&name, bytes), &path, progress).await;
         received.with_context(|| format!("cannot copy the backup from {url}"))?;
-        return Ok(Some((unpack_and_check(&path, work).await?, path)));
+        return Ok(Some((unpack_and_check(&path, work, modules).await?, path)));
     }
     Ok(None)
 }
 
 /// The instances that have databases, those with the most first.
-async fn candidates(app: &App, required: usize) -> Result<Vec<Instance>> {
+async fn candidates(app: &App, databases: &Databases) -> Result<Vec<Instance>> {
     let deadline = Instant::now() + SERVICE_WAIT;
     loop {
         let reports = Backups::new(app).read().await.context(NO_STORE)?;
         let mut all = Vec::from_iter(reports.instances.into_values());
         all.retain(|it| !it.databases.is_empty());
         all.sort_by_key(|it| std::cmp::Reverse(it.databases.len()));
-        if all.first().map_or(0, |it| it.databases.len()) >= required || Instant::now() > deadline {
+        if databases.are_among(all.iter().flat_map(|it| &it.databases)) || Instant::now() > deadline
+        {
             return Ok(all);
         }
         sleep(SERVICE_WAIT / 20).await;
     }
 }
 
-/// Shows that an instance is still at work, and returns when it does not answer.
-async fn watch(client: &Client) -> anyhow::Error {
-    let begun = Instant::now();
-    loop {
-        sleep((begun.elapsed() / 4).max(PROGRESS_PAUSE)).await;
-        if let Err(error) = client.ping().await {
-            return error;
-        }
-        print_to_stderr(format_args!(
-            "still saving after {} s",
-            begun.elapsed().as_secs()
-        ));
-    }
-}
-
 /// Creates the files of a backup in `work`, and checks them.
-pub(crate) async fn unpack_and_check(file: &Path, work: &Path) -> Result<Manifest> {
+pub(crate) async fn unpack_and_check(
+    file: &Path,
+    work: &Path,
+    modules: &[&'static dyn Module],
+) -> Result<Manifest> {
     print_to_stderr("verifying the backup");
     let check = async {
-        let manifest = archive::unpack(file, Some(work)).await?;
+        let mut manifest = archive::unpack(file, Some(work)).await?;
         archive::check_contents(&manifest.files, work).await?;
+        contents::check_buckets(&mut manifest, work, modules).await?;
         anyhow::Ok(manifest)
     };
     check
@@ -270,24 +265,34 @@ pub(crate) async fn unpack_and_check(file: &Path, work: &Path) -> Result<Manifes
 }
 
 fn report(path: &Path, manifest: &Manifest) -> ExitCode {
+    let verdict = if manifest.missing.is_empty() {
+        "verified"
+    } else {
+        "incomplete"
+    };
     print(&format!(
-        "{} is verified; it was {manifest}",
+        "{} is {verdict}; it was {manifest}",
         path.display()
     ));
     let Some(lack) = manifest.lack() else {
         return ExitCode::SUCCESS;
     };
     print_to_stderr(format_args!(
-        "catena: INCOMPLETE: {lack}: their machine must run, with the service `backup` in their process, which cannot start while the store has the alarm NOSPACE"
+        "catena: INCOMPLETE: {lack}: their machine must run, with a service `backup` whose settings name the files in use; it cannot start while the store has the alarm NOSPACE"
     ));
     ExitCode::FAILURE
 }
 
 /// Checks a file. The exit code is 1 if it is damaged or incomplete.
 #[tokio::main(flavor = "current_thread")]
-pub async fn verify(file: &Path) -> Result<ExitCode> {
+pub async fn verify(file: &Path, modules: &[&'static dyn Module]) -> Result<ExitCode> {
     let work = work_folder(&std::env::temp_dir())?;
-    let verify = async { Ok(report(file, &unpack_and_check(file, work.path()).await?)) };
+    let verify = async {
+        Ok(report(
+            file,
+            &unpack_and_check(file, work.path(), modules).await?,
+        ))
+    };
     until_interrupted(verify).await
 }
 

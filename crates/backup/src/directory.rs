@@ -138,8 +138,10 @@ impl Directory {
     pub(crate) fn prune(&self, keep: usize, last: &str) -> Result<()> {
         let files = self.list();
         let kept = retained(files.keys(), keep);
-        let mut old = files.keys().filter(|it| !kept.contains(it) && *it != last);
-        old.try_for_each(|name| self.remove(name))
+        let old = files.keys().filter(|it| !kept.contains(it) && *it != last);
+        // A file that cannot be deleted must not keep the others.
+        let results = Vec::from_iter(old.map(|name| self.remove(name)));
+        results.into_iter().collect()
     }
 
     /// Makes the link name this backup, if the machine has it.
@@ -180,17 +182,20 @@ impl Directory {
             humanized(bytes),
             humanized(self.reserve)
         );
+        let mut failure = Ok(());
         for (name, size) in old {
             if lacking > 0 {
                 tracing::warn!(
                     file = name,
                     "deleting a backup early: the disk is too full for --backup-keep"
                 );
-                self.remove(name)?;
-                lacking = lacking.saturating_sub(*size);
+                match self.remove(name) {
+                    Ok(()) => lacking = lacking.saturating_sub(*size),
+                    Err(error) => failure = Err(error),
+                }
             }
         }
-        Ok(())
+        if lacking == 0 { Ok(()) } else { failure }
     }
 }
 

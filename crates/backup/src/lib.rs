@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `archive` | the format of the file |
 //! | `databases` | which SQLite files exist, and which of them this machine has |
+//! | `contents` | the identity and the buckets in a database |
 //! | `sqlite` | copies several databases as they are at one moment |
 //! | `save` | creates a backup |
 //! | `directory` | the backups of a machine, their retention, and the free space |
@@ -15,6 +16,7 @@
 
 mod archive;
 mod command;
+mod contents;
 mod databases;
 mod directory;
 mod restore;

@@ -1,7 +1,9 @@
 //! Creates a backup on this machine.
 
 use std::{
+    collections::HashMap,
     fs,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -11,6 +13,7 @@ use anyhow::{Context, Result, anyhow};
 use catena_api::etcd::etcdserverpb::{
     SnapshotRequest, SnapshotResponse, maintenance_client::MaintenanceClient,
 };
+use catena_app::module::Module;
 use catena_client::{Remote, Retry};
 use catena_util::{now_ms, private};
 use futures_util::{StreamExt, future::BoxFuture, stream::BoxStream};
@@ -20,7 +23,8 @@ use tonic::Status;
 use crate::{
     archive::{self, FORMAT, Manifest, STORE_FILE},
     blocking,
-    databases::{Databases, SqliteFile},
+    contents::{self, Contents},
+    databases::{Configured, Databases, Place, SHARD_INFIX},
     sqlite,
 };
 
@@ -30,6 +34,8 @@ const PART_TIMEOUT: Duration = Duration::from_secs(300);
 /// The archive, in the folder in which it is prepared.
 const ARCHIVE: &str = "archive";
 
+/// SQLite files, each after its name in the backup.
+type Files = Vec<(String, PathBuf)>;
 type Parts = BoxStream<'static, Result<SnapshotResponse, Status>>;
 type MemberReader = dyn Fn() -> BoxFuture<'static, Result<Parts, Status>> + Send + Sync;
 
@@ -68,49 +74,53 @@ fn cause(status: Status) -> anyhow::Error {
 pub(crate) struct Sources<'a> {
     pub(crate) store: &'a Snapshots,
     pub(crate) databases: &'a Databases,
-    pub(crate) files: &'a [SqliteFile],
+    pub(crate) modules: &'a [&'static dyn Module],
+    pub(crate) configured: &'a [Configured],
+    /// The names of the databases that other machines have copied into the folder.
+    pub(crate) fetched: &'a [String],
     /// Fails unless the disk has room for so many more bytes.
     pub(crate) make_room: &'a (dyn Fn(u64) -> Result<()> + Sync),
 }
 
 impl Sources<'_> {
-    /// Creates and verifies a backup in the empty folder `work`, and returns its path.
+    /// Creates and verifies a backup in the folder `work`, and returns its path.
     pub(crate) async fn save(&self, work: &Path) -> Result<(Manifest, PathBuf)> {
-        let files = self.files_in_use().await?;
-        let lacks = |service: &&String| files.iter().all(|it| it.service != **service);
         let mut manifest = Manifest {
             format: FORMAT,
             created_ms: now_ms(),
-            missing: self
-                .databases
-                .required
-                .keys()
-                .filter(lacks)
-                .cloned()
-                .collect(),
             not_covered: self.databases.not_covered.clone(),
             ..Manifest::default()
         };
-        (self.make_room)(files.iter().map(|it| size_with_log(&it.path)).sum())?;
+        let mut files = self.files_in_use(&mut manifest).await?;
+        self.add_unclaimed_shards(&mut files, &mut manifest).await?;
+        // The order of the settings is that of the locks.
+        files.sort_by_key(|(name, _)| {
+            self.configured
+                .iter()
+                .position(|database| database.name == *name)
+        });
+        let files = without_shared(files, &mut manifest)?;
+        (self.make_room)(files.iter().map(|(_, path)| size_with_log(path)).sum())?;
         let pairs = Vec::from_iter(
             files
                 .iter()
-                .map(|it| (it.path.clone(), work.join(&it.name))),
+                .map(|(name, path)| (path.clone(), work.join(name))),
         );
         sqlite::copy_together(&pairs).await?;
         // After the databases, so that the store has every account that they name.
         let saved = self.save_store(&work.join(STORE_FILE)).await;
         saved.context("cannot save a snapshot of the store")?;
-        for name in [STORE_FILE.to_owned()]
-            .into_iter()
-            .chain(files.into_iter().map(|it| it.name))
-        {
+        let mut names = vec![STORE_FILE.to_owned()];
+        names.extend(files.into_iter().map(|(name, _)| name));
+        names.extend_from_slice(self.fetched);
+        for name in names {
             let dir = work.to_owned();
             manifest
                 .files
                 .push(blocking(move || archive::describe(&dir, &name)).await?);
         }
         (manifest.revision, manifest.keys) = archive::check_contents(&manifest.files, work).await?;
+        contents::check_buckets(&mut manifest, work, self.modules).await?;
         (self.make_room)(manifest.bytes())?;
         let (dir, path) = (work.to_owned(), work.join(ARCHIVE));
         let packed = blocking(move || archive::pack(&manifest, &dir, &dir.join(ARCHIVE))).await;
@@ -118,23 +128,50 @@ impl Sources<'_> {
         Ok((archive::unpack(&path, None).await?, path))
     }
 
-    /// The files that the store knows as the databases of their services, with their shards.
-    async fn files_in_use(&self) -> Result<Vec<SqliteFile>> {
-        let mut found: Vec<SqliteFile> = Vec::new();
-        for file in self.files {
-            let is_used = match self.databases.token_of(file) {
-                Some(token) => sqlite::token(&file.path).await? == token,
-                None if self.databases.required.contains_key(&file.service) => {
-                    file.is_shard && found.iter().any(|it| it.service == file.service)
-                }
-                // The first database is on a server.
-                None => file.is_shard && file.path.exists(),
-            };
-            if is_used {
-                found.push(file.clone());
+    /// The required files that this machine has. The others are noted in the manifest.
+    async fn files_in_use(&self, manifest: &mut Manifest) -> Result<Files> {
+        let mut files = Vec::new();
+        for (service, name) in &self.databases.required {
+            if self.fetched.contains(name) {
+                manifest.not_covered.push(format!(
+                    "the last moments of {name}, which another backup service has saved first"
+                ));
+            } else if let Some(path) = self.databases.find(service, self.configured)
+                && sqlite::token(path).await?.as_deref() == self.databases.token(service)
+            {
+                files.push((name.clone(), path.clone()));
+            } else {
+                manifest.missing.push(service.clone());
             }
         }
-        Ok(found)
+        Ok(files)
+    }
+
+    /// A service of 0.4.0 does not claim its shards, so only the settings name them.
+    async fn add_unclaimed_shards(&self, files: &mut Files, manifest: &mut Manifest) -> Result<()> {
+        for shard in self.configured {
+            let (known, prefix) = (
+                &self.databases.identities,
+                format!("{}{SHARD_INFIX}", shard.owner),
+            );
+            let has_first =
+                known.contains_key(&shard.owner) && !manifest.missing.contains(&shard.owner);
+            if shard.shard == 1 || !has_first || known.keys().any(|name| name.starts_with(&prefix))
+            {
+                continue;
+            }
+            match &shard.path {
+                // A shard that was claimed once has been removed or given up.
+                Some(path) if path.exists() && !was_claimed(path, shard).await? => {
+                    files.push((shard.name.clone(), path.clone()))
+                }
+                Some(_) => {}
+                None => manifest
+                    .not_covered
+                    .push(Place::Server.describe(&shard.service())),
+            }
+        }
+        Ok(())
     }
 
     async fn save_store(&self, path: &Path) -> Result<()> {
@@ -150,6 +187,32 @@ impl Sources<'_> {
         }
         Ok(file.flush().await?)
     }
+}
+
+/// The first claim writes the namespace into a shard.
+async fn was_claimed(path: &Path, shard: &Configured) -> Result<bool> {
+    Ok(Contents::of_file(path, &shard.owner, shard.shard)
+        .await?
+        .namespace
+        .is_some())
+}
+
+/// Keeps each file once, under its first name. The manifest gets its other names.
+fn without_shared(files: Files, manifest: &mut Manifest) -> Result<Files> {
+    let (mut names, mut distinct) = (HashMap::new(), Vec::new());
+    for (name, path) in files {
+        let file =
+            fs::metadata(&path).with_context(|| format!("cannot open {}", path.display()))?;
+        let first = names
+            .entry((file.dev(), file.ino()))
+            .or_insert_with(|| name.clone());
+        if *first == name {
+            distinct.push((name, path));
+        } else {
+            manifest.shared.insert(name, first.clone());
+        }
+    }
+    Ok(distinct)
 }
 
 /// The most bytes that the copy of a database has.

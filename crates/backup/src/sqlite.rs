@@ -17,7 +17,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use rusqlite::{Connection, ErrorCode, OpenFlags};
+use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension};
 use tokio::{task::spawn_blocking, time::sleep};
 
 /// The longest time for taking all locks, and then for beginning all copies. Services wait 5 s for a lock.
@@ -42,7 +42,7 @@ fn open(path: &Path, lock_wait: Duration) -> Result<Connection> {
     opened.with_context(|| format!("cannot open {}", path.display()))
 }
 
-/// Copies the first file of each pair to the second. The locks are taken in this order.
+/// Copies the first file of each pair to the second. No file may be there twice. The locks are taken in this order.
 pub(crate) async fn copy_together(pairs: &[(PathBuf, PathBuf)]) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
         let pairs = pairs.to_vec();
@@ -113,9 +113,28 @@ fn try_lock(connection: &Connection) -> Result<bool> {
     }
 }
 
+/// Lets the store accept a restored database, which is created if it is absent. The services in `replacing`
+/// then use it even if the store remembers another database: see `identity/restored.rs` in `catena-data`.
+pub(crate) fn mark_as_restored(path: &Path, namespace: &str, replacing: &[String]) -> Result<()> {
+    let connection = Connection::open(path)?;
+    if connection.table_exists(None, "catena_identity")? {
+        connection.execute_batch("UPDATE catena_identity SET verdict = 'confirmed'")?;
+    }
+    connection.execute_batch(
+        "DROP TABLE IF EXISTS catena_restored; CREATE TABLE catena_restored (namespace TEXT NOT NULL, service TEXT NOT NULL)",
+    )?;
+    for service in replacing {
+        connection.execute(
+            "INSERT INTO catena_restored VALUES (?, ?)",
+            [namespace, service.as_str()],
+        )?;
+    }
+    Ok(())
+}
+
 /// The random token in the identity of a database.
-pub(crate) async fn token(path: &Path) -> Result<String> {
-    first_value(path, "SELECT token FROM catena_identity").await
+pub(crate) async fn token(path: &Path) -> Result<Option<String>> {
+    optional_value(path, "SELECT token FROM catena_identity".to_owned()).await
 }
 
 /// Checks all pages and indexes of a database.
@@ -125,10 +144,20 @@ pub(crate) async fn check(path: &Path) -> Result<()> {
     Ok(())
 }
 
-async fn first_value(path: &Path, query: &'static str) -> Result<String> {
+async fn first_value(path: &Path, query: &str) -> Result<String> {
+    optional_value(path, query.to_owned())
+        .await?
+        .context("the query has no result")
+}
+
+/// The first value of a query. `None` if there is no row, or no such table.
+pub(crate) async fn optional_value(path: &Path, query: String) -> Result<Option<String>> {
     let path = path.to_owned();
     let read = move || {
-        let value = open(&path, READ_WAIT)?.query_row(query, [], |row| row.get(0));
+        let value = match open(&path, READ_WAIT)?.query_row(&query, [], |row| row.get(0)) {
+            Err(error) if error.to_string().starts_with("no such table") => Ok(None),
+            value => value.optional(),
+        };
         value.with_context(|| format!("cannot read {}", path.display()))
     };
     spawn_blocking(read).await?

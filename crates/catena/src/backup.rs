@@ -54,7 +54,7 @@ pub(crate) fn main(options: &Options) -> Result<ExitCode> {
             catena_backup::save_to(options.file.as_deref(), &options.connection, modules::all())
         }
         Some(Command::Ls(connection)) => catena_backup::list(connection),
-        Some(Command::Verify { file }) => catena_backup::verify(file),
+        Some(Command::Verify { file }) => catena_backup::verify(file, modules::all()),
         Some(Command::Restore { options, run }) => {
             let settings = run::read_values(run)?.settings()?;
             let is_installed = std::env::current_dir()?.ends_with(&INSTALLED_AT[1..]);

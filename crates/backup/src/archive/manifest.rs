@@ -1,6 +1,6 @@
 //! [`Manifest`]: the description of a backup.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use catena_etcdctl::table::humanized;
 use catena_telemetry::log::timestamp;
@@ -21,6 +21,9 @@ pub(crate) struct Manifest {
     pub(crate) keys: u64,
     /// In the order of the archive. The snapshot of the store is the first.
     pub(crate) files: Vec<Entry>,
+    /// The databases that share a file with another one, each with the name of that file.
+    #[serde(default)]
+    pub(crate) shared: BTreeMap<String, String>,
     /// The built-in services whose SQLite databases could not be saved.
     pub(crate) missing: Vec<String>,
     /// The data that needs another kind of backup, in words.
@@ -39,6 +42,13 @@ impl Manifest {
     pub(crate) fn bytes(&self) -> u64 {
         let sizes = self.files.iter().map(|it| it.bytes);
         sizes.fold(0, u64::saturating_add)
+    }
+
+    /// The file that has the database with this name.
+    pub(crate) fn file_of(&self, name: &str) -> Option<&str> {
+        let name = self.shared.get(name).map_or(name, String::as_str);
+        let entry = self.files.iter().find(|entry| entry.name == name)?;
+        Some(&entry.name)
     }
 
     /// What an incomplete backup lacks.
@@ -64,6 +74,9 @@ impl fmt::Display for Manifest {
                 write!(f, ", {} keys at revision {}", self.keys, self.revision)?;
             }
             writeln!(f)?;
+        }
+        for (name, file) in &self.shared {
+            writeln!(f, "  {:18} in {}", printable(name), printable(file))?;
         }
         writeln!(f, "not covered:")?;
         for part in &self.not_covered {

@@ -11,15 +11,21 @@ use catena_registry::{Endpoint, channel::Roots};
 use catena_tls::{Trust, read_identity};
 use catena_util::private;
 use http::{HeaderValue, Method, Request, header};
-use tokio::{io::AsyncWriteExt, time::timeout};
+use tokio::{
+    io::AsyncWriteExt,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
     module::{KEY_HEADER, key},
-    routes::{EXPORTS, Outcome, PART_BYTES},
+    routes::{Outcome, PART_BYTES},
 };
 
 /// The time limit of all calls but an export.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The shortest pause between two checks that an instance is still at work.
+const PING_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) fn url_of(endpoint: &Endpoint) -> String {
     format!("{}://{}", endpoint.scheme.as_http(), endpoint.address())
@@ -65,15 +71,27 @@ impl Client {
         })
     }
 
-    /// Makes the instance save a backup. This has no time limit.
-    pub(crate) async fn export(&self) -> Result<Outcome> {
-        Ok(serde_json::from_slice(
-            &self.call(Method::POST, EXPORTS).await?,
-        )?)
+    /// Makes the instance save a backup, and waits for as long as it answers pings. `progress` gets the
+    /// time so far.
+    pub(crate) async fn export(&self, route: &str, progress: fn(Duration)) -> Result<Outcome> {
+        let begun = Instant::now();
+        let watch = async {
+            loop {
+                sleep((begun.elapsed() / 4).max(PING_PAUSE)).await;
+                if let Err(error) = self.ping().await {
+                    return error;
+                }
+                progress(begun.elapsed());
+            }
+        };
+        tokio::select! {
+            answer = self.call(Method::POST, route) => Ok(serde_json::from_slice(&answer?)?),
+            error = watch => Err(error),
+        }
     }
 
     /// Fails unless the instance answers.
-    pub(crate) async fn ping(&self) -> Result<()> {
+    async fn ping(&self) -> Result<()> {
         let answer = self.web.get(format!("{}/healthz", self.url).parse()?);
         let answer = timeout(CALL_TIMEOUT, answer).await.context("no answer")?;
         answer.map(drop).map_err(anyhow::Error::msg)

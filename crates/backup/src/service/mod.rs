@@ -3,8 +3,10 @@
 
 mod client;
 mod module;
+mod peers;
 mod routes;
 mod schedule;
 
 pub(crate) use client::Client;
 pub use module::{BackupModule, set_store};
+pub(crate) use routes::EXPORTS;

@@ -13,10 +13,10 @@ use catena_app::{
 use catena_observe::health::backups::SERVICE;
 use tempfile::TempDir;
 
-use super::{routes, schedule::Scheduler};
+use super::{peers, routes, schedule::Scheduler};
 use crate::{
     archive::Manifest,
-    databases::{self, Databases, SqliteFile},
+    databases::{self, Configured, Databases},
     directory::Directory,
     save::{Snapshots, Sources},
 };
@@ -61,11 +61,18 @@ pub(super) fn key(app: &App) -> SharedKey {
     SharedKey::new(app, name, KEY_HEADER, "the backup service")
 }
 
+/// Whose SQLite databases a backup has.
+#[derive(Clone, Copy)]
+pub(super) enum Scope {
+    System,
+    Instance,
+}
+
 /// What the routes and the schedule of an instance share.
 pub(super) struct Saver {
     pub(super) app: App,
     pub(super) directory: Directory,
-    pub(super) files: Vec<SqliteFile>,
+    pub(super) configured: Vec<Configured>,
     modules: &'static [&'static dyn Module],
     store: Snapshots,
     /// One backup is saved at a time, so that each knows the free space.
@@ -80,14 +87,31 @@ impl Saver {
     /// Saves a backup in a temporary folder. With `may_delete`, old backups make room for it.
     pub(super) async fn save(
         &self,
+        scope: Scope,
         may_delete: bool,
     ) -> anyhow::Result<(Manifest, PathBuf, TempDir)> {
-        let _turn = self.turn.lock().await;
         let (work, databases) = (self.directory.work_folder()?, self.databases().await?);
+        // This comes before the turn, because two instances can fetch from each other.
+        let fetched = match scope {
+            Scope::System => {
+                Box::pin(peers::fetch_lacking(
+                    self,
+                    &databases,
+                    work.path(),
+                    may_delete,
+                ))
+                .await?
+            }
+            Scope::Instance => Vec::new(),
+        };
+        let _turn = self.turn.lock().await;
+        let databases = self.databases().await?;
         let sources = Sources {
             store: &self.store,
             databases: &databases,
-            files: &self.files,
+            modules: self.modules,
+            configured: &self.configured,
+            fetched: &fetched,
             make_room: &|bytes| self.directory.make_room(bytes, may_delete),
         };
         let (manifest, path) = Box::pin(sources.save(work.path())).await?;
@@ -133,7 +157,7 @@ impl Module for BackupModule {
                 path: path.map_err(|error| unusable(error.to_string()))?,
                 reserve: settings.get(&RESERVE),
             },
-            files: databases::files(context.modules(), context.values()),
+            configured: databases::configured(context.modules(), context.values()),
             modules: context.modules(),
             store: store.clone(),
             turn: tokio::sync::Mutex::default(),

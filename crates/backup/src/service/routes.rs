@@ -3,6 +3,7 @@
 //! | route | answer |
 //! |---|---|
 //! | `POST /v1/exports` | saves a backup outside the schedule, and returns an [`Outcome`] |
+//! | `POST /v1/exports?own` | the same, without the databases of other instances |
 //! | `GET /v1/files/NAME/OFFSET` | a part of a scheduled backup, or of an export |
 
 use std::{
@@ -21,13 +22,15 @@ use axum::{
     routing::{get, post},
 };
 use catena_app::{Error, Result, module::SharedKey, reasons};
+use http::Uri;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::module::{KEY_HEADER, Saver, key};
+use super::module::{KEY_HEADER, Saver, Scope, key};
 use crate::{blocking, directory::is_backup};
 
-pub(super) const EXPORTS: &str = "/v1/exports";
+pub(crate) const EXPORTS: &str = "/v1/exports";
+pub(super) const OWN_EXPORTS: &str = "/v1/exports?own";
 
 /// The largest part of a file. It takes 8 s at 1 Mbit/s.
 pub(super) const PART_BYTES: usize = 1 << 20;
@@ -72,9 +75,13 @@ async fn admit(State(key): State<SharedKey>, request: Request, next: Next) -> Re
     Ok(next.run(request).await)
 }
 
-async fn export(State(routes): State<Arc<Routes>>) -> Json<Outcome> {
+async fn export(State(routes): State<Arc<Routes>>, uri: Uri) -> Json<Outcome> {
+    let scope = match uri.query() {
+        Some("own") => Scope::Instance,
+        _ => Scope::System,
+    };
     let saved = async {
-        let (manifest, path, _work) = routes.saver.save(false).await?;
+        let (manifest, path, _work) = routes.saver.save(scope, false).await?;
         let (name, file) = (format!("export-{}", manifest.created_ms), File::open(path)?);
         let bytes = file.metadata()?.len();
         routes

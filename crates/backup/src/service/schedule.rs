@@ -1,10 +1,12 @@
 //! [`Scheduler`]: saves the backups that are due, and copies those of other machines.
 //!
-//! Of the running instances, those with the most databases may save, one at a time. If none has all
-//! databases, the backup is incomplete: it counts as failed, and the next complete one stays due.
+//! Of the running instances, those with the most databases may save, one at a time. If no instance has a
+//! database, the backup is incomplete: it counts as failed, and the next complete one stays due.
+//!
+//! Saving, the link, the retention and the copy of each file are separate steps. Each runs even if others fail.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::Path,
     sync::Arc,
@@ -29,7 +31,7 @@ use tokio::time::sleep;
 use super::{
     Client,
     client::url_of,
-    module::{Saver, key},
+    module::{Saver, Scope, key},
 };
 use crate::{
     archive,
@@ -53,6 +55,9 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// The pauses after failures double between these limits.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// The failed copies before an alert. The other machine may just have stopped, and its key lasts for some seconds.
+const COPY_ATTEMPTS: u32 = 3;
 
 /// The failures in a row of one kind of work.
 #[derive(Default)]
@@ -83,7 +88,12 @@ pub(super) struct Scheduler {
     /// Since when a backup is due, while a database is missing.
     lacks_since: Option<Instant>,
     saves: Failures,
-    copies: Failures,
+    /// Limits how often a lasting problem is written to the store and the log.
+    complaints: Failures,
+    /// The backups that could not be copied, each with its last error.
+    copies: BTreeMap<String, (Failures, String)>,
+    /// The failed attempts since `copies` was last empty.
+    failed_copies: u32,
 }
 
 impl Scheduler {
@@ -101,7 +111,9 @@ impl Scheduler {
             started: Instant::now(),
             lacks_since: None,
             saves: Failures::default(),
-            copies: Failures::default(),
+            complaints: Failures::default(),
+            copies: BTreeMap::new(),
+            failed_copies: 0,
         }
     }
 
@@ -158,28 +170,33 @@ impl Scheduler {
 
     async fn round(&mut self, lease: i64, published: &mut Option<Instance>) -> Result<()> {
         let databases = self.saver.databases().await?;
-        self.publish(&databases, lease, published).await?;
+        let announced = self.publish(&databases, lease, published).await;
         let Some(interval_ms) = self.own.interval_ms else {
-            return Ok(());
+            return announced;
         };
         let reports = self.keys.read().await?;
-        if self.should_save(&reports, &databases, interval_ms) && self.lock(lease).await? {
+        let saved = async {
+            if !self.should_save(&reports, &databases, interval_ms) || !self.lock(lease).await? {
+                return Ok(());
+            }
             let saved = async {
                 // Another instance may have saved one before this one got the lock.
                 if self.keys.read().await?.schedule == reports.schedule {
-                    let schedule = self.save(reports.schedule.clone(), interval_ms).await?;
+                    let schedule = self
+                        .save(reports.schedule.clone(), &databases, interval_ms)
+                        .await?;
                     self.publish(&databases, lease, published).await?;
                     self.put(SCHEDULE, &schedule, 0).await?;
                 }
                 anyhow::Ok(())
             };
             let saved = saved.await;
-            self.delete(LOCK).await.and(saved)?;
-        }
-        if !self.copies.must_wait() {
-            self.copy(&reports).await?;
-        }
-        self.publish(&databases, lease, published).await
+            self.delete(LOCK).await.and(saved)
+        };
+        let saved = saved.await;
+        let maintained = self.maintain(&reports).await;
+        let announced = self.publish(&databases, lease, published).await;
+        saved.and(maintained).and(announced)
     }
 
     async fn publish(
@@ -188,12 +205,8 @@ impl Scheduler {
         lease: i64,
         published: &mut Option<Instance>,
     ) -> Result<()> {
-        let found = self
-            .saver
-            .files
-            .iter()
-            .filter(|it| databases.token_of(it).is_some());
-        self.own.databases = found.map(|it| it.service.clone()).collect();
+        let is_here = |service: &&String| databases.find(service, &self.saver.configured).is_some();
+        self.own.databases = databases.required.keys().filter(is_here).cloned().collect();
         self.own.files = self.saver.directory.list();
         if published.as_ref() != Some(&self.own) {
             self.put(&format!("{INSTANCES}{}", self.id()), &self.own, lease)
@@ -217,7 +230,7 @@ impl Scheduler {
             .values()
             .filter(|it| it.interval_ms.is_some());
         let is_best = others.all(|it| it.databases.len() <= self.own.databases.len());
-        let lacks = self.own.databases.len() < databases.required.len();
+        let lacks = !databases.are_among(reports.instances.values().flat_map(|it| &it.databases));
         self.lacks_since =
             (is_due && is_best && lacks).then(|| self.lacks_since.unwrap_or_else(Instant::now));
         if let Some(since) = self.lacks_since {
@@ -250,7 +263,12 @@ impl Scheduler {
     }
 
     /// Saves a backup, and returns the new schedule.
-    async fn save(&mut self, last: Option<Schedule>, interval_ms: i64) -> Result<Schedule> {
+    async fn save(
+        &mut self,
+        last: Option<Schedule>,
+        databases: &Databases,
+        interval_ms: i64,
+    ) -> Result<Schedule> {
         let machine = self.own.machine.clone();
         let fresh = Schedule {
             since_ms: now_ms(),
@@ -268,7 +286,7 @@ impl Scheduler {
                 None => {
                     tracing::info!(file, "saved a backup");
                     self.saves = Failures::default();
-                    let databases = self.own.databases.clone();
+                    let databases = databases.required.keys().cloned().collect();
                     return Ok(Schedule {
                         file,
                         databases,
@@ -303,57 +321,110 @@ impl Scheduler {
 
     /// An incomplete backup must not take the room of complete ones.
     async fn save_file(&self) -> Result<(archive::Manifest, String)> {
-        let (manifest, path, _work) = self.saver.save(self.lacks_since.is_none()).await?;
+        let (manifest, path, _work) = self
+            .saver
+            .save(Scope::System, self.lacks_since.is_none())
+            .await?;
         let name = file_name(manifest.created_ms, manifest.missing.is_empty());
         directory::publish(&path, &self.saver.directory.path.join(&name))?;
         Ok((manifest, name))
     }
 
-    /// Copies what this machine lacks, and says in the store whether that fails.
-    async fn copy(&mut self, reports: &Reports) -> Result<()> {
-        let key = format!("{PROBLEMS}{}", self.id());
-        let Err(error) = self.copy_next(reports).await else {
-            self.copies = Failures::default();
-            return match reports.problems.contains_key(&self.id()) {
+    /// Updates the link, applies the retention and copies a backup. Says in the store what fails.
+    async fn maintain(&mut self, reports: &Reports) -> Result<()> {
+        let directory = &self.saver.directory;
+        let last = reports.schedule.as_ref().map_or("", |it| &it.file);
+        let results = [
+            directory.link_latest(last),
+            directory.prune(self.keep, last),
+        ];
+        let mut errors = Vec::from_iter(
+            results
+                .into_iter()
+                .filter_map(Result::err)
+                .map(|error| format!("{error:#}")),
+        );
+        self.copy_next(reports, last).await;
+        if self.copies.is_empty() {
+            self.failed_copies = 0;
+        }
+        let lasting = self
+            .copies
+            .values()
+            .next_back()
+            .filter(|_| self.failed_copies >= COPY_ATTEMPTS);
+        errors.extend(lasting.map(|(_, text)| text.clone()));
+        let (key, known) = (
+            format!("{PROBLEMS}{}", self.id()),
+            reports.problems.get(&self.id()),
+        );
+        if errors.is_empty() {
+            return match known.is_some() && self.copies.is_empty() {
                 true => self.delete(&key).await,
                 false => Ok(()),
             };
-        };
-        self.copies.add();
-        // The other machine may just have stopped, and its key lasts for some seconds.
-        if self.copies.count > 2 {
-            let (machine, text) = (self.own.machine.clone(), format!("{error:#}"));
+        }
+        if !self.complaints.must_wait() || known.is_none() {
+            let (machine, text) = (self.own.machine.clone(), errors.join("; "));
+            self.put(
+                &key,
+                &Problem {
+                    machine,
+                    text: text.clone(),
+                },
+                0,
+            )
+            .await?;
             tracing::error!("{text}");
-            self.put(&key, &Problem { machine, text }, 0).await?;
+            self.complaints.add();
         }
         Ok(())
     }
 
-    /// Applies the retention, and copies the newest backup that this machine lacks.
-    async fn copy_next(&self, reports: &Reports) -> Result<()> {
-        let (directory, own) = (&self.saver.directory, &self.own.files);
-        let last = reports.schedule.as_ref().map_or("", |it| &it.file);
-        directory.link_latest(last)?;
-        directory.prune(self.keep, last)?;
+    /// Copies the newest backup that this machine lacks and can get.
+    async fn copy_next(&mut self, reports: &Reports, last: &str) {
         let all = reports.instances.values().flat_map(|it| it.files.keys());
         let all = BTreeSet::from_iter(all.filter(|it| is_backup(it)));
         let mut wanted = retained(all.iter().copied(), self.keep);
         wanted.extend(all.iter().copied().filter(|it| *it == last));
-        let wanted = Vec::from_iter(wanted.into_iter().rev().filter(|it| !own.contains_key(*it)));
-        for name in wanted {
-            let holders = Vec::from_iter(reports.holders(name));
-            let bytes = holders.iter().filter_map(|it| it.files.get(name)).max();
-            let work = directory.work_folder()?;
-            match directory.make_room(bytes.copied().unwrap_or_default(), name == last) {
-                Ok(()) => return self.fetch(name, &holders, work.path()).await,
-                Err(error) if name == last => {
-                    return Err(error.context("cannot copy the last backup"));
+        wanted.retain(|name| !self.own.files.contains_key(*name));
+        self.copies.retain(|name, _| wanted.contains(name));
+        for name in wanted.into_iter().rev() {
+            if self
+                .copies
+                .get(name)
+                .is_some_and(|(failures, _)| failures.must_wait())
+            {
+                continue;
+            }
+            match self.copy(name, reports, name == last).await {
+                Ok(is_copied) => {
+                    self.copies.remove(name);
+                    if is_copied {
+                        return;
+                    }
                 }
-                // This disk is too full for the whole retention.
-                Err(_) => {}
+                Err(error) => {
+                    let (failures, text) = self.copies.entry(name.clone()).or_default();
+                    self.failed_copies += 1;
+                    failures.add();
+                    *text = format!("{error:#}");
+                    return;
+                }
             }
         }
-        Ok(())
+    }
+
+    /// Returns `false` if this disk is too full for an older backup.
+    async fn copy(&self, name: &str, reports: &Reports, is_last: bool) -> Result<bool> {
+        let (directory, holders) = (&self.saver.directory, Vec::from_iter(reports.holders(name)));
+        let bytes = holders.iter().filter_map(|it| it.files.get(name)).max();
+        let work = directory.work_folder()?;
+        match directory.make_room(bytes.copied().unwrap_or_default(), is_last) {
+            Ok(()) => self.fetch(name, &holders, work.path()).await.map(|()| true),
+            Err(error) if is_last => Err(error.context("cannot copy the last backup")),
+            Err(_) => Ok(false),
+        }
     }
 
     async fn fetch(&self, name: &str, holders: &[&Instance], work: &Path) -> Result<()> {

@@ -41,6 +41,21 @@ pub(super) fn write(file: Reader, discard: Discard, path: &Path) -> Result<()> {
     Ok(())
 }
 
+/// The keys with this prefix whose last version is no deletion.
+pub(super) fn present_keys(file: &Reader, prefix: &[u8]) -> Result<Vec<Vec<u8>>> {
+    let mut keys = HashSet::new();
+    file.scan(Bucket::Key.name().as_bytes(), &mut |_, value| {
+        let pair = decode(value).view();
+        if pair.version == 0 {
+            keys.remove(&*pair.key);
+        } else if pair.key.starts_with(prefix) {
+            keys.insert(pair.key.to_vec());
+        }
+        Visit::Continue
+    })?;
+    Ok(Vec::from_iter(keys))
+}
+
 /// Visits the key and the lease of all versions, the oldest first.
 fn scan_keys(file: &Reader, mut visit: impl FnMut(Bytes, i64)) -> Result<()> {
     let scanned = file.scan(Bucket::Key.name().as_bytes(), &mut |_, value| {

@@ -14,5 +14,5 @@ pub(crate) use command::open_file;
 pub use command::{etcdutl, main};
 pub(crate) use data_dir::open_engine;
 pub use filter::Discard;
-pub use recovery::{Recovery, lock_member, verify};
+pub use recovery::{Recovery, keys, lock_member, verify};
 pub use restore::RestoreOptions;

@@ -42,6 +42,11 @@ pub fn verify(snapshot: &Path) -> Result<(i64, u64)> {
     Ok((status.revision, status.total_keys))
 }
 
+/// The keys with this prefix in a snapshot file.
+pub fn keys(snapshot: &Path, prefix: &[u8]) -> Result<Vec<Vec<u8>>> {
+    filter::present_keys(&open(snapshot)?, prefix)
+}
+
 fn open(snapshot: &Path) -> Result<Reader> {
     Ok(Reader::open(open_file(snapshot)?, DigestCheck::Required)?)
 }

@@ -1,6 +1,7 @@
 //! `catena backup restore`: replaces the data of a stopped machine by that of a backup.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io::{self, ErrorKind},
     os::unix::fs::{MetadataExt, fchown},
@@ -14,19 +15,22 @@ use catena_etcdctl::{print, print_to_stderr};
 use catena_member_cli::{
     config::ServerSettings,
     rebuild::{create_with_owner_of_parent, unused_path},
-    snapshot::{Recovery, lock_member},
+    snapshot::{self, Recovery, lock_member},
 };
 use catena_util::private;
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
     process::geteuid,
 };
+use tempfile::TempDir;
 
+use super::plan::{Backup, Plan};
 use crate::{
     archive::{Manifest, STORE_FILE},
     command::unpack_and_check,
-    databases::{self, SqliteFile},
+    databases::{self, Configured, Databases},
     directory::{self, work_folder},
+    sqlite,
 };
 
 /// The roots of keys whose leases belong to processes of the old cluster: registrations, the claims for
@@ -68,7 +72,18 @@ pub struct Machine<'a> {
 /// Restores the member and the databases of this machine.
 #[tokio::main(flavor = "current_thread")]
 pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<ExitCode> {
-    let files = databases::files(machine.services, machine.values);
+    let mut configured = databases::configured(machine.services, machine.values);
+    for path in configured
+        .iter_mut()
+        .filter_map(|database| database.path.as_mut())
+    {
+        *path = resolve(&std::path::absolute(&*path)?);
+    }
+    let files = Vec::from_iter(
+        configured
+            .iter()
+            .filter_map(|database| database.path.as_ref()),
+    );
     let member = machine.member.filter(|_| !options.databases_only);
     ensure!(
         member.is_some() || options.databases_only,
@@ -76,28 +91,40 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
     );
     let first = member
         .map(|it| &it.server.data_dir)
-        .or(files.first().map(|it| &it.path));
+        .or(files.first().copied());
     let first = first.context("the services in these settings have no SQLite file")?;
     let member_lock = machine.member.map(lock_member).transpose()?.flatten();
-    let _file_locks = files
-        .iter()
-        .map(|it| lock(&it.path))
-        .collect::<Result<Vec<_>>>()?;
+    let lock_files = || {
+        files
+            .iter()
+            .map(|path| lock(path))
+            .collect::<Result<Vec<_>>>()
+    };
+    // Reading a file releases its lock, so the locks are taken again after the plan.
+    lock_files()?;
     let dir = match member {
         Some(_) => create_dir(first)?,
         None => create_parent(first)?,
     };
     directory::remove_work_folders(&dir);
     let work = work_folder(&dir)?;
-    let manifest = unpack_and_check(&options.backup, work.path()).await?;
+    let manifest = unpack_and_check(&options.backup, work.path(), machine.services).await?;
     print(&format!("{} was {manifest}", options.backup.display()));
-    let (files, absent): (Vec<_>, Vec<_>) = files
-        .iter()
-        .partition(|file| manifest.files.iter().any(|it| it.name == file.name));
-    ensure!(
-        member.is_some() || !files.is_empty(),
-        "the backup has none of the SQLite files of these services"
-    );
+    let namespace = machine.values.text("namespace");
+    let prefix = Databases::prefix(namespace);
+    let keys = snapshot::keys(&work.path().join(STORE_FILE), prefix.as_bytes())?;
+    let backup = Backup {
+        manifest: &manifest,
+        dir: work.path(),
+        databases: Databases::of_keys(keys, &prefix, machine.services),
+        namespace,
+        restores_store: member.is_some(),
+    };
+    let plan = Plan::new(&backup, &configured)
+        .await
+        .context("nothing was restored")?;
+    let _file_locks = lock_files()?;
+    let staged = stage_files(&plan, &backup, &configured)?;
     let recovery =
         member.map(|it| Recovery::new(it, &token(&manifest), manifest.revision, options.attempt));
     if let Some(recovery) = recovery.transpose()? {
@@ -112,18 +139,20 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
         ));
         old.iter().for_each(|it| print_old(it));
     }
-    replace_files(&files, work.path())?;
-    if let Some(lack) = manifest.lack() {
-        print_to_stderr(format_args!("warning: {lack}"));
-    }
-    for file in absent {
-        let path = file.path.display();
-        print_to_stderr(format_args!(
-            "warning: the backup has no {}, so {path} was not restored",
-            file.name
-        ));
+    replace_files(&plan, &staged)?;
+    for warning in manifest.lack().iter().chain(&plan.warnings) {
+        print_to_stderr(format_args!("warning: {warning}"));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Gives all names of a file the same path, also if the file or its folder does not exist yet.
+fn resolve(path: &Path) -> PathBuf {
+    match (path.canonicalize(), path.parent(), path.file_name()) {
+        (Ok(path), ..) => path,
+        (Err(_), Some(parent), Some(name)) => resolve(parent).join(name),
+        (Err(_), ..) => path.to_owned(),
+    }
 }
 
 /// Tells this backup from all others, so the restored cluster has an id of its own.
@@ -168,34 +197,49 @@ fn create_parent(file: &Path) -> Result<PathBuf> {
     create_dir(&Path::new(".").join(file.parent().unwrap_or(file)))
 }
 
-/// All old files go before the first new one comes, so that an interruption leaves no mixture of both.
-fn replace_files(files: &[&SqliteFile], unpacked: &Path) -> Result<()> {
-    let mut copies = Vec::new();
-    for file in files {
-        let dir = create_parent(&file.path)?;
+/// Creates each file of the plan in a folder beside its destination, so that only renames remain.
+fn stage_files(
+    plan: &Plan,
+    backup: &Backup<'_>,
+    configured: &[Configured],
+) -> Result<Vec<TempDir>> {
+    let mut staged = Vec::new();
+    for (path, name) in &plan.restored {
+        let users = configured
+            .iter()
+            .filter(|database| database.path.as_ref() == Some(path));
+        let replacing = match backup.restores_store {
+            true => Vec::new(),
+            false => users.map(Configured::service).collect(),
+        };
+        let (unpacked, dir) = (backup.dir.join(name), create_parent(path)?);
+        sqlite::mark_as_restored(&unpacked, backup.namespace, &replacing)?;
         let work = work_folder(&dir)?;
-        let copied = copy_for_owner(
-            &unpacked.join(&file.name),
-            &work.path().join(&file.name),
-            &dir,
-        );
+        let copied = copy_for_owner(&unpacked, &work.path().join(name), &dir);
         copied.with_context(|| format!("cannot write to {}", dir.display()))?;
-        copies.push((unused_path(&dir, "before-restore"), work));
+        staged.push(work);
     }
-    let mut old = Vec::new();
-    for (file, (aside, _)) in files.iter().zip(&copies) {
-        let moved = move_aside(&file.path, aside);
-        if moved.with_context(|| format!("cannot move {}", file.path.display()))? {
-            old.push(aside);
+    Ok(staged)
+}
+
+/// All old files go before the first new one comes, so that an interruption leaves no mixture of both.
+fn replace_files(plan: &Plan, staged: &[TempDir]) -> Result<()> {
+    let mut moves = Vec::new();
+    for path in plan.restored.keys().chain(&plan.removed) {
+        moves.push((path, unused_path(&create_parent(path)?, "before-restore")));
+    }
+    let mut old = BTreeSet::new();
+    for (path, aside) in moves {
+        let moved = move_aside(path, &aside);
+        if moved.with_context(|| format!("cannot move {}", path.display()))? {
+            old.insert(aside);
         }
     }
-    for (file, (_, work)) in files.iter().zip(&copies) {
-        directory::publish(&work.path().join(&file.name), &file.path)?;
-        print(&format!("restored {}", file.path.display()));
+    for ((path, name), work) in plan.restored.iter().zip(staged) {
+        directory::publish(&work.path().join(name), path)?;
+        print(&format!("restored {}", path.display()));
     }
-    old.sort();
-    old.dedup();
-    old.into_iter().for_each(|it| print_old(it));
+    old.iter().for_each(|it| print_old(it));
     Ok(())
 }
 
