@@ -35,6 +35,8 @@ type Case = framework::Case<for<'a> fn(&'a mut Chain) -> LocalBoxFuture<'a, Resu
 const CASES: &[&[Case]] = &[
     orders::faults::CASES,
     backup::CASES,
+    backup::arrangements::CASES,
+    orders::shards::CASES,
     scaling::CASES,
     mesh::CASES,
     observe::traces::CASES,

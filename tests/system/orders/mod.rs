@@ -6,5 +6,6 @@ pub(crate) mod commands;
 pub(crate) mod example;
 pub(crate) mod faults;
 pub(crate) mod servers;
+pub(crate) mod shards;
 pub(crate) mod upgrade;
 pub(crate) mod webhooks;

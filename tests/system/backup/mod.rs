@@ -1,5 +1,7 @@
 //! Backups of a cluster whose first machine has the order chain in SQLite files.
 
+pub(crate) mod arrangements;
+
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 use anyhow::Result;
@@ -25,6 +27,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// The settings of a machine.
+#[derive(Clone)]
 struct Machine {
     /// The arguments of `catena run`.
     args: Vec<String>,
