@@ -63,21 +63,34 @@ impl Monitor {
             sleep(PROBE_INTERVAL).await;
         };
         self.shards.report(index, Ok(()));
-        let location = identity::file_location(&database);
+        // The probe of a lost server takes long, and must not delay the release of the claim.
+        tokio::select! {
+            () = self.keep_probing(&database) => {}
+            () = self.until_given_up(&token), if index > 0 => {}
+        }
+        self.shards.report(index, Err(Problem::given_up()));
+    }
+
+    async fn keep_probing(&self, database: &Database) {
+        let location = identity::file_location(database);
         loop {
-            let result = match identity::file_location(&database) == location {
-                true => self.probe(&database).boxed().await,
+            let result = match identity::file_location(database) == location {
+                true => self.probe(database).boxed().await,
                 false => Err(Problem::new(
                     State::Unreachable,
                     "its file was deleted or replaced",
                 )),
             };
-            self.shards.report(index, result);
+            self.shards.report(self.opener.index, result);
             sleep(PROBE_INTERVAL).await;
-            if let Ok(Some(successor)) = loss::successor(&first, index).await
-                && successor != token
-            {
-                return self.shards.report(index, Err(Problem::given_up()));
+        }
+    }
+
+    async fn until_given_up(&self, token: &str) {
+        loop {
+            match loss::successor(&self.opener.first, self.opener.index).await {
+                Ok(Some(successor)) if successor != token => return,
+                Ok(_) | Err(_) => sleep(PROBE_INTERVAL).await,
             }
         }
     }
