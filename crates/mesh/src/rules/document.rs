@@ -90,6 +90,7 @@ impl Rules {
         match rules.check() {
             Ok(()) => {
                 rules.warn_about_probes(documents);
+                rules.warn_about_patterns(documents);
                 Ok(rules)
             }
             Err((path, problem)) => Err(documents.invalid(&format!("mesh.rules.{path}"), problem)),
@@ -109,24 +110,26 @@ impl Rules {
         }
     }
 
+    /// A warning refuses a publication, but lets a stored document load with its other rules.
+    fn warn_about_patterns(&self, documents: &Reader<'_>) {
+        for (service, entry) in &self.0 {
+            for (key, _) in entry.rules().filter(|(_, rule)| !rule.is_understood()) {
+                let message = "a path has a pattern that is not supported, so the rule allows nothing: write {id} \
+                               for a whole segment and {*rest} at the end, without a regular expression";
+                documents.warn(&format!("mesh.rules.{service}.{key}.paths"), message);
+            }
+        }
+    }
+
     /// Returns the path of the first invalid value, and what is expected.
     fn check(&self) -> Result<(), (String, &'static str)> {
         for (service, entry) in &self.0 {
             check_service(service).map_err(|problem| (service.clone(), problem))?;
-            let dry_run = entry.dry_run.as_ref();
-            let lists = [
-                ("allow", entry.allow.as_ref()),
-                ("deny", Some(&entry.deny)),
-                ("dry-run.allow", dry_run.and_then(|it| it.allow.as_ref())),
-                ("dry-run.deny", dry_run.map(|it| &it.deny)),
-            ];
             let mut paths = 0;
-            for (name, list) in lists {
-                for (index, rule) in list.into_iter().flatten().enumerate() {
-                    let at = |(key, problem)| (format!("{service}.{name}.{index}.{key}"), problem);
-                    rule.check().map_err(at)?;
-                    paths += rule.paths.as_ref().map_or(0, Vec::len);
-                }
+            for (place, rule) in entry.rules() {
+                let at = |(key, problem)| (format!("{service}.{place}.{key}"), problem);
+                rule.check().map_err(at)?;
+                paths += rule.paths.as_ref().map_or(0, Vec::len);
             }
             if paths > PATHS_MAX {
                 return Err((service.clone(), "expected at most 200 paths"));
@@ -150,13 +153,26 @@ impl Rules {
 
     /// The services that the rules name, as callers or as called services.
     pub fn services(&self) -> impl Iterator<Item = &str> {
-        let rules = self.0.values().flat_map(|entry| {
-            let dry_run = entry.dry_run.iter().flat_map(Lists::rules);
-            let enforced = entry.allow.iter().flatten().chain(&entry.deny);
-            enforced.chain(dry_run)
-        });
-        let names = self.0.keys().chain(rules.flat_map(|rule| &rule.from));
+        let rules = self.0.values().flat_map(Entry::rules);
+        let names = self.0.keys().chain(rules.flat_map(|(_, rule)| &rule.from));
         names.map(String::as_str).filter(|name| *name != ALL)
+    }
+}
+
+impl Entry {
+    /// All rules with their keys, such as `allow.0`.
+    fn rules(&self) -> impl Iterator<Item = (String, &Rule)> {
+        let dry_run = self.dry_run.as_ref();
+        let lists = [
+            ("allow", self.allow.as_ref()),
+            ("deny", Some(&self.deny)),
+            ("dry-run.allow", dry_run.and_then(|it| it.allow.as_ref())),
+            ("dry-run.deny", dry_run.map(|it| &it.deny)),
+        ];
+        lists.into_iter().flat_map(|(name, list)| {
+            let rules = list.into_iter().flatten().enumerate();
+            rules.map(move |(index, rule)| (format!("{name}.{index}"), rule))
+        })
     }
 }
 
@@ -207,7 +223,8 @@ impl Lists {
         }
         let mut admitted = vec![Condition::Not(Box::new(Condition::Any(denied)))];
         if let Some(allow) = &self.allow {
-            let allowed = allow.iter().map(|rule| rule.condition(PathRegex::plain));
+            let understood = allow.iter().filter(|rule| rule.is_understood());
+            let allowed = understood.map(|rule| rule.condition(PathRegex::plain));
             admitted.push(Condition::Any(allowed.collect()));
         }
         let probes = Condition::Path(PathRegex::probes());
@@ -216,7 +233,14 @@ impl Lists {
 
     fn lines(&self) -> Vec<String> {
         let denied = self.deny.iter().map(|rule| rule.line("deny"));
-        let allowed = self.allow.iter().flatten().map(|rule| rule.line("allow"));
+        let allowed = self
+            .allow
+            .iter()
+            .flatten()
+            .map(|rule| match rule.is_understood() {
+                true => rule.line("allow"),
+                false => rule.line("not understood, and without effect: allow"),
+            });
         let rest = match self.allow {
             Some(_) => "deny all other calls",
             None => "allow all other calls from the mesh",
@@ -226,6 +250,13 @@ impl Lists {
 }
 
 impl Rule {
+    fn is_understood(&self) -> bool {
+        self.paths
+            .iter()
+            .flatten()
+            .all(|path| PathRegex::is_understood(path))
+    }
+
     fn check(&self) -> Result<(), (&'static str, &'static str)> {
         type Check = fn(&str) -> Result<(), &'static str>;
         let lists: [(_, _, Check); 3] = [

@@ -13,7 +13,7 @@
 
 use std::sync::OnceLock;
 
-use catena_middleware::path::Segment;
+use catena_middleware::path::{PathPattern, Segment};
 use regex::Regex;
 
 /// The paths of health checks. Rules do not apply to them, or callers would eject healthy instances.
@@ -55,6 +55,11 @@ impl PathRegex {
         segments(pattern).map(drop)
     }
 
+    /// Whether a checked pattern has nothing of another syntax, such as `{id:[0-9]+}` or `.+`.
+    pub(super) fn is_understood(pattern: &str) -> bool {
+        pattern.split('/').all(is_understood)
+    }
+
     /// Matches the plain spelling of a checked pattern.
     pub(super) fn plain(pattern: &str) -> Self {
         let part = |segment| match segment {
@@ -74,7 +79,9 @@ impl PathRegex {
             Segment::Literal(text) => {
                 separator.clone() + &String::from_iter(text.chars().map(spellings))
             }
-            Segment::Parameter(_) => format!("{separator}[^/]+"),
+            Segment::Parameter(text) if is_understood(&text) => format!("{separator}[^/]+"),
+            // Its author may mean several segments, as with `{path:.*}`.
+            Segment::Parameter(_) => format!("{separator}.+"),
             Segment::Rest(_) => format!("(?:{separator}.*)?"),
         };
         let segments = segments(pattern).unwrap_or_default();
@@ -140,13 +147,18 @@ fn segment(text: &str, is_last: bool) -> Option<Segment> {
     let is_foreign = |c: char| c.is_ascii() && !is_plain(c) && c != ' ';
     match text.strip_prefix('{').and_then(|it| it.strip_suffix('}')) {
         Some(name) if name.starts_with('*') => Some(Segment::Rest(String::new())),
-        Some(_) => Some(Segment::Parameter(String::new())),
+        Some(_) => Some(Segment::Parameter(text.to_owned())),
         None => match Segment::parse_alias(text, is_last).or_else(|| Segment::parse(text))? {
             Segment::Literal(literal) if literal.contains(is_foreign) => None,
             Segment::Literal(_) if text.starts_with(':') || text.trim() != text => None,
             segment => Some(segment),
         },
     }
+}
+
+fn is_understood(segment: &str) -> bool {
+    let as_in_route = PathPattern::parse(&format!("/{segment}"));
+    matches!(segment, "{}" | "{*}") || as_in_route.is_some_and(|path| path.warning().is_none())
 }
 
 /// Whether clients write a character without percent encoding.

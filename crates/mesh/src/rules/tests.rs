@@ -147,3 +147,38 @@ async fn mistakes_are_refused_with_their_place() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[tokio::test]
+async fn stored_rule_that_is_not_understood_allows_nothing_and_warns() {
+    for segment in [
+        "{id:[0-9]+}",
+        "{id?}",
+        "{a}.{b}",
+        "{*rest:.js}",
+        "{path...}",
+        ".+",
+    ] {
+        let shop = json!({
+            "allow": [{ "from": ["web"], "paths": [format!("/users/{segment}")] }, { "from": ["ops"] }],
+            "deny": [{ "from": ["*"], "paths": ["/admin/{path:.*}"] }],
+        });
+        let options = ConfigOptions {
+            defaults: json!({ "mesh": { "rules": { "shop": shop } } }),
+            ..ConfigOptions::default()
+        };
+        let config = Config::open(options).await.unwrap();
+        let rules = config.watch_with(Arc::new(Rules::read)).unwrap();
+        let warnings = config.warnings().join(" ");
+        assert!(warnings.contains("shop.allow.0.paths"), "{warnings}");
+        assert!(warnings.contains("shop.deny.0.paths"), "{warnings}");
+        let condition = rules.load().of("shop").enforced();
+        for line in [
+            "web GET /users/export",
+            "web GET /users/.+",
+            "ops GET /admin/a/b",
+        ] {
+            assert!(!admits(&condition, line), "{segment}: {line}");
+        }
+        assert!(admits(&condition, "ops GET /users/7"));
+    }
+}
