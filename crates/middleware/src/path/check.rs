@@ -26,6 +26,12 @@ impl RuleCheck {
         }
     }
 
+    /// Whether a key of the rule cannot work as it is written.
+    #[doc(hidden)]
+    pub fn has_warnings(&self) -> bool {
+        !self.warnings.is_empty()
+    }
+
     /// Adds a warning for a key of the rule.
     pub fn warn(&mut self, key: &'static str, message: &'static str) {
         self.warnings.push((key, message));

@@ -27,6 +27,20 @@ struct Rule<T> {
     value: T,
 }
 
+impl<T> Rule<T> {
+    /// How closely the rule names a method; `None` if it is for other methods.
+    fn rank_for(&self, method: &Method) -> Option<u8> {
+        if self.methods.contains(method) {
+            Some(2)
+        } else if *method == Method::HEAD && self.methods.contains(&Method::GET) {
+            // Handlers for GET also answer HEAD.
+            Some(1)
+        } else {
+            self.methods.is_empty().then_some(0)
+        }
+    }
+}
+
 impl<T> Default for PathRules<T> {
     fn default() -> Self {
         Self {
@@ -57,6 +71,13 @@ impl<T> PathRules<T> {
         !has_conflict
     }
 
+    /// Adds a rule beside the others for its path and methods. [`find_ranked`](Self::find_ranked)
+    /// chooses among them.
+    #[doc(hidden)]
+    pub fn push(&mut self, path: &PathPattern, methods: Vec<Method>, value: T) {
+        self.group(path).push(Rule { methods, value });
+    }
+
     /// Replaces all rules for a path with one rule for all methods. Returns `false` if the path is
     /// invalid.
     #[must_use]
@@ -83,10 +104,19 @@ impl<T> PathRules<T> {
 
     /// Finds the rule for a request.
     pub fn find(&self, method: &Method, path: &str) -> Option<&T> {
+        self.find_exact(method, path, |_| Some(0))
+    }
+
+    fn find_exact(
+        &self,
+        method: &Method,
+        path: &str,
+        rank: impl Fn(&T) -> Option<usize>,
+    ) -> Option<&T> {
         if self.is_empty() {
             return None;
         }
-        let in_group = |group: &Option<usize>| self.find_in_group((*group)?, method);
+        let in_group = |group: &Option<usize>| self.find_in_group((*group)?, method, &rank);
         self.paths.find(&normalize(path), in_group)
     }
 
@@ -94,27 +124,40 @@ impl<T> PathRules<T> {
     /// letter case, and the paths of the rules differ in nothing else.
     #[doc(hidden)]
     pub fn find_all<'a>(&'a self, spelling: &'a Spelling<'_>) -> impl Iterator<Item = &'a T> {
+        self.find_ranked(spelling, |_| Some(0))
+    }
+
+    /// Like [`find_all`](Self::find_all), among the rules that have a rank. For the same path, the
+    /// highest rank takes precedence, and then the method.
+    #[doc(hidden)]
+    pub fn find_ranked<'a>(
+        &'a self,
+        spelling: &Spelling<'_>,
+        rank: impl Fn(&T) -> Option<usize> + Copy,
+    ) -> impl Iterator<Item = &'a T> {
         let (method, path) = (&spelling.method, &*spelling.path);
-        let in_group = move |group: &usize| self.find_in_group(*group, method);
+        let in_group = move |group: &usize| self.find_in_group(*group, method, rank);
         let has_rule = |groups: &'a Vec<usize>| groups.iter().find_map(in_group).map(|_| groups);
         let (exact, groups) = match spelling.ignores_case {
             true => (None, self.folded_paths.find(&normalize(path), has_rule)),
-            false => (self.find(method, path), None),
+            false => (self.find_exact(method, path, rank), None),
         };
         let folded = groups.into_iter().flatten().filter_map(in_group);
         exact.into_iter().chain(folded)
     }
 
-    fn find_in_group(&self, group: usize, method: &Method) -> Option<&T> {
-        let rules = &self.groups[group];
-        let for_method = |method: &Method| rules.iter().find(|rule| rule.methods.contains(method));
-        let for_all_methods = || rules.iter().find(|rule| rule.methods.is_empty());
-        let rule = match *method {
-            // Handlers for GET also answer HEAD.
-            Method::HEAD => for_method(method).or_else(|| for_method(&Method::GET)),
-            _ => for_method(method),
-        };
-        rule.or_else(for_all_methods).map(|rule| &rule.value)
+    fn find_in_group(
+        &self,
+        group: usize,
+        method: &Method,
+        rank: impl Fn(&T) -> Option<usize>,
+    ) -> Option<&T> {
+        let ranked = self.groups[group].iter().filter_map(|rule| {
+            let order = (rank(&rule.value)?, rule.rank_for(method)?);
+            Some((order, &rule.value))
+        });
+        let (_order, value) = ranked.max_by_key(|(order, _)| *order)?;
+        Some(value)
     }
 
     /// Whether there are no rules.

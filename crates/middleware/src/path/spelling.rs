@@ -61,9 +61,14 @@ pub struct Spelling<'a> {
 impl<'a> Spelling<'a> {
     /// The request as it is written.
     pub fn of<B>(request: &'a Request<B>) -> Self {
+        Self::new(request.method(), request.uri().path())
+    }
+
+    /// A method and a path as they are written.
+    pub fn new(method: &Method, path: &'a str) -> Self {
         Self {
-            method: request.method().clone(),
-            path: request.uri().path().into(),
+            method: method.clone(),
+            path: path.into(),
             ignores_case: false,
         }
     }
