@@ -10,6 +10,8 @@ use crate::{catena, output, stderr, stdout};
 /// Runs `catena ctl auth` with arguments that spaces separate.
 fn auth(dir: &Path, args: &str) -> Output {
     let mut command = catena();
+    // `token` lists its token in the store, if one answers.
+    command.env("CATENA_ENDPOINTS", "http://127.0.0.1:1");
     command.args(["ctl", "auth"]).args(args.split(' '));
     output(command.current_dir(dir))
 }

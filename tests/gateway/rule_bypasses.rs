@@ -97,6 +97,12 @@ impl Process {
         format!("Bearer {}", token.trim())
     }
 
+    /// The output of a command whose arguments are separated by spaces.
+    fn run(&self, line: &str) -> String {
+        let arguments: Vec<_> = line.split(' ').collect();
+        self.catena.run(&arguments).unwrap().ok().unwrap()
+    }
+
     /// Sends a request such as `GET /users` to the gateway.
     async fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Response {
         let (method, target) = line.split_once(' ').unwrap();
@@ -432,5 +438,117 @@ async fn a_limit_by_a_header_ignores_the_port_of_an_address() {
         let headers = [("x-forwarded-for", forwarded)];
         let response = process.send("GET /ping", &headers, "").await;
         assert_eq!(response.status, status, "{forwarded}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_public_site_opens_no_built_in_service() {
+    let paths = ["/{*rest}", "/{service}/{method}", "/admin/**"];
+    let access = json!(paths.map(|path| json!({"path": path, "public": true})));
+    let process = Process::start(access, json!([]), &[]).await;
+    assert_eq!(process.send("GET /app/a", &[], "").await.status, 200);
+    let table = process.run("routes").replace(['{', '}'], "");
+    let annotated: Vec<_> = table
+        .lines()
+        .filter(|row| row.contains(" catena-"))
+        .collect();
+    assert!(annotated.len() > 10, "{table}");
+    for row in annotated {
+        let cells: Vec<_> = row.split_whitespace().collect();
+        let line = format!("{} {}", cells[0], cells[2]);
+        assert_eq!(process.send(&line, &[JSON], "").await.status, 401, "{line}");
+    }
+    for (service, path) in [
+        (process.gateway, "/catena.user.v1.Users/Get"),
+        (process.user, "/catena.user.v1.Users/Create"),
+        (
+            process.user,
+            "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+        ),
+        (process.chat, "/example.ChatService/BidirectionalChat"),
+    ] {
+        let mut client = Client::connect(Version::Http2, service).await;
+        let response = client
+            .call_with("POST", path, &[("content-type", "application/grpc")], "")
+            .await;
+        assert_eq!(response.headers["grpc-status"], "16", "{path}");
+        assert_eq!(client.call("GET", "/metrics", None).await.status, 401);
+    }
+    for (path, who, why) in [
+        (
+            "/app/a/b",
+            "anyone",
+            "auth.access.0 for /{*rest} makes it public",
+        ),
+        (
+            "/v1/config/a/b",
+            "a token with the scope admin",
+            "the default for /v1/config/",
+        ),
+        (
+            "/users",
+            "a token with the scope admin",
+            "auth.manage-users",
+        ),
+        ("/products", "any valid token", "cannot open it"),
+        (
+            "/admin/balances/ann",
+            "a token with the scope admin",
+            "the service requires",
+        ),
+    ] {
+        let shown = process.run(&format!("routes --path {path} {}", process.auth));
+        assert!(
+            shown.contains(&format!("Who may call it: {who}")),
+            "{shown}"
+        );
+        assert!(shown.contains(why), "{shown}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_of_programs_are_listed_and_revoked_by_subject() {
+    let process = Process::start(json!([]), json!([]), &[]).await;
+    let status = async |token: &str| {
+        process
+            .send("GET /app", &[("authorization", token)], "")
+            .await
+            .status
+    };
+    let token = process.token(Some("metrics"));
+    process.run(&format!("ctl auth token other {}", process.auth));
+    let listed = process.run("ctl auth tokens --subject bob");
+    assert!(
+        listed.contains("metrics") && listed.lines().count() == 2,
+        "{listed}"
+    );
+    assert_eq!(status(&token).await, 200);
+    assert!(
+        process
+            .run("ctl auth revoke --subject bob")
+            .contains("1 listed")
+    );
+    let refused = wait_until("the token is refused", STEP_TIMEOUT, async || {
+        (status(&token).await == 401).then_some(())
+    });
+    refused.await.unwrap();
+    let listed = process.run("ctl auth tokens");
+    assert!(
+        listed.contains("other") && listed.lines().count() == 2,
+        "{listed}"
+    );
+    assert_eq!(status(&process.token(None)).await, 200);
+}
+
+#[test]
+fn an_empty_value_does_not_turn_authentication_off() {
+    let catena = || Tool::new(Target::Catena.program().unwrap());
+    for refused in [
+        catena().run(&["run", "--auth="]),
+        catena().run(&["run", "--auth", " "]),
+        catena().env("CATENA_AUTH", "").run(&["run"]),
+    ] {
+        let message = refused.unwrap().err().unwrap();
+        assert!(message.contains("expected a file or `store`"), "{message}");
     }
 }

@@ -58,6 +58,15 @@ impl AuthSource {
         Ok(config.get(TABLE)?)
     }
 
+    /// Checks the value of `--auth`. An unset variable in a script must not turn authentication off.
+    pub(crate) fn check(text: &str) -> Result<String, String> {
+        let expected =
+            "expected a file or `store`; to run without authentication, leave the setting out";
+        Self::parse(text)
+            .map(|_| text.to_owned())
+            .ok_or_else(|| expected.to_owned())
+    }
+
     /// The source of the configuration: the file, or the documents in the store.
     fn config_options(&self, store: StoreOptions, keys: Keyring) -> ConfigOptions {
         let (files, store) = match self {
@@ -234,7 +243,7 @@ fn warn_of(key: &str, warning: &str) {
 }
 
 /// The access rules for the routes that every service has.
-pub(crate) fn common_access() -> AccessRules {
+pub fn common_access() -> AccessRules {
     AccessRules::new()
         .with("/healthz", Access::Public)
         .with("/readyz", Access::Public)

@@ -82,6 +82,8 @@ mod traces;
 pub use address::{default_route_address, instance_id};
 pub use app::{App, listen_remedy};
 pub use authentication::AuthSource;
+#[doc(hidden)]
+pub use authentication::common_access;
 pub use catena_auth::{self as auth, Access, Identity};
 pub use catena_client::Kv;
 pub use catena_config::Keyring;

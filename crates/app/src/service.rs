@@ -211,7 +211,7 @@ impl Service {
     }
 
     /// Sets what requests for a path need if authentication is on. Default: a valid token, with any
-    /// scope. The settings for authentication take precedence.
+    /// scope. The settings for authentication take precedence. A catch-all does not open `/metrics`.
     ///
     /// `path` is a pattern such as `/users/{id}`, or `/files/{*rest}` for `/files` and everything
     /// below it, or the name of a gRPC method.
@@ -222,6 +222,14 @@ impl Service {
     #[must_use]
     pub fn access(mut self, path: &str, access: Access) -> Self {
         self.access = self.access.with(path, access);
+        self
+    }
+
+    /// Changes the access rules of the program.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn map_access(mut self, change: impl FnOnce(AccessRules) -> AccessRules) -> Self {
+        self.access = change(self.access);
         self
     }
 

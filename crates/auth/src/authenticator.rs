@@ -9,17 +9,18 @@ use std::{
 use arc_swap::ArcSwapOption;
 use catena_client::Kv;
 use catena_config::Keyring;
-use catena_middleware::{Error, Result};
+use catena_middleware::{Error, Result, path::Spelling};
 use catena_redis::Redis;
 use futures_util::future::BoxFuture;
 use http::Method;
 use jsonwebtoken::jwk::JwkSet;
 
 use crate::{
-    AUTH_NOT_READY, Access, AuthSettings, Identity, TOKEN_EXPIRED, TOKEN_INVALID,
+    AUTH_NOT_READY, AuthSettings, Identity, RequestHosts, Requirement, TOKEN_EXPIRED,
+    TOKEN_INVALID,
     login::Logins,
     remote_keys::RemoteKeys,
-    revocations::{RevocationId, Revocations},
+    revocations::{RevocationId, Revocations, Stamp},
     revoked_ids::RevokedIds,
     settings::{Issuer, Key},
     shared_tokens::SharedTokens,
@@ -74,10 +75,27 @@ impl Authenticator {
         Ok(first.is_some_and(|issuer| issuer.name == identity.issuer()))
     }
 
-    /// The rule in the settings for a request, for handlers that check tokens themselves.
+    /// What the settings demand of a request, for handlers that check tokens themselves, and whether a
+    /// rule replaces the default of the handler.
     #[doc(hidden)]
-    pub fn configured_access(&self, method: &Method, path: &str) -> Result<Option<Access>> {
-        Ok(self.state()?.settings.access.find(method, path).cloned())
+    pub fn configured_access(
+        &self,
+        method: &Method,
+        path: &str,
+        hosts: &RequestHosts,
+    ) -> Result<(Requirement, bool)> {
+        let (state, spelling) = (self.state()?, Spelling::new(method, path));
+        Ok(Requirement::of_handler(
+            &state.settings.access,
+            &spelling,
+            hosts,
+        ))
+    }
+
+    /// Waits until the token of an identity is revoked, also after it has expired.
+    #[doc(hidden)]
+    pub async fn wait_until_revoked(&self, identity: &Identity) {
+        self.revoked_ids().wait_until_revoked(identity).await;
     }
 
     /// Shares verified tokens with other processes through Redis. While the published keys of an
@@ -116,7 +134,8 @@ impl Authenticator {
     }
 
     /// Calls a function with the current settings, if there are any.
-    pub(crate) fn with_settings<R>(&self, read: impl FnOnce(Option<&AuthSettings>) -> R) -> R {
+    #[doc(hidden)]
+    pub fn with_settings<R>(&self, read: impl FnOnce(Option<&AuthSettings>) -> R) -> R {
         let state = self.inner.state.load();
         read(state.as_ref().map(|state| &state.settings))
     }
@@ -150,6 +169,7 @@ impl Authenticator {
 
     async fn verify_uncached(&self, token: &str) -> Result<Identity> {
         let state = self.state()?;
+        self.inner.revocations.wait_for_first_read().await;
         let identity = match self.verify_with_known_keys(&state, token) {
             Err(InvalidToken::UnknownKey) => self.verify_with_unknown_key(&state, token).await,
             verified => verified,
@@ -223,8 +243,8 @@ impl Authenticator {
     }
 
     /// Reads from the store whether a token or a session is revoked.
-    pub(crate) async fn is_revoked(&self, id: RevocationId) -> Result<bool> {
-        let found = self.inner.revocations.is_stored(id).await;
+    pub(crate) async fn is_revoked(&self, stamp: Stamp) -> Result<bool> {
+        let found = self.inner.revocations.is_stored(stamp).await;
         found.map_err(crate::login::store_error)
     }
 
@@ -312,6 +332,11 @@ impl State {
 /// Seconds since 1970.
 pub(crate) fn now() -> i64 {
     i64::try_from(catena_util::since_1970().as_secs()).unwrap_or(i64::MAX)
+}
+
+/// Milliseconds since 1970.
+pub(crate) fn now_ms() -> u64 {
+    catena_util::now_ms().unsigned_abs()
 }
 
 impl std::fmt::Debug for Authenticator {

@@ -9,7 +9,10 @@ use axum::extract::FromRequestParts;
 use catena_middleware::Error;
 use http::{Extensions, request::Parts};
 
-use crate::{AUTH_NOT_CONFIGURED, TOKEN_MISSING, revocations::RevocationId};
+use crate::{
+    AUTH_NOT_CONFIGURED, TOKEN_MISSING,
+    revocations::{RevocationId, Stamp},
+};
 
 /// Who sent a request, according to its token.
 ///
@@ -54,6 +57,9 @@ pub(crate) struct VerifiedClaims {
     pub(crate) token_revocation_id: Option<RevocationId>,
     /// The id that revokes all tokens of the session, from the claim `sid`.
     pub(crate) session_revocation_id: Option<RevocationId>,
+    /// The stamps for the account and for the subject. Tokens of other issuers have none, because the
+    /// same name can mean another person there.
+    pub(crate) subject_stamps: Option<[Stamp; 2]>,
 }
 
 impl Identity {
@@ -100,11 +106,12 @@ impl Identity {
         self.claims().scopes.iter().any(|found| found == scope)
     }
 
-    /// The ids that revoke the token: its own, and that of its session.
-    pub(crate) fn revocation_ids(&self) -> impl Iterator<Item = RevocationId> {
+    /// All ways to revoke the token.
+    pub(crate) fn stamps(&self) -> impl Iterator<Item = Stamp> {
         let claims = self.claims();
         let ids = [claims.token_revocation_id, claims.session_revocation_id];
-        ids.into_iter().flatten()
+        let stamps = ids.into_iter().flatten().map(|id| id.at(0));
+        stamps.chain(claims.subject_stamps.into_iter().flatten())
     }
 
     pub(crate) fn claims(&self) -> &VerifiedClaims {

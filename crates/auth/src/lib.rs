@@ -9,6 +9,7 @@
 //! | how clients log in | [`Authenticator::log_in`], [`Accounts`] |
 //! | how a request runs after its client has gone | [`SavedIdentity`] |
 //! | how a token is revoked | [`revoke`] |
+//! | how a change of an account revokes its tokens | `subject_revocation.rs` |
 //! | how a revocation ends open streams | `revocable_response.rs` |
 //!
 //! ```text
@@ -29,6 +30,7 @@ mod identity;
 mod login;
 mod middleware;
 mod open_streams;
+mod program_tokens;
 mod reasons;
 mod remote_keys;
 mod revocable_response;
@@ -38,18 +40,21 @@ mod saved_identity;
 mod settings;
 mod shared_tokens;
 mod signatures;
+mod subject_revocation;
 mod token;
 mod verified_tokens;
 
-#[doc(hidden)]
-pub use access::Operation;
 pub use access::{Access, AccessRules};
+#[doc(hidden)]
+pub use access::{Operation, RequestHosts, Requirement, is_broad};
 pub use authenticator::Authenticator;
 pub use identity::Identity;
 pub use login::{Account, Accounts, Tokens};
 pub use middleware::AuthMiddleware;
 #[doc(hidden)]
 pub use middleware::BuiltInRoute;
+#[doc(hidden)]
+pub use program_tokens::{ProgramToken, ProgramTokens};
 pub use reasons::{
     AUTH_NOT_CONFIGURED, AUTH_NOT_READY, LOGIN_FAILED, SCOPE_MISSING, TOKEN_EXPIRED, TOKEN_INVALID,
     TOKEN_MISSING, TOO_MANY_LOGINS,

@@ -17,7 +17,7 @@ use catena_middleware::{
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 
 use crate::{
-    Access, AccessRules, Authenticator, Identity, TOKEN_MISSING, access::Requirement,
+    AccessRules, Authenticator, Identity, TOKEN_MISSING, access::Requirement,
     identity::PublicRequest, revocable_response,
 };
 
@@ -55,7 +55,8 @@ impl Authenticator {
     /// under another path.
     #[doc(hidden)]
     pub async fn check_grpc_method(&self, path: &str, request: &mut Request<Body>) -> Result<()> {
-        let requirement = self.with_settings(|it| Requirement::of_grpc_method(path, it));
+        let mut requirement = Requirement::default();
+        self.with_settings(|settings| requirement.add_grpc_method(path, request, settings));
         if !requirement.needs_token {
             return Ok(());
         }
@@ -115,15 +116,13 @@ impl AuthMiddleware {
         revocable_response::end_when_revoked(response, identity, self.authenticator.revoked_ids())
     }
 
-    /// Whether a public rule that is no catch-all names a request for a built-in route.
+    /// Whether a public rule names a request for a built-in route.
     #[doc(hidden)]
     pub fn is_public_route(&self, request: &Request<Body>) -> bool {
-        let (method, path) = (request.method(), request.uri().path());
         let extensions = request.extensions();
         (extensions.get::<RouteRules>().is_none() || extensions.get::<BuiltInRoute>().is_some())
             && self.authenticator.with_settings(|settings| {
-                settings.and_then(|it| it.access.find_specific(method, path))
-                    == Some(&Access::Public)
+                settings.is_some_and(|settings| settings.access.names_as_public(request))
             })
     }
 
@@ -145,8 +144,9 @@ impl AuthMiddleware {
     pub fn make_public(&self, request: &mut Request<Body>) -> bool {
         let is_allowed = self.is_operation(request)
             && self.authenticator.with_settings(|settings| {
-                let path = request.uri().path();
-                settings.is_some() && !Requirement::of_grpc_method(path, settings).needs_token
+                let mut requirement = Requirement::default();
+                requirement.add_grpc_method(request.uri().path(), request, settings);
+                settings.is_some() && !requirement.needs_token
             });
         if is_allowed {
             request.extensions_mut().insert(PublicRequest);
@@ -161,8 +161,9 @@ impl AuthMiddleware {
 
     /// Returns the sender of the request. `None` if the request needs no token.
     async fn sender(&self, request: &mut Request<Body>) -> Result<Option<Identity>> {
-        let requirement = self.authenticator.with_settings(|settings| {
-            Requirement::of(request, settings, &self.own, &self.common)
+        let mut requirement = Requirement::default();
+        self.authenticator.with_settings(|settings| {
+            requirement.add_request(request, settings, &self.own, &self.common)
         })?;
         if !requirement.needs_token {
             return Ok(None);

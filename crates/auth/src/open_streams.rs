@@ -21,9 +21,9 @@ pub(crate) struct OpenStreams(Mutex<Streams>);
 struct Streams {
     /// The number of the next stream.
     next: u64,
-    /// The cancellation of each stream, by revocation id and number of the stream. A token has up
-    /// to two revocation ids, so a stream has up to two entries.
-    entries: BTreeMap<(RevocationId, u64), CancellationToken>,
+    /// The generation and the cancellation of each stream, by revocation id and number of the stream.
+    /// A stream has an entry for each stamp of its token.
+    entries: BTreeMap<(RevocationId, u64), (u64, CancellationToken)>,
 }
 
 impl OpenStreams {
@@ -33,8 +33,10 @@ impl OpenStreams {
         let mut streams = self.0.lock();
         let number = streams.next;
         streams.next += 1;
-        for id in identity.revocation_ids() {
-            streams.entries.insert((id, number), revocation.clone());
+        for stamp in identity.stamps() {
+            streams
+                .entries
+                .insert((stamp.id, number), (stamp.generation, revocation.clone()));
         }
         OpenStream {
             streams: self,
@@ -49,12 +51,15 @@ impl OpenStreams {
         self.0.lock().entries.len()
     }
 
-    /// Ends the streams of these tokens and sessions.
-    pub(crate) fn end(&self, ids: impl IntoIterator<Item = RevocationId>) {
+    /// Ends the streams that these ids and generations revoke.
+    pub(crate) fn end(&self, ids: impl IntoIterator<Item = (RevocationId, u64)>) {
         let streams = self.0.lock();
-        for id in ids {
-            for (_key, revocation) in streams.entries.range((id, 0)..=(id, u64::MAX)) {
-                revocation.cancel();
+        for (id, revoked_below) in ids {
+            for (_key, (generation, revocation)) in streams.entries.range((id, 0)..=(id, u64::MAX))
+            {
+                if *generation < revoked_below {
+                    revocation.cancel();
+                }
             }
         }
     }
@@ -78,8 +83,8 @@ impl OpenStream<'_> {
 impl Drop for OpenStream<'_> {
     fn drop(&mut self) {
         let mut streams = self.streams.0.lock();
-        for id in self.identity.revocation_ids() {
-            streams.entries.remove(&(id, self.number));
+        for stamp in self.identity.stamps() {
+            streams.entries.remove(&(stamp.id, self.number));
         }
     }
 }

@@ -179,6 +179,7 @@ mod tests {
             expires: 0,
             token_revocation_id: None,
             session_revocation_id: Some(id()),
+            subject_stamps: None,
         })
     }
 
@@ -199,7 +200,7 @@ mod tests {
     async fn last_frame(mut body: Body, revoked: &RevokedIds) -> Result<Frame<Bytes>, axum::Error> {
         let revoke = async {
             tokio::task::yield_now().await;
-            revoked.insert(id());
+            revoked.insert(id(), 1);
         };
         let frame = timeout(STEP_TIMEOUT, body.frame());
         let (frame, ()) = tokio::join!(frame, revoke);
@@ -233,7 +234,7 @@ mod tests {
         let response = Response::new(Body::from_stream(frames));
         let mut body = end_when_revoked(response, identity(), &revoked).into_body();
         assert!(body.frame().await.unwrap().is_ok());
-        revoked.insert(id());
+        revoked.insert(id(), 1);
         assert!(body.frame().await.unwrap().is_err());
     }
 
@@ -247,7 +248,7 @@ mod tests {
             }
             let mut body = end_when_revoked(response, identity(), &revoked).into_body();
             assert_eq!(body.size_hint().exact(), Some(1));
-            revoked.insert(id());
+            revoked.insert(id(), 1);
             assert_eq!(body.frame().await.unwrap().is_err(), is_streamed);
         }
     }
@@ -263,7 +264,7 @@ mod tests {
             let revoke = async {
                 sleep(REVOCATION_DELAY / 2).await;
                 if is_revoked {
-                    revoked.insert(id());
+                    revoked.insert(id(), 1);
                 }
             };
             let (frame, ()) = tokio::join!(body.frame(), revoke);

@@ -6,6 +6,9 @@
 //! reached, the known revocations stay in effect. A process that starts in this time knows none, and
 //! accepts revoked tokens until it has read the revocations. If it refused all tokens instead, an
 //! outage of the store would become an outage of all services.
+//!
+//! A key without a value revokes all tokens with its id. A key with a generation revokes only the
+//! earlier ones: see [`subject_revocation`](crate::subject_revocation).
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +22,8 @@ use catena_client::{
 use catena_middleware::Error;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::timeout;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::{debug, warn};
 
 use crate::{
@@ -33,6 +37,12 @@ use crate::{
 /// Pauses before the revocations are read again after a failure.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
+/// How long the first requests of a process wait for the revocations. It is below their own timeout.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The generation of a revocation that applies to all tokens with its id.
+pub(crate) const ALL_GENERATIONS: u64 = u64::MAX;
+
 /// The length of the hash. With 128 bits, no two tokens get the same id.
 const ID_BYTES: usize = 16;
 
@@ -42,9 +52,9 @@ const ID_BYTES: usize = 16;
 const STORED_FOR_MIN: Duration = Duration::from_secs(25 * 60 * 60);
 
 /// The longest time for which a revocation is stored: 285 years, the longest TTL of a lease.
-const STORED_FOR_MAX: Duration = Duration::from_secs(9_000_000_000);
+pub(crate) const STORED_FOR_MAX: Duration = Duration::from_secs(9_000_000_000);
 
-/// Identifies what is revoked: one token, or all tokens of a session.
+/// Identifies what is revoked: one token, or the tokens of a session, an account or a subject.
 ///
 /// It is a hash, because ids that other issuers choose can be long and contain any characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Serialize)]
@@ -64,10 +74,50 @@ impl RevocationId {
         Self(bytes)
     }
 
+    /// The id with which a change of an account revokes its tokens.
+    pub(crate) fn of_account(name: &str) -> Self {
+        Self::new("account", "", name)
+    }
+
+    /// The id with which an operator revokes the tokens of a subject.
+    pub(crate) fn of_subject(subject: &str) -> Self {
+        Self::new("sub", "", subject)
+    }
+
+    /// The stamp of a token of this generation.
+    pub(crate) fn at(self, generation: u64) -> Stamp {
+        Stamp {
+            id: self,
+            generation,
+        }
+    }
+
     fn from_key(text: &[u8]) -> Option<Self> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
         bytes.try_into().ok().map(Self)
     }
+}
+
+/// One way to revoke a token: with a revocation that has this id and a higher generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct Stamp {
+    pub(crate) id: RevocationId,
+    pub(crate) generation: u64,
+}
+
+impl Stamp {
+    /// Reads from the store whether the token is revoked. `prefix` is that of the revocations.
+    pub(crate) async fn is_revoked(self, kv: &dyn Kv, prefix: &str) -> Result<bool> {
+        let found = kv.range(request::get(key(prefix, self.id))).await?;
+        let stored = found.kvs.first().map(|kv| generation(&kv.view().value));
+        Ok(stored.is_some_and(|stored| self.generation < stored))
+    }
+}
+
+/// The generation in the value of a revocation.
+pub(crate) fn generation(value: &[u8]) -> u64 {
+    let value: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
+    value["generation"].as_u64().unwrap_or(ALL_GENERATIONS)
 }
 
 /// The revocations in the store, and a copy in memory that follows their changes.
@@ -75,6 +125,8 @@ pub(crate) struct Revocations {
     kv: Arc<dyn Kv>,
     prefix: String,
     revoked: Arc<RevokedIds>,
+    /// Cancelled when requests need not wait for the first read.
+    first_read: CancellationToken,
     _watcher: AbortOnDropHandle<()>,
 }
 
@@ -82,18 +134,29 @@ impl Revocations {
     pub(crate) fn watch(kv: Arc<dyn Kv>, namespace: &str) -> Self {
         let prefix = prefix(namespace);
         let revoked: Arc<RevokedIds> = Arc::default();
+        let first_read = CancellationToken::new();
         let mut task = WatchTask {
             kv: kv.clone(),
             prefix: prefix.clone(),
             revoked: revoked.clone(),
             is_first_read: true,
+            first_read: first_read.clone(),
         };
         let following = async move { follow(&mut task, BACKOFF).await };
         Self {
             kv,
             prefix,
             revoked,
+            first_read,
             _watcher: AbortOnDropHandle::new(tokio::spawn(following)),
+        }
+    }
+
+    /// Keeps a process that has just started from accepting revoked tokens, unless the store is down.
+    pub(crate) async fn wait_for_first_read(&self) {
+        if !self.first_read.is_cancelled() {
+            let _store_is_down = timeout(FIRST_READ_TIMEOUT, self.first_read.cancelled()).await;
+            self.first_read.cancel();
         }
     }
 
@@ -104,16 +167,15 @@ impl Revocations {
 
     /// Reads from the store whether an id is revoked. This does not depend on the copy in memory,
     /// which is empty until the revocations are first read.
-    pub(crate) async fn is_stored(&self, id: RevocationId) -> Result<bool> {
-        let found = self.kv.range(request::get(key(&self.prefix, id))).await?;
-        Ok(!found.kvs.is_empty())
+    pub(crate) async fn is_stored(&self, stamp: Stamp) -> Result<bool> {
+        stamp.is_revoked(&*self.kv, &self.prefix).await
     }
 
     /// Revokes a token or a session for at least `ttl`. Its tokens must expire within this time.
     pub(crate) async fn add(&self, id: RevocationId, ttl: Duration) -> Result<()> {
         put(&*self.kv, &self.prefix, id, ttl).await?;
         // This process refuses the tokens at once, before it receives the event.
-        self.revoked.insert(id);
+        self.revoked.insert(id, ALL_GENERATIONS);
         Ok(())
     }
 }
@@ -161,18 +223,16 @@ pub async fn revoke(
     }
 }
 
-fn prefix(namespace: &str) -> String {
+pub(crate) fn prefix(namespace: &str) -> String {
     format!("/auth/v1/{namespace}/revoked/")
 }
 
-fn key(prefix: &str, id: RevocationId) -> String {
+pub(crate) fn key(prefix: &str, id: RevocationId) -> String {
     format!("{prefix}{}", BASE64_URL_SAFE_NO_PAD.encode(id.0))
 }
 
-async fn put(kv: &dyn Kv, prefix: &str, id: RevocationId, ttl: Duration) -> Result<()> {
-    let ttl = ttl.clamp(STORED_FOR_MIN, STORED_FOR_MAX);
-    let ttl_secs = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
-    let lease = kv.lease_grant(request::grant(ttl_secs)).await?.id;
+pub(crate) async fn put(kv: &dyn Kv, prefix: &str, id: RevocationId, ttl: Duration) -> Result<()> {
+    let lease = grant(kv, ttl.max(STORED_FOR_MIN)).await?;
     let put = PutRequest {
         lease,
         ..request::put(key(prefix, id), "")
@@ -181,12 +241,19 @@ async fn put(kv: &dyn Kv, prefix: &str, id: RevocationId, ttl: Duration) -> Resu
     Ok(())
 }
 
+/// Creates a lease, with the longest TTL if `ttl` exceeds that.
+pub(crate) async fn grant(kv: &dyn Kv, ttl: Duration) -> Result<i64> {
+    let ttl_secs = i64::try_from(ttl.min(STORED_FOR_MAX).as_secs()).unwrap_or(i64::MAX);
+    Ok(kv.lease_grant(request::grant(ttl_secs)).await?.id)
+}
+
 struct WatchTask {
     kv: Arc<dyn Kv>,
     prefix: String,
     revoked: Arc<RevokedIds>,
     /// Whether no read has succeeded or failed yet.
     is_first_read: bool,
+    first_read: CancellationToken,
 }
 
 #[async_trait]
@@ -197,9 +264,10 @@ impl Follower for WatchTask {
             .kv
             .range(request::get_prefix(self.prefix.clone()))
             .await?;
-        let keys = response.kvs.iter().map(|kv| kv.view().key);
-        let ids = keys.filter_map(|key| self.parse(&key)).collect();
-        self.revoked.replace(ids, &previous);
+        let entries = response.kvs.iter().map(|kv| kv.view());
+        let ids = entries.filter_map(|kv| Some((self.parse(&kv.key)?, generation(&kv.value))));
+        self.revoked.replace(ids.collect(), &previous);
+        self.first_read.cancel();
         self.is_first_read = false;
         let next = response.header.unwrap_or_default().revision + 1;
         let request = WatchCreateRequest {
@@ -211,10 +279,14 @@ impl Follower for WatchTask {
 
     async fn apply(&mut self, events: Vec<Event>) -> Result<()> {
         for event in events {
-            let key = event.kv().map(|kv| kv.view().key).unwrap_or_default();
-            let Some(id) = self.parse(&key) else { continue };
+            let Some(kv) = event.kv().map(|kv| kv.view()) else {
+                continue;
+            };
+            let Some(id) = self.parse(&kv.key) else {
+                continue;
+            };
             match event.kind() {
-                EventType::Put => self.revoked.insert(id),
+                EventType::Put => self.revoked.insert(id, generation(&kv.value)),
                 EventType::Delete => self.revoked.remove(id),
             }
         }

@@ -1,7 +1,7 @@
 //! [`RevokedIds`]: the revoked tokens and sessions that this process knows.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     sync::atomic::{AtomicU64, Ordering},
 };
 
@@ -9,10 +9,13 @@ use parking_lot::RwLock;
 
 use crate::{Identity, open_streams::OpenStreams, revocations::RevocationId};
 
+/// The generation of each revocation.
+type Generations = HashMap<RevocationId, u64>;
+
 /// The ids of revoked tokens and sessions. A new id ends the open streams of its token or session.
 #[derive(Default)]
 pub(crate) struct RevokedIds {
-    ids: RwLock<HashSet<RevocationId>>,
+    ids: RwLock<Generations>,
     /// Changes when ids are added; 0 until then. A token is looked up once for each version, so most
     /// requests do not take the lock, which all threads share.
     version: AtomicU64,
@@ -27,11 +30,18 @@ impl RevokedIds {
             return false;
         }
         let ids = self.ids.read();
-        let is_revoked = identity.revocation_ids().any(|id| ids.contains(&id));
+        let is_revoked = identity
+            .stamps()
+            .any(|stamp| Some(&stamp.generation) < ids.get(&stamp.id));
         if !is_revoked {
             identity.unrevoked_in().store(version, Ordering::Relaxed);
         }
         is_revoked
+    }
+
+    /// The lowest generation that is not revoked for an id.
+    pub(crate) fn generation(&self, id: RevocationId) -> u64 {
+        self.ids.read().get(&id).copied().unwrap_or_default()
     }
 
     /// Starts a new version. Must be called after ids were added, with the lock still held.
@@ -52,12 +62,12 @@ impl RevokedIds {
     }
 
     /// Adds an id, and ends the streams that it revokes.
-    pub(crate) fn insert(&self, id: RevocationId) {
+    pub(crate) fn insert(&self, id: RevocationId, generation: u64) {
         let mut known = self.ids.write();
-        known.insert(id);
+        known.insert(id, generation);
         self.advance_version();
         drop(known);
-        self.streams.end([id]);
+        self.streams.end([(id, generation)]);
     }
 
     /// Removes an id that is no longer needed, because its tokens have expired.
@@ -66,16 +76,16 @@ impl RevokedIds {
     }
 
     /// A copy of all ids.
-    pub(crate) fn snapshot(&self) -> HashSet<RevocationId> {
+    pub(crate) fn snapshot(&self) -> Generations {
         self.ids.read().clone()
     }
 
     /// Replaces the ids with those that were read from the store, and ends the streams that they revoke.
     /// `previous` is a snapshot from before the read. Ids that this process has added since then stay,
     /// because the read can lack them.
-    pub(crate) fn replace(&self, mut ids: HashSet<RevocationId>, previous: &HashSet<RevocationId>) {
+    pub(crate) fn replace(&self, mut ids: Generations, previous: &Generations) {
         let mut known = self.ids.write();
-        ids.extend(known.difference(previous));
+        ids.extend(known.iter().filter(|(id, _)| !previous.contains_key(id)));
         known.clone_from(&ids);
         self.advance_version();
         drop(known);
@@ -104,6 +114,7 @@ mod tests {
             expires: 0,
             token_revocation_id: Some(id(token)),
             session_revocation_id: Some(id(session)),
+            subject_stamps: None,
         })
     }
 
@@ -118,10 +129,10 @@ mod tests {
         assert_eq!(poll!(&mut first), Poll::Pending);
         assert_eq!(poll!(&mut second), Poll::Pending);
         assert_eq!(poll!(&mut other), Poll::Pending);
-        revoked.insert(id("a"));
+        revoked.insert(id("a"), 1);
         assert_eq!(poll!(&mut first), Poll::Ready(()));
         assert_eq!(poll!(&mut second), Poll::Pending);
-        revoked.replace(HashSet::from([id("one")]), &revoked.snapshot());
+        revoked.replace(HashMap::from([(id("one"), 1)]), &revoked.snapshot());
         assert_eq!(poll!(&mut second), Poll::Ready(()));
         assert_eq!(poll!(&mut other), Poll::Pending);
     }
@@ -131,29 +142,29 @@ mod tests {
         let revoked = RevokedIds::default();
         let (first, second) = (identity("a", "one"), identity("b", "two"));
         let found = || [&first, &second].map(|identity| revoked.contains(identity));
-        revoked.insert(id("c"));
+        revoked.insert(id("c"), 1);
         assert_eq!(found(), [false, false]);
-        revoked.insert(id("a"));
+        revoked.insert(id("a"), 1);
         assert_eq!([found(), found()], [[true, false]; 2]);
-        revoked.replace(HashSet::from([id("two")]), &revoked.snapshot());
+        revoked.replace(HashMap::from([(id("two"), 1)]), &revoked.snapshot());
         assert_eq!(found(), [false, true]);
     }
 
     #[test]
     fn an_id_that_is_added_while_the_store_is_read_stays() {
         let revoked = RevokedIds::default();
-        revoked.insert(id("expired"));
+        revoked.insert(id("expired"), 1);
         let previous = revoked.snapshot();
-        revoked.insert(id("new"));
-        revoked.replace(HashSet::from([id("stored")]), &previous);
-        let expected = HashSet::from([id("new"), id("stored")]);
+        revoked.insert(id("new"), 1);
+        revoked.replace(HashMap::from([(id("stored"), 1)]), &previous);
+        let expected = HashMap::from([(id("new"), 1), (id("stored"), 1)]);
         assert_eq!(revoked.snapshot(), expected);
     }
 
     #[tokio::test]
     async fn a_stream_that_is_added_after_the_revocation_ends() {
         let revoked = RevokedIds::default();
-        revoked.insert(id("one"));
+        revoked.insert(id("one"), 1);
         revoked.wait_until_revoked(&identity("a", "one")).await;
     }
 

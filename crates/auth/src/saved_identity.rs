@@ -6,7 +6,10 @@ use catena_middleware::{Error, Result};
 use http::HeaderValue;
 use serde::{Deserialize, Serialize};
 
-use crate::{Authenticator, Identity, SCOPE_MISSING, TOKEN_INVALID, revocations::RevocationId};
+use crate::{
+    Authenticator, Identity, SCOPE_MISSING, TOKEN_INVALID,
+    revocations::{RevocationId, Stamp},
+};
 
 /// An identity in a form that can be stored. It contains no token: when the request runs, the
 /// process signs a new token.
@@ -22,6 +25,9 @@ pub struct SavedIdentity {
     token_id: Option<RevocationId>,
     /// The id that revokes the session of the token. Only tokens from a login have it.
     session_id: Option<RevocationId>,
+    /// The stamps for the account and for the subject.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    subject_stamps: Option<[Stamp; 2]>,
 }
 
 impl Authenticator {
@@ -36,6 +42,7 @@ impl Authenticator {
             scopes: identity.scopes().to_vec(),
             token_id: identity.claims().token_revocation_id,
             session_id: identity.claims().session_revocation_id,
+            subject_stamps: identity.claims().subject_stamps,
         })
     }
 
@@ -43,7 +50,7 @@ impl Authenticator {
     /// `Authorization` with the token, for calls to other services.
     ///
     /// The client's token may have expired meanwhile. Fails if it or its session was revoked, or if
-    /// the account was deleted or has lost a scope.
+    /// the account was deleted or replaced.
     pub async fn restore(
         &self,
         saved: &SavedIdentity,
@@ -51,7 +58,9 @@ impl Authenticator {
     ) -> Result<(Identity, HeaderValue)> {
         let settings = self.settings()?;
         self.check(saved).await?;
-        let token = settings.sign(&saved.subject, &saved.scopes, ttl)?;
+        let generation = saved.subject_stamps.map(|[account, _]| account.generation);
+        let token =
+            settings.sign_for_login(&saved.subject, &saved.scopes, ttl, None, generation)?;
         let identity = self.verify(&token).await?;
         if identity.issuer() != saved.issuer {
             // The new token has another issuer, for which the same name can mean another person.
@@ -64,11 +73,19 @@ impl Authenticator {
 
     /// Checks that the client still has the rights in a saved identity.
     async fn check(&self, saved: &SavedIdentity) -> Result<()> {
-        for id in saved.token_id.into_iter().chain(saved.session_id) {
-            if self.is_revoked(id).await? {
+        self.check_account(saved).await?;
+        let ids = saved.token_id.into_iter().chain(saved.session_id);
+        let mut stamps: Vec<_> = ids.map(|id| id.at(0)).collect();
+        stamps.extend(saved.subject_stamps.into_iter().flatten());
+        for stamp in stamps {
+            if self.is_revoked(stamp).await? {
                 return Err(Error::of(&TOKEN_INVALID).with_source("the token was revoked"));
             }
         }
+        Ok(())
+    }
+
+    async fn check_account(&self, saved: &SavedIdentity) -> Result<()> {
         if saved.session_id.is_none() || !self.has_login() {
             // The token was not issued for an account.
             return Ok(());
@@ -98,6 +115,7 @@ mod tests {
             scopes: vec!["admin".to_owned()],
             token_id: None,
             session_id: None,
+            subject_stamps: None,
         };
         let stored = serde_json::to_value(&saved).unwrap();
         let expected = json!({

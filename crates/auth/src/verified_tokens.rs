@@ -109,6 +109,7 @@ mod tests {
             expires,
             token_revocation_id: None,
             session_revocation_id: None,
+            subject_stamps: None,
         })
     }
 

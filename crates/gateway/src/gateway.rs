@@ -8,7 +8,7 @@ use axum::{
     middleware::{Next, from_fn, map_response},
     response::{IntoResponse, Redirect, Response},
 };
-use catena_app::{ForwardedResponse, ProcessState, Service, auth::Operation};
+use catena_app::{ForwardedResponse, ProcessState, Service};
 use catena_middleware::{
     Health, Limits, RouteLimits,
     admit::{body::BodyLimits, host::Hosts},
@@ -18,6 +18,7 @@ use catena_middleware::{
     observe::RequestMetrics,
 };
 use catena_telemetry::metrics::Registry;
+use futures_util::FutureExt;
 use http::{Method, Request, StatusCode, Uri};
 use tower::{ServiceExt, util::MapRequestLayer};
 
@@ -107,6 +108,9 @@ pub fn definition(users: UserClient, more: Router, live: Option<LiveFeatures>) -
     };
     let router: Router = routes::router().with_state(users).merge(more);
     let finder = route_finder(router.clone());
+    if let Some(live) = &live {
+        live.routing.served.get_or_init(|| served_groups(&finder));
+    }
     let router = router
         .fallback(move |method: Method, uri: Uri| route_not_found(method, uri, finder.clone()))
         .method_not_allowed_fallback(method_not_allowed);
@@ -119,14 +123,24 @@ pub fn definition(users: UserClient, more: Router, live: Option<LiveFeatures>) -
             .cors(live.web.cors.clone())
             .compression(live.web.compression),
     };
-    let service = service
+    service
         .forms_below(nacos::PREFIX)
-        .operations(Operation::of_user_service())
-        .operations(Operation::of_chat_service());
-    let access = routes::access::rules().into_iter();
-    access.fold(service, |service, (path, access)| {
-        service.access(path, access)
-    })
+        .map_access(routes::access::with_defaults)
+}
+
+/// The groups of the table in which a [`route_finder`] has a route.
+fn served_groups(finder: &Router) -> Vec<Group> {
+    let finder = finder.clone().fallback(async || StatusCode::NOT_FOUND);
+    let served = routes::DOCUMENTED.iter().filter_map(|route| {
+        let request = Request::get(route.path.replace(['{', '}'], "")).method(route.method);
+        let request = request.body(Body::empty()).ok()?;
+        // The finder calls no handler, so it never waits.
+        let Ok(response) = finder.clone().oneshot(request).now_or_never()?;
+        (response.status() == StatusCode::NO_CONTENT).then_some(route.group)
+    });
+    let mut groups: Vec<_> = served.collect();
+    groups.dedup();
+    groups
 }
 
 /// A router that responds with 204 where the given one has a route, and otherwise with 404. It does

@@ -53,6 +53,6 @@ pub use live::{LiveFeatureSettings, LiveFeatures};
 #[doc(hidden)]
 pub use module::GatewayModule;
 #[doc(hidden)]
-pub use routes::access::annotated_operations;
+pub use routes::access::{annotated_operations, explain_access};
 pub use transcode::annotated_routes;
 pub use user_client::UserClient;

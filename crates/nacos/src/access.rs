@@ -7,8 +7,8 @@
 //! | `nacos-read:dev` | reading in this namespace |
 //! | `nacos:*`, `nacos-read:*` | the same in all namespaces |
 //!
-//! A rule for the path in the settings for authentication replaces `admin`. The rule applies to gRPC
-//! too: each request counts as the HTTP request with the same effect.
+//! A rule that names the path in the settings for authentication replaces `admin`; a broad rule applies
+//! in addition. Rules apply to gRPC too: each request counts as the HTTP request with the same effect.
 //!
 //! The gateway's middleware cannot do these checks, because clients send their token in a form or in
 //! a message, and the rights depend on its parameters.
@@ -22,8 +22,8 @@ use axum::{
     response::Response,
 };
 use catena_app::{
-    Access, Identity,
-    auth::{Authenticator, SCOPE_MISSING, TOKEN_MISSING},
+    Identity,
+    auth::{Authenticator, RequestHosts, SCOPE_MISSING, TOKEN_MISSING},
 };
 use catena_config::DocumentName;
 use catena_middleware::{admit::body, error::Error};
@@ -69,24 +69,20 @@ impl Guard {
         self: &Arc<Self>,
         method: &Method,
         path: &str,
+        hosts: &RequestHosts,
         token: Option<&str>,
     ) -> std::result::Result<Rights, Error> {
-        let required = match self.authenticator.configured_access(method, path)? {
-            Some(Access::Public | Access::PublicPage) => return Ok(Rights::All),
-            Some(Access::Token { scopes }) => Some(scopes),
-            None => None,
-        };
+        let (required, is_named) = self.authenticator.configured_access(method, path, hosts)?;
+        if is_named && !required.needs_token {
+            return Ok(Rights::All);
+        }
         let token = token.ok_or_else(|| Error::of(&TOKEN_MISSING))?;
         let identity = self.authenticator.verify(token).await?;
         let is_admin = identity.has_scope(ADMIN);
         let is_limited = !is_admin && namespaces(&identity, false).next().is_some();
-        let is_admitted = match &required {
-            Some(scopes) => scopes.is_empty() || scopes.iter().any(|it| identity.has_scope(it)),
-            None => is_admin || is_limited,
-        };
-        if !is_admitted {
-            let scopes = required.map_or_else(|| ADMIN.to_owned(), |scopes| scopes.join(" "));
-            return Err(Error::of(&SCOPE_MISSING).with_metadata("scope", scopes));
+        required.check(&identity)?;
+        if !is_named && !is_admin && !is_limited {
+            return Err(Error::of(&SCOPE_MISSING).with_metadata("scope", ADMIN));
         }
         let is_write = !method.is_safe() && path != LISTEN_TO_CONFIGS.path;
         Ok(match is_limited {
@@ -173,7 +169,8 @@ pub(crate) async fn authorize(
             .or_else(|_| Params::new(&parts, &[]))?
             .condition(TOKEN)?,
     };
-    let rights = guard.rights(&parts.method, parts.uri.path(), token.as_deref());
+    let hosts = RequestHosts::new(&parts.uri, &parts.headers);
+    let rights = guard.rights(&parts.method, parts.uri.path(), &hosts, token.as_deref());
     let rights = rights.await.map_err(|error| match error.code() {
         // Clients of Nacos log in again after this status.
         401 if is_nacos_token && token.is_some() => {

@@ -20,6 +20,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(scopes_limit_accounts_to_a_namespace_and_to_reading),
     case!(access_rules_apply_to_grpc_too),
     case!(revoked_token_ends_its_stream),
+    case!(deleted_account_loses_its_stream),
     case!(registration_with_an_expired_token_ends_its_stream),
 ];
 
@@ -75,7 +76,7 @@ async fn is_refused(client: &NacosClient, kind: &str, request: Value) -> Result<
 }
 
 async fn scopes_limit_accounts_to_a_namespace_and_to_reading(fixture: &Fixture) -> Result<()> {
-    let (gateway, _dir) = start(fixture, "").await?;
+    let (gateway, _dir) = start(fixture, "{ path: '/{*rest}', public: true }").await?;
     let dev = format!("{}-dev", fixture.namespace());
     let writer = gateway
         .connect_with("writer", &format!("nacos:{dev}"))
@@ -214,6 +215,18 @@ async fn revoked_token_ends_its_stream(fixture: &Fixture) -> Result<()> {
         .await
         .err()
         .context("no push is expected")?;
+    ensure!(ended.to_string() == "the stream has ended", "{ended}");
+    Ok(())
+}
+
+async fn deleted_account_loses_its_stream(fixture: &Fixture) -> Result<()> {
+    let (gateway, _dir) = start(fixture, "").await?;
+    let mut client = gateway.connect_with("shop", "admin").await?;
+    client.ok("Instance", registration("shop", 1)).await?;
+    let accounts = Accounts::new(gateway.app.kv(), gateway.app.namespace());
+    accounts.delete("shop").await?;
+    let ended = client.push(|_| false).await.err();
+    let ended = ended.context("no push is expected")?;
     ensure!(ended.to_string() == "the stream has ended", "{ended}");
     Ok(())
 }

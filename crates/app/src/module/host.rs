@@ -236,6 +236,7 @@ impl Context<'_> {
         }
         let layouts = parse::layouts(settings.text(LAYOUTS.name));
         Ok(service
+            .map_access(|rules| rules.with_own_endpoint("/{*rest}"))
             .advertise(settings.get(&ADVERTISE))
             .id(settings.get(&ID))
             .layouts(layouts.map_err(StartError::Setting)?)

@@ -84,7 +84,8 @@ static PROCESS: [Field; 28] = [
         get: |s| s.attributes.zone.clone().unwrap_or_default(), set: |s, text| s.attributes.zone = optional(text) },
     Field { topic: "Access", key: Key::boolean("insecure", "Allow access from other machines without authentication, with any Host header"),
         get: |s| s.is_insecure.to_string(), set: |s, text| s.is_insecure = text == "true" },
-    Field { topic: "Access", key: Key::new("auth", "FILE", "Require a token for requests, with the settings in the table [auth] of this file; with `store` instead of a file, the settings are in the configuration documents of the application named `auth`"),
+    Field { topic: "Access", key: Key::new("auth", "FILE", "Require a token for requests, with the settings in the table [auth] of this file; with `store` instead of a file, the settings are in the configuration documents of the application named `auth`")
+            .parse(AuthSource::check),
         get: |_| String::new(), set: |s, text| s.auth = AuthSource::parse(text) },
     Field { topic: "Access", key: Key::new("trusted-proxies", "NETWORKS", "Addresses and networks of the proxies whose X-Forwarded-For has the client's address, separated by commas, such as 127.0.0.1,10.0.0.0/8; none trusts no proxy")
             .parse(|text| text.parse::<TrustedProxies>().map(|_| text.to_owned())),

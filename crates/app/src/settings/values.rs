@@ -231,7 +231,11 @@ impl Values {
     /// Reads environment variables. An empty variable counts as not set. A variable with the
     /// prefix `CATENA_` that is neither a setting nor accepted by `is_known` gives a warning.
     pub fn read_variables(&mut self, variables: &[(String, String)], is_known: fn(&str) -> bool) {
-        let is_set = |(_, text): &&(String, String)| !catena_text::trim(text).is_empty();
+        // An empty `CATENA_AUTH` would leave a process open, so it is kept for `check` to refuse.
+        let lacks_auth = self.given("auth").is_none();
+        let is_set = |(name, text): &&(String, String)| {
+            !catena_text::trim(text).is_empty() || (lacks_auth && name == "CATENA_AUTH")
+        };
         for (name, text) in variables.iter().filter(is_set) {
             if name == CONFIG_KEY_VARIABLE {
                 self.config_key = Some(text.clone());

@@ -1,14 +1,19 @@
 //! Who may send which request.
 //!
-//! - [`AccessRules`]: rules by path and method;
+//! - [`AccessRules`]: rules by path, host and method;
+//! - [`is_broad`]: the paths that name none of Catena's own endpoints;
 //! - [`Operation`]: the REST routes and gRPC methods that share their rules;
 //! - [`Requirement`]: what all rules together demand of one request.
 
+mod broad;
+mod hosts;
 mod operation;
 mod requirement;
 mod rules;
 
+pub use broad::is_broad;
+pub use hosts::RequestHosts;
 pub use operation::Operation;
-pub(crate) use requirement::Requirement;
+pub use requirement::Requirement;
 pub(crate) use rules::user_managers;
 pub use rules::{Access, AccessRules};

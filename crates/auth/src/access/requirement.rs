@@ -1,82 +1,145 @@
 //! [`Requirement`]: what the access rules demand of a request.
+//!
+//! The rules are in three layers: the settings, the defaults of the program, and those of all programs.
+//! The first layer with a rule for the request decides. Two kinds of rules only add their demand, and
+//! leave the decision to the next rule: a rule that is not understood, and a [broad](super::is_broad)
+//! rule that matches one of Catena's own endpoints.
+
+use std::fmt::{self, Display};
 
 use catena_middleware::{Error, Result, chain::RouteRules, path::Spelling, protocol::is_websocket};
 use http::{Method, Request};
 
-use super::{Access, AccessRules};
-use crate::{AuthSettings, Identity, SCOPE_MISSING};
+use super::{Access, AccessRules, RequestHosts, rules::Rule};
+use crate::{AuthSettings, BuiltInRoute, Identity, SCOPE_MISSING};
 
 /// The token that a request needs. It must satisfy the rules for all spellings of the request, and for
 /// all paths of its operation.
 #[derive(Debug, Default)]
-pub(crate) struct Requirement {
-    pub(crate) needs_token: bool,
+pub struct Requirement {
+    /// Whether a request without a token is refused.
+    pub needs_token: bool,
     /// The token needs one scope of each list.
     scopes: Vec<Vec<String>>,
+    /// A line for each rule that applies; `None` unless they are shown.
+    reasons: Option<Vec<String>>,
 }
 
 /// The rules for one request.
-struct Rules<'a> {
+struct Rules<'a, B> {
+    request: &'a Request<B>,
     settings: Option<&'a AuthSettings>,
     own: &'a AccessRules,
     common: &'a AccessRules,
     has_configured_route: bool,
-    /// Whether the path has a handler that checks tokens itself.
-    is_checked_by_handler: bool,
 }
 
 impl Requirement {
-    /// Finds the requirement for a request. If the settings have no rule for it, the rules in `own`
+    /// An empty requirement that also displays the rules that are added to it.
+    pub fn with_reasons() -> Self {
+        Self {
+            reasons: Some(Vec::new()),
+            ..Self::default()
+        }
+    }
+
+    /// Adds the rules for a request. If the settings have no rule for it, the rules in `own`
     /// apply, then those in `common`. Fails if the request has too many spellings.
-    pub(crate) fn of<B>(
+    pub fn add_request<B>(
+        &mut self,
         request: &Request<B>,
         settings: Option<&AuthSettings>,
         own: &AccessRules,
         common: &AccessRules,
-    ) -> Result<Self> {
+    ) -> Result<()> {
         let rules = Rules {
+            request,
             settings,
             own,
             common,
             has_configured_route: request.extensions().get::<RouteRules>().is_some(),
-            is_checked_by_handler: own.is_checked_by_handler(request.uri().path()),
         };
         // The rules in `common` that have capitals are public, so they demand nothing.
         let has_capitals =
             own.has_capitals() || settings.is_some_and(|settings| settings.access.has_capitals());
-        let mut requirement = Self::default();
         let others = Spelling::others(request, has_capitals)?;
-        for spelling in [&Spelling::of(request)].into_iter().chain(&others) {
-            rules.for_spelling(spelling, |access| match access {
-                Access::Public => {}
-                Access::PublicPage => requirement.needs_token |= is_websocket(request.headers()),
-                Access::Token { scopes } => requirement.add(scopes),
-            });
+        let hosts = settings.map(|settings| settings.access.hosts_of(request));
+        for host in hosts.unwrap_or_default().iter() {
+            for spelling in [&Spelling::of(request)].into_iter().chain(&others) {
+                rules.for_spelling(spelling, host, self);
+            }
+            rules.for_operation(host, self);
         }
-        rules.for_operation(request, &mut requirement);
-        Ok(requirement)
+        Ok(())
     }
 
-    /// What the rule in the settings for a gRPC method demands. A catch-all is no rule for the method.
-    pub(crate) fn of_grpc_method(path: &str, settings: Option<&AuthSettings>) -> Self {
-        let mut requirement = Self::default();
-        let rule = settings.and_then(|it| it.access.find_specific(&Method::POST, path));
-        if let Some(Access::Token { scopes }) = rule {
-            requirement.add(scopes);
+    /// Adds the rule in the settings for a gRPC method that a request calls. A catch-all is no rule for
+    /// the method.
+    pub fn add_grpc_method<B>(
+        &mut self,
+        path: &str,
+        request: &Request<B>,
+        settings: Option<&AuthSettings>,
+    ) {
+        let Some(AuthSettings { access, .. }) = settings else {
+            return;
+        };
+        for host in access.hosts_of(request).iter() {
+            for rule in access.find_specific(&Method::POST, path, host) {
+                self.add_demand_of(rule);
+            }
         }
-        requirement
+    }
+
+    /// What the settings demand at an own endpoint whose handler checks tokens itself, and whether they
+    /// replace the default of that handler.
+    pub(crate) fn of_handler(
+        access: &AccessRules,
+        spelling: &Spelling<'_>,
+        hosts: &RequestHosts,
+    ) -> (Self, bool) {
+        let (mut requirement, mut replaces_default) = (Self::default(), true);
+        for host in hosts.iter() {
+            let mut is_named = false;
+            for rule in access.find_all(spelling, host) {
+                requirement.add_demand_of(rule);
+                is_named |= rule.names_endpoint();
+            }
+            replaces_default &= is_named;
+        }
+        (requirement, replaces_default)
     }
 
     /// Requires a token with one of these scopes, or any token if the list is empty.
-    fn add(&mut self, scopes: &[String]) {
+    pub fn add(&mut self, scopes: &[String], source: &dyn Display) {
         self.needs_token = true;
         if !scopes.is_empty() && !self.scopes.iter().any(|known| known == scopes) {
             self.scopes.push(scopes.to_vec());
         }
+        self.explain(|| match scopes {
+            [] => format!("{source} requires a valid token"),
+            scopes => format!("{source} requires {}", one_of(scopes)),
+        });
+    }
+
+    fn add_demand_of(&mut self, rule: &Rule) {
+        if let Access::Token { scopes } = &rule.access {
+            self.add(scopes, rule);
+        }
+    }
+
+    /// Adds a line to the reasons, if they are shown.
+    pub fn explain(&mut self, reason: impl FnOnce() -> String) {
+        if let Some(reasons) = &mut self.reasons {
+            let reason = reason();
+            if !reasons.contains(&reason) {
+                reasons.push(reason);
+            }
+        }
     }
 
     /// Fails if a token lacks a scope.
-    pub(crate) fn check(&self, identity: &Identity) -> Result<()> {
+    pub fn check(&self, identity: &Identity) -> Result<()> {
         let is_met = |scopes: &[String]| scopes.iter().any(|scope| identity.has_scope(scope));
         match self.scopes.iter().find(|scopes| !is_met(scopes)) {
             Some(scopes) => Err(Error::of(&SCOPE_MISSING).with_metadata("scope", scopes.join(" "))),
@@ -85,55 +148,125 @@ impl Requirement {
     }
 }
 
-impl Rules<'_> {
-    /// Calls `demand` with the rules for a spelling. There are several only if their paths differ in
-    /// letter case alone.
-    fn for_spelling(&self, spelling: &Spelling<'_>, mut demand: impl FnMut(&Access)) {
-        // A configured route can have the path of a public page, but it leads to another service. So
-        // the rules that make these pages public do not apply to it.
-        let allows_public = !self.has_configured_route;
-        let configured = self.settings.map(|settings| (&settings.access, true));
-        let defaults = [(self.own, allows_public), (self.common, allows_public)];
-        let has_defaults = self.has_configured_route || !self.is_checked_by_handler;
-        let defaults = defaults.into_iter().filter(|_| has_defaults);
-        for (rules, allows_public) in configured.into_iter().chain(defaults) {
-            let found = rules.find_all(spelling);
-            let found = found.filter(|rule| allows_public || matches!(rule, Access::Token { .. }));
-            let mut found = found.peekable();
-            if found.peek().is_some() {
-                return found.for_each(demand);
+fn one_of(scopes: &[String]) -> String {
+    format!("the scope {}", scopes.join(" or "))
+}
+
+/// Who may send the request, and an indented line for each reason.
+impl Display for Requirement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scopes: Vec<_> = self.scopes.iter().map(|scopes| one_of(scopes)).collect();
+        match (self.needs_token, scopes.is_empty()) {
+            (false, _) => f.write_str("anyone, without a token")?,
+            (true, true) => f.write_str("any valid token")?,
+            (true, false) => write!(f, "a token with {}", scopes.join(", and "))?,
+        }
+        let mut reasons = self.reasons.iter().flatten();
+        reasons.try_for_each(|reason| write!(f, "\n  {reason}"))
+    }
+}
+
+impl<B> Rules<'_, B> {
+    fn for_spelling(&self, spelling: &Spelling<'_>, host: &str, requirement: &mut Requirement) {
+        if let Some(settings) = self.settings {
+            let rules = settings.access.find_all(spelling, host);
+            if self.apply(rules, Self::is_own_endpoint, requirement) {
+                return;
             }
         }
-        if has_defaults {
-            demand(&Access::Token { scopes: Vec::new() });
+        if !self.has_configured_route && self.own.is_checked_by_handler(self.request.uri().path()) {
+            return;
         }
+        // A configured route can have the path of a public page, but it leads to another service. So
+        // the rules that make these pages public do not apply to it.
+        let applies = |rule: &&Rule| {
+            !self.has_configured_route || matches!(rule.access, Access::Token { .. })
+        };
+        for defaults in [self.own, self.common] {
+            let rules = defaults.find_all(spelling, host).filter(applies);
+            if self.apply(rules, Self::is_common_endpoint, requirement) {
+                return;
+            }
+        }
+        requirement.add(&[], &"the default");
+    }
+
+    /// Adds the rules of one layer, and returns whether one of them decides. A broad rule does not
+    /// decide for a request that `is_protected`.
+    fn apply<'r>(
+        &self,
+        rules: impl Iterator<Item = &'r Rule>,
+        is_protected: fn(&Self) -> bool,
+        requirement: &mut Requirement,
+    ) -> bool {
+        let mut is_decided = false;
+        for rule in rules {
+            requirement.add_demand_of(rule);
+            if !rule.is_understood() {
+                requirement.explain(|| format!("{rule} has a mistake, and allows nothing"));
+            } else if !rule.names_endpoint() && is_protected(self) {
+                requirement.explain(|| {
+                    format!("{rule} does not name this endpoint of Catena, and cannot open it")
+                });
+            } else {
+                is_decided = true;
+                match rule.access {
+                    Access::PublicPage if is_websocket(self.request.headers()) => {
+                        requirement.add(&[], rule)
+                    }
+                    Access::Public | Access::PublicPage => {
+                        requirement.explain(|| format!("{rule} makes it public"))
+                    }
+                    Access::Token { .. } => {}
+                }
+            }
+        }
+        is_decided
+    }
+
+    /// Whether the request is for an endpoint that every program has, such as `/metrics`.
+    fn is_common_endpoint(&self) -> bool {
+        let (method, path) = (self.request.method(), self.request.uri().path());
+        !self.has_configured_route && self.common.find(method, path).is_some()
+    }
+
+    /// Whether Catena itself or a built-in service answers the request.
+    fn is_own_endpoint(&self) -> bool {
+        let (request, has_route) = (self.request, self.has_configured_route);
+        let mut operations = self.own.operations().iter();
+        self.is_common_endpoint()
+            || (!has_route
+                && self
+                    .own
+                    .is_own_endpoint(request.method(), request.uri().path()))
+            || request.extensions().get::<BuiltInRoute>().is_some()
+            || operations.any(|operation| operation.find(request, has_route).is_some())
     }
 
     /// Adds the rules in the settings for the other paths of the request's operation. They only add
     /// demands: a public rule opens no path other than its own.
-    fn for_operation<B>(&self, request: &Request<B>, requirement: &mut Requirement) {
+    fn for_operation(&self, host: &str, requirement: &mut Requirement) {
         let mut operations = self.own.operations().iter();
         let found = operations.find_map(|operation| {
-            let sent = operation.find(request, self.has_configured_route)?;
+            let sent = operation.find(self.request, self.has_configured_route)?;
             Some((operation, sent))
         });
         let (Some((operation, sent)), Some(settings)) = (found, self.settings) else {
             return;
         };
-        let find = |method: &Method, path: &str| settings.access.find_specific(method, path);
+        let find = |method: &Method, path: &str| settings.access.find_specific(method, path, host);
         // The path of the request can have a rule of its own, such as `/users/7`.
-        let own_rule = find(sent.0, request.uri().path());
+        let own_rules = find(sent.0, self.request.uri().path());
         let others = operation.requests().filter(|other| *other != sent);
-        let others = others.filter_map(|(method, path)| find(method, path));
-        let mut has_rule = own_rule.is_some();
-        for access in own_rule.into_iter().chain(others) {
-            if let Access::Token { scopes } = access {
-                requirement.add(scopes);
-                has_rule = true;
-            }
+        let others = others.flat_map(|(method, path)| find(method, path));
+        let others = others.filter(|rule| matches!(rule.access, Access::Token { .. }));
+        let mut has_rule = false;
+        for rule in own_rules.into_iter().chain(others) {
+            requirement.add_demand_of(rule);
+            has_rule |= rule.names_endpoint();
         }
         if !has_rule && operation.manages_users && !settings.user_managers.is_empty() {
-            requirement.add(&settings.user_managers);
+            requirement.add(&settings.user_managers, &"the setting auth.manage-users");
         }
     }
 }

@@ -1,15 +1,17 @@
 //! [`AccessRules`]: who may call which path.
 
+use std::fmt;
+
 use catena_middleware::{
     admit::target::normalize,
     path::{CheckedRules, Methods, PathPattern, PathRules, RuleCheck, Spelling},
 };
 use catena_util::de::{invalid, value};
-use http::Method;
+use http::{Method, Request};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use super::Operation;
+use super::{Operation, RequestHosts, hosts::RuleHosts, is_broad};
 
 /// Which token a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +36,7 @@ impl Access {
     }
 }
 
-/// Rules by path and method.
+/// Rules by path, host and method.
 ///
 /// A path is a pattern such as `/users/{id}`, or `/files/{*rest}` for `/files` and everything below
 /// it, or the name of a gRPC method: `/package.Service/Method`. Of the rules for the method of a
@@ -46,20 +48,17 @@ impl Access {
 /// overrides.
 #[derive(Clone, Debug, Default)]
 pub struct AccessRules {
-    rules: PathRules<Entry>,
+    rules: PathRules<Rule>,
+    /// Whether a rule names hosts.
+    has_hosts: bool,
+    /// The paths at which the program serves Catena's own endpoints.
+    own_endpoints: PathRules<()>,
     /// The operations of built-in services that the program serves.
     operations: Vec<Operation>,
     /// The rules that were read from settings.
     configured: CheckedRules<Rule>,
     /// The prefix of the paths whose handlers check tokens themselves.
     checked_by_handlers: Option<&'static str>,
-}
-
-#[derive(Clone, Debug)]
-struct Entry {
-    access: Access,
-    /// Whether the rule is in the settings, and is not a catch-all such as `/{*rest}`.
-    is_specific: bool,
 }
 
 impl AccessRules {
@@ -76,17 +75,35 @@ impl AccessRules {
     /// Panics if the path is invalid.
     #[must_use]
     pub fn with(mut self, path: &str, access: Access) -> Self {
-        let entry = Entry {
-            access,
-            is_specific: false,
+        let Some(pattern) = PathPattern::parse(&normalize(path)) else {
+            panic!("{path:?} is not a path such as /users/{{id}}");
         };
-        let is_valid = self.rules.set(path, entry);
-        assert!(is_valid, "{path:?} is not a path such as /users/{{id}}");
-        if let Some(warning) = PathPattern::parse(&normalize(path)).and_then(|path| path.warning())
-        {
+        if let Some(warning) = pattern.warning() {
             tracing::warn!(path, warning, "an access rule cannot work");
         }
+        let rule = Rule {
+            position: None,
+            path: pattern,
+            hosts: RuleHosts::default(),
+            methods: Vec::new(),
+            access,
+            check: RuleCheck::default(),
+        };
+        let _is_valid = self.rules.set(path, rule);
         self
+    }
+
+    /// Marks a path as one of Catena's own endpoints, which no [broad](is_broad) rule opens.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_own_endpoint(mut self, path: &str) -> Self {
+        let is_valid = self.own_endpoints.set(path, ());
+        assert!(is_valid, "{path:?} is not a path such as /users/{{id}}");
+        self
+    }
+
+    pub(super) fn is_own_endpoint(&self, method: &Method, path: &str) -> bool {
+        self.own_endpoints.find(method, path).is_some()
     }
 
     /// Adds operations of built-in services.
@@ -111,27 +128,57 @@ impl AccessRules {
             .is_some_and(|prefix| path.starts_with(prefix))
     }
 
-    /// The rule for a request.
-    pub(crate) fn find(&self, method: &Method, path: &str) -> Option<&Access> {
-        self.rules.find(method, path).map(|entry| &entry.access)
+    /// The rule for a request, among those for all hosts.
+    pub(super) fn find(&self, method: &Method, path: &str) -> Option<&Access> {
+        let rule = self.find_all(&Spelling::new(method, path), "").last()?;
+        rule.is_understood().then_some(&rule.access)
+    }
+
+    /// The hosts of a request, if the rules depend on them.
+    pub(crate) fn hosts_of<B>(&self, request: &Request<B>) -> RequestHosts {
+        match self.has_hosts {
+            true => RequestHosts::new(request.uri(), request.headers()),
+            false => RequestHosts::default(),
+        }
     }
 
     pub(crate) fn operations(&self) -> &[Operation] {
         &self.operations
     }
 
-    /// The rules for a spelling of a request.
+    /// The rules for a spelling of a request. A rule that is not understood hides no other rule.
     pub(super) fn find_all<'a>(
         &'a self,
-        spelling: &'a Spelling<'_>,
-    ) -> impl Iterator<Item = &'a Access> {
-        self.rules.find_all(spelling).map(|entry| &entry.access)
+        spelling: &Spelling<'_>,
+        host: &str,
+    ) -> impl Iterator<Item = &'a Rule> {
+        let rank = move |rule: &Rule| rule.hosts.rank(host);
+        let has_warnings = !self.warnings().is_empty();
+        let nearest = has_warnings.then(|| self.rules.find_ranked(spelling, rank));
+        let unclear = nearest
+            .into_iter()
+            .flatten()
+            .filter(|rule| !rule.is_understood());
+        let if_understood = move |rule: &Rule| rank(rule).filter(|_| rule.is_understood());
+        unclear.chain(self.rules.find_ranked(spelling, if_understood))
     }
 
-    /// The rule in the settings for a request, unless it is a catch-all.
-    pub(crate) fn find_specific(&self, method: &Method, path: &str) -> Option<&Access> {
-        let entry = self.rules.find(method, path)?;
-        entry.is_specific.then_some(&entry.access)
+    /// The rules for a request, except catch-alls such as `/{*rest}`.
+    pub(super) fn find_specific(&self, method: &Method, path: &str, host: &str) -> Vec<&Rule> {
+        let spelling = Spelling::new(method, path);
+        let rules = self.find_all(&spelling, host);
+        rules
+            .filter(|rule| rule.path.starts_with_literal())
+            .collect()
+    }
+
+    /// Whether a public rule names a request.
+    pub(crate) fn names_as_public<B>(&self, request: &Request<B>) -> bool {
+        let spelling = Spelling::of(request);
+        self.hosts_of(request).iter().all(|host| {
+            let mut rules = self.find_all(&spelling, host);
+            rules.any(|rule| rule.names_endpoint() && rule.access == Access::Public)
+        })
     }
 
     pub(super) fn has_capitals(&self) -> bool {
@@ -147,6 +194,9 @@ impl AccessRules {
     pub(crate) fn to_settings(&self) -> Value {
         let rules = self.configured.rules.iter().map(|rule| {
             let mut table = json!({ "path": rule.path.as_str() });
+            if !rule.hosts.0.is_empty() {
+                table["hosts"] = json!(rule.hosts.0);
+            }
             if !rule.methods.is_empty() {
                 table["methods"] = rule.methods.iter().map(Method::as_str).collect();
             }
@@ -160,13 +210,49 @@ impl AccessRules {
     }
 }
 
-/// A rule in the settings.
+/// A rule in the settings, or a default of the program.
 #[derive(Clone, Debug)]
-struct Rule {
+pub(super) struct Rule {
+    /// The index in the settings; `None` for a default.
+    position: Option<usize>,
     path: PathPattern,
+    hosts: RuleHosts,
     methods: Vec<Method>,
-    access: Access,
+    pub(super) access: Access,
     check: RuleCheck,
+}
+
+impl Rule {
+    pub(super) fn is_understood(&self) -> bool {
+        !self.check.has_warnings()
+    }
+
+    /// Whether the rule can replace the protection of one of Catena's own endpoints.
+    pub(super) fn names_endpoint(&self) -> bool {
+        self.is_understood() && !is_broad(&self.path)
+    }
+
+    /// Whether both rules name a host, for the same path and method.
+    fn repeats_host_of(&self, other: &Self) -> bool {
+        let is_shared = |method| other.methods.contains(method);
+        self.hosts.0.iter().any(|host| other.hosts.0.contains(host))
+            && (self.methods == other.methods || self.methods.iter().any(is_shared))
+            && self.path.shape() == other.path.shape()
+    }
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.position {
+            Some(position) => write!(f, "the rule auth.access.{position}")?,
+            None => f.write_str("the default")?,
+        }
+        write!(f, " for {}", self.path.as_str())?;
+        match self.hosts.0.is_empty() {
+            true => Ok(()),
+            false => write!(f, " on {}", self.hosts.0.join(", ")),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -176,6 +262,9 @@ struct Rule {
 )]
 struct Fields {
     path: String,
+    /// Routes call it `host`.
+    #[serde(default, alias = "host")]
+    hosts: RuleHosts,
     #[serde(default, deserialize_with = "method_names")]
     methods: Vec<String>,
     #[serde(default)]
@@ -237,7 +326,9 @@ impl Fields {
             check.warn("scopes", message);
         }
         Ok(Rule {
+            position: None,
             path,
+            hosts: self.hosts,
             methods: methods.into_list(),
             access: match self.public {
                 true => Access::Public,
@@ -252,25 +343,31 @@ impl Fields {
 
 impl<'de> Deserialize<'de> for AccessRules {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let configured = CheckedRules::new(Vec::<Rule>::deserialize(from)?, |rule| {
-            (rule.path.shape(), &mut rule.methods, &rule.check)
-        });
-        let configured = configured.map_err(|(first, second)| {
+        let repetition = |(first, second): (usize, usize)| {
             invalid::<D::Error>(&format!(
                 "one rule for each path and method (access.{second} repeats access.{first})"
             ))
-        })?;
+        };
+        let mut list = Vec::<Rule>::deserialize(from)?;
+        for position in 0..list.len() {
+            list[position].position = Some(position);
+            let mut earlier = list[..position].iter();
+            if let Some(first) = earlier.position(|rule| list[position].repeats_host_of(rule)) {
+                return Err(repetition((first, position)));
+            }
+        }
+        let configured = CheckedRules::new(list, |rule| {
+            let key = (rule.path.shape(), rule.hosts.clone());
+            (key, &mut rule.methods, &rule.check)
+        });
+        let configured = configured.map_err(repetition)?;
         let mut rules = PathRules::default();
         for rule in &configured.rules {
-            let entry = Entry {
-                access: rule.access.clone(),
-                is_specific: rule.path.starts_with_literal(),
-            };
-            let is_added = rules.insert(rule.path.as_str(), rule.methods.clone(), entry);
-            debug_assert!(is_added, "the rules are checked");
+            rules.push(&rule.path, rule.methods.clone(), rule.clone());
         }
         Ok(Self {
             rules,
+            has_hosts: configured.rules.iter().any(|rule| !rule.hosts.0.is_empty()),
             configured,
             ..Self::default()
         })
@@ -339,6 +436,12 @@ mod tests {
             r#"[{"path": "/a/{b}"}, {"path": "/a/{c}"}]"#,
             r#"[{"path": "/a", "public": true}, {"path": "/a", "scopes": ["x"]}]"#,
             r#"[{"path": "a"}]"#,
+            r#"[{"path": "/a", "hosts": []}]"#,
+            r#"[{"path": "/a", "hosts": null}]"#,
+            r#"[{"path": "/a", "hosts": "a.test:80"}]"#,
+            r#"[{"path": "/a", "hosts": "a.test,b.test"}]"#,
+            r#"[{"path": "/a", "hosts": "shop.*"}]"#,
+            r#"[{"path": "/a", "hosts": ["a", "b"]}, {"path": "/a", "host": "B"}]"#,
             r#"[{"path": "/a", "methods": ["G T"]}]"#,
             r#"[{"path": "/a", "scope": "x"}]"#,
         ] {

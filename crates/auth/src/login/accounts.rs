@@ -2,11 +2,21 @@
 
 use std::sync::Arc;
 
-use catena_client::{Kv, Result as StoreResult, actor::Actor, request};
+use catena_client::{
+    Kv, Result as StoreResult,
+    actor::Actor,
+    pb::TxnRequest,
+    request::{self, Operation},
+};
 use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use super::{passwords, sessions, store_error};
+use crate::{
+    authenticator::now_ms,
+    revocations::{self, RevocationId},
+    subject_revocation::{ATTEMPTS_MAX, SubjectRevocation, contention},
+};
 
 /// The most bytes of a name and its scopes, in JSON. In base64, they leave a sixth of the longest token
 /// for the other claims and the signature.
@@ -27,9 +37,18 @@ struct StoredAccount {
     /// The hash, with its parameters.
     password: String,
     scopes: Vec<String>,
+    /// Rises with each change, which revokes the tokens of lower generations. 0.4.0 writes none.
+    generation: Option<u64>,
 }
 
 impl StoredAccount {
+    fn into_checked(self, name: &str) -> CheckedAccount {
+        CheckedAccount {
+            generation: self.generation,
+            account: self.into_account(name),
+        }
+    }
+
     /// Tokens separate scopes by spaces, so a text with a space in it means several scopes.
     fn into_account(self, name: &str) -> Account {
         let scopes = self.scopes.iter().flat_map(|text| text.split_whitespace());
@@ -48,6 +67,15 @@ pub(super) struct AccountVersion {
     /// A hash of the password's hash, which has a random salt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     account_hash: Option<String>,
+    /// When the password was checked, in milliseconds since 1970. 0.4.0 does not keep it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) login_ms: Option<u64>,
+}
+
+/// An account that may get a token.
+pub(super) struct CheckedAccount {
+    pub(super) account: Account,
+    pub(super) generation: Option<u64>,
 }
 
 /// The accounts in the store, at `/auth/v1/{namespace}/accounts/{name}`.
@@ -55,6 +83,7 @@ pub(super) struct AccountVersion {
 pub struct Accounts {
     kv: Arc<dyn Kv>,
     prefix: String,
+    revocations: String,
 }
 
 impl Accounts {
@@ -63,12 +92,12 @@ impl Accounts {
         Self {
             kv,
             prefix: format!("/auth/v1/{namespace}/accounts/"),
+            revocations: revocations::prefix(namespace),
         }
     }
 
-    /// Creates or replaces an account. Its earlier refresh tokens stop working at once, and its
-    /// access tokens when they expire or a client tries to refresh them. Fails if the name and the
-    /// scopes do not fit into a token.
+    /// Creates or replaces an account. Replacing it revokes all its tokens, in all processes. Fails
+    /// if the name and the scopes do not fit into a token.
     pub async fn put(&self, account: &Account, password: String) -> Result<()> {
         let claims = serde_json::json!([account.name, account.scopes.join(" ")]);
         if claims.to_string().len() > CLAIMS_BYTES_MAX {
@@ -80,18 +109,59 @@ impl Accounts {
         let stored = StoredAccount {
             password: passwords::hash(password).await?,
             scopes: account.scopes.clone(),
+            generation: None,
         };
-        let value = serde_json::to_vec(&stored).expect("strings can be serialised");
-        let put = request::put(self.key(&account.name), value);
-        self.kv.put(put).await.map_err(store_error)?;
-        Ok(())
+        self.replace(&account.name, Some(stored)).await.map(drop)
     }
 
-    /// Deletes an account. Its refresh tokens stop working at once, and its access tokens when they
-    /// expire or a client tries to refresh them. Returns whether it existed.
+    /// Deletes an account, and revokes all its tokens in all processes. Returns whether it existed.
     pub async fn delete(&self, name: &str) -> Result<bool> {
-        let deleted = self.kv.delete_range(request::delete(self.key(name))).await;
-        Ok(deleted.map_err(store_error)?.deleted > 0)
+        self.replace(name, None).await
+    }
+
+    /// Writes or deletes an account. Returns whether it existed.
+    async fn replace(&self, name: &str, mut new: Option<StoredAccount>) -> Result<bool> {
+        for _ in 0..ATTEMPTS_MAX {
+            let replaced = self.try_replace(name, new.as_mut()).await;
+            if let Some(existed) = replaced.map_err(store_error)? {
+                return Ok(existed);
+            }
+        }
+        Err(contention())
+    }
+
+    /// Changes an account and revokes its tokens, in one transaction. `None` after a concurrent change.
+    async fn try_replace(
+        &self,
+        name: &str,
+        new: Option<&mut StoredAccount>,
+    ) -> StoreResult<Option<bool>> {
+        let (kv, key) = (&*self.kv, self.key(name));
+        let found = kv.range(request::get(key.clone())).await?;
+        let old = found.kvs.first().map(|old| old.view());
+        let revision = old.as_ref().map(|old| old.mod_revision);
+        let old = old.and_then(|old| serde_json::from_slice::<StoredAccount>(&old.value).ok());
+        let generation = old.and_then(|old| old.generation).unwrap_or_default();
+        let id = RevocationId::of_account(name);
+        let revocation = SubjectRevocation::prepare(kv, &self.revocations, id, generation).await?;
+        let change = match new {
+            Some(new) => {
+                new.generation = Some(revocation.generation);
+                let value = serde_json::to_vec(new).expect("strings can be serialised");
+                request::put(key.clone(), value).op()
+            }
+            None => request::delete(key.clone()).op(),
+        };
+        let txn = TxnRequest {
+            compare: vec![request::modified_at(key, revision.unwrap_or(0))],
+            success: vec![change],
+            failure: Vec::new(),
+        };
+        let is_written = match revision {
+            Some(_) => revocation.commit(kv, txn).await?,
+            None => kv.txn(txn).await?.succeeded,
+        };
+        Ok(is_written.then_some(revision.is_some()))
     }
 
     /// All accounts, in the order of their names.
@@ -115,7 +185,7 @@ impl Accounts {
         &self,
         name: &str,
         password: String,
-    ) -> Result<Option<(Account, AccountVersion)>> {
+    ) -> Result<Option<(CheckedAccount, AccountVersion)>> {
         let stored = self.read(name).await.map_err(store_error)?;
         let hash = stored.as_ref().map(|(stored, _)| stored.password.clone());
         let is_right = passwords::verify(password, hash).await?;
@@ -127,10 +197,11 @@ impl Accounts {
         Ok(stored.map(|(stored, account_revision)| {
             let account_hash = Some(sessions::hash(&stored.password));
             (
-                stored.into_account(name),
+                stored.into_checked(name),
                 AccountVersion {
                     account_revision,
                     account_hash,
+                    login_ms: Some(now_ms()),
                 },
             )
         }))
@@ -147,13 +218,13 @@ impl Accounts {
         &self,
         name: &str,
         version: &AccountVersion,
-    ) -> Result<Option<Account>> {
+    ) -> Result<Option<CheckedAccount>> {
         let stored = self.read(name).await.map_err(store_error)?;
         let stored = stored.filter(|(stored, revision)| match &version.account_hash {
             Some(hash) => *hash == sessions::hash(&stored.password),
             None => *revision == version.account_revision,
         });
-        Ok(stored.map(|(stored, _)| stored.into_account(name)))
+        Ok(stored.map(|(stored, _)| stored.into_checked(name)))
     }
 
     /// The account's value, and the revision at which it was written.
@@ -186,6 +257,7 @@ mod tests {
         let stored = StoredAccount {
             password: String::new(),
             scopes: vec!["admin metrics".to_owned(), String::new()],
+            generation: None,
         };
         assert_eq!(stored.into_account("ann").scopes, ["admin", "metrics"]);
     }

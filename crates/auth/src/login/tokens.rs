@@ -9,8 +9,8 @@ use catena_middleware::{Error, RequestContext, Result};
 use tracing::warn;
 
 use super::{
-    Account, Logins,
-    accounts::AccountVersion,
+    Logins,
+    accounts::{AccountVersion, CheckedAccount},
     sessions::{RefreshOutcome, Session, public_id},
     store_error,
 };
@@ -40,8 +40,14 @@ impl std::fmt::Debug for Tokens {
 impl Authenticator {
     /// Whether clients can log in, according to the settings.
     pub fn has_login(&self) -> bool {
-        self.settings()
-            .is_ok_and(|settings| settings.login.is_some())
+        self.with_settings(|settings| settings.is_some_and(AuthSettings::has_login))
+    }
+
+    /// The generation for an account that has none stored. Call it before the account is read, so that a
+    /// change in between revokes the token.
+    fn default_generation(&self, name: &str) -> u64 {
+        self.revoked_ids()
+            .generation(RevocationId::of_account(name))
     }
 
     /// Logs a client in, which starts a session. `address` is that of the client; attempts are
@@ -55,13 +61,14 @@ impl Authenticator {
         let settings = self.settings()?;
         let login = login_settings(&settings)?;
         let logins = self.logins();
+        let generation = self.default_generation(name);
         let (account, version) = logins
             .attempt(&attempt_key(name, address), name, password)
             .await?;
         let sessions = &logins.sessions;
-        let session = sessions.start(&account.name, version, login.refresh_ttl);
+        let session = sessions.start(name, version, login.refresh_ttl);
         let session = session.await.map_err(store_error)?;
-        issue(&settings, login, account, session)
+        issue(&settings, login, &account, generation, session)
     }
 
     /// Returns an access token and its TTL, for programs that log in again instead of refreshing
@@ -77,9 +84,10 @@ impl Authenticator {
         let settings = self.settings()?;
         let ttl = login_settings(&settings)?.access_ttl;
         let (logins, key) = (self.logins(), attempt_key(name, address));
+        let generation = self.default_generation(name);
         let (account, _version) = logins.attempt(&key, name, password).await?;
         logins.attempts.charge(&key, -1.0);
-        Ok((settings.sign(&account.name, &account.scopes, ttl)?, ttl))
+        Ok((sign(&settings, &account, generation, ttl, None)?, ttl))
     }
 
     /// Exchanges a refresh token for new tokens. If the token was used before, its session ends,
@@ -99,12 +107,17 @@ impl Authenticator {
             }
         };
         // Another region can have ended the session, or have copied it back.
-        for id in revocation_ids(&settings, &session.id) {
-            if self.is_revoked(id).await? {
+        let ids = revocation_ids(&settings, &session.id);
+        let mut stamps: Vec<_> = ids.into_iter().map(|id| id.at(0)).collect();
+        let login_ms = session.account.login_ms.unwrap_or_default();
+        stamps.push(RevocationId::of_subject(&session.subject).at(login_ms));
+        for stamp in stamps {
+            if self.is_revoked(stamp).await? {
                 self.end_session(&settings, login, &session.id).await?;
                 return Err(Error::of(&TOKEN_INVALID).with_source("the session has ended"));
             }
         }
+        let generation = self.default_generation(&session.subject);
         let accounts = &logins.accounts;
         let account = accounts.find_unchanged(&session.subject, &session.account);
         let Some(account) = account.await? else {
@@ -113,7 +126,7 @@ impl Authenticator {
                 Error::of(&TOKEN_INVALID).with_source("the account was deleted or replaced")
             );
         };
-        issue(&settings, login, account, session)
+        issue(&settings, login, &account, generation, session)
     }
 
     /// Ends the session of a refresh token, and revokes its access tokens. Does nothing if the
@@ -171,7 +184,7 @@ impl Logins {
         key: &(String, Option<IpAddr>),
         name: &str,
         password: String,
-    ) -> Result<(Account, AccountVersion)> {
+    ) -> Result<(CheckedAccount, AccountVersion)> {
         if let Err(wait) = self.attempts.check(key) {
             return Err(Error::of(&TOO_MANY_LOGINS).with_retry_after(wait));
         }
@@ -209,18 +222,35 @@ fn login_settings(settings: &AuthSettings) -> Result<&LoginSettings> {
     login.ok_or_else(|| Error::of(&catena_middleware::reasons::ROUTE_NOT_FOUND))
 }
 
+fn sign(
+    settings: &AuthSettings,
+    CheckedAccount {
+        account,
+        generation,
+    }: &CheckedAccount,
+    default_generation: u64,
+    ttl: Duration,
+    session: Option<String>,
+) -> Result<String> {
+    let generation = generation.unwrap_or(default_generation);
+    settings.sign_for_login(
+        &account.name,
+        &account.scopes,
+        ttl,
+        session,
+        Some(generation),
+    )
+}
+
 fn issue(
     settings: &AuthSettings,
     login: &LoginSettings,
-    account: Account,
+    account: &CheckedAccount,
+    default_generation: u64,
     session: Session,
 ) -> Result<Tokens> {
-    let access = settings.sign_for_session(
-        &account.name,
-        &account.scopes,
-        login.access_ttl,
-        Some(public_id(&session.id)),
-    );
+    let id = Some(public_id(&session.id));
+    let access = sign(settings, account, default_generation, login.access_ttl, id);
     Ok(Tokens {
         access: access?,
         access_ttl: login.access_ttl,

@@ -19,6 +19,8 @@ pub(crate) struct Issuer {
     /// Where the issuer publishes its keys.
     pub(crate) key_source: Option<KeySource>,
     pub(crate) claim_names: ClaimNames,
+    /// Whether Catena signs the tokens, so that their subjects are its accounts and programs.
+    pub(crate) is_catena: bool,
 }
 
 /// The claims that the tokens of an issuer have in place of the usual ones.
@@ -118,6 +120,7 @@ impl<'de> Deserialize<'de> for Issuer {
             audience,
             keys: fields.keys,
             key_source,
+            is_catena: false,
             claim_names: ClaimNames {
                 audience: fields.audience_claim,
                 subject: fields.subject_claim,

@@ -72,11 +72,19 @@ struct Fields {
 impl<'de> Deserialize<'de> for AuthSettings {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let Fields {
-            issuers,
+            mut issuers,
             access,
             manage_users,
             login,
         } = Fields::deserialize(from)?;
+        // In the public half of the settings, Catena's issuer has only public keys.
+        let signing = issuers
+            .iter()
+            .position(|issuer| issuer.signing_key().is_some());
+        let with_keys = issuers.iter().position(|issuer| !issuer.keys.is_empty());
+        if let Some(index) = signing.or(with_keys) {
+            issuers[index].is_catena = true;
+        }
         let settings = Self {
             issuers,
             access,
@@ -102,6 +110,18 @@ impl AuthSettings {
         let warnings = self.access.warnings().iter();
         let warnings = warnings.map(|(key, message)| (format!("access.{key}"), message.clone()));
         warnings.collect()
+    }
+
+    /// Whether clients can log in.
+    #[doc(hidden)]
+    pub fn has_login(&self) -> bool {
+        self.login.is_some()
+    }
+
+    /// Whether the settings have a key that signs tokens.
+    #[doc(hidden)]
+    pub fn can_sign(&self) -> bool {
+        self.signing_key().is_some()
     }
 
     /// The issuer and the key for new tokens.

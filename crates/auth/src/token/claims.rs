@@ -4,11 +4,20 @@ use serde::{Deserialize, de};
 use serde_json::{Map, Value};
 
 use super::{InvalidToken, verify::parse};
-use crate::{revocations::RevocationId, settings::ClaimNames};
+use crate::{
+    revocations::{RevocationId, Stamp},
+    settings::{ClaimNames, Issuer},
+};
 
 /// The names that issuers have for the scopes of OAuth 2. Spaces separate the scopes in these
 /// claims. In other claims they do not, so that a role "not admin" does not grant `admin`.
 pub(super) const OAUTH_SCOPE_CLAIMS: [&str; 3] = ["scope", "scp", "scopes"];
+
+/// The claim with `iat` in milliseconds. A token that is signed right after a revocation must be valid.
+pub(super) const ISSUED_MS: &str = "catena_iat_ms";
+
+/// The claim with the generation that the account had at the login.
+pub(super) const ACCOUNT_GENERATION: &str = "catena_gen";
 
 /// The header. Fields that contain a key or its URL, such as `jwk`, `jku` and `x5u`, are ignored:
 /// only keys from the settings are trusted.
@@ -122,6 +131,24 @@ impl Claims {
     /// The id that revokes all tokens of the session.
     pub(crate) fn session_revocation_id(&self) -> Option<RevocationId> {
         self.revocation_id("sid", self.sid.as_deref()?)
+    }
+
+    /// When Catena has signed the token. Tokens of 0.4.0 and of other issuers do not say.
+    pub(crate) fn issued_ms(&self) -> Option<u64> {
+        self.all.get(ISSUED_MS)?.as_u64()
+    }
+
+    /// The stamps for the account and for the subject, if Catena has signed the token.
+    pub(super) fn subject_stamps(&self, subject: &str, issuer: &Issuer) -> Option<[Stamp; 2]> {
+        let issued_secs = self.iat.filter(|_| issuer.is_catena);
+        let issued_ms = self
+            .issued_ms()
+            .or(issued_secs.map(|secs| secs.unsigned_abs() * 1000))?;
+        let generation = self.all.get(ACCOUNT_GENERATION).and_then(Value::as_u64);
+        Some([
+            RevocationId::of_account(subject).at(generation.unwrap_or(issued_ms)),
+            RevocationId::of_subject(subject).at(issued_ms),
+        ])
     }
 
     fn revocation_id(&self, claim: &str, id: &str) -> Option<RevocationId> {

@@ -8,8 +8,12 @@ use jsonwebtoken::Header;
 use rand::RngCore;
 use serde_json::{Value, json};
 
-use super::claims::OAUTH_SCOPE_CLAIMS;
-use crate::{AuthSettings, authenticator::now, settings::Issuer};
+use super::claims::{ACCOUNT_GENERATION, ISSUED_MS, OAUTH_SCOPE_CLAIMS};
+use crate::{
+    AuthSettings,
+    authenticator::{now, now_ms},
+    settings::Issuer,
+};
 
 /// The longest token that is signed. Many servers and proxies refuse longer headers.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
@@ -18,16 +22,17 @@ impl AuthSettings {
     /// Signs a token for a program that does not log in, such as one that reads `/metrics`. Fails if
     /// the token has no subject, or would be longer than 8 KiB.
     pub fn sign(&self, subject: &str, scopes: &[String], ttl: Duration) -> Result<String> {
-        self.sign_for_session(subject, scopes, ttl, None)
+        self.sign_for_login(subject, scopes, ttl, None, None)
     }
 
-    /// `session` is the claim `sid`.
-    pub(crate) fn sign_for_session(
+    /// `session` is the claim `sid`, and `generation` is that of the account.
+    pub(crate) fn sign_for_login(
         &self,
         subject: &str,
         scopes: &[String],
         ttl: Duration,
         session: Option<String>,
+        generation: Option<u64>,
     ) -> Result<String> {
         let unusable = |message: String| Error::new(500, "TOKEN_UNUSABLE", message);
         if subject.is_empty() {
@@ -48,6 +53,10 @@ impl AuthSettings {
             "iat": now,
             "jti": BASE64_URL_SAFE_NO_PAD.encode(id),
         });
+        claims[ISSUED_MS] = json!(now_ms());
+        if let Some(generation) = generation {
+            claims[ACCOUNT_GENERATION] = json!(generation);
+        }
         if let Some(session) = session {
             claims["sid"] = json!(session);
         }

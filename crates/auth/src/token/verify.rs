@@ -97,10 +97,12 @@ pub(crate) fn check_claims(
             return Err(InvalidToken::claim(name, "is in the future"));
         }
     }
+    let subject = claims.subject(&issuer.claim_names)?;
     Ok(Identity::new(VerifiedClaims {
         token_revocation_id: claims.token_revocation_id(),
         session_revocation_id: claims.session_revocation_id(),
-        subject: claims.subject(&issuer.claim_names)?,
+        subject_stamps: claims.subject_stamps(&subject, issuer),
+        subject,
         scopes: claims.scopes(&issuer.claim_names)?,
         expires: claims.exp + LEEWAY_SECS,
         issuer: claims.iss,

@@ -1,12 +1,13 @@
-//! `catena routes`: prints the routes of the gateways, and the order of the middleware.
+//! `catena routes`: prints the routes of the gateways, who may call them, and the order of the middleware.
 
 use std::{borrow::Cow, process::ExitCode};
 
 use anyhow::{Context, Result};
 use axum::http::Request;
+use catena_app::{AuthSource, auth::AuthSettings};
 use catena_gateway::{
-    GatewayModule, MIDDLEWARE, annotated_routes,
-    routes::{TABLE, matches},
+    GatewayModule, MIDDLEWARE, annotated_routes, explain_access,
+    routes::{Group, TABLE, matches},
     routing::{RouteRow, RoutingSettings},
 };
 
@@ -14,8 +15,12 @@ use super::{
     documents, read_values,
     report::table,
     settings::{RunOptions, RunSettings},
+    store::Store,
 };
-use crate::modules;
+use crate::{ctl::AUTH_VARIABLE, modules};
+
+/// The target of the routes that the gateway answers itself.
+const BUILT_IN: &str = "built in";
 
 /// The beginnings of paths that the gateway serves only with a flag.
 const FLAGS: [(&str, &str); 3] = [
@@ -29,7 +34,7 @@ const FLAGS: [(&str, &str); 3] = [
 pub(crate) struct RoutesOptions {
     #[command(flatten)]
     run: RunOptions,
-    /// Show only the route that gets requests for this path
+    /// Show only the route that gets requests for this path, who may call it, and which rule decides
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
     /// Method of the request for --path
@@ -47,9 +52,10 @@ pub(crate) struct RoutesOptions {
 pub(crate) fn main(options: &RoutesOptions) -> Result<ExitCode> {
     let mut values = read_values(&options.run)?;
     values.default_to_local_services();
-    let (routes, rejected) = read_routes(values.settings()?)?;
+    let settings = values.settings()?;
+    let (routes, rejected) = read_routes(&settings)?;
     match &options.path {
-        Some(path) => print_route(&routes, &options.request(path)?),
+        Some(path) => print_route(&routes, options.request(path)?, &settings)?,
         None => print_all(&routes),
     }
     for line in rejected {
@@ -67,29 +73,73 @@ fn print_all(routes: &RoutingSettings) {
     crate::print(table(&order).trim_end());
 }
 
-/// Prints the route that gets a request.
-fn print_route(routes: &RoutingSettings, request: &Request<()>) {
-    let (method, path) = (request.method().as_str(), request.uri().path());
-    let rows = match routes.find(request) {
-        Some(route) => configured(route.rows()),
-        None => {
-            let applies = |[of_route, _, pattern, ..]: &[String; 6]| {
-                of_route == method && matches(pattern, path)
-            };
-            built_in().filter(applies).collect()
-        }
-    };
-    match rows.is_empty() {
-        true => crate::print(&format!("no route for {method} {path}")),
-        false => crate::print(table(&with_titles(rows)).trim_end()),
+/// Prints the route that gets a request, and who may send it.
+fn print_route(
+    routes: &RoutingSettings,
+    request: Request<()>,
+    settings: &RunSettings,
+) -> Result<()> {
+    let auth = read_auth(settings)?;
+    let mut served = vec![Group::Config, Group::Login];
+    if settings.values.text("gateway.nacos") == "true" {
+        served.push(Group::Nacos);
     }
+    let route = routes.find(&request);
+    let route = route.filter(|route| !route.yields(&request, &served, auth.as_ref()));
+    let (method, path) = (request.method().as_str(), request.uri().path());
+    let applies = |[of_route, _, pattern, ..]: &[String; 6]| {
+        (of_route == method || (of_route == "GET" && method == "HEAD")) && matches(pattern, path)
+    };
+    let rows = match route {
+        Some(route) => configured(route.rows()),
+        None => built_in().filter(applies).collect(),
+    };
+    let Some([.., target, _]) = rows.first().cloned() else {
+        crate::print(&format!("no route for {method} {path}"));
+        return Ok(());
+    };
+    crate::print(table(&with_titles(rows)).trim_end());
+    let Some(auth) = auth else {
+        crate::print_to_stderr(
+            "Who may call it: anyone, unless the gateways have --auth; if so, give this command the same flag",
+        );
+        return Ok(());
+    };
+    let is_annotated = route.is_none() && target != BUILT_IN;
+    let grpc_method = target.rsplit(' ').next().filter(|_| is_annotated);
+    let required = explain_access(request, route, grpc_method, &auth)?;
+    crate::print(&format!("\nWho may call it: {required}"));
+    Ok(())
+}
+
+/// The settings that `--auth` or the variable of `ctl auth` names, or else those in the store.
+#[tokio::main(flavor = "current_thread")]
+async fn read_auth(settings: &RunSettings) -> Result<Option<AuthSettings>> {
+    let of_ctl = std::env::var(AUTH_VARIABLE).unwrap_or_default();
+    let named = AuthSource::parse(settings.values.text("auth")).or(AuthSource::parse(&of_ctl));
+    let (_store, kv) = Store::open_running(&settings.store, "this command").await?;
+    let (namespace, keys) = (
+        settings.values.text("namespace"),
+        settings.app.keyring().clone(),
+    );
+    let Some(source) = named else {
+        // The documents can be missing, sealed or forbidden, and the route is still shown.
+        let stored = AuthSource::Store.read(kv, namespace, keys).await.ok();
+        if stored.is_some() {
+            crate::print_to_stderr("assuming that the gateways have --auth store");
+        }
+        return Ok(stored);
+    };
+    let auth = source.read(kv, namespace, keys).await;
+    auth.map(Some)
+        .context("cannot read the settings for authentication")
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn read_routes(settings: RunSettings) -> Result<(RoutingSettings, Vec<String>)> {
+async fn read_routes(settings: &RunSettings) -> Result<(RoutingSettings, Vec<String>)> {
     let read = documents::read(
         &GatewayModule,
-        &settings,
+        settings,
         "this command",
         GatewayModule::read_tables,
     );
@@ -158,7 +208,7 @@ fn built_in() -> impl Iterator<Item = [String; 6]> {
         let mut flags = FLAGS.iter();
         let flag = flags.find(|(beginning, _)| route.path.starts_with(beginning));
         let flag = flag.map_or("", |(_, flag)| *flag);
-        [route.method, "*", route.path, flag, "built in", ""].map(str::to_owned)
+        [route.method, "*", route.path, flag, BUILT_IN, ""].map(str::to_owned)
     });
     own.chain(annotated)
 }

@@ -1,17 +1,23 @@
-//! The default access rules of the gateway's routes. The settings for authentication take
-//! precedence.
+//! The default access rules of the gateway's routes. A rule in the settings for authentication
+//! replaces them only if it names the endpoint.
 
 use std::collections::BTreeMap;
 
-use catena_app::{Access, auth::Operation, module::Module};
+use catena_app::{
+    Access,
+    auth::{AccessRules, AuthSettings, BuiltInRoute, Operation, Requirement},
+    common_access,
+    module::Module,
+};
+use catena_middleware::Result;
 use catena_nacos::routes::{LOG_IN, LOG_IN_SHORT, LOG_IN_V3};
-use http::Method;
+use http::{Method, Request};
 
-use super::matches;
-use crate::annotated_routes;
+use super::{TABLE, matches};
+use crate::{annotated_routes, nacos, routing::RouteSettings};
 
 /// The rules of the gateway, by path.
-pub(crate) fn rules() -> Vec<(&'static str, Access)> {
+fn rules() -> Vec<(&'static str, Access)> {
     vec![
         ("/ping", Access::Public),
         ("/openapi.json", Access::Public),
@@ -28,6 +34,54 @@ pub(crate) fn rules() -> Vec<(&'static str, Access)> {
         (LOG_IN_V3.path, Access::Public),
         ("/nacos/{*rest}", Access::scope("admin")),
     ]
+}
+
+/// Adds the gateway's rules, endpoints and operations.
+pub(crate) fn with_defaults(mut all: AccessRules) -> AccessRules {
+    for (path, access) in rules() {
+        all = all.with(path, access).with_own_endpoint(path);
+    }
+    for route in TABLE {
+        all = all.with_own_endpoint(route.path);
+    }
+    all.with_operations(Operation::of_user_service())
+        .with_operations(Operation::of_chat_service())
+}
+
+/// Who may send a request to a gateway, and why. `route` is the configured route that gets the request.
+/// `built_in_method` is the gRPC method, `package.Service/Method`, whose annotation matches instead.
+pub fn explain_access(
+    mut request: Request<()>,
+    route: Option<&RouteSettings>,
+    built_in_method: Option<&str>,
+    settings: &AuthSettings,
+) -> Result<Requirement> {
+    if let Some(route) = route {
+        request.extensions_mut().insert(route.rules());
+    } else if built_in_method.is_some() {
+        request.extensions_mut().insert(BuiltInRoute);
+    }
+    let (mut required, own) = (
+        Requirement::with_reasons(),
+        with_defaults(AccessRules::new()),
+    );
+    required.add_request(&request, Some(settings), &own, &common_access())?;
+    let method = route.and_then(RouteSettings::grpc_method);
+    if let Some(method) = method.or(built_in_method) {
+        required.add_grpc_method(&format!("/{method}"), &request, Some(settings));
+    }
+    // The handlers make these checks.
+    let path = request.uri().path();
+    if built_in_method.is_some() && path.starts_with("/admin/") {
+        required.add(&["admin".to_owned()], &"the service");
+    } else if built_in_method.is_some() && !required.needs_token {
+        required.explain(|| "the service requires a token if it acts for a user".to_owned());
+    } else if route.is_none() && path.starts_with(nacos::PREFIX) && required.needs_token {
+        required.explain(|| {
+            "within a namespace, its scope nacos:… or nacos-read:… replaces the default".to_owned()
+        });
+    }
+    Ok(required)
 }
 
 /// The operations that a built-in service declares with the annotations `google.api.http`. Invalid

@@ -41,6 +41,7 @@
 //! go to an annotated route of a built-in service, or else to the gateway's own router.
 
 mod forward;
+mod own_endpoints;
 mod region_check;
 mod router;
 mod row;

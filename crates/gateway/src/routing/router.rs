@@ -1,11 +1,18 @@
 //! [`Routing`]: handles the requests for configured routes, before those for the gateway's own
 //! routes.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{Arc, OnceLock},
+};
 
 use arc_swap::ArcSwap;
 use axum::{Router, body::Body};
-use catena_app::{App, StartError, auth::BuiltInRoute, module::Context};
+use catena_app::{
+    App, StartError,
+    auth::{AuthSettings, Authenticator, BuiltInRoute},
+    module::Context,
+};
 use catena_middleware::{
     RequestContext,
     admit::content,
@@ -21,12 +28,13 @@ use http::{Request, Response, Uri, uri::PathAndQuery};
 use tower::ServiceExt;
 
 use super::{
-    RoutingSettings, SingleWriter,
+    RouteSettings, RoutingSettings, SingleWriter,
     forward::{Route, UpstreamClient},
     region_check::RegionCheck,
     settings::Address,
     table::RouteTable,
 };
+use crate::routes::Group;
 
 /// Paths that always belong to the gateway. Configured routes do not apply to them.
 pub(crate) const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
@@ -35,6 +43,9 @@ pub(crate) const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"]
 #[derive(Clone)]
 pub struct Routing {
     app: App,
+    authenticator: Option<Authenticator>,
+    /// The groups of its own routes that the gateway serves.
+    pub(crate) served: Arc<OnceLock<Vec<Group>>>,
     transcoder: Transcoder,
     routes: Arc<ArcSwap<Routes>>,
     /// The routes of built-in services. They apply if no configured route does.
@@ -64,6 +75,8 @@ impl Routing {
     pub(crate) fn new(app: &App, transcoder: Transcoder) -> Self {
         Self {
             app: app.clone(),
+            authenticator: app.authenticator(),
+            served: Arc::default(),
             transcoder,
             routes: Arc::default(),
             annotated: Arc::default(),
@@ -150,19 +163,23 @@ impl Routing {
             return Ok(None);
         }
         let routes = self.routes.load();
-        let Some(index) = routes.table.find(request) else {
+        let found = routes
+            .table
+            .find(request)
+            .map(|index| &routes.routes[index]);
+        let Some(route) = found.filter(|route| !self.keeps(request, &route.settings)) else {
             return match Protocol::of(request) {
                 Protocol::Http => Ok(self.find_annotated(request)),
                 // The gateway has no gRPC services of its own.
                 Protocol::Grpc => Err(Error::of(&reasons::UNIMPLEMENTED)),
             };
         };
-        let route = routes.routes[index].clone();
+        let route = route.clone();
         if let Some(context) = RequestContext::current() {
             context.set_route(route.label());
         }
         route.keep_encoding_if_needed(request);
-        let rules = route.rules();
+        let rules = route.settings.rules();
         if !rules.is_forwarded {
             content::postpone(request);
         }
@@ -173,6 +190,16 @@ impl Routing {
                 false => FoundRoute::Configured(route),
             });
         Ok(Some(rules))
+    }
+
+    /// Whether the gateway answers a request itself, although a route matches.
+    fn keeps(&self, request: &Request<Body>, route: &RouteSettings) -> bool {
+        let served = self.served.get().map_or(&[][..], Vec::as_slice);
+        let yields = |auth: Option<&AuthSettings>| route.yields(request, served, auth);
+        match &self.authenticator {
+            Some(authenticator) => authenticator.with_settings(yields),
+            None => yields(None),
+        }
     }
 
     fn find_annotated(&self, request: &mut Request<Body>) -> Option<RouteRules> {

@@ -125,7 +125,7 @@ impl SingleWriter {
         // A WebSocket would outlive the time limit.
         headers.remove(header::UPGRADE);
         let is_forwarded = headers.remove(FORWARDED).is_some();
-        let timeout = route.rules().timeout.unwrap_or(TIMEOUT_MAX);
+        let timeout = route.settings.timeout.unwrap_or(TIMEOUT_MAX);
         match &*self.holder.load_full() {
             Holder::Local(until) if self.is_verified() && ends_in_time(Instant::now(), timeout, *until) => {
                 route.respond(&mut request, protocol).await

@@ -11,6 +11,7 @@ use std::{
 };
 
 use catena_app::{
+    Identity,
     auth::{TOKEN_EXPIRED, TOKEN_INVALID},
     instance_id,
 };
@@ -21,7 +22,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{Instant, MissedTickBehavior, interval_at, timeout},
 };
 use tonic::Streaming;
@@ -66,6 +67,8 @@ pub(super) struct Connection {
     pub(super) records: Arc<ListenerRecords>,
     /// The last token that was accepted, until it expires.
     pub(super) token: Mutex<Option<String>>,
+    /// The identity in the last valid token, also after that has expired.
+    pub(super) identity: watch::Sender<Option<Identity>>,
     /// Whether a registration or a subscription was refused because its token had expired.
     pub(super) has_missed_request: AtomicBool,
     silent_checks: AtomicU32,
@@ -134,6 +137,7 @@ impl Connection {
             documents: Mutex::default(),
             records: Arc::new(ListenerRecords::new(id)),
             token: Mutex::default(),
+            identity: watch::Sender::new(None),
             has_missed_request: AtomicBool::new(false),
             silent_checks: AtomicU32::new(0),
         }
@@ -162,6 +166,27 @@ impl Connection {
         state.app.registry().is_store_up()
             && self.has_missed_request.swap(false, Relaxed)
             && self.registrations.lock().is_empty()
+    }
+
+    /// Waits until the last valid token is revoked.
+    async fn wait_until_revoked(&self, state: &State) {
+        let mut identities = self.identity.subscribe();
+        loop {
+            let identity = identities.borrow_and_update().clone();
+            let revoked = async {
+                match state.guard.as_ref().zip(identity) {
+                    Some((guard, identity)) => {
+                        guard.authenticator.wait_until_revoked(&identity).await
+                    }
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = identities.changed() => {}
+                () = revoked => return,
+            }
+        }
     }
 
     /// Whether the last token has been revoked, or has lost its key.
@@ -229,6 +254,10 @@ pub(super) async fn serve(
             message = messages.message() => match message {
                 Ok(Some(_acknowledgement)) => connection.mark_alive(),
                 Ok(None) | Err(_) => return EndedBy::Client,
+            },
+            () = connection.wait_until_revoked(state) => {
+                tracing::info!(%peer, "closing the connection of a Nacos client whose token is revoked");
+                return EndedBy::Gateway;
             },
             _ = checks.tick() => if !connection.check(state).await {
                 tracing::info!(%peer, "closing the connection of a Nacos client that is silent, or whose token is no longer valid");

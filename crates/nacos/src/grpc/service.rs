@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use catena_app::{Access, App, ConnectionLimits, Service, auth::TOKEN_EXPIRED};
+use catena_app::{
+    Access, App, ConnectionLimits, Service,
+    auth::{RequestHosts, TOKEN_EXPIRED},
+};
 use catena_middleware::{
     error::Error,
     fixed_route::{FixedRoute, REQUEST_TIMEOUT},
@@ -132,11 +135,12 @@ async fn route(state: Arc<State>, request: http::Request<Body>) -> http::Respons
     let peer = request.extensions().get().map(|Peer(peer)| *peer);
     match (request.uri().path(), peer) {
         (CALL_PATH, Some(peer)) => {
+            let hosts = RequestHosts::new(request.uri(), request.headers());
             let method = service_fn(move |request: Request<Payload>| {
-                let state = state.clone();
+                let (state, hosts) = (state.clone(), hosts.clone());
                 async move {
                     Ok(Response::new(
-                        respond(&state, peer, request.into_inner()).await,
+                        respond(&state, peer, &hosts, request.into_inner()).await,
                     ))
                 }
             });
@@ -179,6 +183,7 @@ pub(super) struct Call<'a> {
     pub(super) state: &'a State,
     pub(super) connection: &'a Connection,
     pub(super) payload: &'a Payload,
+    hosts: &'a RequestHosts,
 }
 
 impl Call<'_> {
@@ -189,13 +194,23 @@ impl Call<'_> {
         };
         let method = Method::from_bytes(route.method.as_bytes()).map_err(Error::internal)?;
         let token = self.payload.token();
-        let rights = guard.rights(&method, route.path, token).await?;
+        let rights = guard.rights(&method, route.path, self.hosts, token).await?;
         *self.connection.token.lock() = token.map(str::to_owned);
+        if let Some(token) = token
+            && let Ok(identity) = guard.authenticator.verify(token).await
+        {
+            self.connection.identity.send_replace(Some(identity));
+        }
         Ok(rights)
     }
 }
 
-async fn respond(state: &State, peer: SocketAddr, payload: Payload) -> Payload {
+async fn respond(
+    state: &State,
+    peer: SocketAddr,
+    hosts: &RequestHosts,
+    payload: Payload,
+) -> Payload {
     if payload.kind() == "ServerCheckRequest" {
         return check_server(state, peer);
     }
@@ -214,6 +229,7 @@ async fn respond(state: &State, peer: SocketAddr, payload: Payload) -> Payload {
         state,
         connection: &connection,
         payload: &payload,
+        hosts,
     };
     let (kind, result) = match payload.kind() {
         "HealthCheckRequest" => ("HealthCheckResponse", Ok(Fields::default())),

@@ -10,13 +10,15 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::{
     AuthSource,
-    auth::{self, Account, Accounts, AuthSettings},
+    auth::{self, Account, Accounts, AuthSettings, ProgramTokens},
     module::{CONFIG_KEY_VARIABLE, parse, table},
 };
 use catena_client::Kv;
 use catena_etcdctl::hidden_input::HiddenInput;
 use catena_member_cli::server::shell_quoted;
 use catena_registry::config::Format;
+use catena_telemetry::log::timestamp;
+use tokio::time::timeout;
 
 use super::private_file::create_private_file;
 
@@ -32,6 +34,9 @@ const NAME_CHARS_MAX: usize = 128;
 /// The longest token.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
 
+/// How long `token` waits for the store to list the token.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Subcommands of `catena ctl auth`.
 #[derive(clap::Subcommand, Clone, Debug)]
 pub(super) enum Command {
@@ -45,7 +50,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "NAME", default_value = "catena")]
         issuer: String,
     },
-    /// Create or replace an account, with the password on standard input
+    /// Create or replace an account, with the password on standard input; replacing it revokes its tokens
     Put {
         /// Name to log in with
         name: String,
@@ -55,7 +60,7 @@ pub(super) enum Command {
     },
     /// List the accounts and their scopes
     Ls,
-    /// Delete an account
+    /// Delete an account, and revoke its tokens
     Rm {
         /// Name of the account
         name: String,
@@ -73,6 +78,12 @@ pub(super) enum Command {
         #[command(flatten)]
         source: Source,
     },
+    /// List the valid tokens that `token` has printed
+    Tokens {
+        /// List only the tokens of this subject
+        #[arg(long, value_name = "NAME")]
+        subject: Option<String>,
+    },
     /// Print the settings without their private keys, for services that only verify tokens
     ///
     /// Save the output as a file for `--auth FILE`, or publish it for `--auth store`.
@@ -85,7 +96,11 @@ pub(super) enum Command {
         source: Source,
     },
     /// Revoke the token on standard input, and all tokens of the same login
-    Revoke,
+    Revoke {
+        /// Read no token, and revoke all tokens that this program or account has got so far
+        #[arg(long, value_name = "NAME")]
+        subject: Vec<String>,
+    },
 }
 
 // Where the settings are. A doc comment would replace the help text of the subcommands.
@@ -119,11 +134,15 @@ impl Source {
 }
 
 impl Command {
-    /// Whether the command uses the store. `token` and `public` do not if the settings are in a file.
+    /// Whether the command needs the store. `token` and `public` do not if the settings are in a file.
     pub(super) fn needs_store(&self) -> bool {
         match self {
             Self::Init { .. } => false,
-            Self::Put { .. } | Self::Ls | Self::Rm { .. } | Self::Revoke => true,
+            Self::Put { .. }
+            | Self::Ls
+            | Self::Rm { .. }
+            | Self::Tokens { .. }
+            | Self::Revoke { .. } => true,
             Self::Token { source, .. } | Self::Public { source, .. } => {
                 AuthSource::parse(&source.auth) == Some(AuthSource::Store)
             }
@@ -152,6 +171,7 @@ pub(super) fn init(file: &Path, issuer: &str) -> Result<()> {
 /// Runs a subcommand.
 pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> Result<()> {
     let accounts = Accounts::new(kv.clone(), namespace);
+    let tokens = ProgramTokens::new(kv.clone(), namespace);
     match command {
         Command::Init { .. } => {}
         Command::Put { name, scopes } => {
@@ -190,20 +210,73 @@ pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
         } => {
             ensure!(ttl.as_secs() > 0, "--ttl must be at least 1s");
             let settings = source.read(kv, namespace).await?;
-            let token = settings.sign(&subject, &split_scopes(&scopes), ttl);
-            crate::print(&token.map_err(with_causes)?);
+            let scopes = split_scopes(&scopes);
+            let token = settings.sign(&subject, &scopes, ttl).map_err(with_causes)?;
+            add_to_list(&tokens, &token, &subject, &scopes).await;
+            crate::print(&token);
         }
+        Command::Tokens { subject } => print_tokens(&tokens, subject.as_deref()).await?,
         Command::Public { jwks_url, source } => {
             let settings = source.read(kv, namespace).await?;
             let file = settings.public_file(jwks_url.as_deref());
             crate::print(&file.map_err(with_causes)?);
         }
-        Command::Revoke => {
+        Command::Revoke { subject } if !subject.is_empty() => {
+            revoke_subjects(&tokens, &subject).await?
+        }
+        Command::Revoke { .. } => {
             let token = read_secret("token", TOKEN_BYTES_MAX)?;
             let revoked = auth::revoke(&*kv, namespace, &token).await;
             revoked.map_err(with_causes)?;
             crate::print("the token is revoked");
         }
+    }
+    Ok(())
+}
+
+/// A failure is only a warning, because tokens are also signed before the store runs.
+async fn add_to_list(tokens: &ProgramTokens, token: &str, subject: &str, scopes: &[String]) {
+    let cause = match timeout(LISTING_TIMEOUT, tokens.add(token, subject, scopes)).await {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => with_causes(error).to_string(),
+        Err(_elapsed) => "the store does not answer".to_owned(),
+    };
+    crate::print_to_stderr(format_args!(
+        "warning: `catena ctl auth tokens` may not list this token ({cause}); it is valid, and can be revoked"
+    ));
+}
+
+async fn print_tokens(tokens: &ProgramTokens, subject: Option<&str>) -> Result<()> {
+    let mut rows = vec![["SUBJECT", "SCOPES", "ISSUED", "EXPIRES", "ID"].map(str::to_owned)];
+    for token in tokens.list(subject).await.map_err(with_causes)? {
+        let times = [token.issued_ms / 1000, token.expires.unsigned_abs()];
+        let [issued, expires] =
+            times.map(|secs| timestamp(Duration::from_secs(secs)).replace(".000000", ""));
+        rows.push([
+            token.subject,
+            token.scopes.join(" "),
+            issued,
+            expires,
+            token.id,
+        ]);
+    }
+    crate::print(table(&rows).trim_end());
+    Ok(())
+}
+
+async fn revoke_subjects(tokens: &ProgramTokens, subjects: &[String]) -> Result<()> {
+    ensure!(
+        !subjects.iter().any(String::is_empty),
+        "--subject must not be empty"
+    );
+    for subject in subjects {
+        let listed = match tokens.revoke_subject(subject).await.map_err(with_causes)? {
+            0 => "none was listed, so check the spelling".to_owned(),
+            count => format!("{count} listed"),
+        };
+        crate::print(&format!(
+            "{subject}: all tokens and sessions are revoked ({listed})"
+        ));
     }
     Ok(())
 }

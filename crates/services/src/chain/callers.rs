@@ -63,7 +63,7 @@ impl Callers {
         checker.finish().map(|()| user)
     }
 
-    /// Checked here and not by an access rule, which a rule for `/{*rest}` would replace.
+    /// Checked here and not by an access rule, which the settings could replace.
     pub(crate) fn require_admin(&self, request: &Request<()>) -> Result<()> {
         match self.identity(request)? {
             Some((identity, _)) if !identity.has_scope(ADMIN) => {

@@ -6,7 +6,6 @@ use axum::body::Body;
 use catena_app::{ForwardedResponse, ResponseDeadline};
 use catena_middleware::{
     admit::target::decode,
-    chain::RouteRules,
     error::Result,
     future::boxed,
     integrity::{self, KeepEncoding},
@@ -32,7 +31,7 @@ use crate::routing::settings::{Address, RouteSettings, Servers, Target};
 
 /// A route, with the clients of its services.
 pub(in crate::routing) struct Route {
-    settings: Arc<RouteSettings>,
+    pub(in crate::routing) settings: Arc<RouteSettings>,
     /// The path, as it is shown in logs and metrics.
     label: Arc<str>,
     destinations: Destinations,
@@ -102,25 +101,11 @@ impl Route {
         self.label.clone()
     }
 
-    /// The rules for the middleware.
-    pub(in crate::routing) fn rules(&self) -> RouteRules {
-        RouteRules {
-            timeout: self.settings.timeout,
-            body_bytes_max: self.settings.body_bytes_max,
-            is_for_host: self.settings.conditions.host.is_some(),
-            is_forwarded: self.is_forwarded(),
-        }
-    }
-
-    fn is_forwarded(&self) -> bool {
-        matches!(self.settings.target, Target::Services(_) | Target::Url(_))
-    }
-
     /// Keeps the middleware from decompressing a body that the service must get as it is. Call it
     /// when the route is found.
     pub(in crate::routing) fn keep_encoding_if_needed(&self, request: &mut Request<Body>) {
         if !request.body().is_end_stream()
-            && self.is_forwarded()
+            && self.settings.rules().is_forwarded
             && request.headers().contains_key(header::CONTENT_ENCODING)
             && !(self.settings.forwarding.decompress_requests && integrity::may_decompress(request))
         {

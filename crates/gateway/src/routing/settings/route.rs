@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
-use catena_middleware::path::{Methods, PathPattern, RuleCheck};
+use catena_middleware::{
+    chain::RouteRules,
+    path::{Methods, PathPattern, RuleCheck},
+};
 use catena_registry::ServiceName;
 use catena_transcode::GrpcMethod;
 use catena_util::de::quantity;
@@ -43,6 +46,24 @@ pub struct RouteSettings {
 }
 
 impl RouteSettings {
+    /// The rules that the middleware applies to the requests of the route.
+    pub(crate) fn rules(&self) -> RouteRules {
+        RouteRules {
+            timeout: self.timeout,
+            body_bytes_max: self.body_bytes_max,
+            is_for_host: self.conditions.host.is_some(),
+            is_forwarded: matches!(self.target, Target::Services(_) | Target::Url(_)),
+        }
+    }
+
+    /// The method that `grpc` names, as `package.Service/Method`.
+    pub(crate) fn grpc_method(&self) -> Option<&str> {
+        match &self.target {
+            Target::Grpc(grpc) => Some(&grpc.method),
+            Target::Services(_) | Target::Url(_) | Target::Annotated(_) => None,
+        }
+    }
+
     /// Whether this route passes writes on to the target of a route with a single writer, in all regions.
     pub(super) fn bypasses(&self, other: &Self) -> bool {
         let methods = &self.conditions.methods;

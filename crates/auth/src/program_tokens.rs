@@ -1,0 +1,147 @@
+//! [`ProgramTokens`]: the list of the tokens that `catena ctl auth token` has signed.
+
+use std::{sync::Arc, time::Duration};
+
+use catena_client::{
+    Kv,
+    pb::{PutRequest, TxnRequest},
+    request,
+};
+use catena_middleware::{Error, Result};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    TOKEN_INVALID,
+    authenticator::now,
+    login::store_error,
+    revocations::{self, RevocationId},
+    subject_revocation::{ATTEMPTS_MAX, SubjectRevocation, contention},
+    token::{Claims, LEEWAY_SECS},
+};
+
+/// The description of a token. It does not contain the token.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct ProgramToken {
+    /// The claim `jti`.
+    pub id: String,
+    issuer: String,
+    /// The name of the program.
+    pub subject: String,
+    /// What the token permits.
+    pub scopes: Vec<String>,
+    /// When it was signed, in milliseconds since 1970.
+    pub issued_ms: u64,
+    /// When it expires, in seconds since 1970.
+    pub expires: i64,
+}
+
+impl ProgramToken {
+    fn revocation_id(&self) -> RevocationId {
+        RevocationId::new("jti", &self.issuer, &self.id)
+    }
+
+    /// How much longer the token is accepted.
+    fn ttl(&self) -> Duration {
+        let secs = self
+            .expires
+            .saturating_add(LEEWAY_SECS)
+            .saturating_sub(now());
+        Duration::from_secs(secs.max(1).unsigned_abs())
+    }
+}
+
+/// The descriptions at `/auth/v1/{namespace}/tokens/{id}`. Each expires with its token.
+pub struct ProgramTokens {
+    kv: Arc<dyn Kv>,
+    prefix: String,
+    revocations: String,
+}
+
+impl ProgramTokens {
+    /// The tokens of a namespace.
+    pub fn new(kv: Arc<dyn Kv>, namespace: &str) -> Self {
+        Self {
+            kv,
+            prefix: format!("/auth/v1/{namespace}/tokens/"),
+            revocations: revocations::prefix(namespace),
+        }
+    }
+
+    /// Adds a token that was signed for this subject and these scopes.
+    pub async fn add(&self, token: &str, subject: &str, scopes: &[String]) -> Result<()> {
+        let claims = Claims::unverified(token).ok_or_else(|| Error::of(&TOKEN_INVALID))?;
+        let token = ProgramToken {
+            issued_ms: claims.issued_ms().unwrap_or_default(),
+            id: claims.jti.unwrap_or_default(),
+            issuer: claims.iss,
+            subject: subject.to_owned(),
+            scopes: scopes.to_vec(),
+            expires: claims.exp,
+        };
+        let value = serde_json::to_vec(&token).map_err(Error::internal)?;
+        let lease = revocations::grant(&*self.kv, token.ttl()).await;
+        let put = PutRequest {
+            lease: lease.map_err(store_error)?,
+            ..request::put(format!("{}{}", self.prefix, token.id), value)
+        };
+        self.kv.put(put).await.map(drop).map_err(store_error)
+    }
+
+    /// The tokens that are not revoked, by subject and age. With `subject`, only its tokens.
+    pub async fn list(&self, subject: Option<&str>) -> Result<Vec<ProgramToken>> {
+        let found = self
+            .kv
+            .range(request::get_prefix(self.prefix.clone()))
+            .await;
+        let mut tokens = Vec::new();
+        for entry in found.map_err(store_error)?.kvs {
+            if let Ok(token) = serde_json::from_slice::<ProgramToken>(&entry.view().value)
+                && subject.is_none_or(|subject| subject == token.subject)
+                && !self.is_revoked(&token).await?
+            {
+                tokens.push(token);
+            }
+        }
+        tokens.sort_by_cached_key(|token| (token.subject.clone(), token.issued_ms));
+        Ok(tokens)
+    }
+
+    async fn is_revoked(&self, token: &ProgramToken) -> Result<bool> {
+        for id in [
+            token.revocation_id(),
+            RevocationId::of_subject(&token.subject),
+            RevocationId::of_account(&token.subject),
+        ] {
+            let found = id
+                .at(token.issued_ms)
+                .is_revoked(&*self.kv, &self.revocations);
+            if found.await.map_err(store_error)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Revokes all tokens and sessions that a subject has got so far, also those that are not in the
+    /// list. Returns how many were in the list.
+    pub async fn revoke_subject(&self, subject: &str) -> Result<usize> {
+        let (kv, prefix) = (&*self.kv, &self.revocations);
+        let listed = self.list(Some(subject)).await?;
+        // A revocation by id depends on no clock, and processes of 0.4.0 follow it too.
+        for token in &listed {
+            let revoked = revocations::put(kv, prefix, token.revocation_id(), token.ttl());
+            revoked.await.map_err(store_error)?;
+        }
+        let id = RevocationId::of_subject(subject);
+        for _ in 0..ATTEMPTS_MAX {
+            let revocation = SubjectRevocation::prepare(kv, prefix, id, 0).await;
+            let written = revocation
+                .map_err(store_error)?
+                .commit(kv, TxnRequest::default());
+            if written.await.map_err(store_error)? {
+                return Ok(listed.len());
+            }
+        }
+        Err(contention())
+    }
+}

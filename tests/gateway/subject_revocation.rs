@@ -1,0 +1,107 @@
+//! A change of an account, or a revocation by subject, ends all earlier tokens and no later ones.
+
+use std::{pin::pin, time::SystemTime};
+
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use catena_app::auth::{Accounts, Authenticator, ProgramTokens, TOKEN_INVALID};
+use catena_client::request;
+use futures_util::FutureExt;
+use ring::hmac;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use crate::fixture::{
+    deployment::STEP_TIMEOUT,
+    full_gateway::{FullGateway, SECRET},
+};
+
+/// A token with only the standard claims, as 0.4.0 and other issuers sign it.
+fn plain_token(issuer: &str, subject: &str) -> String {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let claims =
+        json!({"iss": issuer, "aud": "test", "sub": subject, "iat": now, "exp": now + 900});
+    let parts = [json!({"alg": "HS256"}), claims];
+    let signed = parts
+        .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()))
+        .join(".");
+    let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());
+    let signature = BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&key, signed.as_bytes()));
+    format!("{signed}.{signature}")
+}
+
+#[tokio::test]
+async fn earlier_tokens_end_in_all_processes() {
+    let gateway = FullGateway::with_authentication().await;
+    let settings = gateway.set_access(json!([]));
+    let (kv, running) = (gateway.app().kv(), gateway.app().authenticator().unwrap());
+    let accounts = Accounts::new(kv.clone(), "default");
+    let programs = ProgramTokens::new(kv.clone(), "default");
+    for name in ["deleted", "replaced", "revoked"] {
+        gateway.log_in(name, &["admin"]).await;
+        let session = running.log_in(name, "secret".into(), None).await.unwrap();
+        let nacos = running.log_in_without_session(name, "secret".into(), None);
+        let tokens = [
+            session.access,
+            nacos.await.unwrap().0,
+            plain_token("test", name),
+            settings.sign(name, &[], STEP_TIMEOUT).unwrap(),
+        ];
+        let others = [plain_token("other", name), plain_token("test", "ann")];
+        let identity = running.verify(&tokens[0]).await.unwrap();
+        let job = running.save(&identity).unwrap();
+        let mut stream = pin!(running.wait_until_revoked(&identity));
+        assert!(stream.as_mut().now_or_never().is_none());
+
+        match name {
+            "deleted" => assert!(accounts.delete(name).await.unwrap()),
+            "replaced" => drop(gateway.log_in(name, &["admin"]).await),
+            _ => assert_eq!(programs.revoke_subject(name).await.unwrap(), 0),
+        }
+        timeout(STEP_TIMEOUT, stream).await.unwrap();
+        if name == "deleted" {
+            gateway.log_in(name, &["admin"]).await;
+        }
+        let new = running.log_in(name, "secret".into(), None).await.unwrap();
+        let renewed = running.refresh(&new.refresh).await.unwrap();
+        let started_later = Authenticator::new(kv.clone(), "default");
+        started_later.apply(settings.clone());
+        for process in [&started_later, &running] {
+            for token in &tokens {
+                assert!(process.verify(token).await.unwrap_err().is(&TOKEN_INVALID));
+            }
+            for token in others.iter().chain([&new.access, &renewed.access]) {
+                process.verify(token).await.unwrap();
+            }
+        }
+        assert!(running.restore(&job, STEP_TIMEOUT).await.is_err(), "{name}");
+        assert!(running.refresh(&session.refresh).await.is_err(), "{name}");
+    }
+}
+
+/// The account was written by 0.4.0, or on a machine whose clock is far ahead.
+#[tokio::test]
+async fn logins_work_and_end_with_any_stored_generation() {
+    let gateway = FullGateway::with_authentication().await;
+    let (kv, authenticator) = (gateway.app().kv(), gateway.app().authenticator().unwrap());
+    let key = "/auth/v1/default/accounts/ann";
+    gateway.log_in("ann", &[]).await;
+    let stored = kv.range(request::get(key)).await.unwrap();
+    let stored: Value = serde_json::from_slice(&stored.kvs[0].view().value).unwrap();
+    for mut account in [
+        json!({"scopes": [], "generation": 1_u64 << 50}),
+        json!({"scopes": []}),
+    ] {
+        account["password"] = stored["password"].clone();
+        kv.put(request::put(key, account.to_string()))
+            .await
+            .unwrap();
+        let tokens = authenticator.log_in("ann", "secret".into(), None).await;
+        let identity = authenticator.verify(&tokens.unwrap().access).await.unwrap();
+        Accounts::new(kv.clone(), "default")
+            .delete("ann")
+            .await
+            .unwrap();
+        let revoked = authenticator.wait_until_revoked(&identity);
+        timeout(STEP_TIMEOUT, revoked).await.unwrap();
+    }
+}
