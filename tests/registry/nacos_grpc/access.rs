@@ -210,12 +210,18 @@ async fn revoked_token_ends_its_stream(fixture: &Fixture) -> Result<()> {
     client.token = Some(tokens.access);
     client.ok("SubscribeService", subscription("shop")).await?;
     authenticator.log_out(&tokens.refresh).await?;
-    let ended = client
-        .push(|_| false)
-        .await
-        .err()
-        .context("no push is expected")?;
-    ensure!(ended.to_string() == "the stream has ended", "{ended}");
+    wait_for_end(&mut client).await
+}
+
+/// Acknowledges no push, because the stream may have ended already.
+async fn wait_for_end(client: &mut NacosClient) -> Result<()> {
+    while let Some(push) = client.next_push().await? {
+        // A silent client would lose its stream too, after this request.
+        ensure!(
+            push["kind"] != "ClientDetectionRequest",
+            "the stream is open"
+        );
+    }
     Ok(())
 }
 
@@ -225,10 +231,7 @@ async fn deleted_account_loses_its_stream(fixture: &Fixture) -> Result<()> {
     client.ok("Instance", registration("shop", 1)).await?;
     let accounts = Accounts::new(gateway.app.kv(), gateway.app.namespace());
     accounts.delete("shop").await?;
-    let ended = client.push(|_| false).await.err();
-    let ended = ended.context("no push is expected")?;
-    ensure!(ended.to_string() == "the stream has ended", "{ended}");
-    Ok(())
+    wait_for_end(&mut client).await
 }
 
 /// The client for Go registers again only on a new connection.

@@ -43,7 +43,8 @@ fn member(values: &SettingValues) -> ServerConfig {
 
 #[test]
 fn all_defaults_are_valid() {
-    for setting in all_settings().iter() {
+    // `auth` is off by default, but no value turns it off.
+    for setting in all_settings().iter().filter(|it| it.name != "auth") {
         let mut values = all_settings();
         values.set(
             &setting.name,
