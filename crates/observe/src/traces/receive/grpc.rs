@@ -25,6 +25,7 @@ use flate2::read::MultiGzDecoder;
 use futures_util::FutureExt;
 use http::{HeaderMap, HeaderValue, header};
 use http_body_util::{BodyExt, Full};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::{codegen::Service, server::NamedService};
@@ -168,6 +169,8 @@ async fn accept_messages(
 ) -> Result<i64> {
     // The first `whole` bytes are whole messages.
     let (mut pending, mut whole, mut rejected) = (Pending::default(), 0, 0);
+    // Each group has its own export, but the service of log records holds for the whole stream.
+    let log_service = Arc::new(Mutex::new(None));
     loop {
         let next = match (whole, pending.bytes().len()) {
             (0, 0) => tokio::select! {
@@ -192,8 +195,13 @@ async fn accept_messages(
             }
         } else if whole > 0 {
             let group = pending.split_to(std::mem::take(&mut whole));
-            let decode =
-                move |bytes: &[u8], export: &mut Export| read_messages(bytes, read, export);
+            let log_service = log_service.clone();
+            let decode = move |bytes: &[u8], export: &mut Export| {
+                export.log_service = log_service.lock().take();
+                let result = read_messages(bytes, read, export);
+                *log_service.lock() = export.log_service.take();
+                result
+            };
             rejected += ingest.clone().accept(group, Box::new(decode)).await?;
         }
         match has_ended {

@@ -33,6 +33,8 @@ pub(super) struct Export {
     pub(super) logs: Vec<LogRecord>,
     /// The number of data points, and of log records without a trace.
     pub(super) rejected: i64,
+    /// The last service that a log record of SkyWalking has named. Later records may omit it.
+    log_service: Option<String>,
 }
 
 impl Export {

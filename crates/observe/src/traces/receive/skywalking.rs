@@ -190,6 +190,10 @@ pub(super) fn logs(request: Node<'_>, export: &mut Export) {
 }
 
 pub(super) fn log(log: Node<'_>, export: &mut Export) {
+    let service = log.get(2, "service").text();
+    if !service.is_empty() {
+        export.log_service = Some(service_name(Some(&service)));
+    }
     let (context, body) = (log.get(6, "traceContext"), log.get(5, "body"));
     let trace = context.get(1, "traceId").text();
     if NO_TRACE.contains(&&*trace) {
@@ -202,9 +206,8 @@ pub(super) fn log(log: Node<'_>, export: &mut Export) {
     let texts = [(2, "text"), (3, "json"), (4, "yaml")]
         .map(|(number, name)| body.get(number, name).get(1, name).text());
     let attributes = pairs(log.get(7, "tags"), 1, "data");
-    let service = log.get(2, "service").text();
     export.logs.push(LogRecord {
-        service: service_name(Some(&*service).filter(|it| !it.is_empty())),
+        service: service_name(export.log_service.as_deref()),
         trace: Sw8::trace_id(&trace).to_be_bytes(),
         span: i64::from_be_bytes(span),
         is_sampled: true,
