@@ -17,7 +17,7 @@ use maud::Markup;
 use crate::{
     changes,
     console::{Console, failure, not_found},
-    pages::{self, Page},
+    pages,
     params::Params,
     session::{self, Cookies},
     view::{self, Frame, language},
@@ -102,9 +102,8 @@ async fn read(
             return cookies.add_to(fragment(pages::span(&console, &params).await));
         }
         Ok(user) => pages::render(&console, user, &name, &params).await,
-        Err(error) => Ok(pages::sign_in(&console, error)),
+        Err(error) => pages::sign_in(&console, error),
     };
-    let page = page.unwrap_or_else(|error| Page::of_error(&error));
     let frame = Frame {
         section: pages::section(&name),
         user: user.as_ref().ok(),

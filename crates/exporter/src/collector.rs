@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use catena_client::{Kv, request};
 use catena_registry::{
-    Change, Discovery, Registry, ServiceName, Watcher, balance,
+    Change, Discovery, Instance, Registry, ServiceName, Watcher, balance,
     channel::{CallOptions, ChannelOptions, HttpClient},
 };
 use catena_telemetry::trace::{FinishedSpan, LogLine};
-use futures_util::{StreamExt, future::ready, stream};
+use futures_util::{Stream, StreamExt, future::ready, stream};
 use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use parking_lot::Mutex;
 use prost::Message;
@@ -40,6 +40,10 @@ pub fn ingest_key_name(namespace: &str) -> String {
     format!("/observe/v1/{namespace}/ingest-key")
 }
 
+fn service_name() -> ServiceName {
+    ServiceName::new(COLLECTOR).expect("the name is valid")
+}
+
 /// A client of the collector. All clients call the same instance, as long as it can be reached, so
 /// that one instance has whole traces and all figures.
 #[derive(Clone, Debug)]
@@ -52,10 +56,20 @@ impl CollectorClient {
         options: ChannelOptions,
         on_change: impl Fn(&Change) + Send + 'static,
     ) -> Self {
-        let name = ServiceName::new(COLLECTOR).expect("the name is valid");
-        let service = name.clone();
-        let watcher = stream::once(async move { registry.watch(&service).await.ok() });
+        let watcher = stream::once(async move { registry.watch(&service_name()).await.ok() });
         let changes = watcher.filter_map(ready).flat_map(Watcher::into_stream);
+        Self::following(changes.inspect(on_change), options)
+    }
+
+    /// A client that calls only these instances.
+    pub fn of(instances: Vec<Instance>, options: ChannelOptions) -> Self {
+        Self::following(stream::iter([Change::fixed(instances)]), options)
+    }
+
+    fn following(
+        changes: impl Stream<Item = Change> + Send + 'static,
+        options: ChannelOptions,
+    ) -> Self {
         let options = ChannelOptions {
             balance: balance::Options {
                 algorithm: balance::Algorithm::Maglev,
@@ -68,12 +82,7 @@ impl CollectorClient {
             timeout: Some(TIMEOUT),
             ..options
         };
-        Self(HttpClient::new(
-            name,
-            changes.inspect(on_change),
-            None,
-            options,
-        ))
+        Self(HttpClient::new(service_name(), changes, None, options))
     }
 
     /// Sends a request, and reads the whole response. The error is the cause in words.
@@ -83,17 +92,13 @@ impl CollectorClient {
             .map_err(|failure| failure.cause)
     }
 
-    /// The number of collectors that may have data of their own. Those on one machine share a file.
-    pub fn files_max(&self) -> usize {
-        let views = self.0.instances();
-        let mut hosts = views
+    /// The registered collectors, as far as they are known yet.
+    pub fn instances(&self) -> Vec<Instance> {
+        self.0
+            .instances()
             .iter()
-            .filter_map(|it| Some(&it.endpoint.as_ref()?.host));
-        let first = hosts.next();
-        match hosts.all(|it| Some(it) == first) {
-            true => 1,
-            false => views.len(),
-        }
+            .map(|view| Instance::clone(&view.instance))
+            .collect()
     }
 
     async fn exchange(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, Failure> {

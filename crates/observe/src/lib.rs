@@ -24,7 +24,7 @@ mod time;
 pub mod topology;
 pub mod traces;
 
-pub use client::Client;
+pub use client::{Client, with_gaps};
 pub use history::ProcessReport;
 pub use module::CollectorModule;
 pub use relay::Relay;

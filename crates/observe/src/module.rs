@@ -1,6 +1,10 @@
 //! The collector as a part of the `catena` program.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    io::{self, Write},
+    sync::Arc,
+    time::Duration,
+};
 
 use catena_app::{
     App, RunningService, Service, StartError,
@@ -19,8 +23,9 @@ use crate::{
     access::{ingest_key, protect, query_key},
     alerts::{self, Alerts, Objectives, Protocol, Receiver},
     charts,
+    client::Files,
     history::{self, History},
-    topology, traces,
+    topology, traces, with_gaps,
 };
 
 #[rustfmt::skip]
@@ -29,10 +34,13 @@ pub(crate) const DATABASE: TypedKey<String> = Key::new("database", "URL", "SQLit
 const RESOLUTION: TypedKey<Duration> = Key::duration("resolution", "10s", "Length of the buckets in which figures are kept. The windows of alerts are multiples of it, so only tests should change it")
     .parse(|text| parse::duration_between(text, "100ms", "1m")).typed();
 #[rustfmt::skip]
-const WEBHOOK: TypedKey<Option<String>> = Key::new("webhook", "URL", "URL that gets a POST request when an incident opens or is resolved").parse(check_url).redact(without_path).typed();
+const WEBHOOK: TypedKey<Option<String>> = Key::new("webhook", "URL", "URL that gets a POST request when an incident opens, worsens, stays open or is resolved").parse(check_url).redact(without_path).typed();
 #[rustfmt::skip]
 const WEBHOOK_SECRET: TypedKey<Option<String>> = Key::new("webhook-secret", "SECRET", "Key that signs the requests to --collector-webhook: whsec_ and at least 24 bytes in base64. To rotate it, give the new and the old key, separated by a space")
     .parse(check_secret).redact(parse::hidden).typed();
+#[rustfmt::skip]
+const REPEAT_INTERVAL: TypedKey<Option<String>> = Key::new("repeat-interval", "TIME", "How often --collector-webhook is reminded of an open incident, from 1s to 720h; by default 4h (1440 buckets)")
+    .parse(check_interval).typed();
 #[rustfmt::skip]
 const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URLS", "Alertmanagers that each get all alerts and silences, separated by commas, such as http://127.0.0.1:9093").parse(check_urls).typed();
 
@@ -41,6 +49,13 @@ fn check_secret(text: &str) -> Result<String, String> {
         WebhookKeys::parse(text)?;
     }
     Ok(text.to_owned())
+}
+
+fn check_interval(text: &str) -> Result<String, String> {
+    match text {
+        "" => Ok(String::new()),
+        _ => parse::duration_between(text, "1s", "720h"),
+    }
 }
 
 fn check_urls(text: &str) -> Result<String, String> {
@@ -81,6 +96,7 @@ impl Module for CollectorModule {
                 RESOLUTION.key,
                 WEBHOOK.key,
                 WEBHOOK_SECRET.key,
+                REPEAT_INTERVAL.key,
                 ALERTMANAGER.key,
             ][..],
             &traces::SETTINGS,
@@ -93,6 +109,9 @@ impl Module for CollectorModule {
             (None, Some(_)) => {
                 Err("--collector-webhook-secret needs --collector-webhook".to_owned())
             }
+(None, None) if settings.get(&REPEAT_INTERVAL).is_some() => {
+Err("--collector-repeat-interval needs --collector-webhook; Alertmanager has its own repeat_interval".to_owned())
+}
             _ => Ok(()),
         }
     }
@@ -147,6 +166,7 @@ impl Module for CollectorModule {
         ));
         context.after_shutdown(async move { database.close().await });
         let database = open(settings, &alerts::TABLES).await?;
+        let file = Box::pin(alerts::file_id(&database)).await;
         let closed = database.clone();
         context.after_shutdown(async move { closed.close().await });
         let alerts = Box::pin(start_alerts(context, &history, Some(database))).await?;
@@ -163,7 +183,12 @@ impl Module for CollectorModule {
         let served = context.serve_with_documents(service, Objectives::read, move |_, it| {
             alerts.set_objectives(it.tables.clone());
         });
-        served.await
+        let running = served.await?;
+        if let Some(file) = file {
+            let (id, retention) = (running.id().to_owned(), settings.get(&traces::RETENTION));
+            context.spawn(Files::new(app).announce(id, file, retention));
+        }
+        Ok(running)
     }
 
     fn port_flag(&self) -> Option<PortFlag> {
@@ -205,7 +230,15 @@ impl Module for CollectorModule {
         let client = Client::new(app);
         Ok(match command {
             "topology" => topology::run_command(&client, flags).await?,
-            "trace" => traces::run_command(app, &client, flags).await?,
+            "trace" => {
+                let (text, gaps) =
+                    with_gaps(Box::pin(traces::run_command(app, &client, flags))).await;
+                for gap in gaps {
+                    let gap = catena_text::printable(&gap);
+                    let _reader_gone = writeln!(io::stderr(), "warning: incomplete result: {gap}");
+                }
+                text?
+            }
             "alerts" => alerts::run_command(app, &client, flags).await?,
             _ => String::new(),
         })
@@ -219,27 +252,37 @@ async fn start_alerts(
     database: Option<Database>,
 ) -> Result<Arc<Alerts>, StartError> {
     let (app, settings) = (context.app(), &context.settings);
-    let alerts = Arc::new(Alerts::open(app, history.clone(), database).await);
+    let alerts = Arc::new(Alerts::open(app, history.clone(), database, receivers(settings)?).await);
     let stopped = alerts.clone();
     context.after_shutdown(async move { stopped.stop().await });
     context.spawn(alerts.clone().evaluate(app.clone()));
-    let (webhook, managers) = (settings.get(&WEBHOOK), settings.get(&ALERTMANAGER));
+    context.spawn(alerts.clone().deliver());
+    Ok(alerts)
+}
+
+fn receivers(settings: &ModuleSettings) -> Result<Vec<Receiver>, StartError> {
     let keys = settings
         .get(&WEBHOOK_SECRET)
         .map(|it| WebhookKeys::parse(&it));
     let keys = keys.transpose().map_err(StartError::Setting)?;
-    let webhook = webhook
-        .as_deref()
-        .map(|url| (WEBHOOK.key.name, Protocol::Webhook, url));
-    let managers = catena_text::list(managers.as_deref().unwrap_or_default());
-    let managers = managers.map(|url| (ALERTMANAGER.key.name, Protocol::Alertmanager, url));
-    for (name, protocol, url) in webhook.into_iter().chain(managers) {
-        let unusable =
-            |cause| StartError::Setting(format!("cannot use --collector-{name}: {cause}"));
-        let receiver = Receiver::new(protocol, url, keys.clone()).map_err(unusable)?;
-        context.spawn(receiver.deliver(alerts.clone()));
+    let interval = settings
+        .get(&REPEAT_INTERVAL)
+        .and_then(|text| catena_text::duration(&text).ok());
+    let interval = interval.unwrap_or(settings.get(&RESOLUTION) * alerts::REPEAT_BUCKETS);
+    let unusable =
+        |flag: &str, cause| StartError::Setting(format!("cannot use --collector-{flag}: {cause}"));
+    let mut receivers = Vec::new();
+    if let Some(url) = settings.get(&WEBHOOK) {
+        let receiver = Receiver::new("webhook", Protocol::Webhook, &url, keys, interval);
+        receivers.push(receiver.map_err(|cause| unusable(WEBHOOK.key.name, cause))?);
     }
-    Ok(alerts)
+    let managers = settings.get(&ALERTMANAGER).unwrap_or_default();
+    for (number, url) in (1..).zip(catena_text::list(&managers)) {
+        let name = format!("alertmanager {number}");
+        let receiver = Receiver::new(&name, Protocol::Alertmanager, url, None, interval);
+        receivers.push(receiver.map_err(|cause| unusable(ALERTMANAGER.key.name, cause))?);
+    }
+    Ok(receivers)
 }
 
 /// Opens the collector's file, and migrates these tables.

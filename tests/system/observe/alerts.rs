@@ -1,6 +1,10 @@
 //! A real fault raises an alert, which reaches a webhook and a real Alertmanager.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{
+    fs,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use anyhow::{Result, ensure};
 use axum::{
@@ -8,11 +12,12 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::post,
 };
-use framework::{RunningTool, case, free_port, programs};
+use framework::{RunningTool, Tool, case, catena_binary, free_port, programs};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{net::TcpListener, time::sleep};
 
+use super::health::{add_collector, notified, wait_for_status};
 use crate::{
     Case,
     fixture::Chain,
@@ -20,7 +25,11 @@ use crate::{
     poll,
 };
 
-pub(crate) const CASES: &[Case] = &[case!(dead_service_alerts_until_it_is_back)];
+pub(crate) const CASES: &[Case] = &[
+    case!(dead_service_alerts_until_it_is_back),
+    case!(expiry_is_heard_through_a_silenced_warning_and_a_failover),
+    case!(test_alert_and_status_name_the_receiver_that_fails),
+];
 
 /// A busy machine can make any request slow, so the latency has a generous objective.
 const OBJECTIVES: &str = "collector:\n  objectives:\n    - latency: 200s\n";
@@ -160,7 +169,7 @@ async fn fail_and_recover(
     ensure!(webhook.0.lock()[1]["is_signed"] == true);
     alertmanager.wait_for(id, Some("active")).await?;
 
-    let silence = format!("alerts silence {id} --author ann --comment known");
+    let silence = format!("alerts silence {id} --severity critical --author ann --comment known");
     chain.ctl(&silence).await?;
     alertmanager.wait_for(id, Some("suppressed")).await?;
     chain.kill("collector")?;
@@ -184,6 +193,102 @@ async fn fail_and_recover(
         (count("resolved") > 0).then_some(())
     })
     .await?;
-    assert_eq!([count("firing"), count("resolved")], [1, 1]);
+    let is_opening = |it: &&Value| it["reason"] == "opened" && it["incident"]["id"] == *id;
+    let openings = webhook.0.lock().iter().filter(is_opening).count();
+    assert_eq!([openings, count("resolved")], [1, 1]);
     alertmanager.wait_for(id, None).await
+}
+
+async fn expiry_is_heard_through_a_silenced_warning_and_a_failover(
+    chain: &mut Chain,
+) -> Result<()> {
+    let (alertmanager, (webhook, url)) = (Alertmanager::start(chain)?, Webhook::start().await?);
+    let (key, [key_file, file]) = (
+        rcgen::KeyPair::generate()?,
+        ["key.pem", "cert.pem"].map(|it| chain.path(it)),
+    );
+    let issue = |seconds| -> Result<()> {
+        let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])?;
+        params.not_after =
+            rcgen::date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed()? + Duration::from_secs(seconds);
+        Ok(fs::write(&file, params.self_signed(&key)?.pem())?)
+    };
+    fs::write(&key_file, key.serialize_pem())?;
+    issue(3600)?;
+    chain.set(
+        "collector-alertmanager",
+        &format!("http://{}", alertmanager.api.address),
+    );
+    chain.set("collector-webhook", &url);
+    chain.set("collector-repeat-interval", "1s");
+    add_collector(chain, "first")?;
+    chain.add_with(
+        "services",
+        &["chat", "inventory"],
+        &["--tls-cert", &file, "--tls-key", &key_file],
+    )?;
+    let id = notified(&webhook, "firing", "also used by").await?;
+    notified(&webhook, "firing", "(reminder)").await?;
+    chain.ctl(&format!("alerts silence {id}")).await?;
+    alertmanager
+        .wait_for(&id.into(), Some("suppressed"))
+        .await?;
+
+    chain
+        .process("first")?
+        .signal(rustix::process::Signal::TERM)?;
+    add_collector(chain, "second")?;
+    issue(3)?;
+    assert_eq!(notified(&webhook, "firing", "has expired").await?, id);
+    let alerts = &webhook.about("firing", "more severe")[0]["alerts"];
+    assert_eq!(
+        items(alerts)
+            .iter()
+            .filter(|it| it["kind"] == "certificate")
+            .count(),
+        1
+    );
+    let path = "/api/v2/alerts?silenced=false&filter=severity%3Dcritical&filter=alertname%3Dcatena_certificate";
+    poll("Alertmanager notifies", async || {
+        let alerts = alertmanager
+            .api
+            .request("GET", path, "", "")
+            .await
+            .ok()?
+            .body;
+        items(&alerts).first().map(|_| ())
+    })
+    .await
+}
+
+async fn test_alert_and_status_name_the_receiver_that_fails(chain: &mut Chain) -> Result<()> {
+    let (alertmanager, (webhook, url)) = (Alertmanager::start(chain)?, Webhook::start().await?);
+    let catena = Tool::new(catena_binary()).env("CATENA_ENDPOINTS", &chain.store.endpoints());
+    chain.set(
+        "collector-alertmanager",
+        &format!("http://{}", alertmanager.api.address),
+    );
+    chain.set("collector-webhook", &format!("{url}?token=S3CR"));
+    add_collector(chain, "collector")?;
+    wait_for_status(&catena, 0, &["ok incident"]).await?;
+
+    let error = chain.catena("ctl alerts test").await?.err()?;
+    ensure!(
+        error.contains("webhook http://127.0.0.1/***: the receiver answered 503"),
+        "{error}"
+    );
+    wait_for_status(&catena, 1, &["failure receiver webhook"]).await?;
+    let shown = error + &chain.catena("status --json").await?.stdout;
+    ensure!(!shown.contains("S3CR"), "{shown}");
+
+    assert_eq!(chain.ctl("alerts test").await?.len(), 2);
+    notified(&webhook, "firing", "this is a test alert").await?;
+    alertmanager.wait_for(&0.into(), Some("active")).await?;
+    wait_for_status(&catena, 0, &["ok incident"]).await?;
+
+    drop(alertmanager);
+    chain.ctl("alerts silence --all").await?;
+    wait_for_status(&catena, 1, &["failure receiver alertmanager 1"])
+        .await
+        .map(drop)
 }

@@ -152,7 +152,7 @@ async fn secure_cluster_reports_a_dead_member_and_a_lost_quorum(chain: &Chain) -
 }
 
 /// Starts a collector with a file of its own.
-fn add_collector(chain: &mut Chain, name: &str) -> Result<()> {
+pub(super) fn add_collector(chain: &mut Chain, name: &str) -> Result<()> {
     let database = format!("--collector-database={}", chain.sqlite(name));
     let flags = [
         &*database,

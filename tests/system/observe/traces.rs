@@ -303,9 +303,10 @@ async fn a_damaged_file_stops_no_other_service(chain: &mut Chain) -> Result<()> 
 
 async fn a_search_finds_the_traces_of_collectors_on_all_machines(chain: &mut Chain) -> Result<()> {
     let mut ids = Vec::new();
-    for machine in 1..=3 {
+    // The last two have different files on one machine.
+    for machine in 1..=3_u8 {
         let (name, id) = (format!("collector-{machine}"), format!("{machine:032x}"));
-        let address = format!("127.0.0.{machine}:{}", free_port());
+        let address = format!("127.0.0.{}:{}", machine.min(2), free_port());
         let listen = format!("--collector-listen={address}");
         let database = format!("--collector-database={}", chain.sqlite(&name));
         chain.add_with(&name, &[], &["collector", &listen, &database])?;
@@ -338,5 +339,21 @@ async fn a_search_finds_the_traces_of_collectors_on_all_machines(chain: &mut Cha
             .ctl_until(&next_page, |lines| listed(lines) == ids[at + 1..])
             .await?;
     }
-    Ok(())
+    let search = async |traces: usize, warning: &str| {
+        poll(
+            &format!("{traces} traces and the warning {warning:?}"),
+            async || {
+                let output = chain.catena("ctl trace ls").await.ok()?;
+                let is_told =
+                    output.stderr.lines().count() == 3 - traces && output.stderr.contains(warning);
+                (is_told && output.stdout.matches("shop").count() == traces).then_some(())
+            },
+        )
+        .await
+    };
+    search(3, "").await?;
+    chain.process("collector-2")?.signal(Signal::TERM)?;
+    search(2, "is missing: it is not running").await?;
+    chain.process("collector-1")?.signal(Signal::STOP)?;
+    search(1, "collector 127.0.0.1").await
 }

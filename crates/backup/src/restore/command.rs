@@ -41,7 +41,7 @@ const OF_PROCESSES: [&str; 7] = [
 ];
 
 /// The collector's keys that name the old machines, below its namespace.
-const OF_MACHINES: [&str; 3] = ["services/", "backups/", "alerts/incidents"];
+const OF_MACHINES: [&str; 4] = ["services/", "backups/", "collectors/", "alerts/incidents"];
 
 /// Arguments of `catena backup restore`, apart from those of `catena run`.
 #[derive(clap::Args, Debug)]

@@ -119,6 +119,7 @@ pub(super) async fn silence<'a>(
     let silence = NewSilence {
         service: Some(params.text("service")).filter(|name| !name.is_empty()),
         kind: None,
+        severity: None,
         incident: params.optional("incident")?,
         author: user.name.clone(),
         comment: params.text("comment"),
@@ -141,12 +142,15 @@ pub(super) async fn silence<'a>(
         object: alerts::subject(silence.incident, silence.service.as_deref()),
         preview: html! {
             p { (t("No matching alert is delivered for ", "匹配的告警暂停发送，时长 ")) (params.text("duration")) }
+            @if let Some(highest) = silence.highest_severity(&incidents) {
+                p { (t("Highest severity that is silenced: ", "静默的最高级别：")) (alerts::severity(highest)) }
+            }
             p { (t("Alerts that fire now: ", "当前触发的告警：")) (covered.len()) }
             ul { @for alert in &covered { li { (alerts::headline(alert)) } } }
         },
         state: covered
             .iter()
-            .map(|it| format!("{} {} ", it.started_ms, it.is_silenced))
+            .map(|it| format!("{} {} {:?} ", it.started_ms, it.is_silenced, it.severity()))
             .collect(),
         run: Box::pin(async move {
             let created = console.collector.silence(&silence).await?;

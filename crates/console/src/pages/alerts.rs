@@ -2,7 +2,8 @@
 
 use catena_middleware::Result;
 use catena_observe::alerts::{
-    Alert, AlertKind, Cause, CauseKind, Evidence, Incident, ObjectiveStatus, Signal, Silence,
+    Alert, AlertKind, Cause, CauseKind, Evidence, Incident, ObjectiveStatus, Severity, Signal,
+    Silence,
 };
 use maud::{Markup, html};
 
@@ -62,7 +63,7 @@ fn incident(incident: &Incident, user: &User) -> Markup {
             div.columns {
                 div {
                     @for alert in &incident.alerts {
-                        p.row { (sparkline(&alert.series)) span.grow { strong { (headline(alert)) } (chart_link(alert)) (traces_link(alert)) br; span.muted { (signal(alert)) } } }
+                        p.row { (sparkline(&alert.series)) span.grow { (severity(alert.severity())) " " strong { (headline(alert)) } (chart_link(alert)) (traces_link(alert)) br; span.muted { (signal(alert)) } } }
                     }
                     @if incident.resolved_ms.is_none() { (silence_form(user, Some(incident.id))) }
                 }
@@ -144,6 +145,14 @@ fn kind_name(kind: AlertKind) -> &'static str {
     }
 }
 
+pub(crate) fn severity(severity: Severity) -> Markup {
+    match severity {
+        Severity::Warning => badge(Tone::Warning, t("warning", "警告")),
+        Severity::Error => badge(Tone::Bad, t("error", "错误")),
+        Severity::Critical => badge(Tone::Bad, t("critical", "严重")),
+    }
+}
+
 pub(crate) fn headline(alert: &Alert) -> String {
     let place = format!("{} {}", alert.service, alert.route);
     format!("{}: {}", place.trim_end(), kind_name(alert.kind))
@@ -160,6 +169,9 @@ pub(crate) fn subject(incident: Option<u64>, service: Option<&str>) -> String {
 
 fn level(kind: AlertKind, value: f64, limit: f64) -> String {
     let format: fn(f64) -> String = match kind {
+        AlertKind::Certificate if value >= limit => {
+            return t("it has expired", "已过期").to_owned();
+        }
         AlertKind::Certificate => return t("it expires", "即将过期").to_owned(),
         AlertKind::StoreQuota | AlertKind::Disk | AlertKind::QueueBudget => bytes,
         AlertKind::Latency | AlertKind::LatencyForecast => millis,
@@ -181,6 +193,7 @@ fn signal(alert: &Alert) -> Markup {
             }
             Signal::Check => (alert.detail),
         }
+        @if !alert.shared_with.is_empty() { br; (t("Also used by: ", "共用的服务：")) (alert.shared_with.join(", ")) }
         @if alert.resolved_ms.is_none() && !alert.advice.is_empty() { br; (alert.advice) }
     }
 }
@@ -279,7 +292,10 @@ fn silences_table(silences: &[Silence], user: &User) -> Markup {
     let rows = html! {
         @for silence in silences {
             tr id={ "silence " (silence.id) } {
-                td { (subject(silence.incident, silence.service.as_deref())) " " (silence.kind.map(kind_name).unwrap_or_default()) }
+                td {
+                    (subject(silence.incident, silence.service.as_deref())) " " (silence.kind.map(kind_name).unwrap_or_default())
+                    @if let Some(highest) = silence.severity { " ≤ " (severity(highest)) }
+                }
                 td { (silence.author) div.muted { (hide(&silence.comment)) } }
                 td { (time(silence.ends_ms)) }
                 td { (action(user, &["unsilence"], &[("id", &silence.id.to_string())])) }

@@ -52,7 +52,12 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let paging = Paging::new(params, edge_count, PAGE_EDGES)?;
     let firing = incidents.iter().flatten().flat_map(|it| &it.alerts);
     let mut firing = Vec::from_iter(firing.filter(|it| it.resolved_ms.is_none()));
-    firing.sort_by_key(|it| !matches!(it.kind, AlertKind::Quorum | AlertKind::Member));
+    firing.sort_by_key(|it| {
+        (
+            !matches!(it.kind, AlertKind::Quorum | AlertKind::Member),
+            std::cmp::Reverse(it.severity()),
+        )
+    });
     let down = checks
         .iter()
         .filter(|it| it.name == "member" && it.state == State::Failure);

@@ -54,7 +54,20 @@ impl Page {
     }
 }
 
-pub(crate) fn render<'a>(
+/// A page or its error, below a notice if it lacks the data of a collector.
+pub(crate) async fn render(console: &Console, user: &User, name: &str, params: &Params) -> Page {
+    let (page, gaps) = catena_observe::with_gaps(by_name(console, user, name, params)).await;
+    let page = page.unwrap_or_else(|error| Page::of_error(&error));
+    let content = html! {
+        @if !gaps.is_empty() {
+            p.notice #gaps { (t("The results are incomplete:", "结果不完整：")) @for gap in &gaps { br; (gap) } }
+        }
+        (page.content)
+    };
+    Page { content, ..page }
+}
+
+fn by_name<'a>(
     console: &'a Console,
     user: &'a User,
     name: &'a str,

@@ -1,11 +1,17 @@
-//! The methods of [`Client`] for incidents, objectives and silences.
+//! The methods of [`Client`] for incidents, objectives, receivers and silences.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use catena_middleware::Result;
 use http::Method;
+use tokio::time::Instant;
 
-use super::{Incident, NewSilence, ObjectiveStatus, Silence};
+use super::{Incident, NewSilence, ObjectiveStatus, ReceiverStatus, Silence};
 use crate::Client;
+
+/// The time for finding the collectors, and for their tests.
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Client {
     /// The open incidents, and then the last resolved ones; in each group, the newest first.
@@ -26,6 +32,27 @@ impl Client {
     /// The objectives of the services that have had requests or messages.
     pub async fn objectives(&self) -> Result<Vec<ObjectiveStatus>> {
         self.get("/v1/objectives").await
+    }
+
+    /// The receivers of each collector, by its id.
+    pub(crate) async fn receivers(
+        &self,
+        deadline: Instant,
+    ) -> Result<Vec<(String, Result<Vec<ReceiverStatus>>)>> {
+        self.ask_each(deadline, |client| async move {
+            client.get("/v1/receivers").await
+        })
+        .await
+    }
+
+    /// Makes each collector send a test alert, because each may have to take over.
+    pub(crate) async fn test_receivers(
+        &self,
+    ) -> Result<Vec<(String, Result<Vec<ReceiverStatus>>)>> {
+        self.ask_each(Instant::now() + TEST_TIMEOUT, |client| async move {
+            client.post_if_supported("/v1/receivers/test", &()).await
+        })
+        .await
     }
 
     /// The silences that have not ended.

@@ -12,10 +12,10 @@ use catena_text::printable;
 use serde::Serialize;
 
 use super::{
-    AlertKind, Incident, NewSilence, ObjectiveStatus, Silence,
+    AlertKind, Incident, NewSilence, ObjectiveStatus, Severity, Silence,
     text::{advice_lines, cause_lines, time},
 };
-use crate::{Client, health::roster::Roster};
+use crate::{Client, client::cause, health::roster::Roster};
 
 #[rustfmt::skip]
 pub(crate) fn command() -> Command {
@@ -30,6 +30,7 @@ pub(crate) fn command() -> Command {
         .subcommand(Command::new("forget").about("Stop expecting a service that was removed on purpose, until it runs again")
             .arg(Arg::new("service").value_name("SERVICE").required(true).help("Its name in `catena status`")))
         .subcommand(Command::new("objectives").about("List the objectives with their burn rates"))
+        .subcommand(Command::new("test").about("Send a test alert from each collector to its receivers; fails unless all accept it"))
         .subcommand(Command::new("silences").about("List the silences"))
         .subcommand(Command::new("silence").about("Stop the delivery of matching alerts for some time")
             .arg(id("Only the alerts of this incident"))
@@ -37,6 +38,8 @@ pub(crate) fn command() -> Command {
             .arg(option("kind", "KIND", "Only the alerts of this kind").value_parser(AlertKind::ALL.map(AlertKind::name)).ignore_case(true))
             .arg(switch("all", "All alerts").conflicts_with_all(["id", "service", "kind"]))
             .group(ArgGroup::new("alerts").args(["id", "service", "kind", "all"]).multiple(true).required(true))
+            .arg(option("severity", "SEVERITY", "Only the alerts up to this severity; by default that of the matching alerts that fire, or any with --all or if none fires")
+                .value_parser(Severity::ALL.map(Severity::name)).ignore_case(true))
             .arg(option("for", "TIME", "Length of the silence, up to 720h").default_value("1h").value_parser(parse::duration))
             .arg(option("comment", "TEXT", "The reason"))
             .arg(option("author", "NAME", "Who silences the alerts; by default $USER")))
@@ -65,9 +68,22 @@ pub(crate) async fn run_command(app: &App, client: &Client, flags: &ArgMatches) 
             })
         }
         "objectives" => print(flags, &*client.objectives().await?, objective_table),
+        "test" => {
+            let lines = test_receivers(client).await?;
+            print(flags, &serde_json::json!({ "delivered": lines }), |_| {
+                lines.join("\n")
+            })
+        }
         "silences" => print(flags, &*client.silences().await?, silence_table),
         "silence" => print(flags, &client.silence(&new_silence(flags)).await?, |it| {
-            format!("silence {} lasts until {}", it.id, time(it.ends_ms))
+            let line = format!("silence {} lasts until {}", it.id, time(it.ends_ms));
+            match it.severity {
+                None | Some(Severity::Critical) => line,
+                Some(highest) => format!(
+                    "{line}\nalerts above the severity {} are still delivered",
+                    highest.name()
+                ),
+            }
         }),
         "unsilence" => {
             client.unsilence(id()).await?;
@@ -75,6 +91,34 @@ pub(crate) async fn run_command(app: &App, client: &Client, flags: &ArgMatches) 
             print(flags, &removed, |_| format!("removed silence {}", id()))
         }
         _ => print(flags, &*client.incidents().await?, incident_table),
+    }
+}
+
+/// One line for each delivery. The error has these lines too, after those of the failures.
+async fn test_receivers(client: &Client) -> Result<Vec<String>> {
+    let (mut delivered, mut failed) = (Vec::new(), Vec::new());
+    for (id, answer) in client.test_receivers().await? {
+        match &answer {
+            Err(error) => failed.push(format!("collector {id}: {}", cause(error))),
+            Ok(receivers) if receivers.is_empty() => failed.push(format!("collector {id} has no receiver: set --collector-webhook or --collector-alertmanager")),
+            Ok(_) => {}
+        }
+        for receiver in answer.unwrap_or_default() {
+            let name = receiver.name;
+            match receiver.error {
+                Some(error) => {
+                    failed.push(format!("collector {id} cannot deliver to {name}: {error}"))
+                }
+                None => delivered.push(format!("collector {id} has delivered to {name}")),
+            }
+        }
+    }
+    match failed.is_empty() {
+        true => Ok(delivered),
+        false => {
+            Err(Error::of(&reasons::UNAVAILABLE)
+                .with_message([failed, delivered].concat().join("; ")))
+        }
     }
 }
 
@@ -109,7 +153,11 @@ fn new_silence(flags: &ArgMatches) -> NewSilence {
     let (kind, length) = (text("kind").unwrap_or_default(), text("for"));
     let length = catena_text::duration(&length.unwrap_or_default()).unwrap_or_default();
     let author = text("author").or_else(|| std::env::var("USER").ok());
+    let severity = text("severity").unwrap_or_default();
     NewSilence {
+        severity: Severity::ALL
+            .into_iter()
+            .find(|it| it.name().eq_ignore_ascii_case(&severity)),
         service: text("service"),
         kind: (AlertKind::ALL.into_iter()).find(|it| it.name().eq_ignore_ascii_case(&kind)),
         incident: flags.get_one("id").copied(),
@@ -145,9 +193,12 @@ fn incident_table(incidents: &[Incident]) -> String {
             it.alerts.len().to_string(),
             it.causes.first().map_or(String::new(), ToString::to_string),
             it.alerts.first().map_or(String::new(), ToString::to_string),
+            it.worst_alert()
+                .map_or("", |alert| alert.severity().name())
+                .to_owned(),
         ]
     };
-    let head = "ID,STATE,OPENED,ALERTS,LIKELY CAUSE,FIRST ALERT";
+    let head = "ID,STATE,OPENED,ALERTS,LIKELY CAUSE,FIRST ALERT,SEVERITY";
     list("incidents", head, incidents.iter().map(row).collect())
 }
 
@@ -157,7 +208,13 @@ fn details(incident: &Incident) -> String {
     let mut lines = vec![format!("incident {id}: {now}, opened {opened}")];
     lines.push("alerts:".to_owned());
     let alerts = incident.alerts.iter();
-    lines.extend(alerts.map(|it| format!("  {:8}  {it}", state(it.resolved_ms, it.is_silenced))));
+    lines.extend(alerts.map(|it| {
+        format!(
+            "  {:8}  {it} [{}]",
+            state(it.resolved_ms, it.is_silenced),
+            it.severity().name()
+        )
+    }));
     lines.extend(advice_lines(&incident.alerts));
     lines.push("likely causes:".to_owned());
     let causes = cause_lines(&incident.causes);
@@ -193,8 +250,9 @@ fn silence_table(silences: &[Silence]) -> String {
             time(it.ends_ms),
             it.author.clone(),
             it.comment.clone(),
+            it.severity.map_or("*", Severity::name).to_owned(),
         ]
     };
-    let head = "ID,INCIDENT,SERVICE,KIND,ENDS,AUTHOR,COMMENT";
+    let head = "ID,INCIDENT,SERVICE,KIND,ENDS,AUTHOR,COMMENT,UP TO";
     list("silences", head, silences.iter().map(row).collect())
 }

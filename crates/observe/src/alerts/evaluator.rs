@@ -29,7 +29,7 @@ use tokio::{
 };
 
 use super::{
-    AlertKind, Incident, ObjectiveStatus, Objectives,
+    AlertKind, Incident, ObjectiveStatus, Objectives, Receiver,
     detect::detector::Detector,
     diagnose::causes::Publication,
     file::File,
@@ -61,6 +61,7 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The alerts of a collector.
 pub(crate) struct Alerts {
     pub(super) record: Replica<Record>,
+    pub(super) receivers: Vec<Receiver>,
     silences: Replica<Silences>,
     lease: Lease,
     roster: Roster,
@@ -100,7 +101,12 @@ struct Conditions {
 
 impl Alerts {
     /// `database` is `None` if the collector's file cannot be opened.
-    pub(crate) async fn open(app: &App, history: History, database: Option<Database>) -> Self {
+    pub(crate) async fn open(
+        app: &App,
+        history: History,
+        database: Option<Database>,
+        receivers: Vec<Receiver>,
+    ) -> Self {
         let key = |name: &str| format!("/{KEY_ROOT}/v1/{}/alerts/{name}", app.namespace());
         let file = File(database);
         // 0.3.0 has kept these three documents only in the file.
@@ -116,6 +122,7 @@ impl Alerts {
             roster: Roster::new(app),
             backups: Backups::new(app),
             history,
+            receivers,
             is_active: AtomicBool::new(false),
             objectives: Mutex::default(),
             statuses: Mutex::default(),
@@ -198,6 +205,16 @@ impl Alerts {
             self.lease.release().await;
         };
         let _expires_otherwise = timeout(SHORT_TIMEOUT, stop).await;
+    }
+
+    /// Delivers to all receivers, independently of each other.
+    pub(crate) async fn deliver(self: Arc<Self>) {
+        join_all(
+            self.receivers
+                .iter()
+                .map(|receiver| receiver.deliver(&self)),
+        )
+        .await;
     }
 
     /// Evaluates several times in each bucket. Never returns.

@@ -22,6 +22,16 @@ pub(crate) const TABLES: Tables = Tables::new(
 /// The longest that an evaluation waits for a write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A random number that tells this file from those of other collectors. `None` if it cannot be written.
+pub(crate) async fn file_id(database: &Database) -> Option<u64> {
+    let insert = "INSERT OR IGNORE INTO alerts VALUES ('file', ?)";
+    let id = rand::random::<u64>().to_string();
+    if let Err(error) = database.execute(insert, values![id]).await {
+        tracing::debug!(?error, "cannot write the id of the collector's file");
+    }
+    File(Some(database.clone())).read("file").await
+}
+
 /// The collector's file, unless it could not be opened.
 #[derive(Clone)]
 pub(super) struct File(pub(super) Option<Database>);

@@ -21,11 +21,12 @@ mod model;
 mod record;
 mod replica;
 mod routes;
+mod severity;
 mod silences;
 mod text;
 
 pub(crate) use ctl::{command, run_command};
-pub(crate) use delivery::{Protocol, Receiver};
+pub(crate) use delivery::{Protocol, REPEAT_BUCKETS, Receiver, ReceiverStatus};
 pub(crate) use detect::{
     finding::{AlertKey, STORE},
     objectives::{Objectives, route_pattern},
@@ -33,10 +34,11 @@ pub(crate) use detect::{
 };
 pub use diagnose::rank;
 pub(crate) use evaluator::Alerts;
-pub(crate) use file::TABLES;
+pub(crate) use file::{TABLES, file_id};
 pub use model::{
     Alert, AlertKind, Cause, CauseKind, Evidence, Incident, NewSilence, ObjectiveStatus, Signal,
     Silence,
 };
 pub(crate) use routes::routes;
+pub use severity::Severity;
 pub(crate) use text::{span, time};

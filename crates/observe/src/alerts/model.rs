@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Severity;
+
 /// Related alerts, and their likely causes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Incident {
@@ -41,6 +43,14 @@ pub struct Alert {
     pub started_ms: i64,
     /// When it has ended; `None` while it fires.
     pub resolved_ms: Option<i64>,
+    /// Collectors of 0.4.0 omit it, so [`Alert::severity()`] also looks at the signal.
+    pub(crate) severity: Option<Severity>,
+    /// When its severity has last risen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub escalated_ms: Option<i64>,
+    /// The other services that use the same certificate or directory.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_with: Vec<String>,
     /// Whether a silence covers it.
     pub is_silenced: bool,
     /// The figures from the last time at which its condition held.
@@ -218,6 +228,8 @@ pub struct Silence {
     pub kind: Option<AlertKind>,
     /// The incident of the alerts, or `None` for all.
     pub incident: Option<u64>,
+    /// The highest severity of the alerts, or `None` for all.
+    pub severity: Option<Severity>,
     /// Who has created it.
     pub author: String,
     /// The reason.
@@ -238,6 +250,9 @@ pub struct NewSilence {
     pub kind: Option<AlertKind>,
     /// The incident of the alerts, or `None` for all.
     pub incident: Option<u64>,
+    /// The highest severity of the alerts; see [`NewSilence::highest_severity`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub severity: Option<Severity>,
     /// Who creates it; required.
     pub author: String,
     /// The reason; at most 1,000 bytes.

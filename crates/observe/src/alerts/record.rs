@@ -1,10 +1,10 @@
 //! [`Record`]: the incidents, and what the webhook knows about them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Alert, Incident, replica::Shared};
+use super::{Alert, AlertKey, Incident, replica::Shared};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -16,16 +16,26 @@ pub(super) struct Record {
 /// What the webhook knows about an incident.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Sent {
-    /// The first cause of each notification.
+    /// The different first causes of the notifications.
     pub(super) causes: Vec<String>,
     pub(super) is_resolved: bool,
+    /// Each alert of the last notification, with the time at which it had last worsened.
+    #[serde(default)]
+    pub(super) alerts: BTreeSet<(AlertKey, i64)>,
+    /// The time of the last notification.
+    #[serde(default)]
+    pub(super) at_ms: i64,
 }
 
 impl Shared for Record {
     /// Without the figures of alerts, which change in every bucket.
     fn outline(&self) -> String {
         let incidents = self.incidents.iter().map(|it| {
-            let alerts = Vec::from_iter(it.alerts.iter().map(|it| (it.started_ms, it.resolved_ms)));
+            let alerts = Vec::from_iter(
+                it.alerts
+                    .iter()
+                    .map(|it| (it.worsened_ms(), it.resolved_ms, it.severity)),
+            );
             let causes = Vec::from_iter(it.causes.iter().map(|it| (&it.name, it.kind)));
             (it.id, it.resolved_ms, alerts, causes)
         });
@@ -48,6 +58,8 @@ impl Shared for Record {
             if let Some(theirs) = other.webhook.get(&incident.id) {
                 let own = self.webhook.entry(incident.id).or_default();
                 own.is_resolved |= theirs.is_resolved;
+                own.alerts.extend(theirs.alerts.iter().cloned());
+                own.at_ms = own.at_ms.max(theirs.at_ms);
                 for cause in &theirs.causes {
                     if !own.causes.contains(cause) {
                         own.causes.push(cause.clone());
@@ -73,7 +85,16 @@ fn merge_incident(own: &mut Incident, other: &Incident) {
             it.key() == alert.key() && (it.started_ms == alert.started_ms || both_fire)
         };
         match own.alerts.iter_mut().find(is_same) {
-            Some(same) => same.resolved_ms = same.resolved_ms.or(alert.resolved_ms),
+            Some(same) => {
+                let resolved_ms = same.resolved_ms.or(alert.resolved_ms);
+                if alert.escalated_ms > same.escalated_ms {
+                    *same = Alert {
+                        started_ms: same.started_ms,
+                        ..alert.clone()
+                    };
+                }
+                same.resolved_ms = resolved_ms;
+            }
             None => own.alerts.push(alert.clone()),
         }
     }
@@ -87,7 +108,7 @@ fn merge_incident(own: &mut Incident, other: &Incident) {
 mod tests {
     use super::*;
     use crate::alerts::{
-        AlertKind, Signal,
+        AlertKind, Severity, Signal,
         detect::{clock::Clock, finding::Finding},
     };
 
@@ -116,11 +137,34 @@ mod tests {
         let sent = Sent {
             causes: vec!["store".to_owned()],
             is_resolved: resolved_ms.is_some(),
+            ..Sent::default()
         };
         Record {
             incidents: vec![incident],
             webhook: [(1, sent)].into(),
         }
+    }
+
+    #[test]
+    fn rise_that_was_notified_without_the_store_survives_the_merge() {
+        let (old, mut risen) = (record("m1", None), record("m1", None));
+        let alert = &mut risen.incidents[0].alerts[0];
+        (alert.severity, alert.escalated_ms) = (Some(Severity::Critical), Some(7));
+        let sent = risen.webhook.get_mut(&1).unwrap();
+        (sent.alerts, sent.at_ms) = ([(alert.key(), 7)].into(), 8);
+        for (mut own, other) in [(old.clone(), &risen), (risen.clone(), &old)] {
+            own.merge(other);
+            assert_eq!(own, risen);
+        }
+    }
+
+    #[test]
+    fn record_of_0_4_is_read() {
+        let json = r#"{"webhook": {"1": {"causes": ["store"], "is_resolved": false}}, "incidents": [{"id": 1, "opened_ms": 1,
+            "resolved_ms": null, "causes": [], "alerts": [{"kind": "quorum", "service": "store", "route": "", "started_ms": 1,
+            "resolved_ms": null, "is_silenced": false, "signal": {"type": "check"}, "series": []}]}]}"#;
+        let record: Record = serde_json::from_str(json).unwrap();
+        assert_eq!(record.incidents[0].alerts[0].severity(), Severity::Critical);
     }
 
     #[test]

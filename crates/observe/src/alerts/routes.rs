@@ -1,4 +1,4 @@
-//! The routes for incidents, objectives and silences.
+//! The routes for incidents, objectives, receivers and silences.
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -10,8 +10,12 @@ use axum::{
 use catena_app::audit::note_change;
 use catena_data::now_ms;
 use catena_middleware::{Error, Result, reasons};
+use futures_util::future::join_all;
 
-use super::{Alerts, Incident, NewSilence, ObjectiveStatus, Silence, silences::Silences};
+use super::{
+    Alerts, Incident, NewSilence, ObjectiveStatus, Receiver, ReceiverStatus, Silence,
+    silences::Silences,
+};
 
 pub(crate) fn routes(alerts: &Arc<Alerts>) -> Router {
     Router::new()
@@ -19,6 +23,8 @@ pub(crate) fn routes(alerts: &Arc<Alerts>) -> Router {
         .route("/v1/incidents/{id}", get(incident))
         .route("/v1/incidents/{id}/close", post(close))
         .route("/v1/objectives", get(objectives))
+        .route("/v1/receivers", get(receivers))
+        .route("/v1/receivers/test", post(test_receivers))
         .route("/v1/silences", get(silences).post(silence))
         .route("/v1/silences/{id}", delete(unsilence))
         .with_state(alerts.clone())
@@ -53,13 +59,25 @@ async fn objectives(State(alerts): State<Arc<Alerts>>) -> Json<Vec<ObjectiveStat
     Json(alerts.statuses.lock().clone())
 }
 
+async fn receivers(State(alerts): State<Arc<Alerts>>) -> Json<Vec<ReceiverStatus>> {
+    Json(alerts.receivers.iter().map(Receiver::status).collect())
+}
+
+/// Requires JSON, which a page of another site cannot send.
+async fn test_receivers(
+    State(alerts): State<Arc<Alerts>>,
+    Json(()): Json<()>,
+) -> Json<Vec<ReceiverStatus>> {
+    Json(join_all(alerts.receivers.iter().map(Receiver::test)).await)
+}
+
 async fn silences(State(alerts): State<Arc<Alerts>>) -> Json<Vec<Silence>> {
     Json(alerts.silences().all)
 }
 
 async fn silence(
     State(alerts): State<Arc<Alerts>>,
-    Json(new): Json<NewSilence>,
+    Json(mut new): Json<NewSilence>,
 ) -> Result<Json<Silence>> {
     if let Some(id) = new.incident {
         find(&alerts, id)?;
@@ -69,6 +87,7 @@ async fn silence(
         "silence-add",
         &incident.or(new.service.clone()).unwrap_or_default(),
     );
+    new.severity = new.highest_severity(&alerts.incidents());
     let add = |silences: &mut Silences| silences.add(new, now_ms());
     alerts.change_silences(add).await.map(Json)
 }

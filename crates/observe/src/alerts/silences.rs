@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use catena_middleware::{Error, Result, reasons};
 use serde::{Deserialize, Serialize};
 
-use super::{Alert, Incident, NewSilence, Silence, replica::Shared};
+use super::{Alert, Incident, NewSilence, Severity, Silence, replica::Shared};
 
 const SILENCES_MAX: usize = 200;
 const REMOVED_MAX: usize = 1000;
@@ -64,6 +64,7 @@ impl Silences {
             service: new.service,
             kind: new.kind,
             incident: new.incident,
+            severity: new.severity,
             author: new.author,
             comment: new.comment,
             created_ms: now_ms,
@@ -95,6 +96,26 @@ impl Silences {
 }
 
 impl NewSilence {
+    /// The highest severity that it will cover, or `None` for all. By default, that is the severity of
+    /// the matching alerts that fire, so a silence for a warning does not hide the failure. A silence
+    /// of everything, or without such alerts, is meant for maintenance.
+    pub fn highest_severity(&self, incidents: &[Incident]) -> Option<Severity> {
+        let scope = Silence {
+            service: self.service.clone(),
+            kind: self.kind,
+            incident: self.incident,
+            ..Silence::default()
+        };
+        if self.severity.is_some() || scope == Silence::default() {
+            return self.severity;
+        }
+        let alerts = incidents
+            .iter()
+            .flat_map(|it| it.alerts.iter().map(|alert| (it.id, alert)));
+        let matching = alerts.filter(|(id, alert)| alert.is_firing() && covers(&scope, *id, alert));
+        matching.map(|(_, alert)| alert.severity()).max()
+    }
+
     /// Why the collector would refuse it.
     pub fn problem(&self) -> Option<String> {
         let texts = [
@@ -118,6 +139,9 @@ impl NewSilence {
 
 fn covers(silence: &Silence, incident: u64, alert: &Alert) -> bool {
     silence.incident.is_none_or(|id| id == incident)
+        && silence
+            .severity
+            .is_none_or(|highest| alert.severity() <= highest)
         && silence.kind.is_none_or(|kind| kind == alert.kind)
         && (silence.service.as_ref()).is_none_or(|service| *service == alert.service)
 }
@@ -125,6 +149,45 @@ fn covers(silence: &Silence, incident: u64, alert: &Alert) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alerts::{AlertKind, Signal};
+
+    #[test]
+    fn silence_covers_a_rise_only_if_it_is_meant_for_maintenance() {
+        let incident = |seconds_left| {
+            let signal = Signal::Forecast {
+                value: 0.0,
+                limit: 1.0,
+                seconds_left,
+            };
+            let alerts = vec![Alert::new(AlertKind::Certificate, ("shop", "a"), signal, 0)];
+            Incident {
+                id: 1,
+                alerts,
+                ..Incident::default()
+            }
+        };
+        let cases = [
+            (r#"{"incident": 1}"#, true, false),
+            (r#"{"service": "shop"}"#, true, false),
+            (r#"{"kind": "certificate"}"#, true, false),
+            (r#"{"incident": 1, "severity": "critical"}"#, true, true),
+            (r#"{"service": "shop"}"#, false, true),
+            ("{}", true, true),
+        ];
+        for (json, has_warning, covers_rise) in cases {
+            let mut new: NewSilence = serde_json::from_str(json).unwrap();
+            (new.author, new.duration_ms) = ("ann".to_owned(), 1000);
+            new.severity = new.highest_severity(has_warning.then(|| incident(1.0)).as_slice());
+            let (mut silences, mut stages) = (Silences::default(), [1.0, 0.0].map(incident));
+            silences.add(new, 0).unwrap();
+            silences.mark(&mut stages);
+            assert_eq!(
+                stages.map(|it| it.is_silenced()),
+                [true, covers_rise],
+                "{json}"
+            );
+        }
+    }
 
     #[test]
     fn merge_keeps_the_additions_and_removals_of_both_copies() {

@@ -75,8 +75,13 @@ impl Display for Alert {
                 let kind = self.kind;
                 write!(f, "{}", Evidence::Limit { kind, value, limit })?;
                 match seconds_left > 0.0 {
-                    true => write!(f, ", {} left", span(seconds_left)),
-                    false => write!(f, ", limit reached"),
+                    true => write!(f, ", {} left", span(seconds_left))?,
+                    false if kind == AlertKind::Certificate => {}
+                    false => write!(f, ", limit reached")?,
+                }
+                match self.shared_with.is_empty() {
+                    true => Ok(()),
+                    false => write!(f, " (also used by {})", self.shared_with.join(", ")),
                 }
             }
         }
@@ -144,7 +149,12 @@ fn usage(kind: AlertKind, value: f64, limit: f64) -> String {
         AlertKind::Outbox => format!("the {OUTBOX} has {value:.0} of {limit:.0} messages"),
         AlertKind::Lag => format!("messages wait {} of at most {}", span(value), span(limit)),
         AlertKind::Certificate => {
-            format!("the certificate expires at {}", time((limit * 1e3) as i64))
+            let verb = if value < limit {
+                "expires"
+            } else {
+                "has expired"
+            };
+            format!("the certificate {verb} at {}", time((limit * 1e3) as i64))
         }
         AlertKind::Errors | AlertKind::Latency | AlertKind::LatencyForecast => {
             format!("latency {value:.0} ms rises towards its objective of {limit:.0} ms")

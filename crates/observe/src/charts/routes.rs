@@ -10,8 +10,10 @@ use crate::{Client, history::History};
 impl Client {
     /// The figures of a service over time. An unknown service, route or version has no operations.
     pub async fn chart(&self, selection: &Selection) -> Result<Chart> {
-        let charts = self
-            .ask_all(|client| async move { client.post_since_0_4("/v1/chart", selection).await });
+        let charts =
+            self.ask_all(
+                |client| async move { client.post_if_supported("/v1/chart", selection).await },
+            );
         Ok(charts
             .await?
             .into_iter()

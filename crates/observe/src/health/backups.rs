@@ -188,7 +188,7 @@ impl Reports {
         }];
         checks.extend(self.problems.values().map(failure));
         // Of several checks for one alert, the last one counts.
-        checks.sort_by_key(|it| it.state);
+        checks.sort_by_key(|it| (it.state, it.is_critical));
         checks
     }
 
@@ -201,7 +201,7 @@ impl Reports {
         };
         let fail = |machine: &str, text: &str| {
             let (machine, text) = (machine.to_owned(), format!("{text}; {last}"));
-            failure(&Problem { machine, text })
+            failure(&Problem { machine, text }).critical()
         };
         let interval_ms = self.interval_ms().unwrap_or(schedule.interval_ms);
         let delay_ms = (interval_ms / 4).clamp(DELAY_MS_MIN, DELAY_MS_MAX);

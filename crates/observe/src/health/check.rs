@@ -44,6 +44,9 @@ pub struct Check {
     /// A value and its limit, in the unit of the alert, for forecasts.
     #[serde(skip)]
     pub(crate) usage: Option<(f64, f64)>,
+    /// Whether this failure is worse than others that raise the same alert.
+    #[serde(skip)]
+    pub(crate) is_critical: bool,
 }
 
 impl Check {
@@ -57,6 +60,7 @@ impl Check {
             advice: String::new(),
             alert: None,
             usage: None,
+            is_critical: false,
         }
     }
 
@@ -81,6 +85,12 @@ impl Check {
         if state != State::Ok {
             (self.state, self.advice) = (state, advice.into());
         }
+        self
+    }
+
+    /// Makes the alert of a failure critical.
+    pub(crate) fn critical(mut self) -> Self {
+        self.is_critical = true;
         self
     }
 

@@ -10,12 +10,12 @@ use tokio::{
     try_join,
 };
 
-use super::{Check, State, backups::Backups, processes, roster::Roster, services};
-use crate::{Client, alerts::Incident};
+use super::{Check, State, backups::Backups, processes, receivers, roster::Roster, services};
+use crate::{Client, alerts::Incident, client::cause};
 
 /// The order of the checks. Other checks come before the incidents.
 #[rustfmt::skip]
-const ORDER: [&str; 10] = ["quorum", "member", "endpoint", "quota", "service", "disk", "certificate", "lag", "backup", "collector"];
+const ORDER: [&str; 11] = ["quorum", "member", "endpoint", "quota", "service", "disk", "certificate", "lag", "backup", "collector", "receiver"];
 const INCIDENT: &str = "incident";
 
 /// The most services without a problem that a summary lists.
@@ -45,7 +45,11 @@ pub async fn list(
             .iter()
             .any(|it| [COLLECTOR, ""].contains(&it.subject.as_str()))
         {
-            checks.extend(of_collector(collector, deadline).await);
+            let (reported, deliveries) = tokio::join!(
+                of_collector(collector, deadline),
+                of_receivers(collector, deadline)
+            );
+            checks.extend(reported.into_iter().chain(deliveries));
         } else {
             let detail = "none runs: there are no alerts, and no checks of lost services or of their disks and queues";
             let advice = "start `catena run collector` on several machines";
@@ -72,7 +76,7 @@ async fn of_collector(collector: &Client, deadline: Instant) -> Vec<Check> {
             checks.extend(open_incidents(&incidents));
             return checks;
         }
-        Ok(Err(error)) => error.causes().unwrap_or_else(|| error.message().to_owned()),
+        Ok(Err(error)) => cause(&error),
         Err(_elapsed) => "no answer".to_owned(),
     };
     let detail = format!("cannot read incidents, or the disks and queues of services: {error}");
@@ -81,11 +85,20 @@ async fn of_collector(collector: &Client, deadline: Instant) -> Vec<Check> {
     vec![Check::new("collector", "", detail).with(State::Unknown, advice)]
 }
 
+async fn of_receivers(collector: &Client, deadline: Instant) -> Vec<Check> {
+    // `of_collector` reports that no collector can be found.
+    receivers::checks(
+        &Box::pin(collector.receivers(deadline))
+            .await
+            .unwrap_or_default(),
+    )
+}
+
 fn open_incidents(incidents: &[Incident]) -> Vec<Check> {
     let check = |incident: &Incident| {
-        let mut firing = incident.alerts.iter().filter(|it| it.is_firing());
-        let (id, mut detail) = (incident.id, firing.next()?.to_string());
-        if let more @ 1.. = firing.count() {
+        let worst = incident.worst_alert().filter(|it| it.is_firing())?;
+        let (id, mut detail) = (incident.id, worst.to_string());
+        if let more @ 1.. = incident.alerts.iter().filter(|it| it.is_firing()).count() - 1 {
             detail += &format!(" (and {more} more)");
         }
         let (state, detail) = match incident.is_silenced() {

@@ -9,6 +9,7 @@
 //! | `services` | the instances of each service | a quorum |
 //! | `backups` | the last scheduled backup, and its copies | a quorum |
 //! | `processes` | disks, certificates and queue lag of services | a collector |
+//! | `receivers` | the delivery of alerts | each collector |
 //!
 //! To add a check, create it with `Check::of_alert` in one of the sources. It then appears in all
 //! places, and raises its alert when it has failed for two buckets.
@@ -17,6 +18,7 @@ pub mod backups;
 mod check;
 mod list;
 pub(crate) mod processes;
+mod receivers;
 pub(crate) mod roster;
 pub(crate) mod services;
 mod store;

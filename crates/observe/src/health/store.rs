@@ -170,6 +170,7 @@ impl MemberState {
             Contact::Answers(answer) if answer.is_corrupt => {
                 check(format!("has the alarm CORRUPT at {address}"))
                     .with(State::Failure, "run `catena rebuild` on its machine")
+                    .critical()
             }
             Contact::Answers(answer) if answer.has_leader == Some(false) => {
                 let state = if has_quorum {
@@ -264,7 +265,8 @@ impl StoreState {
 
     fn check_quota(&self) -> Option<Check> {
         let usage = self.fullest_quota();
-        let (state, detail, advice) = if self.answers().any(|it| it.is_full) {
+        let is_full = self.answers().any(|it| it.is_full);
+        let (state, detail, advice) = if is_full {
             let detail = "the store has exceeded its quota and refuses writes (alarm NOSPACE)";
             (State::Failure, detail.to_owned(), DISARM)
         } else {
@@ -280,6 +282,7 @@ impl StoreState {
         };
         let check = Check {
             name: "quota",
+            is_critical: is_full,
             usage,
             ..Check::of_alert(AlertKind::StoreQuota, (STORE, ""), detail)
         };

@@ -6,7 +6,7 @@ use catena_middleware::{Error, Result};
 use catena_util::hex;
 
 use super::{Search, Sort, SpanDetails, Trace, TraceSummary, ids, search::RESULTS_DEFAULT};
-use crate::Client;
+use crate::{Client, client::report_gap};
 
 impl Client {
     /// The traces that match, in the order of the search. The trace of an order has the attribute
@@ -50,7 +50,7 @@ impl Client {
             && !search.name.starts_with('"');
         match is_plain {
             true => self.post("/v1/trace-search", search).await,
-            false => self.post_since_0_4("/v1/trace-pages", search).await,
+            false => self.post_if_supported("/v1/trace-pages", search).await,
         }
     }
 
@@ -69,8 +69,19 @@ impl Client {
         let parts = self
             .ask_all(|client| async move { client.get::<Trace>(path).await })
             .await?;
+        let distinct = |parts: &[Trace]| {
+            let rows = parts.iter().flat_map(|part| &part.rows);
+            BTreeSet::from_iter(rows.map(|row| &row.id)).len()
+        };
+        let spans = distinct(&parts);
         let largest = parts.into_iter().max_by_key(|it| it.rows.len());
-        largest.ok_or_else(|| Error::internal("no answer"))
+        let largest = largest.ok_or_else(|| Error::internal("no answer"))?;
+        if let missing @ 1.. = spans - distinct(std::slice::from_ref(&largest)) {
+            report_gap(format!(
+                "{missing} of {spans} spans are missing, because they went to another collector"
+            ));
+        }
+        Ok(largest)
     }
 
     /// The attributes, events and links of a span.

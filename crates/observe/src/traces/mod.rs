@@ -37,5 +37,5 @@ pub use model::{
     Status, Trace, TraceSummary,
 };
 pub(crate) use receive::grpc_response;
-pub(crate) use service::{SETTINGS, SIZE_MIB, add_to, without_file};
+pub(crate) use service::{RETENTION, SETTINGS, SIZE_MIB, add_to, without_file};
 pub(crate) use store::TABLES;

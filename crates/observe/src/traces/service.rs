@@ -30,7 +30,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) const SIZE_MIB: TypedKey<i64> = Key::new("size-mib", "NUMBER", "Largest size of the collector's file with its WAL, in MiB. The oldest traces are deleted first").default("256")
     .parse(|text| parse::mebibytes(text, 32..=1 << 20)).typed();
 #[rustfmt::skip]
-const RETENTION: TypedKey<Duration> = Key::duration("retention", "72h", "How long traces are kept, if the file has room").typed();
+pub(crate) const RETENTION: TypedKey<Duration> = Key::duration("retention", "72h", "How long traces are kept, if the file has room").typed();
 
 pub(crate) const SETTINGS: [Key; 2] = [SIZE_MIB.key, RETENTION.key];
 

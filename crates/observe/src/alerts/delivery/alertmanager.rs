@@ -3,6 +3,8 @@
 //! Alertmanager resolves an alert that is not repeated. A silenced alert is therefore still sent,
 //! after a copy of its silence. The copies are compared with Alertmanager's list before each delivery,
 //! so they are right again after an error, and after a restart of either side.
+//!
+//! The severity is a label. So Alertmanager takes a rise for a new alert, and notifies.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +12,9 @@ use catena_data::now_ms;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::receiver::{Failure, Receiver, accepted};
+use super::receiver::{Failure, Outcome, Receiver, accepted};
 use crate::alerts::{
-    Alert, Alerts, Incident, Silence,
+    Alert, AlertKey, Alerts, Incident, Severity, Silence,
     silences::Silences,
     text::{advice_lines, cause_lines, exact_time},
 };
@@ -22,34 +24,71 @@ use crate::alerts::{
 const REPEAT_MS: i64 = 30_000;
 const VALID_MS: i64 = 15 * 60_000;
 
+/// A test alert must outlast Alertmanager's `group_wait` and `group_interval`, 5 minutes by default.
+const TEST_VALID_MS: i64 = 6 * 60_000;
+
 /// What this collector has sent to one Alertmanager.
 #[derive(Debug, Default)]
 pub(super) struct Sent {
     at_ms: i64,
-    /// The incident, the position and the end of each alert.
-    alerts: Vec<(u64, usize, Option<i64>)>,
+    /// The incident, the key, the severity and the end of each alert.
+    alerts: Vec<(u64, AlertKey, Severity, Option<i64>)>,
     /// Alertmanager's id for each silence. Behind a load balancer, its list can lack a new copy.
     copies: BTreeMap<(u64, i64), String>,
+}
+
+impl Sent {
+    /// The end of an alert that fires in Alertmanager with another severity.
+    fn replaced_by(&self, incident: u64, alert: &Alert, now_ms: i64) -> Option<Alert> {
+        let own = alert.key();
+        let &(_, _, severity, _) = self
+            .alerts
+            .iter()
+            .find(|(id, key, _, end)| *id == incident && *key == own && end.is_none())?;
+        (severity != alert.severity()).then(|| Alert {
+            severity: Some(severity),
+            resolved_ms: Some(now_ms),
+            ..alert.clone()
+        })
+    }
+}
+
+pub(super) async fn test(receiver: &Receiver, incident: &Incident) -> Result<(), Failure> {
+    let bodies = incident.alerts.iter().map(|alert| {
+        let mut body = postable(incident, alert, alert.started_ms);
+        body["labels"]["alertname"] = "catena_test".into();
+        body["endsAt"] = exact_time(alert.started_ms + TEST_VALID_MS).into();
+        body
+    });
+    let bodies = Value::from_iter(bodies);
+    receiver.post("/api/v2/alerts", &bodies).await.map(drop)
 }
 
 pub(super) async fn update(
     receiver: &Receiver,
     alerts: &Alerts,
     sent: &mut Sent,
-) -> Result<(), Failure> {
+) -> Result<Outcome, Failure> {
     let (silences, mut incidents) = (alerts.silences(), alerts.record.get().incidents);
     silences.mark(&mut incidents);
     let copied = copy_silences(receiver, &silences, sent).await;
     let (mut bodies, mut names, now) = (Vec::new(), Vec::new(), now_ms());
     for incident in &incidents {
-        for (at, alert) in incident.alerts.iter().enumerate() {
+        for alert in &incident.alerts {
             let fires_again = |it: &Alert| it.is_firing() && it.key() == alert.key();
             let is_wanted = match alert.resolved_ms {
                 Some(end_ms) => end_ms > now - VALID_MS && !incident.alerts.iter().any(fires_again),
                 None => !alert.is_silenced || copied.is_ok(),
             };
             if is_wanted {
-                names.push((incident.id, at, alert.resolved_ms));
+                names.push((
+                    incident.id,
+                    alert.key(),
+                    alert.severity(),
+                    alert.resolved_ms,
+                ));
+                let replaced = sent.replaced_by(incident.id, alert, now);
+                bodies.extend(replaced.map(|old| postable(incident, &old, now)));
                 bodies.push(postable(incident, alert, now));
             }
         }
@@ -58,6 +97,7 @@ pub(super) async fn update(
     if is_due && !bodies.is_empty() {
         receiver.post("/api/v2/alerts", &bodies.into()).await?;
         (sent.at_ms, sent.alerts) = (now, names);
+        return copied.and(Ok(Outcome::Done));
     }
     copied
 }
@@ -68,10 +108,10 @@ async fn copy_silences(
     receiver: &Receiver,
     silences: &Silences,
     sent: &mut Sent,
-) -> Result<(), Failure> {
+) -> Result<Outcome, Failure> {
     sent.copies.retain(|(_, ends_ms), _| *ends_ms > now_ms());
     if silences.all.is_empty() && silences.removed.is_empty() {
-        return Ok(());
+        return Ok(Outcome::NothingDue);
     }
     let path = "/api/v2/silences?filter=source%3Dcatena";
     let listed = accepted(receiver.send(Method::GET, path, String::new()).await?)?;
@@ -108,7 +148,7 @@ async fn copy_silences(
                 .extend(copy.map(|copy| (silence.identity(), copy.to_owned())));
         }
     }
-    result
+    result.and(Ok(Outcome::Done))
 }
 
 /// Alertmanager's ids of the copies of a silence that have not expired. Clustered Alertmanagers can
@@ -132,6 +172,7 @@ fn postable(incident: &Incident, alert: &Alert, now_ms: i64) -> Value {
     let mut labels = json!({
         "alertname": format!("catena_{}", alert.kind.name()),
         "source": "catena",
+        "severity": alert.severity().name(),
         "service": alert.service,
         "incident": incident.id.to_string(),
     });
@@ -164,8 +205,16 @@ fn postable_silence(silence: &Silence) -> Value {
     let matchers = labels.into_iter().filter_map(|(name, value)| {
         Some(json!({ "name": name, "value": value?, "isRegex": false }))
     });
+    let severities = silence
+        .severity
+        .filter(|it| *it < Severity::Critical)
+        .map(|highest| {
+            let covered = Severity::ALL.into_iter().filter(|it| *it <= highest);
+            let pattern = Vec::from_iter(covered.map(Severity::name)).join("|");
+            json!({ "name": "severity", "value": pattern, "isRegex": true })
+        });
     json!({
-        "matchers": Vec::from_iter(matchers),
+        "matchers": Vec::from_iter(matchers.chain(severities)),
         "startsAt": exact_time(silence.created_ms),
         "endsAt": exact_time(silence.ends_ms),
         "createdBy": silence.author,

@@ -1,44 +1,55 @@
-//! Notifies a webhook when an incident opens, gets another first cause, spreads from a member to services, or is resolved.
+//! Notifies a webhook when an incident opens, worsens or is resolved, and reminds it in between.
 
-use serde_json::json;
+use catena_util::{millis, now_ms};
+use serde::Serialize;
+use serde_json::{Value, json};
 
-use super::receiver::{Failure, Receiver};
+use super::receiver::{Failure, Outcome, Receiver};
 use crate::alerts::{
-    AlertKind, Alerts, Incident,
+    Alert, Alerts, Incident,
     record::Sent,
     text::{advice_lines, cause_lines},
 };
 
-/// The most notifications of an open incident, so that two close causes do not flood the receiver.
-const FIRING_MAX: usize = 3;
+/// The default time between two notifications of an open incident, in buckets: 4 hours.
+pub(crate) const REPEAT_BUCKETS: u32 = 1440;
 
-pub(super) async fn update(receiver: &Receiver, alerts: &Alerts) -> Result<(), Failure> {
+/// The most first causes that notify, so that close causes do not flood the receiver.
+const CAUSES_MAX: usize = 3;
+
+/// Why a notification is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Reason {
+    Opened,
+    Escalated,
+    NewAlert,
+    NewCause,
+    Reminder,
+    Resolved,
+    Test,
+}
+
+pub(super) async fn update(receiver: &Receiver, alerts: &Alerts) -> Result<Outcome, Failure> {
     let (incidents, mut sent) = (alerts.incidents(), alerts.record.get().webhook);
-    let mut result = Ok(());
+    let mut result = Ok(Outcome::NothingDue);
     for incident in &incidents {
-        let Some(next) = next(incident, &sent.remove(&incident.id).unwrap_or_default()) else {
+        let (known, now) = (sent.remove(&incident.id).unwrap_or_default(), now_ms());
+        let Some(reason) = due(incident, &known, now, millis(receiver.repeat_interval)) else {
             continue;
         };
-        let status = if next.is_resolved {
-            "resolved"
-        } else {
-            "firing"
-        };
-        let mut lines = vec![format!("Incident {} is {status}", incident.id)];
-        lines.extend(incident.alerts.iter().map(ToString::to_string));
-        lines.extend(advice_lines(&incident.alerts));
-        lines.extend(cause_lines(&incident.causes));
-        let body = json!({ "status": status, "text": lines.join("\n"), "incident": incident });
-        // Incidents of different systems can have the same number.
-        let (opened, causes) = (incident.opened_ms, next.causes.len());
-        let id = format!("incident-{}-{opened}-{status}-{causes}", incident.id);
         // A notification that the receiver refuses must not hold up the others.
-        match receiver.notify(&id, &body).await {
+        match receiver
+            .notify(&id(incident, &known), &body(incident, reason))
+            .await
+        {
             Ok(_) => {
+                let next = after_notification(incident, known, now);
                 alerts
                     .record
                     .change(|it| it.webhook.insert(incident.id, next));
                 let _repeated_later = alerts.record.sync().await;
+                result = result.and(Ok(Outcome::Done));
             }
             Err(failure) => result = Err(failure),
         }
@@ -46,55 +57,149 @@ pub(super) async fn update(receiver: &Receiver, alerts: &Alerts) -> Result<(), F
     result
 }
 
-/// What the webhook knows after the notification that is due, if one is.
-fn next(incident: &Incident, known: &Sent) -> Option<Sent> {
-    let mut next = known.clone();
+pub(super) async fn test(receiver: &Receiver, incident: &Incident) -> Result<(), Failure> {
+    let id = format!("test-{:016x}", rand::random::<u64>());
+    receiver
+        .notify(&id, &body(incident, Reason::Test))
+        .await
+        .map(drop)
+}
+
+/// The reason for a notification, if one is due.
+fn due(incident: &Incident, known: &Sent, now_ms: i64, repeat_ms: i64) -> Option<Reason> {
+    let is_known = !known.causes.is_empty();
+    let mut news = Vec::from_iter(incident.alerts.iter().filter(|it| !it.is_silenced));
     if incident.resolved_ms.is_some() {
         // An incident that has come and gone while the webhook was down is still reported.
-        let is_wanted = incident.alerts.iter().any(|it| !it.is_silenced);
-        next.is_resolved |= is_wanted || !known.causes.is_empty();
-    } else if !incident.is_silenced() && known.causes.len() < FIRING_MAX {
-        let cause = incident.causes.first().map(|it| it.name.clone());
-        let mut cause = cause.unwrap_or_default();
-        // A lost member stays the first cause, and is less urgent than the services that fail after it.
-        let mut are_members = incident
-            .alerts
-            .iter()
-            .map(|it| it.kind == AlertKind::Member);
-        if are_members.clone().any(|it| it) && !are_members.all(|it| it) {
-            cause += " and services";
-        }
-        if !known.causes.contains(&cause) {
-            next.causes.push(cause);
-        }
+        let is_wanted = is_known || !news.is_empty();
+        return (is_wanted && !known.is_resolved).then_some(Reason::Resolved);
     }
-    (next != *known).then_some(next)
+    news.retain(|it| !known.alerts.contains(&(it.key(), it.worsened_ms())));
+    if incident.is_silenced() {
+        None
+    } else if !is_known {
+        Some(Reason::Opened)
+    } else if news.iter().any(|it| it.escalated_ms.is_some()) {
+        Some(Reason::Escalated)
+    } else if !news.is_empty() {
+        Some(Reason::NewAlert)
+    } else if new_cause(incident, known).is_some() {
+        Some(Reason::NewCause)
+    } else {
+        // The clock may have been set back.
+        (now_ms.abs_diff(known.at_ms) >= repeat_ms.cast_unsigned()).then_some(Reason::Reminder)
+    }
+}
+
+fn new_cause(incident: &Incident, known: &Sent) -> Option<String> {
+    let cause = incident
+        .causes
+        .first()
+        .map(|it| it.name.clone())
+        .unwrap_or_default();
+    (known.causes.len() < CAUSES_MAX && !known.causes.contains(&cause)).then_some(cause)
+}
+
+fn after_notification(incident: &Incident, mut known: Sent, at_ms: i64) -> Sent {
+    known.causes.extend(new_cause(incident, &known));
+    let is_resolved = incident.resolved_ms.is_some();
+    let alerts = incident.alerts.iter().filter(|_| !is_resolved);
+    Sent {
+        causes: known.causes,
+        is_resolved,
+        alerts: alerts.map(|it| (it.key(), it.worsened_ms())).collect(),
+        at_ms,
+    }
+}
+
+fn status(incident: &Incident) -> &'static str {
+    incident.resolved_ms.map_or("firing", |_| "resolved")
+}
+
+/// Receivers drop a notification whose id they know, so only a retry has the same id.
+fn id(incident: &Incident, known: &Sent) -> String {
+    // Incidents of different systems can have the same number.
+    let (number, opened, status) = (incident.id, incident.opened_ms, status(incident));
+    let worsened = incident
+        .alerts
+        .iter()
+        .map(Alert::worsened_ms)
+        .max()
+        .unwrap_or(opened);
+    format!(
+        "incident-{number}-{opened}-{status}-{worsened}-{}",
+        known.at_ms
+    )
+}
+
+fn body(incident: &Incident, reason: Reason) -> Value {
+    let status = status(incident);
+    let note = match reason {
+        Reason::Opened | Reason::Resolved => "",
+        Reason::Escalated => ", and has become more severe",
+        Reason::NewAlert => ", and has a new alert",
+        Reason::NewCause => ", and has another likely cause",
+        Reason::Reminder => " (reminder)",
+        Reason::Test => " (test)",
+    };
+    let line = |alert: &Alert| match alert.is_firing() {
+        true => format!("{alert} [{}]", alert.severity().name()),
+        false => format!("{alert} [resolved]"),
+    };
+    let mut lines = vec![format!("Incident {} is {status}{note}", incident.id)];
+    lines.extend(incident.alerts.iter().map(line));
+    lines.extend(advice_lines(&incident.alerts));
+    lines.extend(cause_lines(&incident.causes));
+    json!({
+        "status": status,
+        "reason": reason,
+        "severity": incident.worst_alert().map(Alert::severity),
+        "text": lines.join("\n"),
+        "incident": incident,
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
-    use crate::alerts::{Alert, Signal};
+    use crate::alerts::{AlertKind, Signal};
 
     #[test]
-    fn services_that_fail_after_a_member_are_notified_once() {
-        let (mut incident, mut known) = (Incident::default(), Sent::default());
-        let kinds = [AlertKind::Member, AlertKind::Errors, AlertKind::Latency];
-        let is_notified = kinds.map(|kind| {
-            incident.alerts.push(Alert {
-                kind,
-                service: String::new(),
-                route: String::new(),
-                started_ms: 0,
-                resolved_ms: None,
-                is_silenced: false,
-                signal: Signal::Check,
-                series: Vec::new(),
-                detail: String::new(),
-                advice: String::new(),
-            });
-            next(&incident, &known).map(|next| known = next).is_some()
-        });
-        assert_eq!(is_notified, [true, true, false]);
+    fn each_new_alert_rise_and_reminder_notifies_once_with_its_own_id() {
+        let (mut incident, mut known, mut ids) =
+            (Incident::default(), Sent::default(), BTreeSet::new());
+        let mut notify = |incident: &Incident, now_ms| {
+            let reason = due(incident, &known, now_ms, 100)?;
+            assert!(ids.insert(id(incident, &known)));
+            known = after_notification(incident, known.clone(), now_ms);
+            assert_eq!(due(incident, &known, now_ms, 100), None);
+            Some(reason)
+        };
+        for (now_ms, kind) in (1..).zip(AlertKind::ALL) {
+            incident
+                .alerts
+                .push(Alert::new(kind, ("shop", ""), Signal::Check, now_ms));
+            let expected = if now_ms == 1 {
+                Reason::Opened
+            } else {
+                Reason::NewAlert
+            };
+            assert_eq!(notify(&incident, now_ms), Some(expected));
+        }
+        incident.alerts[0].escalated_ms = Some(50);
+        assert_eq!(notify(&incident, 50), Some(Reason::Escalated));
+        assert_eq!(notify(&incident, 149), None);
+        assert_eq!(notify(&incident, 150), Some(Reason::Reminder));
+        assert_eq!(notify(&incident, 250), Some(Reason::Reminder));
+        incident
+            .alerts
+            .iter_mut()
+            .for_each(|it| it.is_silenced = true);
+        assert_eq!(notify(&incident, 400), None);
+        incident.resolved_ms = Some(500);
+        assert_eq!(notify(&incident, 500), Some(Reason::Resolved));
+        assert_eq!(notify(&incident, 900), None);
     }
 }

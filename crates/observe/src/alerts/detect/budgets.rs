@@ -14,7 +14,7 @@ use super::{
     objectives::{Objective, Objectives},
     trend::steady_rise,
 };
-use crate::alerts::{Alert, AlertKind, ObjectiveStatus, Signal};
+use crate::alerts::{Alert, AlertKind, ObjectiveStatus, Severity, Signal};
 use crate::history::Bucket;
 
 /// The most scopes. Further ones are not checked.
@@ -121,14 +121,18 @@ impl Budgets {
             };
             for (kind, ledger) in KINDS.into_iter().zip(&budget.ledgers) {
                 let target = budget.objective.target(kind);
-                findings.extend(
-                    ledger
-                        .signal(clock, target, weighting)
-                        .map(|signal| Finding {
-                            onset_ms: ledger.onset_ms(clock, target),
-                            ..finding(kind, signal, ledger.series(clock))
-                        }),
-                );
+                let Some(signal) = ledger.signal(clock, target, weighting) else {
+                    continue;
+                };
+                let mut found = finding(kind, signal, ledger.series(clock));
+                found.onset_ms = ledger.onset_ms(clock, target);
+                if !scope.instance.is_empty() {
+                    // The other instances may be well.
+                    found.alert.severity = found.alert.severity.min(Some(Severity::Error));
+                } else if kind == AlertKind::Errors && ledger.is_mostly_bad(clock) {
+                    found.alert.severity = Some(Severity::Critical);
+                }
+                findings.push(found);
             }
             if let Some((signal, series)) = budget.latency_forecast(clock) {
                 findings.push(finding(AlertKind::LatencyForecast, signal, series));

@@ -9,13 +9,13 @@ use super::{
     budgets::Budgets,
     clock::{Clock, LONG, SHORT},
     failures::Failures,
-    finding::{AlertKey, Finding},
+    finding::{AlertKey, Finding, STORE},
     grouping::{ALERTS_MAX, Grouping},
     limits::Limits,
     objectives::Objectives,
 };
 use crate::alerts::{
-    Alert, AlertKind, Incident, ObjectiveStatus,
+    Alert, AlertKind, Incident, ObjectiveStatus, Severity, Signal,
     diagnose::call_graph::CallGraph,
     diagnose::causes::{Diagnosis, Publication},
     diagnose::fleet::Fleet,
@@ -63,6 +63,8 @@ pub(crate) struct Detector {
     findings: BTreeMap<AlertKey, Finding>,
     /// When the condition of each firing alert has last held.
     held_ms: BTreeMap<AlertKey, i64>,
+    /// Since when the findings of each firing alert have been less severe than the alert.
+    milder_ms: BTreeMap<AlertKey, i64>,
 }
 
 impl Detector {
@@ -85,6 +87,7 @@ impl Detector {
             ranked_ms: 0,
             findings: BTreeMap::new(),
             held_ms: BTreeMap::new(),
+            milder_ms: BTreeMap::new(),
         }
     }
 
@@ -118,7 +121,7 @@ impl Detector {
         for finding in &self.measured.1 {
             let mut finding = finding.clone();
             finding.alert.started_ms = clock.now_ms;
-            self.findings.entry(finding.alert.key()).or_insert(finding);
+            finding.add_to(&mut self.findings);
         }
         self.failures.add_to(&mut self.findings, wall);
     }
@@ -161,6 +164,7 @@ impl Detector {
     /// Takes the place of [`update`](Self::update) while another collector keeps the incidents.
     pub(crate) fn stand_by(&mut self) {
         self.held_ms.clear();
+        self.milder_ms.clear();
     }
 
     pub(crate) fn statuses(&self) -> Vec<ObjectiveStatus> {
@@ -176,14 +180,15 @@ impl Detector {
 
     /// Opens, extends and resolves incidents. They are in the order of their ids.
     pub(crate) fn update(&mut self, incidents: &mut Vec<Incident>, publications: &[Publication]) {
+        let alerts = incidents.iter_mut().flat_map(|it| &mut it.alerts);
+        for alert in alerts.filter(|it| it.is_firing()) {
+            self.refresh(alert);
+        }
         if self.will_rank(incidents) {
             self.rank(incidents, publications);
             self.ranked_ms = self.clock.now_ms;
         }
         for incident in incidents.iter_mut().filter(|it| it.resolved_ms.is_none()) {
-            for alert in incident.alerts.iter_mut().filter(|it| it.is_firing()) {
-                self.refresh(alert);
-            }
             if !incident.alerts.iter().any(Alert::is_firing) {
                 incident.resolved_ms = Some(self.clock.now_ms);
             }
@@ -197,16 +202,36 @@ impl Detector {
         }
     }
 
+    /// The findings without an alert. One alert stands for all users of a certificate or directory,
+    /// preferably that of the store.
     fn new_findings(&self, incidents: &[Incident]) -> Vec<&Finding> {
         let alerts = incidents.iter().flat_map(|it| &it.alerts);
-        let firing: Vec<_> = alerts.filter(|it| it.is_firing()).map(Alert::key).collect();
-        let new = self.findings.iter().filter(|it| !firing.contains(it.0));
-        new.map(|it| it.1).take(ALERTS_MAX).collect()
+        let firing = alerts.filter(|it| it.is_firing());
+        let keys = Vec::from_iter(firing.clone().map(Alert::key));
+        let mut resources =
+            Vec::from_iter(firing.filter_map(|it| Some((it.resource()?, it.severity()))));
+        let new = self.findings.iter().filter(|it| !keys.contains(it.0));
+        let mut new = Vec::from_iter(new.map(|it| it.1));
+        new.sort_by_key(|it| (it.alert.kind, it.alert.service != STORE));
+        new.retain(|Finding { alert, .. }| {
+            let Some(resource) = alert.resource() else {
+                return true;
+            };
+            let is_known = resources
+                .iter()
+                .any(|(known, severity)| *known == resource && *severity >= alert.severity());
+            if !is_known {
+                resources.push((resource, alert.severity()));
+            }
+            !is_known
+        });
+        new.truncate(ALERTS_MAX);
+        new
     }
 
     /// Whether the causes of an incident can still change.
     fn is_developing(&self, incident: &Incident) -> bool {
-        let is_young = |it: &Alert| it.started_ms > self.clock.ago(RANKING_TIME);
+        let is_young = |it: &Alert| it.worsened_ms() > self.clock.ago(RANKING_TIME);
         let mut young = incident.alerts.iter().filter(|it| is_young(it));
         incident.resolved_ms.is_none() && young.any(|it| self.findings.contains_key(&it.key()))
     }
@@ -251,6 +276,8 @@ impl Detector {
         if let Some(finding) = finding {
             *alert = Alert {
                 started_ms: alert.started_ms,
+                severity: Some(alert.severity()),
+                escalated_ms: alert.escalated_ms,
                 ..finding.alert.clone()
             };
         }
@@ -268,6 +295,11 @@ impl Detector {
                 }
                 _ => self.limit_holds(alert),
             };
+        if let Some(severity) = finding.map(|it| it.alert.severity()) {
+            self.grade(alert, severity);
+        } else if holds && alert.kind == AlertKind::Certificate && !self.limits.has_value(&key) {
+            self.count_down(alert);
+        }
         let quiet = if alert.kind.is_outage() {
             OUTAGE_QUIET
         } else {
@@ -279,7 +311,39 @@ impl Detector {
         } else if *held_ms <= clock.ago(quiet) {
             alert.resolved_ms = Some(clock.now_ms);
             self.held_ms.remove(&key);
+            self.milder_ms.remove(&key);
         }
+    }
+
+    /// A severity rises at once. It falls only after the quiet time, so that a value near a threshold
+    /// does not notify again and again. The expiry of a certificate does not fluctuate.
+    fn grade(&mut self, alert: &mut Alert, found: Severity) {
+        let (key, clock) = (alert.key(), self.clock);
+        if found > alert.severity() {
+            alert.escalated_ms = Some(clock.now_ms);
+        } else if found < alert.severity() && alert.kind != AlertKind::Certificate {
+            let since_ms = *self.milder_ms.entry(key.clone()).or_insert(clock.now_ms);
+            if since_ms > clock.ago(QUIET) {
+                return;
+            }
+        }
+        alert.severity = Some(found);
+        self.milder_ms.remove(&key);
+    }
+
+    /// Follows a certificate by the clock alone, because its expiry can be what has stopped the reports.
+    fn count_down(&mut self, alert: &mut Alert) {
+        alert.severity = Some(alert.severity());
+        if let Signal::Forecast {
+            value,
+            limit,
+            seconds_left,
+        } = &mut alert.signal
+        {
+            *value = self.clock.now_ms as f64 / 1000.0;
+            *seconds_left = (*limit - *value).max(0.0);
+        }
+        self.grade(alert, Severity::of(alert.kind, alert.signal));
     }
 
     /// A missing value is no recovery, unless its subject was removed on purpose.

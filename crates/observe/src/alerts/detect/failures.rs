@@ -8,7 +8,7 @@ use super::{
     limits::GAUGES_MAX,
 };
 use crate::{
-    alerts::{Alert, AlertKind, Signal},
+    alerts::{Alert, AlertKind, Severity, Signal},
     health::{Check, State},
 };
 
@@ -72,15 +72,14 @@ impl Failures {
         let latest_ms = clock.ago(PATIENCE).min(clock.now_ms - PATIENCE_MS_MIN);
         for (key, check) in &self.checks {
             if let Some(&onset_ms) = self.since_ms.get(key).filter(|it| **it <= latest_ms) {
-                findings.entry(key.clone()).or_insert_with(|| {
-                    let place = (&*key.1, &*key.2);
-                    let mut finding = Finding::new(clock, key.0, place, Signal::Check, Vec::new());
-                    finding.alert.detail.clone_from(&check.detail);
-                    Finding {
-                        onset_ms,
-                        ..finding
-                    }
-                });
+                let place = (&*key.1, &*key.2);
+                let mut finding = Finding::new(clock, key.0, place, Signal::Check, Vec::new());
+                finding.onset_ms = onset_ms;
+                finding.alert.detail.clone_from(&check.detail);
+                if check.is_critical {
+                    finding.alert.severity = Some(Severity::Critical);
+                }
+                finding.add_to(findings);
             }
             if let Some(finding) = findings.get_mut(key) {
                 finding.alert.advice.clone_from(&check.advice);

@@ -1,7 +1,9 @@
 //! [`Finding`]: an alert whose condition holds now.
 
+use std::collections::BTreeMap;
+
 use super::clock::Clock;
-use crate::alerts::{Alert, AlertKind, Signal};
+use crate::alerts::{Alert, AlertKind, Severity, Signal};
 
 /// The `service` of alerts about the store, and its name in the topology.
 pub(crate) const STORE: &str = "store";
@@ -22,26 +24,28 @@ impl Finding {
     pub(crate) fn new(
         clock: Clock,
         kind: AlertKind,
-        (service, route): (&str, &str),
+        place: (&str, &str),
         signal: Signal,
         series: Vec<f64>,
     ) -> Self {
-        let alert = Alert {
-            kind,
-            service: service.to_owned(),
-            route: route.to_owned(),
-            started_ms: clock.now_ms,
-            resolved_ms: None,
-            is_silenced: false,
-            signal,
-            series,
-            detail: String::new(),
-            advice: String::new(),
-        };
         Self {
-            alert,
+            alert: Alert {
+                series,
+                ..Alert::new(kind, place, signal, clock.now_ms)
+            },
             onset_ms: clock.now_ms,
             backlog: 0.0,
+        }
+    }
+
+    /// Of several findings for one alert, the first of the most severe counts.
+    pub(super) fn add_to(self, findings: &mut BTreeMap<AlertKey, Self>) {
+        let key = self.alert.key();
+        if findings
+            .get(&key)
+            .is_none_or(|known| known.alert.severity() < self.alert.severity())
+        {
+            findings.insert(key, self);
         }
     }
 }
@@ -49,7 +53,44 @@ impl Finding {
 /// What tells alerts apart: kind, service and route.
 pub(crate) type AlertKey = (AlertKind, String, String);
 
+/// A certificate by its machine and expiry, or a directory by its place and the size of its disk.
+/// Several services can report the same one.
+pub(super) type Resource = (AlertKind, String, u64);
+
 impl Alert {
+    pub(crate) fn new(
+        kind: AlertKind,
+        (service, route): (&str, &str),
+        signal: Signal,
+        started_ms: i64,
+    ) -> Self {
+        Self {
+            kind,
+            service: service.to_owned(),
+            route: route.to_owned(),
+            started_ms,
+            resolved_ms: None,
+            severity: Some(Severity::of(kind, signal)),
+            escalated_ms: None,
+            shared_with: Vec::new(),
+            is_silenced: false,
+            signal,
+            series: Vec::new(),
+            detail: String::new(),
+            advice: String::new(),
+        }
+    }
+
+    /// The certificate or directory that the alert is about.
+    pub(super) fn resource(&self) -> Option<Resource> {
+        match (self.kind, self.signal) {
+            (AlertKind::Certificate | AlertKind::Disk, Signal::Forecast { limit, .. }) => {
+                Some((self.kind, self.route.clone(), limit as u64))
+            }
+            _ => None,
+        }
+    }
+
     pub(crate) fn key(&self) -> AlertKey {
         (self.kind, self.service.clone(), self.route.clone())
     }

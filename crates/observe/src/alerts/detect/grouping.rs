@@ -1,7 +1,11 @@
 //! [`Grouping`]: decides to which incident a new alert belongs, so that one fault opens one incident.
 
-use super::finding::Finding;
-use crate::alerts::{Alert, AlertKind, Cause, Incident, diagnose::call_graph::CallGraph};
+use std::collections::BTreeSet;
+
+use super::finding::{Finding, STORE};
+use crate::alerts::{
+    Alert, AlertKind, Cause, CauseKind, Incident, Severity, diagnose::call_graph::CallGraph,
+};
 
 /// The most open incidents, and the most alerts in one.
 const OPEN_MAX: usize = 100;
@@ -18,6 +22,10 @@ const SPREAD_MS: i64 = 60_000;
 /// A service that is lost again within this time is in a crash loop.
 const RELAPSE_MS: i64 = 600_000;
 
+/// How long services go on after a certificate has expired or a disk has filled: connections stay
+/// open, and files have free pages.
+const AFTERMATH_MS: i64 = 600_000;
+
 pub(super) struct Grouping<'a> {
     pub(super) graph: &'a CallGraph<'a>,
     /// The incidents that have a silenced alert.
@@ -33,9 +41,16 @@ impl Grouping<'_> {
         let open = incidents.iter_mut().filter(|it| it.resolved_ms.is_none());
         let mut open: Vec<_> = open.collect();
         let (is_full, alert) = (open.len() >= OPEN_MAX, finding.alert.clone());
-        open.retain(|it| it.alerts.len() < ALERTS_MAX && self.is_related(it, finding, &causes));
-        match open.pop() {
-            Some(incident) => incident.alerts.push(alert),
+        open.retain(|it| it.alerts.len() < ALERTS_MAX);
+        let mut chosen = open
+            .iter()
+            .rposition(|it| self.is_related(it, finding, &causes));
+        if chosen.is_none() && is_full {
+            // In an unrelated incident, the alert still notifies.
+            chosen = open.iter().rposition(|it| !self.silenced.contains(&it.id));
+        }
+        match chosen {
+            Some(at) => open[at].alerts.push(alert),
             None if is_full => {}
             None => incidents.push(Incident {
                 id,
@@ -47,12 +62,12 @@ impl Grouping<'_> {
         }
     }
 
-    /// Alerts are related if they share a service or their first cause, or if they begin together and
-    /// one first cause calls the other. There are three exceptions:
+    /// Alerts are related if they share a service, a failing database server or their first cause, or if they
+    /// begin together and one first cause calls the other. There are three exceptions:
     ///
-    /// - An outage or a full disk must notify even if an earlier incident is open or silenced, so it only
-    ///   joins alerts that begin at the same time, or that the same fault has raised.
-    /// - Members, disks, certificates and backups can alert for days, so they would collect unrelated alerts.
+    /// - An outage or a full disk only joins alerts that begin at the same time, or that the same fault has
+    ///   raised. It never joins an earlier incident that is silenced.
+    /// - Members, disks, certificates and backups can alert for days, so they collect only their consequences.
     /// - Services that fail just after a member probably ran on its machine, so their alerts join its incident.
     fn is_related(&self, incident: &Incident, finding: &Finding, causes: &[Cause]) -> bool {
         let alert = &finding.alert;
@@ -68,6 +83,25 @@ impl Grouping<'_> {
         );
         let is_after_member =
             |limit_ms| is_not_silenced && age_ms <= limit_ms && has(|it| it == AlertKind::Member);
+        let is_with_outage = incident
+            .alerts
+            .iter()
+            .any(|it| it.kind.is_outage() && it.started_ms >= finding.onset_ms);
+        if is_not_silenced
+            && incident
+                .alerts
+                .iter()
+                .any(|it| self.follows_from(it, alert))
+        {
+            return true;
+        }
+        if is_not_silenced
+            && !can_last_for_days(alert.kind)
+            && !has(can_last_for_days)
+            && self.has_same_database(incident, alert, causes)
+        {
+            return true;
+        }
         match alert.kind {
             AlertKind::Service if is_after_member(REGISTRY_DELAY_MS) => true,
             kind if is_symptom(kind) && is_after_member(SPREAD_MS) => true,
@@ -78,12 +112,57 @@ impl Grouping<'_> {
             AlertKind::Service if !has(AlertKind::is_outage) => {
                 self.is_raised_by(incident, finding)
             }
-            kind if kind.is_outage() => is_simultaneous && has(AlertKind::is_outage),
+            kind if kind.is_outage() => is_not_silenced && is_with_outage,
             AlertKind::Disk => is_simultaneous && has(|it| it == AlertKind::Disk),
             AlertKind::Certificate => has(|it| it == AlertKind::Certificate),
             _ if has(can_last_for_days) => false,
             _ => self.has_same_fault(incident, alert, causes),
         }
+    }
+
+    /// Whether a new alert is explained by a certificate that has just expired, or by a disk.
+    fn follows_from(&self, known: &Alert, new: &Alert) -> bool {
+        let has_just_failed = known.severity() > Severity::Warning
+            && new.started_ms - known.worsened_ms() <= AFTERMATH_MS;
+        let users = || known.shared_with.iter().chain([&known.service]);
+        let is_affected =
+            || users().any(|user| *user == new.service || self.graph.reaches(&new.service, user));
+        match (known.kind, new.kind) {
+            _ if !known.is_firing() => false,
+            (AlertKind::Disk, AlertKind::Disk) => {
+                disk(known).is_some_and(|it| Some(it) == disk(new))
+            }
+            (AlertKind::Certificate, kind) if kind.is_outage() || is_symptom(kind) => {
+                has_just_failed && (users().any(|user| user == STORE) || is_affected())
+            }
+            (AlertKind::Disk, AlertKind::Errors | AlertKind::Service | AlertKind::Backup) => {
+                has_just_failed && is_affected()
+            }
+            _ => false,
+        }
+    }
+
+    fn has_same_database(&self, incident: &Incident, alert: &Alert, causes: &[Cause]) -> bool {
+        let new = self.failing_servers(std::slice::from_ref(alert), causes);
+        !new.is_empty()
+            && !new.is_disjoint(&self.failing_servers(&incident.alerts, &incident.causes))
+    }
+
+    /// The database servers that are the first cause, or that fail for it or for the services of the alerts.
+    fn failing_servers<'a>(&'a self, alerts: &[Alert], causes: &'a [Cause]) -> BTreeSet<&'a str> {
+        let first = causes.first();
+        let services = alerts
+            .iter()
+            .map(|it| &it.service)
+            .chain(first.map(|it| &it.name));
+        let calls = services.flat_map(|service| self.graph.failing_databases(service));
+        let called = calls.map(|at| self.graph.places[at].subject().0);
+        let blamed = first.filter(|it| it.kind == CauseKind::Database);
+        // A database on a server has a name such as `postgres:HOST:PORT/DATABASE`.
+        called
+            .chain(blamed.map(|it| &*it.name))
+            .filter_map(|name| name.split('/').next())
+            .collect()
     }
 
     /// Whether the callers of a lost service have opened an incident before the registry has noticed.
@@ -92,10 +171,11 @@ impl Grouping<'_> {
         incident.opened_ms >= outage.onset_ms - REGISTRY_DELAY_MS
             && !self.silenced.contains(&incident.id)
             && incident.alerts.iter().all(|it| is_symptom(it.kind))
-            && incident
-                .causes
-                .first()
-                .is_some_and(|it| it.name == *service || self.graph.reaches(&it.name, service))
+            && incident.causes.first().is_some_and(|it| {
+                it.name == *service
+                    || self.graph.reaches(&it.name, service)
+                    || self.graph.reaches(service, &it.name)
+            })
     }
 
     fn has_same_fault(&self, incident: &Incident, alert: &Alert, causes: &[Cause]) -> bool {
@@ -110,6 +190,11 @@ impl Grouping<'_> {
                 && !self.silenced.contains(&incident.id)
                 && known.zip(new).is_some_and(is_on_path))
     }
+}
+
+/// The machine and the size of an alert's disk. Its place is a member, or `MACHINE:/DIRECTORY`.
+fn disk(alert: &Alert) -> Option<(&str, u64)> {
+    Some((alert.route.split(":/").next()?, alert.resource()?.2))
 }
 
 fn is_symptom(kind: AlertKind) -> bool {

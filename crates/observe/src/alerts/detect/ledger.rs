@@ -7,10 +7,13 @@
 use std::collections::VecDeque;
 
 use super::clock::{Clock, LONG, LONGEST, MEDIUM, SHORT};
-use crate::alerts::Signal;
+use crate::alerts::{
+    Signal,
+    severity::{FAST_BURN, MOSTLY_FAILING},
+};
 
 /// The burn rate, and its long and short window.
-const RULES: [(f64, i64, i64); 2] = [(14.4, LONG, SHORT), (6.0, LONGEST, MEDIUM)];
+const RULES: [(f64, i64, i64); 2] = [(FAST_BURN, LONG, SHORT), (6.0, LONGEST, MEDIUM)];
 
 /// The fewest bad events in the short window, and the fewest buckets that have one. A single
 /// failure or a single stall is no trend, however idle the service is.
@@ -134,6 +137,12 @@ impl Ledger {
                 bad_ratio: recent.bad_ratio(),
             })
         })
+    }
+
+    /// Whether most events of the last few buckets are bad. The short window shows that only minutes later.
+    pub(super) fn is_mostly_bad(&self, clock: Clock) -> bool {
+        let last = self.last(clock, BAD_BUCKETS_MIN as i64);
+        last.bad >= BAD_EVENTS_MIN && last.bad_ratio() >= MOSTLY_FAILING
     }
 
     /// Whether an alert that fires should go on.

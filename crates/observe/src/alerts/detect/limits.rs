@@ -19,6 +19,9 @@ use crate::alerts::{Alert, AlertKind, Signal};
 /// The most gauges that are followed.
 pub(super) const GAUGES_MAX: usize = 5000;
 
+/// The most further services that an alert names, so that its text stays readable.
+const USERS_MAX: usize = 20;
+
 /// How long before its expiry a certificate alerts, in buckets: 14 days by default.
 const CERTIFICATE_NOTICE: i64 = 14 * 24 * LONG;
 
@@ -90,7 +93,13 @@ impl Limits {
             }?;
             Some(Finding::new(clock, *kind, (service, route), signal, series))
         });
-        findings.collect()
+        let mut findings = Vec::from_iter(findings);
+        name_other_users(&mut findings);
+        findings
+    }
+
+    pub(super) fn has_value(&self, key: &AlertKey) -> bool {
+        self.current.contains(key)
     }
 
     /// An alert goes on until its value falls, if the limit is near, or if this collector is too
@@ -102,6 +111,27 @@ impl Limits {
         };
         let is_same = *current <= limit && trend.value() >= value;
         Some(is_same && (is_new || value >= 0.8 * limit))
+    }
+}
+
+/// Sets [`Alert::shared_with`].
+fn name_other_users(findings: &mut [Finding]) {
+    let mut users = BTreeMap::<_, Vec<String>>::new();
+    for Finding { alert, .. } in &*findings {
+        if let Some(resource) = alert.resource() {
+            users
+                .entry(resource)
+                .or_default()
+                .push(alert.service.clone());
+        }
+    }
+    for Finding { alert, .. } in findings {
+        let all = alert.resource().and_then(|resource| users.get(&resource));
+        let others = all
+            .into_iter()
+            .flatten()
+            .filter(|user| **user != alert.service);
+        alert.shared_with = others.take(USERS_MAX).cloned().collect();
     }
 }
 

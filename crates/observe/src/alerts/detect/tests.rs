@@ -7,7 +7,7 @@ use super::{
     simulation::{Simulation, gauge, instance},
 };
 use crate::{
-    alerts::{AlertKind, Evidence, Signal, diagnose::causes::Publication},
+    alerts::{AlertKind, Evidence, Severity, Signal, diagnose::causes::Publication},
     health::{Answer, Check, Contact, MemberState, Quorum, State, StoreState},
 };
 
@@ -367,4 +367,114 @@ fn incident_without_a_quorum_leaves_the_next_ids_to_the_majority() {
         Vec::from_iter(system.incidents.iter().map(|it| it.id)),
         [100]
     );
+}
+
+/// The severity of the first alert, and when it has last risen.
+fn grade(system: &Simulation) -> (Severity, Option<i64>) {
+    let alert = &system.incidents[0].alerts[0];
+    (alert.severity(), alert.escalated_ms)
+}
+
+fn lost(service: &str) -> Check {
+    Check::of_alert(AlertKind::Service, (service, ""), "").with(State::Failure, "")
+}
+
+#[test]
+fn limits_escalate_at_each_stage_but_not_while_they_fluctuate() {
+    let quota: fn(&mut Simulation, f64) = |system, used| {
+        let answer = using(used, 0.0).map(|it| Answer {
+            is_full: used >= 1e3,
+            ..it
+        });
+        system.checks = store(Quorum::Confirmed, &[answer]);
+    };
+    let disk: fn(&mut Simulation, f64) =
+        |system, used| system.checks = store(Quorum::Confirmed, &[using(0.0, used)]);
+    let outbox: fn(&mut Simulation, f64) = |system, used| {
+        let labels = [("service", "shop")];
+        system.gauges = vec![
+            gauge("catena_outbox_messages", &labels, used),
+            gauge("catena_outbox_messages_max", &labels, 1e3),
+        ];
+    };
+    for set in [quota, disk, outbox] {
+        let mut system = warm(16);
+        first_alert(&mut system, |system, step| set(system, 10.0 * step));
+        assert_eq!(grade(&system), (Severity::Warning, None));
+        let [reached, _, again, full] = [985.0, 975.0, 985.0, 1e3].map(|used| {
+            set(&mut system, used);
+            system.run(3);
+            grade(&system)
+        });
+        assert!(matches!(reached, (Severity::Error, Some(_))), "{reached:?}");
+        assert_eq!(again, reached);
+        assert!(
+            full.0 == Severity::Critical && full.1 > reached.1,
+            "{full:?}"
+        );
+    }
+}
+
+#[test]
+fn errors_escalate_when_most_requests_fail() {
+    let mut system = warm(17);
+    let stages = [(0.1, 60), (1.0, 4)].map(|(share, buckets)| {
+        system.fault = ("gateway", 0.0, share);
+        system.run(buckets);
+        grade(&system).0
+    });
+    assert_eq!(stages, [Severity::Error, Severity::Critical]);
+}
+
+#[test]
+fn each_certificate_has_one_alert_that_escalates_even_without_data() {
+    let mut system = warm(18);
+    let expiry = (system.now_ms / 1000 + 100) as f64;
+    for services in [["gateway", "store"], ["chat", "user"]] {
+        for machine in ["a", "b", "c"] {
+            let checks =
+                services.map(|it| Check::certificate((it, machine), expiry, system.now_ms));
+            system.checks.extend(checks);
+        }
+        system.run(2);
+    }
+    assert_eq!(
+        firing(&system),
+        ["certificate a,certificate b,certificate c"]
+    );
+    assert_eq!(
+        system.incidents[0].alerts[0].shared_with,
+        ["chat", "gateway", "user"]
+    );
+    assert_eq!(grade(&system), (Severity::Warning, None));
+    system.run(5);
+    system.checks = store(Quorum::Lost, &[]);
+    system.fail_over();
+    system.run(4);
+    assert!(matches!(grade(&system), (Severity::Critical, Some(_))));
+    assert_eq!(
+        firing(&system),
+        ["certificate a,certificate b,certificate c,quorum"]
+    );
+}
+
+#[test]
+fn failed_database_opens_one_incident_whenever_its_service_stops_being_ready() {
+    for buckets in [0, 4, 20] {
+        let mut system = warm(19);
+        system.fault = ("database", 0.0, 1.0);
+        system.run(buckets);
+        system.checks = vec![lost("shop")];
+        assert_eq!(first_cause(&mut system), "database database");
+    }
+}
+
+#[test]
+fn services_that_are_lost_together_open_one_incident() {
+    let mut system = warm(20);
+    for (service, buckets) in [("a", 1), ("b", 5), ("c", 5)] {
+        system.checks.push(lost(service));
+        system.run(buckets);
+    }
+    assert_eq!(firing(&system), ["service ,service", "service"]);
 }

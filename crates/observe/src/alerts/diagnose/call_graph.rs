@@ -21,6 +21,10 @@ use super::{
 };
 use crate::history::Bucket;
 
+/// The fewest failed statements, and the least slowdown, that show a fault of a database.
+const FAILURES_MIN: f64 = 2.0;
+const SLOWDOWN_MIN: f64 = 10.0;
+
 /// What a node stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place<'a> {
@@ -182,6 +186,22 @@ impl<'a> CallGraph<'a> {
             next.extend(calls.map(|it| it.1).filter(|it| seen.insert(*it)));
         }
         seen.contains(to)
+    }
+
+    /// The nodes of a service's calls to databases that fail or stall.
+    pub(crate) fn failing_databases(&self, service: &str) -> Vec<usize> {
+        let is_own = |at: &usize| matches!(self.places[*at], Place::Call { from, kind: Kind::Database, .. } if from.0 == service);
+        let is_failing = |&at: &usize| {
+            let failures = self.rise(at, Measure::Errors) * self.count(at);
+            let latency = self.anomaly(at, Measure::Latency);
+            failures.round() >= FAILURES_MIN
+                || latency
+                    .is_some_and(|(usual, recent)| usual > 0.0 && recent >= SLOWDOWN_MIN * usual)
+        };
+        (0..self.places.len())
+            .filter(is_own)
+            .filter(is_failing)
+            .collect()
     }
 
     pub(crate) fn find(&self, place: Place<'_>) -> Option<usize> {

@@ -34,6 +34,9 @@ const PAUSED_SCORE: f64 = 0.15;
 /// So it scores this much for each alert of the incident.
 const MEMBER_SCORE: f64 = 2.0;
 
+/// A failing database comes before the service that is not ready without it.
+const DATABASE_SCORE: f64 = 2.0;
+
 /// A change just before a fault scores this much, relative to the service that it has changed. A
 /// new version or document comes before the service, and a mere restart after it.
 const CHANGE_WEIGHT: f64 = 1.1;
@@ -98,6 +101,7 @@ impl Diagnosis<'_> {
             AlertKind::Errors => self.ranked(service, Measure::Errors),
             AlertKind::Latency | AlertKind::LatencyForecast => self.of_latency(service),
             AlertKind::Lag => return self.of_backlog(finding),
+            AlertKind::Service => self.of_lost_service(service),
             AlertKind::Member => vec![Cause {
                 instance: Some(alert.route.clone()),
                 ..cause(CauseKind::Store, STORE, MEMBER_SCORE * alerts as f64, limit)
@@ -118,6 +122,23 @@ impl Diagnosis<'_> {
         };
         if causes.is_empty() {
             causes.push(cause(CauseKind::Service, service, 0.01, Vec::new()));
+        }
+        causes
+    }
+
+    /// A service that still reports has not crashed, so its database can be the cause.
+    fn of_lost_service(&self, service: &str) -> Vec<Cause> {
+        let mut causes = vec![cause(CauseKind::Service, service, 1.0, Vec::new())];
+        if self.fleet.down_since(service).is_none() {
+            for at in self.graph.failing_databases(service) {
+                let name = self.graph.places[at].subject().0;
+                let kind = if name == STORE {
+                    CauseKind::Store
+                } else {
+                    CauseKind::Database
+                };
+                causes.push(cause(kind, name, DATABASE_SCORE, self.evidence(at)));
+            }
         }
         causes
     }

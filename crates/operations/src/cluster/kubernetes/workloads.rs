@@ -191,7 +191,11 @@ data:
             "console" => self.complete_console(&mut workload),
             "collector" => {
                 workload.replicas = Some(self.members.min(COLLECTORS_MAX).into());
-                let receivers = ["collector-webhook", "collector-alertmanager"];
+                let receivers = [
+                    "collector-webhook",
+                    "collector-alertmanager",
+                    "collector-repeat-interval",
+                ];
                 let variables = receivers.map(|key| from_secret("catena-alerts", key, true));
                 workload.variables.extend(variables);
             }

@@ -1,4 +1,4 @@
-//! [`Client`]: queries the collector.
+//! [`Client`]: requests to one collector.
 
 use std::sync::Arc;
 
@@ -6,12 +6,12 @@ use bytes::Bytes;
 use catena_app::{App, module::SharedKey};
 use catena_exporter::{CollectorClient, KEY_HEADER};
 use catena_middleware::{Error, Reason, Result, reasons};
-use catena_registry::channel::UsedInstances;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
+use super::fan_out::FanOut;
 use crate::access::query_key;
 
 static NO_COLLECTOR: Reason = Reason::new(
@@ -24,12 +24,11 @@ static NO_COLLECTOR: Reason = Reason::new(
 /// A client of the collector. Each module adds the methods for its queries.
 #[derive(Clone)]
 pub struct Client {
-    collector: CollectorClient,
+    pub(super) collector: CollectorClient,
     key: SharedKey,
     /// Read only if the collector asks for it, so that queries work while the store is down.
     known_key: Arc<Mutex<Option<HeaderValue>>>,
-    /// The collectors that this query has been sent to, if it is for all of them.
-    asked: Option<UsedInstances>,
+    pub(super) fan_out: Arc<FanOut>,
 }
 
 impl Client {
@@ -39,36 +38,15 @@ impl Client {
             collector: CollectorClient::new(app.registry(), app.channel_options(), |_| {}),
             key: query_key(app),
             known_key: Arc::default(),
-            asked: None,
+            fan_out: Arc::new(FanOut::new(app)),
         }
     }
 
-    /// Asks the collector in use, and then those on other machines, which have the data of the times when
-    /// they were in use. Fails if the first one fails, unless it only lacks what another one has. Another one
-    /// is left out if it is down, but not if it is slow.
-    pub(crate) async fn ask_all<T, F>(&self, query: impl Fn(Self) -> F) -> Result<Vec<T>>
-    where
-        F: Future<Output = Result<T>>,
-    {
-        let client = Self {
-            asked: Some(UsedInstances::default()),
-            ..self.clone()
-        };
-        let (mut answers, lack) = match query(client.clone()).await {
-            Ok(answer) => (vec![answer], None),
-            Err(error) if error.is(&reasons::NOT_FOUND) || error.is(&reasons::BAD_REQUEST) => {
-                (Vec::new(), Some(error))
-            }
-            Err(error) => return Err(error),
-        };
-        for _ in 1..self.collector.files_max() {
-            match query(client.clone()).await {
-                Ok(answer) => answers.push(answer),
-                Err(error) if error.is(&reasons::DEADLINE_EXCEEDED) => return Err(error),
-                Err(_lacks_it_or_is_down) => {}
-            }
-        }
-        lack.filter(|_| answers.is_empty()).map_or(Ok(answers), Err)
+    /// Succeeds if the collector answers at all.
+    pub(super) async fn probe(&self) -> Result<()> {
+        Box::pin(self.exchange(&Method::GET, "/readyz", &Bytes::new()))
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
@@ -86,29 +64,27 @@ impl Client {
         serde_json::from_slice(&body).map_err(Error::internal)
     }
 
-    /// Like [`post`](Self::post), for a route that collectors of 0.3.0 lack.
-    pub(crate) async fn post_since_0_4<T: DeserializeOwned>(
+    /// Like [`post`](Self::post), for a route that older collectors lack.
+    pub(crate) async fn post_if_supported<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &impl Serialize,
     ) -> Result<T> {
         let answer = self.post(path, body).await;
         answer.map_err(|error| match error.is(&reasons::NOT_FOUND) {
-            true => error.with_message("the collector is too old for this query; upgrade it"),
+            true => Error::of(&reasons::UNIMPLEMENTED)
+                .with_message("the collector is too old for this query; upgrade it"),
             false => error,
         })
     }
 
     /// Returns the body of a successful response.
     pub(crate) async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes> {
-        let mut response = self
-            .exchange(&method, path, &body, self.asked.clone())
-            .await?;
+        let mut response = self.exchange(&method, path, &body).await?;
         if response.status() == StatusCode::FORBIDDEN {
             let key = HeaderValue::from_bytes(&self.key.value().await?);
             *self.known_key.lock() = key.ok();
-            // Only the first collector of a query refuses it, because all have the same key.
-            response = self.exchange(&method, path, &body, None).await?;
+            response = self.exchange(&method, path, &body).await?;
         }
         let reason = match response.status() {
             status if status.is_success() => return Ok(response.into_body()),
@@ -125,23 +101,19 @@ impl Client {
         })
     }
 
-    async fn exchange(
-        &self,
-        method: &Method,
-        path: &str,
-        body: &Bytes,
-        asked: Option<UsedInstances>,
-    ) -> Result<Response<Bytes>> {
+    async fn exchange(&self, method: &Method, path: &str, body: &Bytes) -> Result<Response<Bytes>> {
         let request = Request::builder().method(method).uri(path);
         let request = request.header(header::CONTENT_TYPE, "application/json");
         let mut request = request.body(body.clone()).map_err(Error::internal)?;
-        if let Some(asked) = asked {
-            request.extensions_mut().insert(asked);
-        }
         if let Some(key) = self.known_key.lock().clone() {
             request.headers_mut().insert(KEY_HEADER, key);
         }
         let response = self.collector.send(request).await;
         response.map_err(|cause| Error::of(&NO_COLLECTOR).with_source(cause))
     }
+}
+
+/// Why a query has failed, in words.
+pub(crate) fn cause(error: &Error) -> String {
+    error.causes().unwrap_or_else(|| error.message().to_owned())
 }
