@@ -15,7 +15,7 @@ use super::{
     objectives::Objectives,
 };
 use crate::alerts::{
-    Alert, AlertKind, Incident, ObjectiveStatus, Severity, Signal,
+    Alert, AlertKind, CauseKind, Incident, ObjectiveStatus, Severity, Signal,
     diagnose::call_graph::CallGraph,
     diagnose::causes::{Diagnosis, Publication},
     diagnose::fleet::Fleet,
@@ -189,6 +189,10 @@ impl Detector {
             self.ranked_ms = self.clock.now_ms;
         }
         for incident in incidents.iter_mut().filter(|it| it.resolved_ms.is_none()) {
+            // The quiet time of new alerts counts from here.
+            for alert in incident.alerts.iter().filter(|it| it.is_firing()) {
+                self.held_ms.entry(alert.key()).or_insert(self.clock.now_ms);
+            }
             if !incident.alerts.iter().any(Alert::is_firing) {
                 incident.resolved_ms = Some(self.clock.now_ms);
             }
@@ -213,13 +217,14 @@ impl Detector {
         let new = self.findings.iter().filter(|it| !keys.contains(it.0));
         let mut new = Vec::from_iter(new.map(|it| it.1));
         new.sort_by_key(|it| (it.alert.kind, it.alert.service != STORE));
-        new.retain(|Finding { alert, .. }| {
+        new.retain(|finding| {
+            let (alert, names) = (&finding.alert, finding.resources());
             let Some(resource) = alert.resource() else {
                 return true;
             };
             let is_known = resources
                 .iter()
-                .any(|(known, severity)| *known == resource && *severity >= alert.severity());
+                .any(|(known, severity)| names.contains(known) && *severity >= alert.severity());
             if !is_known {
                 resources.push((resource, alert.severity()));
             }
@@ -263,7 +268,15 @@ impl Detector {
             let firing = incident.alerts.iter().filter(|it| it.is_firing());
             let findings = firing.filter_map(|it| self.findings.get(&it.key()));
             let findings: Vec<_> = findings.collect();
-            if !findings.is_empty() {
+            // A service that is not ready gets no requests, so its failed database leaves the figures.
+            let is_explained = incident
+                .causes
+                .first()
+                .is_some_and(|it| it.kind == CauseKind::Database)
+                && findings
+                    .iter()
+                    .any(|it| it.alert.kind == AlertKind::Service);
+            if !findings.is_empty() && !is_explained {
                 incident.causes = diagnosis.causes(&findings);
             }
         }

@@ -1,6 +1,6 @@
 //! [`Finding`]: an alert whose condition holds now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::clock::Clock;
 use crate::alerts::{Alert, AlertKind, Severity, Signal};
@@ -18,6 +18,9 @@ pub(crate) struct Finding {
     pub(crate) onset_ms: i64,
     /// The messages that wait, for [`AlertKind::Lag`].
     pub(crate) backlog: f64,
+    /// For a certificate: the addresses of its machine. Members are often named by their address, and
+    /// processes by their host name.
+    pub(crate) addresses: BTreeSet<String>,
 }
 
 impl Finding {
@@ -35,7 +38,17 @@ impl Finding {
             },
             onset_ms: clock.now_ms,
             backlog: 0.0,
+            addresses: BTreeSet::new(),
         }
+    }
+
+    /// Its certificate or directory, under each name of the machine.
+    pub(super) fn resources(&self) -> BTreeSet<Resource> {
+        let Some((kind, place, limit)) = self.alert.resource() else {
+            return BTreeSet::new();
+        };
+        let places = self.addresses.iter().cloned().chain([place]);
+        places.map(|place| (kind, place, limit)).collect()
     }
 
     /// Of several findings for one alert, the first of the most severe counts.

@@ -42,6 +42,8 @@ pub(super) struct Limits {
     gauges: BTreeMap<AlertKey, (Trend, f64)>,
     /// The gauges in the last sample.
     current: BTreeSet<AlertKey>,
+    /// The hosts in the ids of each machine's instances. By default, an id is HOST-PORT.
+    addresses: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Limits {
@@ -53,7 +55,14 @@ impl Limits {
         clock: Clock,
     ) {
         let mut worst = BTreeMap::from_iter(checked);
+        self.addresses.clear();
         for process in processes {
+            let ids = process
+                .instances
+                .iter()
+                .filter_map(|it| it.id.rsplit_once('-'));
+            let known = self.addresses.entry(process.machine.clone()).or_default();
+            known.extend(ids.map(|(host, _)| host.to_owned()));
             let readings = process.metrics.iter();
             for (key, new) in readings.filter_map(|it| reading(it, process)) {
                 let known = worst.entry(key).or_insert(new);
@@ -91,7 +100,14 @@ impl Limits {
                 _ if value < FORECAST_FROM * limit => None,
                 _ => Some((trend.forecast(clock, limit, &WINDOWS)?, trend.series())),
             }?;
-            Some(Finding::new(clock, *kind, (service, route), signal, series))
+            let addresses = self
+                .addresses
+                .get(route)
+                .filter(|_| *kind == AlertKind::Certificate);
+            Some(Finding {
+                addresses: addresses.cloned().unwrap_or_default(),
+                ..Finding::new(clock, *kind, (service, route), signal, series)
+            })
         });
         let mut findings = Vec::from_iter(findings);
         name_other_users(&mut findings);
@@ -117,12 +133,12 @@ impl Limits {
 /// Sets [`Alert::shared_with`].
 fn name_other_users(findings: &mut [Finding]) {
     let mut users = BTreeMap::<_, Vec<String>>::new();
-    for Finding { alert, .. } in &*findings {
-        if let Some(resource) = alert.resource() {
+    for finding in &*findings {
+        for resource in finding.resources() {
             users
                 .entry(resource)
                 .or_default()
-                .push(alert.service.clone());
+                .push(finding.alert.service.clone());
         }
     }
     for Finding { alert, .. } in findings {

@@ -430,17 +430,20 @@ fn errors_escalate_when_most_requests_fail() {
 fn each_certificate_has_one_alert_that_escalates_even_without_data() {
     let mut system = warm(18);
     let expiry = (system.now_ms / 1000 + 100) as f64;
+    // The member 10.0.0.1 runs on the machine a.
+    system.shops[0].id = "10.0.0.1-80".to_owned();
     for services in [["gateway", "store"], ["chat", "user"]] {
-        for machine in ["a", "b", "c"] {
-            let checks =
-                services.map(|it| Check::certificate((it, machine), expiry, system.now_ms));
-            system.checks.extend(checks);
+        for (member, machine) in [("10.0.0.1", "a"), ("b", "b"), ("c", "c")] {
+            let places = services.map(|it| (it, if it == "store" { member } else { machine }));
+            system
+                .checks
+                .extend(places.map(|it| Check::certificate(it, expiry, system.now_ms)));
         }
         system.run(2);
     }
     assert_eq!(
         firing(&system),
-        ["certificate a,certificate b,certificate c"]
+        ["certificate 10.0.0.1,certificate b,certificate c"]
     );
     assert_eq!(
         system.incidents[0].alerts[0].shared_with,
@@ -454,7 +457,7 @@ fn each_certificate_has_one_alert_that_escalates_even_without_data() {
     assert!(matches!(grade(&system), (Severity::Critical, Some(_))));
     assert_eq!(
         firing(&system),
-        ["certificate a,certificate b,certificate c,quorum"]
+        ["certificate 10.0.0.1,certificate b,certificate c,quorum"]
     );
 }
 
@@ -465,6 +468,9 @@ fn failed_database_opens_one_incident_whenever_its_service_stops_being_ready() {
         system.fault = ("database", 0.0, 1.0);
         system.run(buckets);
         system.checks = vec![lost("shop")];
+        assert_eq!(first_cause(&mut system), "database database");
+        system.load = 0;
+        system.run(70);
         assert_eq!(first_cause(&mut system), "database database");
     }
 }

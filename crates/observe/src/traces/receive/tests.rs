@@ -440,7 +440,7 @@ async fn a_large_span_keeps_what_people_search_for_and_says_what_was_cut() {
 #[tokio::test]
 async fn a_log_record_without_a_service_has_that_of_the_record_before() {
     let collector = Collector::new().await;
-    let segment = json!({"traceId": "a.1", "traceSegmentId": "s", "service": "shop", "spans": [{"startTime": 1000, "endTime": 1001}]});
+    let segment = json!({"traceId": "a.1.1", "traceSegmentId": "s", "service": "shop", "spans": [{"startTime": 1000, "endTime": 1001}]});
     collector.post_json("/v3/segment", segment).await;
     let record = |service: &[u8], trace: &[u8], text: &[u8]| {
         let body = message(&[(2, &message(&[(1, text)], &[]))], &[]);
@@ -450,16 +450,16 @@ async fn a_log_record_without_a_service_has_that_of_the_record_before() {
     // The first record is not kept, and is large enough to end its group.
     let records = [
         record(b"shop", b"N/A", &vec![b'x'; 1 << 20]),
-        record(b"", b"a.1", b"1"),
-        record(b"stock", b"a.1", b"2"),
-        record(b"", b"a.1", b"3"),
+        record(b"", b"a.1.1", b"1"),
+        record(b"stock", b"a.1.1", b"2"),
+        record(b"", b"a.1.1", b"3"),
     ];
     let body = Body::from_stream(stream::iter(records.map(Ok::<_, String>)));
     let path = "/skywalking.v3.LogReportService/collect";
     collector.post(path, "application/grpc", body).await;
     let trace = collector
         .trace(u128::from_be_bytes(
-            crate::traces::ids::trace("a.1").unwrap(),
+            crate::traces::ids::trace("a.1.1").unwrap(),
         ))
         .await;
     let mut lines = Vec::from_iter(
