@@ -53,6 +53,22 @@ fn credentials_that_gateways_would_refuse_are_not_created() {
 }
 
 #[test]
+fn single_values_stand_for_lists_in_the_file() {
+    let [single, lists] = [
+        "{ path: /a, methods: PUT, scopes: ops }",
+        "[{ path: /a, methods: [PUT], scopes: [ops] }]",
+    ]
+    .map(|access| {
+        let dir = settings(&format!("  access: {access}\n"));
+        let public = auth(dir.path(), "public --auth a.yaml");
+        let tree: serde_json::Value = serde_yaml_ng::from_slice(&public.stdout).unwrap();
+        tree["auth"]["access"].clone()
+    });
+    assert_eq!(single[0]["scopes"][0], "ops");
+    assert_eq!(single, lists);
+}
+
+#[test]
 fn public_settings_cannot_sign() {
     let dir = settings("");
     let public = stdout(&auth(dir.path(), "public --auth a.yaml"));

@@ -296,3 +296,35 @@ fn the_name_in_the_registry_means_the_same_application_except_for_stored_documen
     system.succeed("ctl config rm catena-mesh new.yaml");
     assert!(system.admits_admin());
 }
+
+#[test]
+fn single_values_and_percentages_take_effect() {
+    let system = System::start();
+    system.publish(
+        "mesh rules.yaml",
+        r#"mesh: {rules: {shop: {deny: {from: report, paths: "/a, /admin/*"}}}}"#,
+    );
+    assert!(!system.admits_admin());
+    let route = |services: &str| {
+        format!("gateway: {{routes: {{path: /shop, methods: PATCH, services: {services}}}}}")
+    };
+    system.publish(
+        "gateway a.yaml",
+        &route("[{name: shop, weight: 99.5%}, {name: shop, version: 2, weight: 0.5%}]"),
+    );
+    let routes = stdout(&system.succeed("routes --path /shop --method PATCH"));
+    assert!(routes.contains("99500"), "{routes}");
+    let incomplete = route("[shop, {name: report, weight: 10%}]");
+    system.assert_refused("gateway a.yaml", &incomplete, "add up to 100%");
+    let split =
+        |entries: &str| format!("upstreams: {{shop: {{breaker: false, split: {entries}}}}}");
+    system.publish(
+        "_shared a.yaml",
+        &split("[{weight: 90%}, {version: 2, weight: 10%}]"),
+    );
+    system.assert_refused(
+        "_shared a.yaml",
+        &split("{version: 2, weight: 10%}"),
+        "add up to 100%",
+    );
+}

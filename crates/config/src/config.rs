@@ -22,7 +22,6 @@ use crate::{
         InitialLoad, LastGoodWriter, file_layers, follow_files, load_local_documents,
         save_last_good,
     },
-    tree,
 };
 
 /// The most updates that wait to be applied. The queue is short because each update can hold all
@@ -113,7 +112,7 @@ impl Config {
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         let current = self.inner.updater.current();
         current.documents.check_path(path)?;
-        catch_panic(|| tree::get(&current.tree, path))
+        catch_panic(|| current.documents.read(&current.tree, path))
     }
 
     /// The value at a path, kept up to date. A change is rejected if its value at this path is not

@@ -192,6 +192,8 @@ impl Module for GatewayModule {
         }
         let table = lookup.table(NAME).await;
         let configured = table["routes"].as_array().into_iter().flatten();
+        // A single route needs no list.
+        let configured = configured.chain([&table["routes"]]);
         known
             .routes
             .extend(configured.filter_map(|it| Some(it["path"].as_str()?.to_owned())));

@@ -20,6 +20,7 @@ const STORE_SETTINGS: [&str; 5] = ["endpoints", "namespace", "cacert", "cert", "
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Entry {
+    #[serde(deserialize_with = "catena_util::de::words")]
     command: Vec<String>,
     scheme: Option<String>,
     health: Option<String>,

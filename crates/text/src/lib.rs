@@ -11,7 +11,7 @@
 //! | secret | [`secret`] |
 //! | list | [`list`] |
 //! | boolean, number | [`boolean`], [`unsigned`], [`signed`] |
-//! | size, share, CPU | [`bytes`]; [`share`], [`percentage`]; [`cores`] |
+//! | size, share, CPU | [`bytes`]; [`share`], [`percentage`], [`weight`]; [`cores`] |
 //! | time | [`duration`], [`nanoseconds`], [`rate`] |
 //! | URL | [`Url`], [`MemberUrl`] |
 //!
@@ -35,7 +35,7 @@ pub use list::{list, trim};
 pub use member_url::MemberUrl;
 pub use nearest::nearest;
 pub use printable::printable;
-pub use quantity::{bytes, cores, percentage, share};
+pub use quantity::{bytes, cores, percentage, share, weight};
 pub use time::{duration, nanoseconds, rate};
 pub use type_description::type_description;
 pub use url::{Url, UrlError, without_user};

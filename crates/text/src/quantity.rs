@@ -48,6 +48,11 @@ pub fn percentage(text: &str) -> Result<f64, ValueError> {
     scaled(text, &[("%", 1.0)]).ok_or(PERCENTAGE)
 }
 
+/// Parses a weight, which is a whole number: `90` and `90%` are both 90.
+pub fn weight(text: &str) -> Result<u64, ValueError> {
+    unsigned(trim(text).strip_suffix('%').unwrap_or(text))
+}
+
 /// Parses a number of cores: `0.5`, `500m` and `50%` are all half a core.
 pub fn cores(text: &str) -> Result<f64, ValueError> {
     scaled(text, &[("m", 1000.0), ("%", 100.0)]).ok_or(CORES)
@@ -94,6 +99,7 @@ mod tests {
     fn shares_and_cores() {
         assert_eq!(["0.1", "10%", " 10 % "].map(share), [Ok(0.1); 3]);
         assert_eq!(["99.5", "99.5%"].map(percentage), [Ok(99.5); 2]);
+        assert_eq!(["90", "90%", " 90 % "].map(weight), [Ok(90); 3]);
         assert_eq!(["0.5", "500m", "50%"].map(cores), [Ok(0.5); 3]);
         assert_eq!(["", "%", "NaN", "1%%", "500M"].map(cores), [Err(CORES); 5]);
     }

@@ -53,17 +53,19 @@ struct Fields {
     scope_claims: Vec<String>,
 }
 
-/// A string or a list of strings.
+/// A string, a numeric id, or a list of strings.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum OneOrMany {
     One(String),
+    Number(u64),
     Many(Vec<String>),
 }
 
 fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     Ok(match value(from, "a name, or a list of names")? {
         OneOrMany::One(name) => vec![name],
+        OneOrMany::Number(id) => vec![id.to_string()],
         OneOrMany::Many(names) => names,
     })
 }

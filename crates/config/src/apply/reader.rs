@@ -56,7 +56,7 @@ impl Reader<'_> {
     /// the whole configuration.
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         self.snapshot.documents.check_path(path)?;
-        tree::get(&self.snapshot.tree, path)
+        self.snapshot.documents.read(&self.snapshot.tree, path)
     }
 
     /// The error for the value at a path. It is displayed as `PATH: MESSAGE`.

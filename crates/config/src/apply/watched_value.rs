@@ -196,7 +196,7 @@ fn read_checked<T: DeserializeOwned>(
     snapshot: &Snapshot,
     check: &Check<T>,
 ) -> Result<T> {
-    let value = tree::get(&snapshot.tree, path)?;
+    let value = snapshot.documents.read(&snapshot.tree, path)?;
     match check(&value) {
         Ok(()) => Ok(value),
         Err(invalid) => Err(Error::Refused(vec![Violation {

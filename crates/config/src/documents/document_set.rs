@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::{DocumentId, Layer, ParsedDocument};
@@ -23,6 +24,12 @@ impl DocumentSet {
             tree::merge(&mut merged, &parsed.unsealed);
         }
         merged
+    }
+
+    /// Deserializes the value at a path of the tree that was merged from these documents.
+    pub(crate) fn read<T: DeserializeOwned>(&self, merged: &Value, path: &str) -> Result<T> {
+        let layers = || self.0.values().map(|parsed| &*parsed.tree).collect();
+        tree::get_merged(merged, path, &|map| tree::is_merged(map, merged, layers()))
     }
 
     /// Fails if the value at a path is in a document that cannot be read by path.
@@ -155,6 +162,23 @@ mod tests {
             ]
         );
         assert!(!format!("{layers:?}").contains("value"));
+    }
+
+    #[test]
+    fn maps_of_two_documents_do_not_become_one_item_of_a_list() {
+        let weaker = json!({"auth": {"access": {"path": "/a", "public": true}, "keys": {"id": 1}}});
+        let stronger = json!({"auth": {"access": {"path": "/admin"}}});
+        let all = documents(vec![
+            document(Layer::App, "auth/a", &weaker),
+            document(Layer::App, "auth/b", &stronger),
+        ]);
+        let read = |path| all.read::<Vec<Value>>(&all.merged(), path);
+        assert_eq!(read("auth.keys").unwrap(), [json!({"id": 1})]);
+        let error = read("auth.access").unwrap_err().to_string();
+        assert_eq!(
+            error,
+            "auth.access: expected a list, found maps in several documents"
+        );
     }
 
     #[test]

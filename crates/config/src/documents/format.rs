@@ -3,17 +3,19 @@
 //! The messages of the parsers are not passed on, because they quote the document. Errors name the
 //! position instead.
 
-use std::borrow::Cow;
-
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
-
-use super::{
-    content::Content,
-    properties,
-    unique_keys::{DUPLICATE_KEY, UniqueKeys},
-    yaml,
+use std::{
+    borrow::Cow,
+    num::IntErrorKind::{NegOverflow, PosOverflow},
 };
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Map, Number, Value};
+use toml::{
+    Spanned,
+    de::{DeTable, DeValue},
+};
+
+use super::{content::Content, json, properties, unique_keys::DUPLICATE_KEY, yaml};
 use crate::{
     Error, Result,
     error::{catch_panic, check_limit},
@@ -86,7 +88,7 @@ impl Format {
             _ => decode(bytes).and_then(|text| match self {
                 Self::Toml => parse_toml(&text).map(Content::of),
                 Self::Yaml => yaml::parse(&text),
-                Self::Json => parse_json(&text).map(Content::of),
+                Self::Json => json::parse(&text).map(Content::of),
                 Self::Properties => properties::parse(&text),
                 Self::Text => Ok(plain_text(document, &text)),
             }),
@@ -100,6 +102,12 @@ impl Format {
         self.parse(document, bytes)?.into_tree(document)
     }
 
+    /// Deserializes a whole document, without resolving its placeholders.
+    #[doc(hidden)]
+    pub fn read<T: DeserializeOwned>(self, document: &str, bytes: &[u8]) -> Result<T> {
+        crate::tree::get(&self.tree(document, bytes)?, "")
+    }
+
     /// Parses a document that is about to be published.
     ///
     /// Refuses JSON with duplicate keys. [`parse`](Self::parse) accepts it and uses the last value,
@@ -107,7 +115,8 @@ impl Format {
     pub(crate) fn parse_new(self, document: &str, bytes: &[u8]) -> Result<Content> {
         let content = self.parse(document, bytes)?;
         if self == Self::Json
-            && let Some(error) = find_duplicate_json_key(bytes)
+            && let Ok(text) = decode(bytes)
+            && let Some(error) = json::find_duplicate_key(&text)
         {
             return Err(unreadable(document, error));
         }
@@ -117,7 +126,7 @@ impl Format {
 
 /// Parses JSON that is not a document. Empty text is `null`.
 pub(crate) fn parse_json_value(what: &str, bytes: &[u8]) -> Result<Value> {
-    let parsed = decode(bytes).and_then(|text| parse_json(&text));
+    let parsed = decode(bytes).and_then(|text| json::parse(&text));
     parsed.map_err(|error| unreadable(what, error))
 }
 
@@ -151,55 +160,49 @@ fn error_at(text: &str, offset: usize, reason: &'static str) -> ParseError {
     (line, column, reason)
 }
 
-fn parse_json(text: &str) -> Result<Value, ParseError> {
-    if text.trim().is_empty() {
-        return Ok(Value::Null);
-    }
-    serde_json::from_str(text).map_err(|error| {
-        // The whole message may quote the document.
-        let message = error.to_string();
-        let reason = match message.as_str() {
-            message if message.starts_with("number out of range") => "a number that is too large",
-            message if message.starts_with("recursion limit") => "nested too deeply",
-            _ => "not JSON",
-        };
-        (error.line(), error.column(), reason)
-    })
-}
-
-/// The error at the second occurrence of a key.
-fn find_duplicate_json_key(bytes: &[u8]) -> Option<ParseError> {
-    let text = decode(bytes).ok()?;
-    let error = serde_json::from_str::<UniqueKeys>(&text).err()?;
-    let is_duplicate = error.to_string().starts_with(DUPLICATE_KEY);
-    is_duplicate.then(|| (error.line(), error.column(), DUPLICATE_KEY))
-}
-
 fn parse_toml(text: &str) -> Result<Value, ParseError> {
-    let table: toml::Table = toml::from_str(text).map_err(|error| {
+    let table = DeTable::parse(text).map_err(|error| {
         let at = error.span().map_or(0, |span| span.start);
-        let reason = match error.message().starts_with("duplicate key") {
-            true => DUPLICATE_KEY,
-            false => "not TOML",
+        let reason = match error.message() {
+            message if message.starts_with("duplicate key") => DUPLICATE_KEY,
+            message if message.contains("recurs") => "nested too deeply",
+            _ => "not TOML",
         };
         error_at(text, at, reason)
     })?;
-    Ok(from_toml(toml::Value::Table(table)))
+    from_toml_table(table.get_ref()).map_err(|at| error_at(text, at, "not TOML"))
 }
 
-fn from_toml(value: toml::Value) -> Value {
-    match value {
-        toml::Value::String(text) => Value::String(text),
-        toml::Value::Integer(number) => number.into(),
-        toml::Value::Float(number) => from_float(number),
-        toml::Value::Boolean(flag) => flag.into(),
-        toml::Value::Datetime(time) => time.to_string().into(),
-        toml::Value::Array(list) => list.into_iter().map(from_toml).collect(),
-        toml::Value::Table(table) => table
-            .into_iter()
-            .map(|(key, value)| (key, from_toml(value)))
-            .collect(),
-    }
+fn from_toml_table(table: &DeTable<'_>) -> Result<Value, usize> {
+    let entries = table.iter();
+    entries
+        .map(|(key, value)| Ok((key.get_ref().to_string(), from_toml(value)?)))
+        .collect()
+}
+
+/// The error is the offset of an invalid number.
+fn from_toml(value: &Spanned<DeValue<'_>>) -> Result<Value, usize> {
+    let at = value.span().start;
+    Ok(match value.get_ref() {
+        DeValue::String(text) => text.to_string().into(),
+        DeValue::Integer(number) => match i128::from_str_radix(number.as_str(), number.radix()) {
+            Ok(number) => from_integer(number),
+            Err(error) if matches!(error.kind(), PosOverflow | NegOverflow) => {
+                number.to_string().into()
+            }
+            Err(_invalid) => return Err(at),
+        },
+        DeValue::Float(number) => from_float(number.as_str().parse().map_err(|_invalid| at)?),
+        DeValue::Boolean(flag) => (*flag).into(),
+        DeValue::Datetime(time) => time.to_string().into(),
+        DeValue::Array(list) => list.iter().map(from_toml).collect::<Result<_, _>>()?,
+        DeValue::Table(table) => from_toml_table(table)?,
+    })
+}
+
+/// An integer as a value of the tree. With more than 64 bits it becomes a string, which keeps all digits.
+pub(super) fn from_integer(number: i128) -> Value {
+    Number::from_i128(number).map_or_else(|| number.to_string().into(), Value::Number)
 }
 
 /// A number as a value of the tree. Infinity and NaN, which JSON does not have, become strings,
@@ -432,5 +435,30 @@ mod tests {
             text.push_str(&format!("a{n}: &a{n} [{list}]\n"));
         }
         assert!(Format::Yaml.parse("x", text.as_bytes()).is_err());
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn unusual_documents_can_be_published() {
+        let long = "9".repeat(400);
+        for (format, text, expected) in [
+            (Format::Json, r#"{"a": [1e400, -1E+999, "\" 1e400", 1e-400]}"#, json!(["1e400", "-1E+999", "\" 1e400", 0.0])),
+            (Format::Json, &format!(r#"{{"a": {long}}}"#), json!(long)),
+            (Format::Json, r#"{"a": 100000000000000000000}"#, json!(1e20)),
+            (Format::Json, r#"{"a": "\ud83d \uDE00\ud83d\ude00\\ud83d\u0000"}"#, json!("\u{fffd} \u{fffd}😀\\ud83d\0")),
+            (Format::Toml, "a = [99000000002000000001, 0xffff_ffff_ffff_ffff, +1_000]", json!(["99000000002000000001", u64::MAX, 1000])),
+            (Format::Toml, &format!("a = {long}"), json!(long)),
+            (Format::Toml, "a = [1e400, 07:32:00, {'' = 1_0.5}]", json!(["inf", "07:32:00", {"": 10.5}])),
+            (Format::Properties, r"a=\ud83d\u0041\ude00", json!("\u{fffd}A\u{fffd}")),
+            (Format::Properties, "=1\n.=2\n", Value::Null),
+            (Format::Text, "<?xml version='1.1'?><!DOCTYPE a><a>${<![CDATA[&]]></a>", Value::Null),
+        ] {
+            let content = format.parse_new("x", text.as_bytes());
+            let value = content.unwrap_or_else(|error| panic!("{text}: {error}")).into_value();
+            assert_eq!(value["a"], expected, "{text}");
+        }
+        for text in ["[01e400]", "{1e400: 1}", "[1.e400]", r#"{"a": 1e400, "a": 1}"#] {
+            assert!(Format::Json.parse_new("x", text.as_bytes()).is_err(), "{text}");
+        }
     }
 }

@@ -5,6 +5,7 @@ mod document;
 mod document_set;
 mod format;
 mod gray_rule;
+mod json;
 mod key;
 mod layer;
 mod meta;

@@ -90,38 +90,29 @@ fn split(line: &str) -> (&str, &str) {
     (&line[..end], value.trim_start_matches(WHITESPACE))
 }
 
+/// Escapes stand for code units of UTF-16. Half of a surrogate pair becomes U+FFFD.
 fn unescape(text: &str) -> Result<String, &'static str> {
-    let mut plain = String::with_capacity(text.len());
+    let mut units = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
-        if c != '\\' {
-            plain.push(c);
-            continue;
-        }
-        match chars.next() {
-            Some('t') => plain.push('\t'),
-            Some('n') => plain.push('\n'),
-            Some('r') => plain.push('\r'),
-            Some('f') => plain.push('\u{c}'),
-            Some('u') => plain.push(unicode_escape(&mut chars)?),
-            Some(other) => plain.push(other),
-            None => {}
-        }
+        let plain = match c {
+            '\\' => match chars.next() {
+                Some('t') => '\t',
+                Some('n') => '\n',
+                Some('r') => '\r',
+                Some('f') => '\u{c}',
+                Some('u') => {
+                    units.push(code_unit(&mut chars)?);
+                    continue;
+                }
+                Some(other) => other,
+                None => break,
+            },
+            other => other,
+        };
+        units.extend_from_slice(plain.encode_utf16(&mut [0; 2]));
     }
-    Ok(plain)
-}
-
-/// Decodes the digits after `\u`. A surrogate pair is written as two such escapes.
-fn unicode_escape(chars: &mut std::str::Chars<'_>) -> Result<char, &'static str> {
-    let first = code_unit(chars)?;
-    if !(0xd800..0xdc00).contains(&first) {
-        return char::from_u32(first.into()).ok_or(INVALID_ESCAPE);
-    }
-    let (Some('\\'), Some('u')) = (chars.next(), chars.next()) else {
-        return Err(INVALID_ESCAPE);
-    };
-    let pair = char::decode_utf16([first, code_unit(chars)?]).next();
-    pair.and_then(Result::ok).ok_or(INVALID_ESCAPE)
+    Ok(String::from_utf16_lossy(&units))
 }
 
 const INVALID_ESCAPE: &str = "\\u must be followed by the four hexadecimal digits of a character";
@@ -184,7 +175,7 @@ mod tests {
             "path": "c:\\x", "u": "é\t!", "face": "😀", "x": {"y": "1", "z": "2"}
         });
         assert_eq!(tree(text), expected);
-        for text in ["a=\\u12", "a=\\ud83d", "a=\\ud83d\\u0041", "a=\\u+123"] {
+        for text in ["a=\\u12", "a=\\u+123"] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

@@ -1,11 +1,15 @@
 //! Deserializing values of the tree into types.
 //!
-//! This differs from serde_json's deserializer in four ways:
+//! This differs from serde_json's deserializer in these ways:
 //!
 //! - Values from the environment, flags and properties are always strings, so a string is accepted
 //!   where a number or a boolean is expected. Where serde accepts any type, as for untagged enums
 //!   and flattened structs, a string stays a string.
 //! - A whole number below 2^53 is an integer in every form, such as `8e9` and `80.0`.
+//! - An integer or a boolean is accepted where a string is expected. A number with a fraction is
+//!   not, because the tree does not know whether the version was `1.1` or `1.10`.
+//! - A single value is accepted where a list is expected. As in flags, commas separate the items
+//!   of a string.
 //! - `null` is an empty map where a map is expected, because YAML reads a key without entries as
 //!   `null`. It is not an empty list: an empty list of scopes, for example, would allow everything.
 //! - Errors name the path and the expected type. They do not quote the value, which may be
@@ -18,7 +22,7 @@ use serde::{
     de::{
         DeserializeOwned, DeserializeSeed, EnumAccess, Expected, IntoDeserializer, MapAccess,
         SeqAccess, VariantAccess, Visitor,
-        value::{MapDeserializer, StrDeserializer},
+        value::{MapDeserializer, SeqDeserializer, StrDeserializer},
     },
     forward_to_deserialize_any,
 };
@@ -32,15 +36,28 @@ use crate::{Error, Result, tree};
 /// If there is no value, `T` is deserialized from `null`, which works for an `Option`, and then
 /// from an empty map, which works for a type whose keys all have defaults.
 pub(crate) fn get<T: DeserializeOwned>(tree: &Value, path: &str) -> Result<T> {
+    get_merged(tree, path, &|_| false)
+}
+
+/// Whether a map of the tree has entries of several documents.
+type IsMerged<'a> = &'a dyn Fn(&Value) -> bool;
+
+/// Like [`get`], for a tree that is merged from several documents.
+pub(crate) fn get_merged<T: DeserializeOwned>(
+    tree: &Value,
+    path: &str,
+    is_merged: IsMerged<'_>,
+) -> Result<T> {
+    let read = |value: &Value| T::deserialize(ValueDeserializer::new(value, is_merged));
     let found = tree::lookup(tree, path);
-    let error = match T::deserialize(ValueDeserializer(found.unwrap_or(&Value::Null))) {
+    let error = match read(found.unwrap_or(&Value::Null)) {
         Ok(value) => return Ok(value),
         Err(error) => error.into_error(path),
     };
     if found.is_some_and(|value| !value.is_null()) {
         return Err(error);
     }
-    let empty = T::deserialize(ValueDeserializer(&Value::Object(Map::new())));
+    let empty = read(&Value::Object(Map::new()));
     empty.map_err(|_required| match found {
         Some(_null) => error,
         None => missing(tree, path),
@@ -62,12 +79,25 @@ fn missing(tree: &Value, path: &str) -> Error {
 
 /// Deserializes a JSON value.
 #[derive(Clone, Copy)]
-struct ValueDeserializer<'a>(&'a Value);
+struct ValueDeserializer<'a> {
+    value: &'a Value,
+    is_merged: IsMerged<'a>,
+    /// Whether the value already stands for a list. A recursive type would wrap it without end.
+    is_only_item: bool,
+}
 
 impl<'a> ValueDeserializer<'a> {
+    fn new(value: &'a Value, is_merged: IsMerged<'a>) -> Self {
+        Self {
+            value,
+            is_merged,
+            is_only_item: false,
+        }
+    }
+
     /// The text to parse as a number: a string, or a number that is no integer in JSON.
     fn number_text(self) -> Option<Cow<'a, str>> {
-        match self.0 {
+        match self.value {
             Value::String(text) => Some(Cow::Borrowed(catena_text::trim(text))),
             Value::Number(number) if number.is_f64() => Some(Cow::Owned(number.to_string())),
             _ => None,
@@ -117,7 +147,7 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'de> {
     type Error = DeserializeError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
-        match self.0 {
+        match self.value {
             Value::Null => visitor.visit_unit(),
             Value::Bool(flag) => visitor.visit_bool(*flag),
             Value::Number(number) => match (number.as_u64(), number.as_i64()) {
@@ -131,10 +161,13 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'de> {
                 let visited = visitor.visit_borrowed_str(text);
                 visited.map_err(|error: DeserializeError| error.or_expected(expected))
             }
-            Value::Array(list) => visitor.visit_seq(ListItems(list.iter().enumerate())),
+            Value::Array(list) => {
+                visitor.visit_seq(ListItems(list.iter().enumerate(), self.is_merged))
+            }
             Value::Object(map) => visitor.visit_map(MapEntries {
                 entries: map.iter(),
                 next: None,
+                is_merged: self.is_merged,
             }),
         }
     }
@@ -142,16 +175,56 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'de> {
     numbers! {}
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
-        if let Value::String(text) = self.0
-            && let Ok(flag) = catena_text::boolean(text)
-        {
-            return visitor.visit_bool(flag);
+        let flag = match self.value {
+            Value::String(text) => catena_text::boolean(text).ok(),
+            Value::Number(number) => catena_text::boolean(&number.to_string()).ok(),
+            _ => None,
+        };
+        match flag {
+            Some(flag) => visitor.visit_bool(flag),
+            None => self.deserialize_any(visitor),
         }
-        self.deserialize_any(visitor)
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
+        // Another visitor may have its own meaning for a number.
+        let is_string = || (&visitor as &dyn Expected).to_string() == "a string";
+        match self.value {
+            Value::Number(number) if number.is_f64() && is_string() => Err(
+                DeserializeError::wrong_type("a string in quotes", "a number"),
+            ),
+            Value::Number(_) | Value::Bool(_) if is_string() => {
+                visitor.visit_string(self.value.to_string())
+            }
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
+        match self.value {
+            _ if self.is_only_item => self.deserialize_any(visitor),
+            Value::String(text) if catena_text::list(text).next().is_some() => visitor.visit_seq(
+                SeqDeserializer::new(catena_text::list(text).map(TextDeserializer)),
+            ),
+            Value::Null | Value::String(_) | Value::Array(_) => self.deserialize_any(visitor),
+            Value::Object(map) if map.is_empty() => self.deserialize_any(visitor),
+            // The item could have the path of one access rule, and `public` of another.
+            Value::Object(_) if (self.is_merged)(self.value) => Err(DeserializeError::wrong_type(
+                "a list",
+                "maps in several documents",
+            )),
+            Value::Bool(_) | Value::Number(_) | Value::Object(_) => {
+                let item = Self {
+                    is_only_item: true,
+                    ..self
+                };
+                visitor.visit_seq(SeqDeserializer::new(std::iter::once(item)))
+            }
+        }
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
-        match self.0 {
+        match self.value {
             Value::Null => visitor.visit_none(),
             Value::Bool(_)
             | Value::Number(_)
@@ -175,13 +248,16 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'de> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DeserializeError> {
-        match self.0 {
+        match self.value {
             Value::String(name) => visitor.visit_enum(Variant {
                 name,
-                content: &Value::Null,
+                content: Self::new(&Value::Null, self.is_merged),
             }),
             Value::Object(map) if map.len() == 1 => match map.iter().next() {
-                Some((name, content)) => visitor.visit_enum(Variant { name, content }),
+                Some((name, content)) => visitor.visit_enum(Variant {
+                    name,
+                    content: Self::new(content, self.is_merged),
+                }),
                 None => Err(DeserializeError::wrong_type("one key", "a map")),
             },
             other => Err(DeserializeError::wrong_type(
@@ -192,10 +268,10 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'de> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
-        if !self.0.is_null() {
+        if !self.value.is_null() {
             return self.deserialize_any(visitor);
         }
-        let error = DeserializeError::wrong_type(&visitor as &dyn Expected, tree::kind(self.0));
+        let error = DeserializeError::wrong_type(&visitor as &dyn Expected, tree::kind(self.value));
         let empty = MapDeserializer::new(std::iter::empty::<((), ())>());
         visitor
             .visit_map(empty)
@@ -214,20 +290,39 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'de> {
             .to_string()
             .starts_with("struct ");
         self.deserialize_map(visitor).map_err(|error| {
-            if self.0.is_object() || !is_derived {
+            if self.value.is_object() || !is_derived {
                 return error;
             }
             let expected = format_args!("a map (its keys are {})", fields.join(", "));
-            DeserializeError::wrong_type(expected, tree::kind(self.0))
+            DeserializeError::wrong_type(expected, tree::kind(self.value))
         })
     }
 
     forward_to_deserialize_any! {
-        char str string bytes byte_buf unit unit_struct seq tuple tuple_struct identifier ignored_any
+        char str bytes byte_buf unit unit_struct tuple tuple_struct identifier ignored_any
     }
 }
 
-struct ListItems<'a>(std::iter::Enumerate<std::slice::Iter<'a, Value>>);
+impl<'de> IntoDeserializer<'de, DeserializeError> for ValueDeserializer<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+impl<'de> IntoDeserializer<'de, DeserializeError> for TextDeserializer<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+struct ListItems<'a>(
+    std::iter::Enumerate<std::slice::Iter<'a, Value>>,
+    IsMerged<'a>,
+);
 
 impl<'de> SeqAccess<'de> for ListItems<'de> {
     type Error = DeserializeError;
@@ -239,7 +334,7 @@ impl<'de> SeqAccess<'de> for ListItems<'de> {
         let Some((n, item)) = self.0.next() else {
             return Ok(None);
         };
-        let item = seed.deserialize(ValueDeserializer(item));
+        let item = seed.deserialize(ValueDeserializer::new(item, self.1));
         item.map(Some).map_err(|error| error.within(n.to_string()))
     }
 
@@ -248,16 +343,16 @@ impl<'de> SeqAccess<'de> for ListItems<'de> {
     }
 }
 
-/// Deserializes the key of a map. It is a string, from which numbers and booleans are parsed.
-struct KeyDeserializer<'a>(&'a str);
+/// Deserializes the key of a map, or an item of a string with commas. Numbers and booleans are parsed.
+struct TextDeserializer<'a>(&'a str);
 
-impl<'a> KeyDeserializer<'a> {
+impl<'a> TextDeserializer<'a> {
     fn number_text(&self) -> Option<Cow<'a, str>> {
         Some(Cow::Borrowed(catena_text::trim(self.0)))
     }
 }
 
-impl<'de> Deserializer<'de> for KeyDeserializer<'de> {
+impl<'de> Deserializer<'de> for TextDeserializer<'de> {
     type Error = DeserializeError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
@@ -303,6 +398,7 @@ impl<'de> Deserializer<'de> for KeyDeserializer<'de> {
 struct MapEntries<'a> {
     entries: serde_json::map::Iter<'a>,
     next: Option<(&'a str, &'a Value)>,
+    is_merged: IsMerged<'a>,
 }
 
 impl<'de> MapAccess<'de> for MapEntries<'de> {
@@ -316,7 +412,7 @@ impl<'de> MapAccess<'de> for MapEntries<'de> {
             return Ok(None);
         };
         self.next = Some((key, value));
-        let parsed = seed.deserialize(KeyDeserializer(key)).map(Some);
+        let parsed = seed.deserialize(TextDeserializer(key)).map(Some);
         parsed.map_err(|error| match error.steps.is_empty() {
             true => error.within(key.as_str()),
             // The error of an unknown field names the field.
@@ -334,14 +430,14 @@ impl<'de> MapAccess<'de> for MapEntries<'de> {
                 "a value",
             ));
         };
-        seed.deserialize(ValueDeserializer(value))
+        seed.deserialize(ValueDeserializer::new(value, self.is_merged))
             .map_err(|error| error.within(key))
     }
 }
 
 struct Variant<'a> {
     name: &'a str,
-    content: &'a Value,
+    content: ValueDeserializer<'a>,
 }
 
 impl<'de> EnumAccess<'de> for Variant<'de> {
@@ -358,13 +454,13 @@ impl<'de> EnumAccess<'de> for Variant<'de> {
 }
 
 /// The content of an enum variant.
-struct VariantContent<'a>(&'a Value);
+struct VariantContent<'a>(ValueDeserializer<'a>);
 
 impl<'de> VariantAccess<'de> for VariantContent<'de> {
     type Error = DeserializeError;
 
     fn unit_variant(self) -> Result<(), DeserializeError> {
-        match self.0 {
+        match self.0.value {
             Value::Null => Ok(()),
             other => Err(DeserializeError::wrong_type("nothing", tree::kind(other))),
         }
@@ -374,7 +470,7 @@ impl<'de> VariantAccess<'de> for VariantContent<'de> {
         self,
         seed: T,
     ) -> Result<T::Value, DeserializeError> {
-        seed.deserialize(ValueDeserializer(self.0))
+        seed.deserialize(self.0)
     }
 
     fn tuple_variant<V: Visitor<'de>>(
@@ -382,7 +478,7 @@ impl<'de> VariantAccess<'de> for VariantContent<'de> {
         _len: usize,
         visitor: V,
     ) -> Result<V::Value, DeserializeError> {
-        ValueDeserializer(self.0).deserialize_any(visitor)
+        self.0.deserialize_any(visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -390,7 +486,7 @@ impl<'de> VariantAccess<'de> for VariantContent<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DeserializeError> {
-        ValueDeserializer(self.0).deserialize_struct("", fields, visitor)
+        self.0.deserialize_struct("", fields, visitor)
     }
 }
 
@@ -591,5 +687,34 @@ mod tests {
         assert_eq!(error.to_string(), "hosts.localhost: invalid value");
         let error = get::<Untagged>(&json!({"id": [1]}), "id").unwrap_err();
         assert_eq!(error.to_string(), "id: invalid value");
+    }
+
+    #[test]
+    fn single_value_is_a_list_unless_it_is_empty() {
+        #[derive(Debug, Deserialize)]
+        struct Nested(#[allow(dead_code, reason = "only the error is tested")] Vec<Nested>);
+
+        assert_eq!(get(&json!(80), ""), Ok(vec![80]));
+        assert_eq!(get(&json!("80, 443"), ""), Ok(vec![80, 443]));
+        assert_eq!(get(&json!("plain"), ""), Ok(vec![Mode::Plain]));
+        assert_eq!(get::<Vec<Server>>(&server(), "").unwrap()[0].port, 8080);
+        for empty in [json!(""), json!(" ,"), json!({}), json!(null)] {
+            assert!(get::<Vec<String>>(&empty, "").is_err(), "{empty}");
+        }
+        assert!(get::<Nested>(&json!(1), "").is_err());
+    }
+
+    #[test]
+    fn integers_and_booleans_need_no_quotes() {
+        assert_eq!(
+            get::<Vec<String>>(&json!([2, true]), "").unwrap(),
+            ["2", "true"]
+        );
+        assert_eq!(get(&json!([0, 1]), ""), Ok([false, true]));
+        let error = get::<String>(&json!({"version": 1.10}), "version").unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "version: expected a string in quotes, found a number"
+        );
     }
 }

@@ -30,6 +30,16 @@ pub(crate) fn merge(tree: &mut Value, stronger: &Value) {
     }
 }
 
+/// Whether `map`, which is a part of the merged `tree`, is a map in several of the layers.
+pub(crate) fn is_merged(map: &Value, tree: &Value, mut layers: Vec<&Value>) -> bool {
+    layers.retain(|layer| layer.is_object());
+    let is_below = |(key, child): (&String, &Value)| {
+        is_merged(map, child, layers.iter().map(|layer| &layer[key]).collect())
+    };
+    let mut children = tree.as_object().into_iter().flatten();
+    layers.len() > 1 && (std::ptr::eq(map, tree) || children.any(is_below))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

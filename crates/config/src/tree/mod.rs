@@ -10,9 +10,9 @@ mod merge;
 mod path;
 mod placeholders;
 
-pub(crate) use deserialize::{get, parse_float};
+pub(crate) use deserialize::{get, get_merged, parse_float};
 pub use diff::Difference;
 pub(crate) use diff::differences;
-pub(crate) use merge::merge;
+pub(crate) use merge::{is_merged, merge};
 pub(crate) use path::{ancestors, join, kind, lookup};
 pub(crate) use placeholders::{UNKNOWN, resolve, resolve_known};

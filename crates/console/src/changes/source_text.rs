@@ -21,12 +21,6 @@ use crate::{console::invalid, secrets::splice, view::t};
 pub(super) fn set(text: &str, format: Format, pointer: &str, value: &Value) -> Result<String> {
     let unescape = |key: &str| key.replace("~1", "/").replace("~0", "~");
     let path = Vec::from_iter(pointer.split('/').skip(1).map(unescape));
-    let refused = || {
-        invalid(t(
-            "a form cannot change the document as it is written; use the editor on its page",
-            "表单无法修改这种写法的文档；请在文档页面中编辑",
-        ))
-    };
     let mut expected = format.tree("", text.as_bytes()).map_err(|_| refused())?;
     *slot(&mut expected, &path).ok_or_else(refused)? = value.clone();
     let body = text.trim_start_matches('\u{feff}');
@@ -45,12 +39,20 @@ pub(super) fn set(text: &str, format: Format, pointer: &str, value: &Value) -> R
     is_right.then_some(text).ok_or_else(refused)
 }
 
+fn refused() -> catena_middleware::Error {
+    invalid(t(
+        "a form cannot change the document as it is written; use the editor on its page",
+        "表单无法修改这种写法的文档；请在文档页面中编辑",
+    ))
+}
+
 /// Appends an entry to the list at a JSON pointer, or creates the list.
 pub(super) fn append(text: &str, format: Format, pointer: &str, entry: Value) -> Result<String> {
     let tree = format.tree("", text.as_bytes()).unwrap_or_default();
-    match tree.pointer(pointer).and_then(Value::as_array) {
-        Some(list) => set(text, format, &format!("{pointer}/{}", list.len()), &entry),
-        None => set(text, format, pointer, &json!([entry])),
+    match tree.pointer(pointer) {
+        Some(Value::Array(list)) => set(text, format, &format!("{pointer}/{}", list.len()), &entry),
+        None | Some(Value::Null) => set(text, format, pointer, &json!([entry])),
+        Some(_single) => Err(refused()),
     }
 }
 
@@ -448,6 +450,7 @@ mod tests {
             (Yaml, "a: &x { list: [] }\nb: *x"),
             (Yaml, "b: &x { list: [] }\na: *x"),
             (Yaml, "a: 1"),
+            (Yaml, "a: { list: single }"),
             (Yaml, "a: [1"),
             (Yaml, "a: {}\n---\nb: 1"),
             (Properties, "x=1"),

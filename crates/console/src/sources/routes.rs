@@ -31,8 +31,11 @@ pub(crate) async fn settings(console: &Console) -> Result<Value> {
 
 /// The entries of the list at a JSON pointer.
 pub(crate) fn list<'a>(tree: &'a Value, pointer: &str) -> &'a [Value] {
-    let list = tree.pointer(pointer).and_then(Value::as_array);
-    list.map_or(&[], Vec::as_slice)
+    match tree.pointer(pointer) {
+        None | Some(Value::Null) => &[],
+        Some(Value::Array(list)) => list,
+        Some(single) => std::slice::from_ref(single),
+    }
 }
 
 /// A single value as text. It is empty if the value is missing.

@@ -32,7 +32,7 @@ pub(crate) struct Split<'a> {
 pub(crate) struct Entry {
     pub(crate) service: String,
     pub(crate) selector: Selector,
-    /// `None` for a placeholder.
+    /// `None` for a placeholder, or a percentage with a fraction.
     pub(crate) weight: Option<u64>,
 }
 
@@ -49,7 +49,11 @@ impl Entry {
                 labels: labels.map(|(name, it)| (name.clone(), text(it))).collect(),
                 ..Selector::default()
             },
-            weight: weight.map_or(Some(1), |it| text(it).parse::<u32>().ok().map(u64::from)),
+            weight: weight.map_or(Some(1), |it| {
+                catena_text::weight(&text(it))
+                    .ok()
+                    .filter(|weight| *weight <= u64::from(u32::MAX))
+            }),
         }
     }
 

@@ -213,7 +213,7 @@ async fn errors_name_the_routes_and_no_values() {
             "gateway.routes.1.timeout: expected a duration above 0, such as 3s",
         ),
         (
-            json!({"path": "/b", "service": "shop", "methods": "GET"}),
+            json!({"path": "/b", "service": "shop", "methods": {"GET": true}}),
             "gateway.routes.1.methods: expected a list of HTTP methods, such as [GET, POST]",
         ),
         (

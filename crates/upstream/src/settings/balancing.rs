@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use catena_registry::balance::{Algorithm, Selector, Split};
+use catena_util::de::Weight;
 use serde::{
     Deserialize, Deserializer,
     de::{Error, Unexpected},
@@ -35,7 +36,7 @@ struct SplitEntry {
     #[serde(default)]
     labels: BTreeMap<String, String>,
     #[serde(deserialize_with = "weight")]
-    weight: u32,
+    weight: Weight,
 }
 
 impl<'de> Deserialize<'de> for SplitSettings {
@@ -48,18 +49,20 @@ impl<'de> Deserialize<'de> for SplitSettings {
         if entries.len() > SPLIT_ENTRIES_MAX {
             return invalid(&format!("at most {SPLIT_ENTRIES_MAX} entries"));
         }
-        if entries.iter().all(|entry| entry.weight == 0) {
+        let written = Vec::from_iter(entries.iter().map(|entry| entry.weight));
+        let weights = Weight::resolve::<D::Error>(&written)?;
+        if weights.iter().all(|weight| *weight == 0) {
             return invalid("at least one weight above 0");
         }
-        let group = |entry: SplitEntry| {
+        let group = |(entry, weight): (SplitEntry, u32)| {
             let selector = Selector {
                 version: entry.version,
                 labels: entry.labels,
                 ..Selector::default()
             };
-            (selector, entry.weight)
+            (selector, weight)
         };
-        let mut groups: Vec<_> = entries.into_iter().map(group).collect();
+        let mut groups: Vec<_> = entries.into_iter().zip(weights).map(group).collect();
         if !groups.iter().any(|(selector, _)| selector.is_empty()) {
             // A split never fails a call that another instance can take.
             groups.push((Selector::default(), 0));
@@ -68,9 +71,13 @@ impl<'de> Deserialize<'de> for SplitSettings {
     }
 }
 
-fn weight<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
-    let weight = integer(from, 0..=1_000_000, "a weight from 0 to 1000000")?;
-    Ok(weight.unwrap_or_default())
+fn weight<'de, D: Deserializer<'de>>(from: D) -> Result<Weight, D::Error> {
+    match Weight::deserialize(from)? {
+        Weight::Relative(1_000_001..) => {
+            Err(catena_util::de::invalid("a weight from 0 to 1000000"))
+        }
+        weight => Ok(weight),
+    }
 }
 
 pub(super) fn algorithm<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Algorithm>, D::Error> {

@@ -41,6 +41,12 @@ impl<'de, T: WordOrTable> Visitor<'de> for WordOrTableVisitor<T> {
         T::from_word(word).ok_or_else(|| E::invalid_value(Unexpected::Str(word), &self))
     }
 
+    /// Tools for YAML 1.1 rewrite `off` as `false`.
+    fn visit_bool<E: de::Error>(self, flag: bool) -> Result<T, E> {
+        let off = T::from_word("off").filter(|_| !flag);
+        off.ok_or_else(|| E::invalid_type(Unexpected::Bool(flag), &self))
+    }
+
     fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<T, A::Error> {
         T::Table::deserialize(MapAccessDeserializer::new(table)).map(Into::into)
     }

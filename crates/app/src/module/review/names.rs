@@ -53,6 +53,12 @@ fn visit<'a>(
     match (steps, value) {
         ([], Value::String(text)) => drop(found.insert(path, text.trim())),
         (["KEY"], Value::Object(map)) => found.extend(map.keys().map(|key| (below(key), &**key))),
+        // A single value in place of a list.
+        (["*", rest @ ..], Value::String(_)) => visit(value, path, rest, found),
+        (["*"], Value::Object(_)) => {}
+        (["*", key, ..], Value::Object(map)) if map.contains_key(*key) => {
+            visit(value, path, &steps[1..], found)
+        }
         (["*", rest @ ..], Value::Object(map)) => {
             for (key, value) in map {
                 visit(value, below(key), rest, found);

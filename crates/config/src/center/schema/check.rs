@@ -98,10 +98,19 @@ fn as_number(value: &Value, coercion: Coercion) -> Option<f64> {
     match value {
         Value::Number(number) => number.as_f64(),
         Value::String(text) if coercion == Coercion::Strings => tree::parse_float(text).ok(),
+        // The tree has integers of more than 64 bits as strings.
+        Value::String(text) if is_long_integer(text) => text.parse().ok(),
         Value::Null | Value::Bool(_) | Value::String(_) | Value::Array(_) | Value::Object(_) => {
             None
         }
     }
+}
+
+fn is_long_integer(text: &str) -> bool {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    digits.bytes().all(|byte| byte.is_ascii_digit())
+        && text.parse::<i64>().is_err()
+        && text.parse::<u64>().is_err()
 }
 
 impl Rule {

@@ -88,6 +88,14 @@ impl<'de> Visitor<'de> for Budget<'_> {
         self.spend(self.number_bytes)
     }
 
+    fn visit_i128<E: de::Error>(self, _number: i128) -> Result<(), E> {
+        self.spend(self.number_bytes)
+    }
+
+    fn visit_u128<E: de::Error>(self, _number: u128) -> Result<(), E> {
+        self.spend(self.number_bytes)
+    }
+
     fn visit_f64<E: de::Error>(self, _number: f64) -> Result<(), E> {
         self.spend(self.number_bytes)
     }

@@ -9,14 +9,19 @@
 //! text in a form that libyaml accepts (`rewrite.rs`).
 
 mod aliases;
+mod node;
 mod read;
 mod rewrite;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use super::{content::Content, format::ParseError};
 
 const NOT_YAML: &str = "not YAML";
+
+const INVALID_MERGE: &str = "a merge key `<<` whose value is no map";
 
 const TOO_DEEP: &str = "nested too deeply";
 
@@ -34,8 +39,23 @@ pub(super) fn parse(text: &str) -> Result<Content, ParseError> {
             return read::read(&rewritten);
         }
     }
+    if may_be_misread(text)
+        && let Ok(rewritten) = rewrite::rewrite(text)
+        && let Ok(content) = read::read(&rewritten)
+    {
+        return Ok(content);
+    }
     match read::read(text) {
-        Err((_, _, NOT_YAML)) => read::read(&rewrite::rewrite(text)?),
+        Err((_, _, NOT_YAML | INVALID_MERGE)) => read::read(&rewrite::rewrite(text)?),
         read => read,
     }
+}
+
+/// `serde_yaml_ng` rounds the longest integers, and confuses anchors after one is defined again.
+fn may_be_misread(text: &str) -> bool {
+    let words = text.split(|c: char| c.is_whitespace() || "[]{},:".contains(c));
+    let is_anchor = |word: &&str| word.starts_with('&') && !word.ends_with('&');
+    let mut anchors = words.clone().filter(is_anchor);
+    let mut known = BTreeSet::new();
+    words.clone().any(rewrite::is_long_integer) || !anchors.all(|anchor| known.insert(anchor))
 }

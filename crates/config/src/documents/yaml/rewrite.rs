@@ -62,6 +62,13 @@ pub(super) fn rewrite(text: &str) -> Result<String, ParseError> {
             } if value.is_empty() && tag.is_yaml_core_schema_tag("str") => {
                 end_node(&mut flow, "''", &mut open);
             }
+            Event::Scalar {
+                value,
+                tag: Some(tag),
+                ..
+            } if value.is_empty() && tag.is_yaml_core_schema_tag("null") => {
+                end_node(&mut flow, "~", &mut open);
+            }
             Event::Scalar { value, style, .. } => {
                 end_node(&mut flow, &scalar(value, *style), &mut open)
             }
@@ -83,9 +90,42 @@ fn begin_node(flow: &mut String, node: &Event<'_>, next: Option<Next>) {
     if let Some(id) = node.anchor_id() {
         flow.push_str(&format!(" &{id}"));
     }
-    if let Some(name) = node.tag().and_then(|tag| tag.core_suffix()) {
-        flow.push_str(&format!(" !!{name}"));
+    let tag = node.tag().and_then(|tag| tag.core_suffix());
+    match (node, tag) {
+        // With a tag, the string is no merge key.
+        (Event::Scalar { value, style, .. }, _)
+            if &**value == "<<" && !matches!(style, ScalarStyle::Plain { .. }) =>
+        {
+            flow.push_str(" !quoted")
+        }
+        (Event::Scalar { value, .. }, Some(name)) if is_unknown_form(name, value) => {}
+        (_, Some(name)) => flow.push_str(&format!(" !!{name}")),
+        (_, None) => {}
     }
+}
+
+/// Whether `serde_yaml_ng` may refuse a valid value with its tag, such as `!!bool yes` or
+/// `!!int 1_000`. Without the tag it is a string, from which the value can be read.
+fn is_unknown_form(tag: &str, value: &str) -> bool {
+    let digits = value.trim_start_matches(['+', '-']);
+    let is_number = digits.starts_with(|c: char| c.is_ascii_digit());
+    match tag {
+        "bool" => catena_text::boolean(value).is_ok() && value.parse::<bool>().is_err(),
+        "int" => {
+            is_number
+                && !value
+                    .parse::<i128>()
+                    .is_ok_and(|number| number.to_string() == value)
+        }
+        "float" => is_number && !value.parse().is_ok_and(f64::is_finite),
+        _ => false,
+    }
+}
+
+/// Whether a word is an integer that may have more than 128 bits.
+pub(super) fn is_long_integer(word: &str) -> bool {
+    let digits = word.trim_start_matches(['+', '-']);
+    digits.len() > 38 && digits.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Writes the last token of a value, and the separator after it.
@@ -109,7 +149,9 @@ fn scalar(value: &str, style: ScalarStyle) -> String {
     let is_plain = matches!(style, ScalarStyle::Plain { .. });
     match value {
         "" if is_plain => "~".to_owned(),
-        _ if is_plain && value != "-" && value.chars().all(is_word) => value.to_owned(),
+        _ if is_plain && value != "-" && value.chars().all(is_word) && !is_long_integer(value) => {
+            value.to_owned()
+        }
         _ => {
             let escaped = value.chars().map(|c| match c {
                 ' '..='~' if c != '"' && c != '\\' => c.to_string(),

@@ -79,6 +79,7 @@ fn aliases_are_limited_by_the_size_of_their_values() {
         format!("!tag {list}"),
         "x".repeat(50_000),
         digits,
+        format!("[99000000002000000001, {list}]"),
     ] {
         let (_, _, reason) = parse(&repeated(&anchored, 2000)).unwrap_err();
         assert!(reason.starts_with("aliases repeat too much"), "{reason}");
@@ -100,4 +101,33 @@ fn nesting_is_limited() {
     ] {
         assert_eq!(parse(&text).unwrap_err().2, TOO_DEEP);
     }
+}
+
+#[test]
+fn long_integers_keep_their_digits() {
+    for length in [20, 38, 39, 60, 400] {
+        let [first, second] = [1, 2].map(|last| format!("{}{last}", "9".repeat(length - 1)));
+        let text = format!("{first}: &id -{first}\n{second}: [*id, !!int {second}]");
+        let expected = json!({&first: format!("-{first}"), &second: [format!("-{first}"), second]});
+        assert_eq!(value(&text), expected);
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn tags_anchors_and_unusual_keys_are_read() {
+    for (text, expected) in [
+        ("[!!bool yes, !!int 1_000, !!int 007, !!int '7', !!float 1e999, !!null '']", json!(["yes", "1_000", "007", 7, "1e999", null])),
+        ("[!Ref a, ! b, !!binary aGk=, !!set {a}, !!com.example.Shop {a: 1}]", json!(["a", "b", "aGk=", {"a": null}, {"a": 1}])),
+        ("[&a {x: 1}, &b {<<: *a, y: 2}, {y: 3, <<: *b}]", json!([{"x": 1}, {"x": 1, "y": 2}, {"x": 1, "y": 3}])),
+        ("{<<: !own {x: 1}, <<: [{y: 2}, {y: 3}]}", json!({"x": 1, "y": 2})),
+        ("'<<': shift", json!({"<<": "shift"})),
+        ("[&a 1, &a 2, &b 3, *a]", json!([1, 2, 3, 2])),
+        ("[&db.主 1, *db.主]", json!([1, 1])),
+        ("{1: a, 1.5: b, true: c, 2001-01-01: d, {e: f}: g}", json!({"1": "a", "1.5": "b", "true": "c", "2001-01-01": "d", "{\"e\":\"f\"}": "g"})),
+        ("%YAML 1.2\n%TAG ! tag:example.com,2000:\n--- !shop\na: 1\n...\nb: 2", json!([{"a": 1}, {"b": 2}])),
+    ] {
+        assert_eq!(value(text), expected, "{text}");
+    }
+    assert!(parse("!!int many").is_err());
 }

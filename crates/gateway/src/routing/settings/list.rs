@@ -28,7 +28,7 @@ impl RoutingSettings {
 
 impl<'de> Deserialize<'de> for RoutingSettings {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_any(RoutesVisitor)
+        from.deserialize_option(RoutesVisitor)
     }
 }
 
@@ -42,8 +42,12 @@ impl<'de> Visitor<'de> for RoutesVisitor {
     }
 
     /// A key without a value.
-    fn visit_unit<E>(self) -> Result<RoutingSettings, E> {
+    fn visit_none<E>(self) -> Result<RoutingSettings, E> {
         Ok(RoutingSettings::default())
+    }
+
+    fn visit_some<D: Deserializer<'de>>(self, from: D) -> Result<RoutingSettings, D::Error> {
+        from.deserialize_seq(self)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<RoutingSettings, A::Error> {

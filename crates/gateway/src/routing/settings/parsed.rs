@@ -25,7 +25,10 @@ impl<'de, T: FromText> Deserialize<'de> for Parsed<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let text: String = catena_util::de::value(from, T::EXPECTED)?;
         let parsed = T::from_text(text.trim());
-        let invalid = || D::Error::invalid_value(Unexpected::Str("…"), &T::EXPECTED);
+        let invalid = || match catena_text::signed(&text) {
+            Ok(_number) => catena_util::de::invalid(T::EXPECTED),
+            Err(_) => D::Error::invalid_value(Unexpected::Str("…"), &T::EXPECTED),
+        };
         parsed.map(Self).ok_or_else(invalid)
     }
 }

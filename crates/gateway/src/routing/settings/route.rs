@@ -125,6 +125,7 @@ struct Fields {
     #[serde(default)]
     cookies: BTreeMap<String, String>,
     service: Option<Parsed<ServiceName>>,
+    #[serde(default, deserialize_with = "super::target::services")]
     services: Option<Vec<WeightedService>>,
     url: Option<Urls>,
     trust: Option<Trust>,

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use catena_registry::{Endpoint, Scheme, ServiceName, balance::Selector};
 use catena_transcode::GrpcMethod;
+use catena_util::de::Weight;
 use http::{Uri, uri::PathAndQuery};
 use serde::{
     Deserialize, Deserializer,
@@ -71,7 +72,34 @@ impl WeightedService {
     }
 }
 
-impl<'de> Deserialize<'de> for WeightedService {
+/// Reads the setting `services`.
+pub(super) fn services<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Option<Vec<WeightedService>>, D::Error> {
+    let Some(entries) = Option::<Vec<Entry>>::deserialize(from)? else {
+        return Ok(None);
+    };
+    let written = Vec::from_iter(entries.iter().map(|entry| entry.weight));
+    let weights = Weight::resolve::<D::Error>(&written)?;
+    let service = |(Entry { name, selector, .. }, weight)| WeightedService {
+        name,
+        weight,
+        selector,
+    };
+    Ok(Some(
+        entries.into_iter().zip(weights).map(service).collect(),
+    ))
+}
+
+/// An entry of `services`, as it is written.
+#[derive(Debug)]
+struct Entry {
+    name: ServiceName,
+    weight: Weight,
+    selector: Selector,
+}
+
+impl<'de> Deserialize<'de> for Entry {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         from.deserialize_any(NameOrTable)
     }
@@ -81,23 +109,27 @@ impl<'de> Deserialize<'de> for WeightedService {
 struct NameOrTable;
 
 impl<'de> Visitor<'de> for NameOrTable {
-    type Value = WeightedService;
+    type Value = Entry;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the name of a service, or a table such as { name: shop, weight: 8 }")
     }
 
-    fn visit_str<E: de::Error>(self, name: &str) -> Result<WeightedService, E> {
+    fn visit_str<E: de::Error>(self, name: &str) -> Result<Entry, E> {
         let Parsed(name) = Parsed::deserialize(StrDeserializer::<E>::new(name))?;
-        Ok(WeightedService::new(name))
+        Ok(Entry {
+            name,
+            weight: Weight::Relative(1),
+            selector: Selector::default(),
+        })
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<WeightedService, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Entry, A::Error> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
         struct Fields {
             name: Parsed<ServiceName>,
-            weight: Option<u32>,
+            weight: Option<Weight>,
             version: Option<String>,
             #[serde(default)]
             labels: BTreeMap<String, String>,
@@ -109,9 +141,9 @@ impl<'de> Visitor<'de> for NameOrTable {
             version,
             labels,
         } = Fields::deserialize(MapAccessDeserializer::new(table))?;
-        Ok(WeightedService {
+        Ok(Entry {
             name,
-            weight: weight.unwrap_or(1),
+            weight: weight.unwrap_or(Weight::Relative(1)),
             selector: Selector {
                 version,
                 labels,
@@ -230,10 +262,13 @@ mod tests {
     #[test]
     fn entry_of_services_is_a_name_or_a_table() {
         for entry in [json!("shop"), json!({"name": "shop"})] {
-            let service = WeightedService::deserialize(entry).unwrap();
-            assert_eq!((service.name.as_str(), service.weight), ("shop", 1));
+            let service = Entry::deserialize(entry).unwrap();
+            assert_eq!(
+                (service.name.as_str(), service.weight),
+                ("shop", Weight::Relative(1))
+            );
         }
-        let error = WeightedService::deserialize(json!(7)).unwrap_err();
+        let error = Entry::deserialize(json!(7)).unwrap_err();
         assert!(error.to_string().contains("or a table"), "{error}");
     }
 
