@@ -42,7 +42,7 @@ use std::{ffi::OsString, path::Path, process::ExitCode};
 
 use catena_app::{
     Language,
-    module::{Module, parse::exit_with_usage_error},
+    module::{Module, normalize_arguments, parse::exit_with_usage_error},
 };
 use catena_etcdctl::{self as etcdctl, print, print_to_stderr};
 #[doc(hidden)]
@@ -201,7 +201,7 @@ pub fn main_with(more: &[&'static dyn Module]) -> ExitCode {
 fn run_subcommand(arguments: &[String]) -> ExitCode {
     // Commands that start services set the language for the clients of these services later.
     Language::set_default(Language::English);
-    let line = Catena::try_parse_from(arguments)
+    let line = Catena::try_parse_from(normalize_arguments(&Catena::command(), arguments))
         .map_err(|error| local::misplaced_flag(arguments, &error).unwrap_or(error));
     let result = match line
         .unwrap_or_else(|error| exit_with_usage_error(&error))

@@ -9,7 +9,7 @@ use std::{fmt::Write, fs, path::Path};
 
 use catena_app::{
     Settings,
-    module::{Setting, Values},
+    module::{Setting, Values, normalize_arguments},
 };
 use clap::{Arg, Command, CommandFactory};
 
@@ -18,6 +18,57 @@ use crate::{Catena, modules, run::settings::all_settings};
 #[test]
 fn command_line_definition_is_valid() {
     Catena::command().debug_assert();
+}
+
+fn normalized(program: &Command, line: &str) -> String {
+    let words = normalize_arguments(program, line.split(' '));
+    words.join(std::ffi::OsStr::new(" ")).into_string().unwrap()
+}
+
+#[test]
+fn every_list_flag_of_every_command_can_be_repeated() {
+    let program = Catena::command();
+    let mut commands = vec![("catena".to_owned(), &program)];
+    while let Some((path, command)) = commands.pop() {
+        let own = command
+            .get_subcommands()
+            .filter(|it| !["etcdctl", "restore"].contains(&it.get_name()));
+        commands.extend(own.map(|it| (format!("{path} {}", it.get_name()), it)));
+        for argument in command.get_arguments() {
+            let help = argument
+                .get_help()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            if let Some(flag) = argument.get_long()
+                && help.contains("by commas")
+            {
+                let line = normalized(&program, &format!("{path} --{flag} a --{flag} b"));
+                let is_collected = matches!(argument.get_action(), clap::ArgAction::Append);
+                assert!(is_collected || line.ends_with("=a,b"), "{line}");
+            }
+        }
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn only_values_of_lists_and_booleans_are_rewritten() {
+    let program = Catena::command();
+    for (line, expected) in [
+        ("catena ctl --endpoints a svc ls --endpoints b", "catena ctl --endpoints=a,b svc ls"),
+        ("catena up --tls --members-only yes --tls=false", "catena up --members-only"),
+        ("catena ctl --namespace svc config rm a b --force false", "catena ctl --namespace svc config rm a b"),
+    ] {
+        assert_eq!(normalized(&program, line), expected);
+    }
+    for line in [
+        "catena ctl config rollback a b --force 1",
+        "catena register a -- b --endpoints c --endpoints d",
+        "catena run --listen-client-urls a --listen-client-urls b --client-cert-auth false",
+        "catena status --endpoints --json=perhaps",
+    ] {
+        assert_eq!(normalized(&program, line), line);
+    }
 }
 
 fn assert_is_current(page: &str, text: &str) {
@@ -54,7 +105,8 @@ several ways, strongest first:
 | TOML file: `catena run FILE.toml`, or `--settings FILE` for your own programs | `age-min = 18` in the table `[user]` |
 
 An unknown flag or key is refused, and an unknown `CATENA_` variable gives a warning. `catena config explain` prints every value and its
-source. A change of `ttl` in a document applies at the next start.
+source. A change of `ttl` in a document applies at the next start. [Forms of values](../configuration.md#forms-of-values) describes lists,
+booleans and repeated flags.
 
 `services`, `nacos`, `registry` and `enable-store-auth` are only for `catena run`, whose default language is `zh`; in your own programs it is `en`.
 With `--registry embedded`, the flags of `catena server` work too, also as `ETCD_` variables and in the table `[member]`.

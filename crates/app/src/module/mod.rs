@@ -51,7 +51,7 @@ pub use crate::mesh::report_certificate;
 pub use crate::messaging::{QUEUE_URL, database_key, shards_key};
 pub use crate::settings::{
     Key, Setting, SettingValue, Source, TypedKey, Values, keys::CONFIG_KEY_VARIABLE, nearest,
-    parse, toml_text, variables,
+    normalize_arguments, parse, read_toml, toml_text, variables,
 };
 pub use catena_registry::channel::retry_after;
 pub use catena_upstream::{BreakerPlan, CallPlan, HashKey, MethodPlan};

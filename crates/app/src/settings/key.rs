@@ -7,7 +7,7 @@ use super::parse;
 pub struct Key {
     /// The name, such as `age-min`. In the table `user`, this setting is `--user-age-min`.
     pub name: &'static str,
-    /// The placeholder for the value in the help text.
+    /// The placeholder for the value in the help text. `NAMES` and `URLS`, for example, mark a list.
     pub value: &'static str,
     /// The help text, without the default.
     pub help: &'static str,
@@ -20,6 +20,16 @@ pub struct Key {
 
 /// The placeholder of settings whose flag needs no value.
 pub(super) const BOOLEAN: &str = "BOOL";
+
+/// The placeholders of lists with commas. The values of a repeated flag for a list add up.
+pub(super) const LISTS: [&str; 6] = [
+    "LAYOUTS",
+    "NAME=VALUE,…",
+    "NAMES",
+    "NETWORKS",
+    "SECRETS",
+    "URLS",
+];
 
 impl Key {
     /// A setting that takes any text, and is empty by default.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use catena_middleware::{Language, client_address::TrustedProxies};
-use catena_registry::WEIGHT_MAX;
 use catena_telemetry::log::Format;
 
 use super::{Key, Settings, TypedKey, Values, parse};
@@ -78,7 +77,7 @@ static PROCESS: [Field; 28] = [
         get: |s| s.attributes.labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(","),
         set: |s, text| s.attributes.labels.extend(parse::labels(text).unwrap_or_default()) },
     Field { topic: "Instance", key: Key::new("weight", "NUMBER", "Share of calls that this instance gets, relative to the weights of the other instances")
-            .parse(|text| parse::number(text, "a whole number", 0..=WEIGHT_MAX.into())),
+            .parse(|text| parse::weight(text).map(|weight| weight.to_string())),
         get: |s| s.attributes.weight.unwrap_or(catena_registry::WEIGHT_DEFAULT).to_string(), set: |s, text| s.attributes.weight = text.parse().ok() },
     Field { topic: "Instance", key: Key::new("zone", "NAME", "Availability zone in which this process runs. Callers can prefer instances in their own zone"),
         get: |s| s.attributes.zone.clone().unwrap_or_default(), set: |s, text| s.attributes.zone = optional(text) },

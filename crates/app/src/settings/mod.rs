@@ -9,6 +9,7 @@
 //! of keys from all sources. `keys.rs` defines the settings that every program has, and applies
 //! their values to [`Settings`].
 
+mod arguments;
 mod key;
 pub(crate) mod keys;
 pub mod parse;
@@ -19,8 +20,9 @@ mod tests;
 mod typed_key;
 mod values;
 
+pub use arguments::normalize_arguments;
 pub use key::Key;
 pub use settings::Settings;
 pub use typed_key::{SettingValue, TypedKey};
 pub(crate) use values::suggest;
-pub use values::{Setting, Source, Values, nearest, toml_text, variables};
+pub use values::{Setting, Source, Values, nearest, read_toml, toml_text, variables};

@@ -10,7 +10,7 @@ use std::{
 };
 
 use catena_config::Keyring;
-use catena_registry::{Endpoint, Layout, Scheme};
+use catena_registry::{Endpoint, Layout, Scheme, WEIGHT_MAX};
 use catena_text::Url;
 pub(crate) use catena_util::secrets::without_users;
 pub use catena_util::secrets::{hidden, without_password, without_passwords};
@@ -52,6 +52,14 @@ pub fn duration_between(text: &str, min: &str, max: &str) -> Result<String, Stri
 /// A whole number in a range. `what` names it, such as "a number of bytes".
 pub fn number(text: &str, what: &str, range: RangeInclusive<u64>) -> Result<String, String> {
     within(catena_text::unsigned(text).ok(), what, range)
+}
+
+/// The weight of an instance. The default is 100, so `90%` is 90.
+pub fn weight(text: &str) -> Result<u32, String> {
+    match catena_text::weight(text).map(u32::try_from) {
+        Ok(Ok(weight)) if weight <= WEIGHT_MAX => Ok(weight),
+        _ => Err(format!("expected a whole number from 0 to {WEIGHT_MAX}")),
+    }
 }
 
 /// A size in a range, such as `65536` or `2GiB`.

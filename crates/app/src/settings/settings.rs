@@ -10,7 +10,7 @@ use catena_telemetry::log::LogConfig;
 use clap::{Arg, ArgMatches, Command};
 use serde_json::Value;
 
-use super::{Setting, Values, variables};
+use super::{Setting, Values, normalize_arguments, variables};
 use crate::{
     AuthSource, StartError, address::listen_address, attributes::Attributes, tls::TlsSettings,
 };
@@ -20,7 +20,7 @@ const FILE_VARIABLE: &str = "CATENA_SETTINGS";
 
 /// The table of the settings file for the service's own settings. It is the weakest layer of
 /// [`App::config`](crate::App::config).
-const CONFIG_TABLE: &str = "config";
+pub(super) const CONFIG_TABLE: &str = "config";
 
 /// The settings of a program.
 ///
@@ -115,7 +115,9 @@ impl Settings {
     /// Applies the program's arguments, the environment and the settings file to these defaults.
     /// `--help` prints the settings and exits, and so does an invalid argument.
     pub fn with_args(self) -> Result<Self, StartError> {
-        let flags = self.command().try_get_matches();
+        let command = self.command();
+        let arguments = normalize_arguments(&command, std::env::args_os());
+        let flags = command.try_get_matches_from(arguments);
         let flags = flags.unwrap_or_else(|error| super::parse::exit_with_usage_error(&error));
         self.with_sources(&variables().map_err(StartError::Setting)?, &flags)
     }

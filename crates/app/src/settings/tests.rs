@@ -91,7 +91,7 @@ fn errors_in_the_file_have_the_line_and_no_password() {
             "line 2: unknown setting \"lisen\"; did you mean listen?",
         ),
         ("\n\nttl = 5", "line 3: invalid value \"5\" for "),
-        ("service-version = 1.5", "expected a string in quotes"),
+        ("service-version = [{}]", "expected a string in quotes"),
         (
             "\nendpoints = \"https://root:secret@db:2379\n",
             "not valid TOML: line 2, column ",

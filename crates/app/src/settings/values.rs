@@ -1,12 +1,17 @@
 //! [`Values`]: the values of settings, from a file, the environment and the command line.
 
 use clap::{Arg, ArgAction, ArgMatches};
-use toml::{Table, Value, de::DeTable};
+use serde::de::DeserializeOwned;
+use toml::{
+    Spanned, Table, Value,
+    de::{DeTable, DeValue},
+};
 
 use super::{
     Key,
-    key::BOOLEAN,
+    key::{BOOLEAN, LISTS},
     keys::{CONFIG_KEY_VARIABLE, LABELS, OLD_NAMES},
+    settings::CONFIG_TABLE,
 };
 
 /// The prefix of all environment variables.
@@ -72,8 +77,7 @@ impl Setting {
         }
     }
 
-    /// The flag, with the current value as the default in its help text. If the flag is repeated,
-    /// its last value applies.
+    /// The flag, with the current value as the default in its help text.
     pub fn argument(&self) -> Arg {
         let help = match self.shown().as_str() {
             "" => self.key.help.to_owned(),
@@ -176,7 +180,8 @@ impl Values {
         self.file = Some(path.to_owned());
         let text = catena_text::read_file(path);
         let text = text.map_err(|error| format!("cannot read {path}: {error}"))?;
-        let table = toml::from_str::<Table>(&text).map_err(|error| {
+        let typed_table = (own_table == CONFIG_TABLE).then_some(own_table);
+        let table = read_toml::<Table>(&text, typed_table).map_err(|error| {
             let at = error.span().map_or(0, |span| span.start);
             let (line, column) = catena_text::position(&text, at);
             // The whole error also quotes the line, which can contain a password.
@@ -249,7 +254,8 @@ impl Values {
         }
     }
 
-    /// Reads the flags that [`Setting::argument`] has added to a command.
+    /// Reads the flags that [`Setting::argument`] has added to a command. If a flag is repeated, the
+    /// values of a list add up; otherwise the last value applies.
     pub fn read_flags(&mut self, flags: &ArgMatches) {
         for setting in &mut self.settings {
             let flag = setting.flag();
@@ -257,8 +263,15 @@ impl Values {
                 continue;
             };
             let mut texts: Vec<&str> = texts.map(String::as_str).collect();
-            // Labels add up. Of other flags, the last value applies.
-            if setting.name != LABELS {
+            if !LISTS.contains(&setting.key.value) {
+                // Users can take these for lists, because similar settings are.
+                if matches!(setting.key.value, "URL" | "SECRET")
+                    && texts.iter().any(|text| *text != texts[0])
+                {
+                    self.warnings.push(format!(
+                        "--{flag} takes one value, so only the last one has an effect"
+                    ));
+                }
                 texts.drain(..texts.len().saturating_sub(1));
             }
             setting.set(&texts.join(","), Source::Flag, format!("--{flag}"));
@@ -273,7 +286,7 @@ impl Values {
         Ok(())
     }
 
-    /// One sentence for each variable that has no effect.
+    /// One sentence for each variable or flag that has no effect.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -333,18 +346,48 @@ fn line_of(text: &str, table: &str, name: &str) -> Option<usize> {
     Some(catena_text::position(text, value.span().start).0)
 }
 
+/// Parses a file with settings. Fractions, dates and long integers become strings as they are written,
+/// so that the version `1.10` keeps its zero. The values in the table `typed_table` keep their types.
+pub fn read_toml<T: DeserializeOwned>(
+    text: &str,
+    typed_table: Option<&str>,
+) -> Result<T, toml::de::Error> {
+    let mut document = DeTable::parse(text)?;
+    for (name, value) in document.get_mut().iter_mut() {
+        if typed_table != Some(&**name.get_ref()) {
+            keep_spelling(text, value);
+        }
+    }
+    T::deserialize(toml::de::Deserializer::from(document))
+}
+
+fn keep_spelling<'a>(text: &'a str, value: &mut Spanned<DeValue<'a>>) {
+    let written = text.get(value.span()).unwrap_or_default();
+    match value.get_mut() {
+        DeValue::Table(table) => table
+            .iter_mut()
+            .for_each(|(_, entry)| keep_spelling(text, entry)),
+        DeValue::Array(list) => list.iter_mut().for_each(|item| keep_spelling(text, item)),
+        DeValue::String(_) | DeValue::Boolean(_) => {}
+        DeValue::Integer(number)
+            if i64::from_str_radix(number.as_str(), number.radix()).is_ok() => {}
+        other => *other = DeValue::String(written.into()),
+    }
+}
+
 /// A value from the file, as it would be written on the command line.
 pub fn toml_text(value: &Value) -> Result<String, &'static str> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Integer(number) => Ok(number.to_string()),
+        Value::Float(number) => Ok(number.to_string()),
         Value::Boolean(value) => Ok(value.to_string()),
         Value::Array(values) => {
             let texts: Result<Vec<String>, _> = values.iter().map(toml_text).collect();
             Ok(texts?.join(","))
         }
-        Value::Float(_) | Value::Datetime(_) | Value::Table(_) => {
-            Err("expected a string in quotes, an integer, a boolean or a list")
+        Value::Datetime(_) | Value::Table(_) => {
+            Err("expected a string in quotes, a number, a boolean or a list")
         }
     }
 }

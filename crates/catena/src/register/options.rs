@@ -2,12 +2,11 @@
 
 use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use catena_app::{instance_id, module};
 use catena_middleware::lifecycle::PROPAGATION;
 use catena_registry::{
     Endpoint, Instance, RegisterOptions, RegistryOptions, ServiceName, Status, WEIGHT_DEFAULT,
-    WEIGHT_MAX,
     channel::{Identity, Roots, TlsOptions},
     config::is_valid_name,
 };
@@ -285,8 +284,7 @@ fn name(text: &str) -> Result<String> {
 }
 
 fn weight(text: &str) -> Result<u32> {
-    let weight = text.parse().ok().filter(|weight| *weight <= WEIGHT_MAX);
-    weight.ok_or_else(|| anyhow!("expected a whole number from 0 to {WEIGHT_MAX}"))
+    module::parse::weight(text).map_err(anyhow::Error::msg)
 }
 
 fn time(text: &str) -> Result<Duration> {

@@ -5,6 +5,8 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use catena_app::module::read_toml;
+use catena_util::de::Words;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -45,7 +47,7 @@ pub(super) struct Description {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct File {
-    hosts: Spanned<Vec<String>>,
+    hosts: Spanned<Words>,
     database: Option<String>,
     orders_on: Option<Spanned<String>>,
     #[serde(default)]
@@ -92,7 +94,7 @@ hosts = {}
 
     pub(super) fn parse(text: String) -> Result<Self> {
         let file: File = from_toml(&text)?;
-        let hosts = file.hosts.get_ref().iter().map(|host| host.parse());
+        let hosts = file.hosts.get_ref().0.iter().map(|host| host.parse());
         let hosts: Vec<Host> = hosts.collect::<Result<_>>()?;
         host::check_cluster(&hosts)?;
         let listed = |text: &str, place: &str| {
@@ -201,7 +203,7 @@ fn server_url(text: &str) -> Result<String> {
 
 /// Parses a file. The error does not quote the line, which can contain a password.
 pub(super) fn from_toml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T> {
-    toml::from_str(text).map_err(|error| {
+    read_toml(text, None).map_err(|error| {
         let (line, _) = catena_text::position(text, error.span().map_or(0, |span| span.start));
         anyhow!("line {line}: {}", error.message())
     })

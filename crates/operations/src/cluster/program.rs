@@ -32,6 +32,7 @@ pub struct Program {
     health: Option<String>,
     /// The program on its machine, with its arguments
     #[arg(last = true, required = true)]
+    #[serde(deserialize_with = "catena_util::de::words")]
     command: Vec<String>,
 }
 

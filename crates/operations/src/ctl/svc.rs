@@ -39,7 +39,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "BOOL", value_parser = catena_text::boolean)]
         enabled: Option<bool>,
         /// Share of calls that the instance gets, relative to the weights of the other instances
-        #[arg(long, value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=10_000))]
+        #[arg(long, value_name = "WEIGHT", value_parser = catena_app::module::parse::weight)]
         weight: Option<u32>,
         /// Status of the instance
         #[arg(long, value_name = "STATUS", value_parser = ["starting", "up", "draining", "down"])]

@@ -3,7 +3,9 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::Result;
+use catena_app::module::normalize_arguments;
 use catena_server::ServerConfig;
+use clap::{CommandFactory, Parser};
 
 use super::*;
 
@@ -19,7 +21,8 @@ fn read(line: &str, file: &str, variables: &[(&str, &str)]) -> Result<SettingVal
     let path = dir.path().join("catena.TOML");
     fs::write(&path, file).unwrap();
     let words = ["run", path.to_str().unwrap()].into_iter();
-    let line = <CommandLine as clap::Parser>::parse_from(words.chain(line.split_whitespace()));
+    let words = words.chain(line.split_whitespace());
+    let line = CommandLine::parse_from(normalize_arguments(&CommandLine::command(), words));
     let pair = |(name, text): &(&str, &str)| ((*name).to_owned(), (*text).to_owned());
     SettingValues::read(
         &line.options,
@@ -248,4 +251,74 @@ fn relative_paths_of_data_begin_in_the_state_directory() {
         assert_eq!(values.values.text(name), text);
     }
     assert_eq!(member(&values).data_dir, Path::new("/state/data"));
+}
+
+#[test]
+fn every_list_takes_repeated_flags_and_a_single_value() {
+    let all = all_settings();
+    let lists = Vec::from_iter(all.iter().filter(|it| it.key.help.contains("by commas")));
+    assert!(!lists.is_empty());
+    for setting in lists {
+        let (name, flag) = (&setting.name, setting.flag());
+        let text =
+            |line: &str, file: &str| read(line, file, &[]).unwrap().values.text(name).to_owned();
+        assert_eq!(
+            text(&format!("--{flag} a --{flag}=b,c"), ""),
+            "a,b,c",
+            "{name}"
+        );
+        assert_eq!(text("", &format!("{name} = 'a'")), "a", "{name}");
+    }
+    let both = read("user --services chat", "", &[]).unwrap();
+    assert_eq!(both.values.text("services"), "user,chat");
+}
+
+#[test]
+fn every_boolean_takes_its_value_before_the_services() {
+    for setting in all_settings().iter().filter(|it| it.key.value == "BOOL") {
+        for (value, expected) in [
+            (" false", "false"),
+            (" On", "true"),
+            ("=0", "false"),
+            ("", "true"),
+        ] {
+            let line = format!("--{}{value} user", setting.flag());
+            let values = read(&line, "", &[]).unwrap().values;
+            assert_eq!(
+                [values.text(&setting.name), values.text("services")],
+                [expected, "user"],
+                "{line}"
+            );
+        }
+    }
+}
+
+#[test]
+fn every_number_in_the_file_needs_no_quotes() {
+    let all = all_settings();
+    let numbers = all
+        .iter()
+        .filter_map(|it| Some((&it.name, it.text.parse::<f64>().ok()?)));
+    let numbers = Vec::from_iter(numbers);
+    let lines = numbers
+        .iter()
+        .map(|(name, number)| format!("{name} = {number:?}\n"));
+    let file = lines.collect::<String>()
+        + "service-version = 1.10\nlabels = {id = 99000000002000000001, since = 2026-01-31}";
+    let values = read("", &file, &[]).unwrap().values;
+    for (name, _) in numbers {
+        assert_eq!(values.given(name).unwrap().text, all.text(name), "{name}");
+    }
+    assert_eq!(values.text("service-version"), "1.10");
+    assert_eq!(
+        values.text("labels"),
+        "id=99000000002000000001,since=2026-01-31"
+    );
+}
+
+#[test]
+fn second_url_for_a_single_one_gives_a_warning() {
+    let line = "--collector-webhook http://a --collector-webhook http://b";
+    let expected = "--collector-webhook takes one value, so only the last one has an effect";
+    assert_eq!(read(line, "", &[]).unwrap().values.warnings(), [expected]);
 }

@@ -79,7 +79,7 @@ impl SettingValues {
     pub(crate) fn read(options: &RunOptions, variables: &[(String, String)]) -> Result<Self> {
         let mut this = Self::new(all_settings());
         let arguments = options.services_or_file.iter().map(String::as_str);
-        let (files, names): (Vec<&str>, Vec<&str>) =
+        let (files, mut names): (Vec<&str>, Vec<&str>) =
             arguments.partition(|name| name.to_ascii_lowercase().ends_with(".toml"));
         match files[..] {
             [] => {}
@@ -106,8 +106,14 @@ impl SettingValues {
             }
         }
         if !names.is_empty() {
+            let flag = this
+                .values
+                .get(SERVICES.name)
+                .filter(|setting| setting.source == Source::Flag);
+            names.extend(flag.map(|setting| setting.text.as_str()));
+            let names = names.join(",");
             this.values
-                .set(SERVICES.name, &names.join(","), Source::Flag, "arguments");
+                .set(SERVICES.name, &names, Source::Flag, "arguments");
         }
         this.derive_layouts();
         state_dir::apply(&mut this)?;

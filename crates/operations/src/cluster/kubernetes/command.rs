@@ -13,6 +13,7 @@ use catena_member_cli::{
     server::shell_quoted,
 };
 use catena_middleware::client_address::TrustedProxies;
+use catena_registry::config::Format;
 use catena_scaler::{Policies, Policy};
 use serde::Deserialize;
 
@@ -214,7 +215,7 @@ fn services(names: &[String]) -> Result<Vec<&'static dyn Module>> {
 /// The text of the document, and its policies.
 fn read_policies(path: &Path, services: &[&dyn Module]) -> Result<(String, Policies)> {
     let text = catena_text::read_file(path)?.replace("\r\n", "\n");
-    let document: Document = serde_yaml_ng::from_str(&text)?;
+    let document: Document = Format::Yaml.read("the document", text.as_bytes())?;
     let policies = Policies::new(document.scaler.policies).map_err(anyhow::Error::msg)?;
     for service in policies.0.iter().map(|it| &it.service) {
         dns_label(service)

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use catena_app::module::table;
 use catena_registry::config::{ConfigCenter, ExpectedVersion, Format, GrayMatch, GrayRule};
 
@@ -101,10 +101,17 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
             force,
         } => {
             let name = name.document(center, namespace).await?;
+            let labels = BTreeMap::from_iter(to.label.iter().cloned());
+            for (label, value) in &to.label {
+                ensure!(
+                    labels[label] == *value,
+                    "--label {label} has two values, but an instance must match every label: set one rule for each value"
+                );
+            }
             let gray = GrayRule {
                 priority,
                 matches: GrayMatch {
-                    labels: to.label.into_iter().collect(),
+                    labels,
                     percent: to.percent,
                     ids: to.id,
                 },
