@@ -15,6 +15,7 @@ mod documents;
 mod exit_codes;
 mod flags;
 mod head_limits;
+mod history;
 mod kubernetes;
 mod local;
 mod local_settings;

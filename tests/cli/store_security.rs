@@ -151,3 +151,59 @@ fn commands_log_in_on_every_connection_and_name_missing_rights() {
         RunningProgram::start(&mut run(line, "ann:pw@")).wait_for("`catena ctl grant`");
     }
 }
+
+#[test]
+fn description_of_a_cluster_takes_single_values_and_fractions() {
+    let dir = tempfile::tempdir().unwrap();
+    init(dir.path());
+    let text = "hosts = '127.0.0.1'\n[settings]\ntrace-sampling = 0.5\nservice-version = 1.10\n";
+    fs::write(dir.path().join("c/cluster.toml"), text).unwrap();
+    succeed(&mut catena_in(dir.path(), "cluster update --dir c"));
+    let written = fs::read_to_string(dir.path().join("c/machines/127.0.0.1/catena.toml")).unwrap();
+    assert!(written.contains(r#"service-version = "1.10""#), "{written}");
+}
+
+#[test]
+fn history_names_the_identity_that_the_store_has_verified() {
+    let dir = tempfile::tempdir().unwrap();
+    init(dir.path());
+    fs::write(dir.path().join("a.yaml"), "a: 1").unwrap();
+    let member = Member::new(dir.path(), "a");
+    let address = format!("127.0.0.1:{}", member.client_port);
+    let flags = format!(
+        "{FILES} --client-cert-auth --trusted-ca-file=c/admin/ca.pem --listen-client-urls=https://{address} --advertise-client-urls=https://{address}"
+    );
+    let mut running = RunningProgram::start(
+        member
+            .command()
+            .current_dir(dir.path())
+            .args(flags.split(' ')),
+    );
+    running.wait_for(READY);
+    let run = |login: &str, line: &str| {
+        let files = "--cacert=c/admin/ca.pem --cert=c/admin/client.pem --key=c/admin/client.key";
+        let line = format!("{line} {files} --endpoints=https://{login}{address}");
+        succeed(catena_in(dir.path(), &line).env("USER", "alice"))
+    };
+    run("root:wrong@", "ctl config put shop a.yaml a.yaml");
+    for line in ["user add root:secret", "auth enable"] {
+        run("", &format!("etcdctl {line}"));
+    }
+    run("root:secret@", "ctl config rm shop a.yaml");
+    run("", "ctl config rollback shop a.yaml 1");
+    let history = run("", "ctl config history shop a.yaml");
+    let rows = Vec::from_iter(history.lines().skip(1));
+    for (row, author) in ["certificate:root", "store-user:root", "unverified"]
+        .iter()
+        .enumerate()
+    {
+        assert!(
+            rows[row].contains(&format!(r#"{author} (claims "alice")"#)),
+            "{history}"
+        );
+    }
+    assert!(
+        rows[0].starts_with('2') && rows[1].contains("deleted"),
+        "{history}"
+    );
+}

@@ -25,7 +25,7 @@ use catena_app::{
     Identity,
     auth::{Authenticator, RequestHosts, SCOPE_MISSING, TOKEN_MISSING},
 };
-use catena_config::DocumentName;
+use catena_config::{DocumentName, center::VerifiedAuthor};
 use catena_middleware::{admit::body, error::Error};
 use http::{HeaderMap, HeaderValue, Method, header};
 
@@ -57,10 +57,13 @@ pub(crate) struct Guard {
 /// The names that one request may use.
 #[derive(Clone, Default)]
 pub(crate) enum Rights {
+    /// All names, without a token.
     #[default]
     All,
+    /// All names, with this token.
+    Account(Identity),
     /// These namespaces, as the scopes name them, without the data of built-in services.
-    Namespaces(Arc<Guard>, Vec<String>),
+    Namespaces(Arc<Guard>, Vec<String>, Identity),
 }
 
 impl Guard {
@@ -88,9 +91,9 @@ impl Guard {
         Ok(match is_limited {
             true => {
                 let names = namespaces(&identity, is_write).map(str::to_owned);
-                Rights::Namespaces(self.clone(), names.collect())
+                Rights::Namespaces(self.clone(), names.collect(), identity.clone())
             }
-            false => Rights::All,
+            false => Rights::Account(identity),
         })
     }
 }
@@ -104,8 +107,18 @@ fn namespaces(identity: &Identity, is_write: bool) -> impl Iterator<Item = &str>
 }
 
 impl Rights {
+    /// The account of the token, if the request needs one.
+    pub(crate) fn author(&self) -> Option<VerifiedAuthor> {
+        match self {
+            Self::All => None,
+            Self::Account(identity) | Self::Namespaces(_, _, identity) => {
+                Some(VerifiedAuthor::Account(identity.subject().to_owned()))
+            }
+        }
+    }
+
     pub(crate) fn check_document(&self, name: &DocumentName) -> Result<()> {
-        let Self::Namespaces(guard, names) = self else {
+        let Self::Namespaces(guard, names, _) = self else {
             return Ok(());
         };
         let app = name.app();
@@ -120,8 +133,8 @@ impl Rights {
     /// Checks a namespace of the registry.
     pub(crate) fn check_registry(&self, ns: &str) -> Result<()> {
         match self {
-            Self::All => Ok(()),
-            Self::Namespaces(guard, names) => check(names, ns, |name| {
+            Self::All | Self::Account(_) => Ok(()),
+            Self::Namespaces(guard, names, _) => check(names, ns, |name| {
                 registry_namespace(&guard.public, name).is_ok_and(|name| name == ns)
             }),
         }
@@ -131,7 +144,7 @@ impl Rights {
     pub(crate) fn check_registration(&self, service: &str) -> Result<()> {
         match self {
             Self::Namespaces(..) if service.starts_with(RESERVED_PREFIX) => Err(reserved(service)),
-            Self::All | Self::Namespaces(..) => Ok(()),
+            Self::All | Self::Account(_) | Self::Namespaces(..) => Ok(()),
         }
     }
 }

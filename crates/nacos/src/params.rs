@@ -4,7 +4,8 @@ use axum::{
     body::Body,
     extract::{FromRequest, Request},
 };
-use catena_config::DocumentName;
+use catena_app::module::verified_author;
+use catena_config::{DocumentName, center::VerifiedAuthor};
 use catena_middleware::{
     admit::body,
     error::Error,
@@ -49,6 +50,7 @@ pub(super) struct Params {
     values: Query,
     headers: HeaderMap,
     pub(crate) rights: Rights,
+    pub(crate) verified_author: Option<VerifiedAuthor>,
 }
 
 impl<S: Send + Sync> FromRequest<S> for Params {
@@ -74,10 +76,14 @@ impl Params {
             true => "",
             false => form::text(&parts.headers, body)?,
         };
+        let rights: Rights = parts.extensions.get().cloned().unwrap_or_default();
         Ok(Self {
             values: Query::parse(&format!("{query}&{form}"))?,
             headers: parts.headers.clone(),
-            rights: parts.extensions.get().cloned().unwrap_or_default(),
+            verified_author: rights
+                .author()
+                .or_else(|| verified_author(&parts.extensions)),
+            rights,
         })
     }
 
@@ -161,6 +167,7 @@ mod tests {
             values: Query::parse("content=&group=+%0A&dataId=+a+").unwrap(),
             headers: HeaderMap::new(),
             rights: Rights::All,
+            verified_author: None,
         };
         for name in ["content", "group", "tenant"] {
             assert!(params.take_required(name).is_err(), "{name}");

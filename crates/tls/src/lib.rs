@@ -41,4 +41,7 @@ pub use pem::{read_certificates, read_key};
 pub use reloader::Reloader;
 pub use trust::{Trust, read_roots, unverified_client_config};
 #[doc(hidden)]
-pub use {validity::expiry, x509::uri_name};
+pub use {
+    validity::expiry,
+    x509::{common_name, uri_name},
+};

@@ -134,6 +134,11 @@ impl<'a> Fields<'a> {
     }
 }
 
+/// The common name (CN) of a certificate's subject.
+pub fn common_name(certificate: &[u8]) -> Option<String> {
+    Fields::parse(certificate)?.common_name()
+}
+
 /// The first URI among the alternative names of a certificate, such as a SPIFFE id.
 pub fn uri_name(certificate: &[u8]) -> Option<&str> {
     let name = Fields::parse(certificate)?.alternative_names(URI).next()?;

@@ -8,6 +8,7 @@ use catena_app::{
     AuthSource, Settings,
     auth::{Account, Accounts},
 };
+use catena_registry::config::{ConfigCenter, DocumentName};
 use framework::{NacosClient, http_request};
 use ring::hmac;
 use serde_json::{Value, json};
@@ -19,6 +20,7 @@ use crate::fixture::{Case, Fixture, case};
 pub(crate) const CASES: &[Case] = &[
     case!(scopes_limit_accounts_to_a_namespace_and_to_reading),
     case!(access_rules_apply_to_grpc_too),
+    case!(history_names_the_account),
     case!(revoked_token_ends_its_stream),
     case!(deleted_account_loses_its_stream),
     case!(registration_with_an_expired_token_ends_its_stream),
@@ -73,6 +75,49 @@ impl Gateway {
 async fn is_refused(client: &NacosClient, kind: &str, request: Value) -> Result<bool> {
     let response = client.call(kind, request).await?;
     Ok(response["errorCode"] == 403 && response["kind"] != "ErrorResponse")
+}
+
+async fn history_names_the_account(fixture: &Fixture) -> Result<()> {
+    let (gateway, _dir) = start(fixture, "").await?;
+    let ann = gateway.connect_with("ann", "nacos:*").await?;
+    let publication =
+        json!({"group": "shop", "content": "a: 1", "additionMap": {"src_user": "eve"}});
+    for kind in ["ConfigPublish", "ConfigRemove"] {
+        ann.call(kind, document(publication.clone())).await?;
+    }
+    let bob = gateway.connect_with("bob", "admin").await?;
+    let token = bob.token.as_deref().context("a token")?;
+    let path = format!(
+        "/v1/cs/configs?dataId=a.yaml&group=shop&content=a&src_user=eve&accessToken={token}"
+    );
+    for method in ["POST", "DELETE"] {
+        gateway.send(method, &path).await?;
+    }
+    let name = DocumentName::new(fixture.namespace(), "shop", "a.yaml")?;
+    let mut authors = Vec::new();
+    for entry in ConfigCenter::new(gateway.app.kv())
+        .history_entries(&name)
+        .await?
+    {
+        authors.extend(
+            entry
+                .deletions
+                .iter()
+                .map(|deletion| deletion.shown_author()),
+        );
+        authors.push(entry.shown_author());
+    }
+    ensure!(
+        authors
+            == [
+                "bob",
+                r#"bob (claims "eve")"#,
+                "ann",
+                r#"ann (claims "eve")"#
+            ],
+        "{authors:?}"
+    );
+    Ok(())
 }
 
 async fn scopes_limit_accounts_to_a_namespace_and_to_reading(fixture: &Fixture) -> Result<()> {

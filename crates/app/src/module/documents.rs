@@ -12,9 +12,11 @@
 
 use std::sync::Arc;
 
-use catena_auth::AuthSettings;
+use catena_auth::{AuthSettings, Identity};
 use catena_client::Kv;
-use catena_config::{ConfigCenter, ConfigOptions, Parser, Reader, Result};
+use catena_config::{ConfigCenter, ConfigOptions, Parser, Reader, Result, center::VerifiedAuthor};
+use catena_middleware::serve::{PeerName, PeerUri};
+use http::Extensions;
 use serde_json::{Map, Value, json};
 use tracing::Level;
 
@@ -255,4 +257,14 @@ fn check_authentication(reader: &Reader<'_>) -> Result<()> {
         reader.warn(&format!("auth.{path}"), warning);
     }
     Ok(())
+}
+
+/// The sender of a request, for the history of a document: its token, or else its client certificate.
+pub fn verified_author(request: &Extensions) -> Option<VerifiedAuthor> {
+    if let Some(identity) = request.get::<Identity>() {
+        return Some(VerifiedAuthor::Account(identity.subject().to_owned()));
+    }
+    let uri = request.get().map(|PeerUri(uri)| uri);
+    let name = uri.or_else(|| request.get().map(|PeerName(name)| name))?;
+    Some(VerifiedAuthor::Certificate(name.to_string()))
 }

@@ -35,7 +35,7 @@ mod visitors;
 
 pub use catena_config::{Reader, Result as DocumentResult};
 pub use clap;
-pub use documents::{Documents, config_center};
+pub use documents::{Documents, config_center, verified_author};
 pub use finding::{Finding, Severity};
 pub use host::{Context, Host, Local};
 pub use module::{DatabaseFile, Examples, KeyPrefix, Module, Placement, PortFlag};

@@ -78,6 +78,13 @@ impl Credentials {
         }
     }
 
+    pub(super) fn user_name(&self) -> Option<&str> {
+        match self {
+            Self::User(token) => Some(&token.user.name),
+            Self::None | Self::Token(_) => None,
+        }
+    }
+
     /// The token for the next request, if it needs one.
     pub(super) async fn token(
         &self,

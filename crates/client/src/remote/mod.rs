@@ -107,6 +107,12 @@ impl Remote {
         })
     }
 
+    /// The name with which the client logs in, if it has a password.
+    #[doc(hidden)]
+    pub fn user_name(&self) -> Option<&str> {
+        self.credentials.user_name()
+    }
+
     /// Sends a request that [`Kv`] does not have, such as one of etcd's Cluster or Maintenance
     /// service. `send` makes a single attempt on the given channel; failover and timeout are the
     /// same as for all requests.

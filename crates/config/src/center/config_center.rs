@@ -10,7 +10,9 @@ use catena_client::{
 };
 use futures_util::future::{BoxFuture, try_join};
 
-use super::{parsers::AppParser, review::Reviewer, shared_watch::SharedWatches};
+use super::{
+    HistoryEntry, VerifiedAuthor, parsers::AppParser, review::Reviewer, shared_watch::SharedWatches,
+};
 use crate::{
     AppName, DocumentName, DocumentVersion, Error, Format, ListenerState, Meta, Result, SHARED,
     Violation,
@@ -32,6 +34,7 @@ pub struct ConfigCenter {
     pub(super) watches: SharedWatches,
     pub(super) parsers: Arc<Vec<AppParser>>,
     pub(super) reviewer: Option<Arc<dyn Reviewer>>,
+    pub(super) verified_author: Option<VerifiedAuthor>,
     read_only_check: Option<ReadOnlyCheck>,
 }
 
@@ -54,7 +57,18 @@ impl ConfigCenter {
             watches: SharedWatches::default(),
             parsers: Arc::default(),
             reviewer: None,
+            verified_author: None,
             read_only_check: None,
+        }
+    }
+
+    /// The same centre, whose changes have this author in the history. The caller must have checked
+    /// the author's credentials.
+    #[must_use]
+    pub fn acting_as(&self, verified_author: Option<VerifiedAuthor>) -> Self {
+        Self {
+            verified_author,
+            ..self.clone()
         }
     }
 
@@ -106,6 +120,15 @@ impl ConfigCenter {
         });
         let read_at = response.header.map_or(0, |header| header.revision);
         Ok((metas, read_at))
+    }
+
+    /// Like [`documents`](Self::documents), with the verified authors.
+    pub async fn current_entries(&self, app: &AppName) -> Result<BTreeMap<String, HistoryEntry>> {
+        let prefix = app.prefix(KeyKind::Meta);
+        let response = self.kv.range(request::get_prefix(prefix.clone())).await?;
+        Ok(parse_by_name(&response, prefix.len(), |value| {
+            HistoryEntry::decode(value)
+        }))
     }
 
     /// The state of an application's documents at each of its instances: by instance, then by
@@ -204,6 +227,7 @@ impl fmt::Debug for ConfigCenter {
 }
 
 /// The keys of a document at one revision.
+#[derive(Default)]
 pub(super) struct StoredState {
     pub(super) content: Option<KeyValueView>,
     pub(super) meta: Option<KeyValueView>,

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use catena_client::{
     pb::{
         self,
@@ -14,8 +15,8 @@ use catena_runtime::unix_millis;
 use serde_json::{Value, json};
 
 use super::{
-    Change, ConfigCenter, ExpectedVersion,
-    config_center::not_found,
+    Change, ConfigCenter, ExpectedVersion, HistoryEntry,
+    config_center::{StoredState, not_found},
     publish::{TxnPart, expects},
 };
 use crate::{
@@ -37,7 +38,51 @@ const PAGE_SIZE: i64 = 4;
 impl ConfigCenter {
     /// The metadata of a document's versions, latest first.
     pub async fn history(&self, name: &DocumentName) -> Result<Vec<Meta>> {
-        let mut metas = Vec::new();
+        let entries = self.publications(name).await?;
+        match entries.is_empty() {
+            true => Err(not_found(name)),
+            false => Ok(entries.into_iter().map(|entry| entry.meta).collect()),
+        }
+    }
+
+    /// Like [`history`](Self::history), with the verified authors and the deletions.
+    pub async fn history_entries(&self, name: &DocumentName) -> Result<Vec<HistoryEntry>> {
+        let (deletions, _) = self.deletions(name).await?;
+        let mut entries = self.publications(name).await?;
+        if deletions.iter().any(|deletion| deletion.version == 0) {
+            let unpublished = StoredState::default().meta_or_default(name, &Bytes::new());
+            entries.push(HistoryEntry::new(unpublished, None));
+        }
+        for entry in &mut entries {
+            let own = deletions
+                .iter()
+                .filter(|deletion| deletion.version == entry.meta.version);
+            entry.deletions = own.cloned().collect();
+        }
+        match entries.is_empty() {
+            true => Err(not_found(name)),
+            false => Ok(entries),
+        }
+    }
+
+    /// The entry of a version, without its deletions. If the history lacks the version, the entry has
+    /// no verified author.
+    pub async fn history_entry(&self, name: &DocumentName, meta: Meta) -> Result<HistoryEntry> {
+        let response = self
+            .kv
+            .range(request::get(name.history_key(meta.version)))
+            .await?;
+        let found = response
+            .kvs
+            .first()
+            .and_then(|kv| HistoryEntry::decode(&kv.value()));
+        Ok(found
+            .filter(|entry| entry.meta == meta)
+            .unwrap_or_else(|| HistoryEntry::new(meta, None)))
+    }
+
+    async fn publications(&self, name: &DocumentName) -> Result<Vec<HistoryEntry>> {
+        let mut entries = Vec::new();
         let mut end = request::prefix_end(name.prefix(KeyKind::History).as_bytes());
         loop {
             let response = self
@@ -51,20 +96,14 @@ impl ConfigCenter {
                 })
                 .await?;
             let page = response.kvs.iter().map(pb::KeyValue::view);
-            metas.extend(
-                page.filter_map(|kv| decode(&kv.value))
-                    .map(|version| version.meta),
-            );
+            entries.extend(page.filter_map(|kv| HistoryEntry::decode(&kv.value)));
             match response.kvs.last() {
                 Some(last) if response.more => end = last.key(),
                 _ => break,
             }
         }
-        if metas.is_empty() {
-            return Err(not_found(name));
-        }
-        hide_expired(&mut metas, unix_millis());
-        Ok(metas)
+        hide_expired(&mut entries, unix_millis());
+        Ok(entries)
     }
 
     /// A version of a document.
@@ -184,12 +223,12 @@ pub(super) fn replaced_version_has_expired(meta: &Meta, now_ms: u64) -> bool {
 
 /// Removes expired versions from a history that begins with the latest version. The store can still
 /// have some, because a publication deletes only the oldest one.
-fn hide_expired(metas: &mut Vec<Meta>, now_ms: u64) {
-    let expired = metas
+fn hide_expired(entries: &mut Vec<HistoryEntry>, now_ms: u64) {
+    let expired = entries
         .iter()
-        .position(|meta| replaced_version_has_expired(meta, now_ms));
+        .position(|entry| replaced_version_has_expired(&entry.meta, now_ms));
     if let Some(last_kept) = expired {
-        metas.truncate(last_kept + 1);
+        entries.truncate(last_kept + 1);
     }
 }
 
@@ -230,7 +269,10 @@ mod tests {
     fn versions_expire_some_time_after_they_were_replaced() {
         let history = [meta(4, 400), meta(3, 300), meta(2, 100), meta(1, 0)];
         for (today, kept) in [(400, 2), (389, 3), (391, 2), (500, 1), (180, 4)] {
-            let mut metas = history.to_vec();
+            let mut metas = history
+                .clone()
+                .map(|meta| HistoryEntry::new(meta, None))
+                .to_vec();
             hide_expired(&mut metas, today * DAY_MS);
             assert_eq!(metas.len(), kept, "on day {today}");
         }

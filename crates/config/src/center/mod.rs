@@ -12,10 +12,12 @@
 //! | `/config/v1/{ns}/{app}/{doc}` | the document, byte for byte, so that every tool can read it |
 //! | `/config-meta/v1/{ns}/{app}/{doc}` | version, format, author, comment and time as JSON: [`Meta`](crate::Meta) |
 //! | `/config-history/v1/{ns}/{app}/{doc}/{version:020}` | metadata and content of a version |
+//! | `/config-history/v1/{ns}/{app}/{doc}!deletions` | the last [`Deletion`]s as a JSON list, latest first |
 //! | `/config-gray/v1/{ns}/{app}/{doc}/{rule}` | a [`GrayRule`](crate::GrayRule): a document for some instances |
 //! | `/config-listener/v1/{ns}/{app}/{instance}` | which versions an instance has applied; expires with its lease |
 //! | `/config-schema/v1/{ns}/{app}/{doc}` | the JSON Schema of the document |
 
+mod authors;
 mod config_center;
 mod content_watch;
 mod delete;
@@ -33,6 +35,7 @@ mod watch;
 #[doc(hidden)]
 #[allow(deprecated, reason = "old names still compile")]
 pub use crate::deprecated::{Current, Expect};
+pub use authors::{Deletion, HistoryEntry, VerifiedAuthor};
 pub use config_center::{ConfigCenter, CurrentDocument};
 pub use content_watch::ContentWatch;
 pub use history::{HISTORY_AGE_MAX, HISTORY_MAX};

@@ -11,7 +11,7 @@ use catena_runtime::unix_millis;
 use tokio::time::sleep;
 
 use super::{
-    ConfigCenter,
+    ConfigCenter, HistoryEntry,
     config_center::StoredState,
     history::{HISTORY_MAX, replaced_version_has_expired},
     schema::Schema,
@@ -62,7 +62,7 @@ pub struct Change {
     /// The format. Default: the format of the previous version, or else the one that belongs to the
     /// extension of the document's name.
     pub format: Option<Format>,
-    /// Who publishes the document.
+    /// The name that the publisher claims. [`ConfigCenter::acting_as`] sets the verified one.
     pub author: String,
     /// Why the document is published.
     pub comment: String,
@@ -170,7 +170,7 @@ impl ConfigCenter {
             let mut txn = transaction(
                 name,
                 &stored,
-                &meta,
+                &HistoryEntry::new(meta.clone(), self.verified_author.clone()),
                 &change.content,
                 last_to_delete,
                 &extra,
@@ -359,11 +359,12 @@ pub(super) fn unchanged(name: &DocumentName, kind: KeyKind, kv: &Option<KeyValue
 fn transaction(
     name: &DocumentName,
     stored: &StoredState,
-    meta: &Meta,
+    entry: &HistoryEntry,
     content: &Bytes,
     last_to_delete: u64,
     extra: &TxnPart,
 ) -> Result<TxnRequest> {
+    let meta = &entry.meta;
     let mut compare = vec![
         unchanged(name, KeyKind::Document, &stored.content),
         unchanged(name, KeyKind::Meta, &stored.meta),
@@ -375,8 +376,8 @@ fn transaction(
         compare.push(request::absent(name.history_key(meta.version)));
     }
     compare.extend(extra.compare.iter().cloned());
-    let history = encode(meta, content);
-    let encoded = serde_json::to_vec(meta).ok().zip(history);
+    let history = encode(entry, content);
+    let encoded = serde_json::to_vec(entry).ok().zip(history);
     // Cannot fail: metadata has only strings and numbers.
     let (meta_json, history) = encoded.ok_or(Error::Closed)?;
     let mut success = vec![
@@ -443,7 +444,15 @@ mod tests {
         };
         let meta = check_change(&name, &stored, None, &change, "4f", false).unwrap();
         let extra = TxnPart::default();
-        let txn = transaction(&name, &stored, &meta, &change.content, 0, &extra).unwrap();
+        let txn = transaction(
+            &name,
+            &stored,
+            &HistoryEntry::new(meta, None),
+            &change.content,
+            0,
+            &extra,
+        )
+        .unwrap();
         let is_new = request::absent(name.history_key(1));
         assert!(txn.compare.contains(&is_new));
     }

@@ -15,7 +15,8 @@ pub struct Meta {
     pub format: Format,
     /// SHA-256 digest of the content, in hexadecimal.
     pub sha256: String,
-    /// Who published the version.
+    /// The name that the publisher has claimed. [`HistoryEntry`](crate::center::HistoryEntry) has the
+    /// verified one.
     #[serde(default)]
     pub author: String,
     /// Why it was published.
@@ -50,7 +51,7 @@ impl std::fmt::Debug for DocumentVersion {
 }
 
 /// Encodes a version for the history: metadata as JSON, a line feed, then the content unchanged.
-pub(crate) fn encode(meta: &Meta, content: &[u8]) -> Option<Bytes> {
+pub(crate) fn encode(meta: &impl Serialize, content: &[u8]) -> Option<Bytes> {
     let mut encoded = serde_json::to_vec(meta).ok()?;
     encoded.push(b'\n');
     encoded.extend_from_slice(content);

@@ -4,7 +4,7 @@ use catena_client::{pb::RangeRequest, request};
 use catena_middleware::Result;
 use catena_registry::config::{
     self, Change, ConfigCenter, DocumentName, ExpectedVersion, GrayMatch, GrayRule,
-    center::PUBLISHED_BYTES_MAX,
+    center::{PUBLISHED_BYTES_MAX, VerifiedAuthor},
 };
 use maud::{Markup, html};
 
@@ -81,7 +81,7 @@ async fn plan_step<'a>(
         (diff(&visible(&name, before.as_bytes()), &visible(&name, after.as_bytes())))
     };
     if !matches!(step, Step::Abort(_)) {
-        let checked = step.run(&console.store.documents, &name, &user.name, expected);
+        let checked = step.run(&console.store.documents, &name, user, expected);
         checked.await.map_err(document_error)?;
     }
     if !matches!(step, Step::Abort(_) | Step::Delete) {
@@ -104,7 +104,7 @@ async fn plan_step<'a>(
         preview,
         state: format!("{} {rules:?}", current.revision),
         run: Box::pin(async move {
-            let done = step.run(&console.store.publisher, &name, &user.name, expected);
+            let done = step.run(&console.store.publisher, &name, user, expected);
             done.await.map(Into::into).map_err(document_error)
         }),
     })
@@ -240,9 +240,15 @@ impl Step {
         &self,
         center: &ConfigCenter,
         name: &DocumentName,
-        author: &str,
+        user: &User,
         expected: ExpectedVersion,
     ) -> config::Result<String> {
+        let author = &user.name;
+        let verified = user
+            .token
+            .is_some()
+            .then(|| VerifiedAuthor::Account(author.clone()));
+        let center = center.acting_as(verified);
         let meta = match self {
             Self::Publish(change) => {
                 let mut change = change.clone();

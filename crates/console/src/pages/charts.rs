@@ -9,7 +9,7 @@ use catena_observe::{
     topology::Summary,
     traces::Search,
 };
-use catena_registry::config::{DocumentName, Meta, SHARED};
+use catena_registry::config::{DocumentName, Meta, SHARED, center::HistoryEntry};
 use catena_util::now_ms;
 use futures_util::future::try_join_all;
 use maud::{Markup, html};
@@ -130,20 +130,21 @@ async fn publications(console: &Console, service: &str, range: &Range<i64>) -> R
     let histories = try_join_all(
         changed
             .iter()
-            .map(|(_, name)| store.documents.history(name)),
+            .map(|(_, name)| store.documents.history_entries(name)),
     );
     let mut marks = Vec::new();
     for ((_, name), history) in changed.iter().zip(histories.await.map_err(document_error)?) {
-        marks.extend(history.iter().map(|meta| publication(name, meta)));
+        marks.extend(history.iter().map(|entry| publication(name, entry)));
     }
     marks.retain(|it| range.contains(&it.at_ms));
     Ok(marks)
 }
 
-fn publication(name: &DocumentName, meta: &Meta) -> Mark {
+fn publication(name: &DocumentName, entry: &HistoryEntry) -> Mark {
+    let meta = &entry.meta;
     let (app, doc) = (name.app().app(), name.doc());
     let mut text = format!("{} {app}/{doc} v{}", t("Published", "已发布"), meta.version);
-    for detail in [&meta.author, &meta.comment]
+    for detail in [&entry.shown_author(), &meta.comment]
         .into_iter()
         .filter(|it| !it.is_empty())
     {

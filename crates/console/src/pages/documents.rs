@@ -6,7 +6,7 @@ use catena_client::{pb::RangeRequest, request};
 use catena_middleware::Result;
 use catena_registry::config::{
     self, AppName, Change, DocumentName, DocumentVersion, Format, GrayMatch, GrayRule,
-    ListenerOutcome, ListenerState, Meta,
+    ListenerOutcome, ListenerState, center::HistoryEntry,
 };
 use catena_util::secrets::document::has_signing_keys;
 use futures_util::future::try_join_all;
@@ -178,8 +178,8 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             tr {
                 td { (app) }
                 td { a href=(link_of(app, name)) { (name) } }
-                @if let Some(meta) = meta.and_then(|kv| serde_json::from_slice::<Meta>(&kv.value).ok()) {
-                    td.number { (meta.version) } td { (time(meta.at_ms.cast_signed())) } td { (meta.author) }
+                @if let Some(entry) = meta.and_then(|kv| serde_json::from_slice::<HistoryEntry>(&kv.value).ok()) {
+                    td.number { (entry.meta.version) } td { (time(entry.meta.at_ms.cast_signed())) } td { (entry.shown_author()) }
                 } @else { td colspan="3" {} }
             }
         }
@@ -208,7 +208,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
 pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let (name, center) = (name_of(console, params).await?, &console.store.documents);
     let history = async {
-        match center.history(&name).await {
+        match center.history_entries(&name).await {
             Err(config::Error::Absent { .. }) => Ok(Vec::new()),
             read => read.map_err(document_error),
         }
@@ -300,17 +300,28 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
     card(&title, &content)
 }
 
-fn versions(name: &DocumentName, history: &[Meta], current: &Current, user: &User) -> Markup {
+fn versions(
+    name: &DocumentName,
+    history: &[HistoryEntry],
+    current: &Current,
+    user: &User,
+) -> Markup {
     let (app, doc) = (name.app().app(), name.doc());
     let rows = html! {
-        @for meta in history {
-            tr id={ "version " (meta.version) } {
-                td { a href={ (link_of(app, doc)) "&version=" (meta.version) } { "v" (meta.version) } }
-                td { (time(meta.at_ms.cast_signed())) }
-                td { (meta.author) div.muted { (hide(&meta.comment)) } }
-                td {
-                    @if current.document.as_ref().is_some_and(|it| it.meta.version == meta.version) { (badge(Tone::Good, t("current", "当前"))) }
-                    @else if !current.is_hidden() { (action(user, &["rollback"], &[("app", app), ("name", doc), ("version", &meta.version.to_string())])) }
+        @for entry in history {
+            @let meta = &entry.meta;
+            @for deletion in &entry.deletions {
+                tr { td { (t("deleted", "已删除")) } td { (time(deletion.at_ms.cast_signed())) } td { (deletion.shown_author()) } td {} }
+            }
+            @if meta.version > 0 {
+                tr id={ "version " (meta.version) } {
+                    td { a href={ (link_of(app, doc)) "&version=" (meta.version) } { "v" (meta.version) } }
+                    td { (time(meta.at_ms.cast_signed())) }
+                    td { (entry.shown_author()) div.muted { (hide(&meta.comment)) } }
+                    td {
+                        @if current.document.as_ref().is_some_and(|it| it.meta.version == meta.version) { (badge(Tone::Good, t("current", "当前"))) }
+                        @else if !current.is_hidden() { (action(user, &["rollback"], &[("app", app), ("name", doc), ("version", &meta.version.to_string())])) }
+                    }
                 }
             }
         }

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use super::{
     condition::{Conditions, conflict},
-    extract::{AppPath, DocumentPath, JsonBody},
+    extract::{AppPath, DocumentPath, JsonBody, Publisher},
     router::Api,
 };
 
@@ -61,7 +61,7 @@ pub(super) struct Publication {
 }
 
 pub(super) async fn list(State(api): State<Api>, AppPath(app): AppPath) -> Result<Response> {
-    let (documents, _) = api.center.documents(&app).await?;
+    let documents = api.center.current_entries(&app).await?;
     Ok(Success::new(documents).into_response())
 }
 
@@ -156,6 +156,7 @@ async fn wait_for_change(
 
 pub(super) async fn put(
     State(api): State<Api>,
+    Publisher(publisher): Publisher,
     DocumentPath { name, .. }: DocumentPath,
     headers: HeaderMap,
     JsonBody(publication): JsonBody<Publication>,
@@ -167,20 +168,21 @@ pub(super) async fn put(
         author: publication.author,
         comment: publication.comment,
     };
-    let publish = |expected| api.center.publish(&name, change.clone(), expected);
+    let publish = |expected| publisher.publish(&name, change.clone(), expected);
     let meta = conditions.write(&api.center, &name, publish).await?;
     Ok(published(&api, &name, meta).await)
 }
 
 pub(super) async fn delete(
     State(api): State<Api>,
+    Publisher(publisher): Publisher,
     DocumentPath { name, .. }: DocumentPath,
     headers: HeaderMap,
 ) -> Result<Response> {
     let conditions = Conditions::require(&headers)?;
     // Conditions do not matter if there is nothing to delete.
     api.center.get(&name).await?;
-    let delete = |expected| api.center.delete(&name, expected);
+    let delete = |expected| publisher.delete(&name, expected);
     conditions.write(&api.center, &name, delete).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -4,7 +4,8 @@ use axum::{
     body::Body,
     extract::{FromRequest, FromRequestParts, Path, Request},
 };
-use catena_config::{AppName, DocumentName};
+use catena_app::module::verified_author;
+use catena_config::{AppName, ConfigCenter, DocumentName};
 use catena_middleware::{
     admit::body,
     error::{Error, Result, reasons},
@@ -13,6 +14,8 @@ use catena_middleware::{
 };
 use http::request::Parts;
 use serde::de::DeserializeOwned;
+
+use super::router::Api;
 
 /// A JSON body, deserialized into a type. Like all JSON bodies of the gateway, it is refused if it
 /// has a repeated key (see [`json`]).
@@ -54,6 +57,19 @@ fn explain(error: &serde_json::Error) -> String {
         }
         None if message.starts_with("missing field") => message.to_owned(),
         None => "the body has missing, unknown or invalid fields".to_owned(),
+    }
+}
+
+/// The centre that records the sender of the request as the author of its changes.
+pub(super) struct Publisher(pub(super) ConfigCenter);
+
+impl FromRequestParts<Api> for Publisher {
+    type Rejection = Error;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self> {
+        Ok(Self(
+            api.center.acting_as(verified_author(&parts.extensions)),
+        ))
     }
 }
 

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::{
     condition::Conditions,
     document::{Published, published, warnings},
-    extract::{DocumentPath, JsonBody},
+    extract::{DocumentPath, JsonBody, Publisher},
     router::Api,
 };
 
@@ -77,12 +77,13 @@ pub(super) struct Promotion {
 
 pub(super) async fn promote(
     State(api): State<Api>,
+    Publisher(publisher): Publisher,
     DocumentPath { name, segment }: DocumentPath,
     headers: HeaderMap,
     JsonBody(Promotion { author }): JsonBody<Promotion>,
 ) -> Result<Response> {
     let conditions = Conditions::parse(&headers)?;
-    let promote = |expected| api.center.promote(&name, &segment, &author, expected);
+    let promote = |expected| publisher.promote(&name, &segment, &author, expected);
     let meta = conditions.write(&api.center, &name, promote).await?;
     Ok(published(&api, &name, meta).await)
 }

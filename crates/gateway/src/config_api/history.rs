@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::{
     condition::Conditions,
     document::{DocumentBody, parse_version, published},
-    extract::{DocumentPath, JsonBody},
+    extract::{DocumentPath, JsonBody, Publisher},
     router::Api,
 };
 
@@ -20,8 +20,8 @@ pub(super) async fn history(
     State(api): State<Api>,
     DocumentPath { name, .. }: DocumentPath,
 ) -> Result<Response> {
-    let metas = api.center.history(&name).await?;
-    Ok(Success::new(metas).into_response())
+    let entries = api.center.history_entries(&name).await?;
+    Ok(Success::new(entries).into_response())
 }
 
 pub(super) async fn get(
@@ -56,12 +56,13 @@ pub(super) struct Rollback {
 
 pub(super) async fn rollback(
     State(api): State<Api>,
+    Publisher(publisher): Publisher,
     DocumentPath { name, .. }: DocumentPath,
     headers: HeaderMap,
     JsonBody(Rollback { to, author }): JsonBody<Rollback>,
 ) -> Result<Response> {
     let conditions = Conditions::parse(&headers)?;
-    let roll_back = |expected| api.center.rollback(&name, to, &author, expected);
+    let roll_back = |expected| publisher.rollback(&name, to, &author, expected);
     let meta = conditions.write(&api.center, &name, roll_back).await?;
     Ok(published(&api, &name, meta).await)
 }

@@ -27,7 +27,7 @@ use tokio_util::{either::Either, sync::CancellationToken};
 use tower::{Service, ServiceExt};
 
 use super::{
-    ConnectionLimits, OverTls, PeerUri, ServerTls,
+    ConnectionLimits, OverTls, PeerName, PeerUri, ServerTls,
     activity::Activity,
     http1, http2,
     linger::{LingeringBody, discards_body},
@@ -84,9 +84,9 @@ pub(super) async fn serve_connection<S>(
             }
         }
     };
-    let peer_uri = match &stream {
-        Either::Left(_plain) => None,
-        Either::Right(stream) => PeerUri::of(stream),
+    let (peer_uri, peer_name) = match &stream {
+        Either::Left(_plain) => (None, None),
+        Either::Right(stream) => (PeerUri::of(stream), PeerName::of(stream)),
     };
     let activity = Arc::new(Activity::new());
     let closed = CancellationToken::new();
@@ -112,6 +112,8 @@ pub(super) async fn serve_connection<S>(
             request.extensions_mut().insert(over_tls);
             if let Some(uri) = &peer_uri {
                 request.extensions_mut().insert(uri.clone());
+            } else if let Some(name) = &peer_name {
+                request.extensions_mut().insert(name.clone());
             }
         }
         let is_last = request.version() < Version::HTTP_2 && server.is_draining.load(Relaxed);

@@ -37,6 +37,6 @@ pub use limits::ConnectionLimits;
 pub use listener::{ServerHandle, connections_max, serve, serve_with_tls};
 #[doc(hidden)]
 pub use listener::{Threads, serve_on};
-#[doc(hidden)]
-pub use tls::PeerUri;
 pub use tls::{OverTls, ServerTls, ServerTlsFiles};
+#[doc(hidden)]
+pub use tls::{PeerName, PeerUri};

@@ -34,6 +34,17 @@ impl PeerUri {
     }
 }
 
+/// An extension of requests whose client has a verified certificate without a URI: its common name.
+#[derive(Clone, Debug)]
+pub struct PeerName(pub Arc<str>);
+
+impl PeerName {
+    pub(super) fn of<S>(stream: &TlsStream<S>) -> Option<Self> {
+        let certificate = stream.get_ref().1.peer_certificates()?.first()?;
+        Some(Self(catena_tls::common_name(certificate)?.into()))
+    }
+}
+
 /// The files for TLS of a server, in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerTlsFiles {

@@ -6,7 +6,9 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use catena_app::ForwardedResponse;
-use catena_config::{Change, DocumentName, ExpectedVersion, Format, GrayRule};
+use catena_config::{
+    Change, DocumentName, ExpectedVersion, Format, GrayRule, center::VerifiedAuthor,
+};
 use catena_middleware::error::Error;
 use http::StatusCode;
 use serde_json::json;
@@ -87,6 +89,7 @@ pub(crate) struct Publication {
     /// Nacos' name of the format.
     pub(crate) kind: Option<String>,
     pub(crate) author: Option<String>,
+    pub(crate) verified_author: Option<VerifiedAuthor>,
     pub(crate) comment: Option<String>,
 }
 
@@ -100,6 +103,7 @@ impl Publication {
             kind: params.take_optional("type"),
             author: author.or_else(|| params.take_optional("srcUser")),
             comment: params.take_optional("desc"),
+            verified_author: params.verified_author,
         })
     }
 }
@@ -132,15 +136,26 @@ impl Nacos {
             (Some(content), Some(expected)) => md5(content).eq_ignore_ascii_case(expected),
             (None, _) | (_, None) => true,
         };
-        self.center.publish_if(name, change, is_expected).await?;
+        let center = self.center.acting_as(request.verified_author);
+        center.publish_if(name, change, is_expected).await?;
         Ok(())
     }
 
     /// Deletes a document, or only one of its gray rules. Succeeds if it does not exist.
-    pub(crate) async fn delete(&self, name: &DocumentName, rule: Option<String>) -> Result<()> {
+    pub(crate) async fn delete(
+        &self,
+        name: &DocumentName,
+        rule: Option<String>,
+        author: Option<VerifiedAuthor>,
+    ) -> Result<()> {
         let deleted = match rule {
             Some(rule) => self.center.remove_gray_rule(name, &rule).await,
-            None => self.center.delete(name, ExpectedVersion::Any).await,
+            None => {
+                self.center
+                    .acting_as(author)
+                    .delete(name, ExpectedVersion::Any)
+                    .await
+            }
         };
         optional(deleted).map(drop)
     }
@@ -214,7 +229,7 @@ async fn delete_document(
         Some((rule, _)) => Some(rule),
         None => is_beta.then(|| BETA_RULE.to_owned()),
     };
-    nacos.delete(&name, rule).await
+    nacos.delete(&name, rule, params.verified_author).await
 }
 
 fn success(data: serde_json::Value) -> Response {

@@ -148,9 +148,8 @@ pub(super) fn not_found() -> Payload {
 
 pub(super) async fn publish(call: &Call<'_>) -> Result<Fields> {
     let request: Request = call.payload.parse()?;
-    let name = request
-        .document
-        .permitted_name(call, &call.rights(PUBLISH_CONFIG).await?)?;
+    let rights = call.rights(PUBLISH_CONFIG).await?;
+    let name = request.document.permitted_name(call, &rights)?;
     let mut additions = request.addition_map.unwrap_or_default();
     let mut take = |name: &str| given(additions.remove(name).flatten());
     if take("encryptedDataKey").is_some() {
@@ -162,6 +161,7 @@ pub(super) async fn publish(call: &Call<'_>) -> Result<Fields> {
         content: given(request.content).ok_or_else(|| refused("content", "must not be blank"))?,
         kind: take("type"),
         author: take("src_user"),
+        verified_author: call.author(&rights),
         comment: take("desc"),
     };
     call.state.documents.publish(&name, publication).await?;
@@ -170,13 +170,12 @@ pub(super) async fn publish(call: &Call<'_>) -> Result<Fields> {
 
 pub(super) async fn remove(call: &Call<'_>) -> Result<Fields> {
     let request: Request = call.payload.parse()?;
-    let name = request
-        .document
-        .permitted_name(call, &call.rights(DELETE_CONFIG).await?)?;
+    let rights = call.rights(DELETE_CONFIG).await?;
+    let name = request.document.permitted_name(call, &rights)?;
     let rule = Audience::new(None, given(request.tag))?.into_rule();
     call.state
         .documents
-        .delete(&name, rule.map(|(rule, _)| rule))
+        .delete(&name, rule.map(|(rule, _)| rule), call.author(&rights))
         .await?;
     Ok(Fields::default())
 }

@@ -11,7 +11,9 @@ use std::{
 use catena_app::{
     Access, App, ConnectionLimits, Service,
     auth::{RequestHosts, TOKEN_EXPIRED},
+    module::verified_author,
 };
+use catena_config::center::VerifiedAuthor;
 use catena_middleware::{
     error::Error,
     fixed_route::{FixedRoute, REQUEST_TIMEOUT},
@@ -19,7 +21,7 @@ use catena_middleware::{
 };
 use catena_util::now_ms;
 use futures_util::{StreamExt, future::BoxFuture, stream};
-use http::Method;
+use http::{Extensions, Method};
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
@@ -138,11 +140,7 @@ async fn route(state: Arc<State>, request: http::Request<Body>) -> http::Respons
             let hosts = RequestHosts::new(request.uri(), request.headers());
             let method = service_fn(move |request: Request<Payload>| {
                 let (state, hosts) = (state.clone(), hosts.clone());
-                async move {
-                    Ok(Response::new(
-                        respond(&state, peer, &hosts, request.into_inner()).await,
-                    ))
-                }
+                async move { Ok(Response::new(respond(&state, peer, &hosts, request).await)) }
             });
             let mut grpc = grpc.max_decoding_message_size(REQUEST_BYTES_MAX);
             grpc.unary(method, request).await
@@ -184,9 +182,15 @@ pub(super) struct Call<'a> {
     pub(super) connection: &'a Connection,
     pub(super) payload: &'a Payload,
     hosts: &'a RequestHosts,
+    extensions: &'a Extensions,
 }
 
 impl Call<'_> {
+    /// The account of the request's token, or else the certificate of its connection.
+    pub(super) fn author(&self, rights: &Rights) -> Option<VerifiedAuthor> {
+        rights.author().or_else(|| verified_author(self.extensions))
+    }
+
     /// The rights of the request, which has the same effect as `route`.
     pub(super) async fn rights(&self, route: FixedRoute) -> Result<Rights> {
         let Some(guard) = &self.state.guard else {
@@ -209,8 +213,9 @@ async fn respond(
     state: &State,
     peer: SocketAddr,
     hosts: &RequestHosts,
-    payload: Payload,
+    request: Request<Payload>,
 ) -> Payload {
+    let (_, extensions, payload) = request.into_parts();
     if payload.kind() == "ServerCheckRequest" {
         return check_server(state, peer);
     }
@@ -230,6 +235,7 @@ async fn respond(
         connection: &connection,
         payload: &payload,
         hosts,
+        extensions: &extensions,
     };
     let (kind, result) = match payload.kind() {
         "HealthCheckRequest" => ("HealthCheckResponse", Ok(Fields::default())),

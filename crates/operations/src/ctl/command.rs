@@ -132,10 +132,11 @@ pub async fn run(mut options: CtlOptions) -> Result<ExitCode> {
             registry.close().await;
         }
         Resource::Config(command) => {
+            let author = config::verified_author(&store, &options.tls).await?;
             // A namespace of Nacos can have a name that services cannot use.
             let app =
                 App::with_store(kv.clone(), Settings::new("catena").namespace(&namespace)).ok();
-            let center = config_center(kv, modules::all(), app.as_ref());
+            let center = config_center(kv, modules::all(), app.as_ref()).acting_as(author);
             let done = config::run(&center, &namespace, command).await;
             if let Some(app) = app {
                 app.shut_down().await;

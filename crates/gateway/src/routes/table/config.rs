@@ -12,7 +12,7 @@ pub(crate) static LIST_DOCUMENTS: DocumentedRoute = DocumentedRoute {
     parameters: &[NAMESPACE, APP],
     responses: &[DocumentedResponse::data(
         "the metadata of the documents, by name",
-        || map_of(meta()),
+        || map_of(entry()),
     )],
     errors: &[&BAD_NAME],
     ..route("GET", "/v1/config/{ns}/{app}", "list the documents")
@@ -129,7 +129,7 @@ pub(crate) static LIST_VERSIONS: DocumentedRoute = DocumentedRoute {
     parameters: &[NAMESPACE, APP, DOCUMENT],
     responses: &[DocumentedResponse::data(
         "the metadata of the versions, latest first",
-        || list_of(meta()),
+        || list_of(entry()),
     )],
     errors: &[&BAD_NAME, &CONFIG_NOT_FOUND],
     ..route(
@@ -362,7 +362,7 @@ fn meta() -> Value {
         "version": integer(),
         "format": format(),
         "sha256": text(),
-        "author": text(),
+        "author": claim(),
         "comment": text(),
         "at_ms": {"type": "integer", "description": "milliseconds since 1970"},
         "schema": {
@@ -371,6 +371,22 @@ fn meta() -> Value {
         },
         "publication": text()
     }))
+}
+
+fn claim() -> Value {
+    json!({"type": "string", "description": "the name that the client has claimed; it is not verified"})
+}
+
+/// A version in the history.
+fn entry() -> Value {
+    let kind = json!({"enum": ["account", "certificate", "store-user"]});
+    let verified = object(json!({"kind": kind, "name": text()}));
+    let mut deletion = object(json!({"version": integer(), "at_ms": integer(), "author": claim()}));
+    deletion["properties"]["verified_author"] = verified.clone();
+    let mut schema = meta();
+    schema["properties"]["verified_author"] = verified;
+    schema["properties"]["deletions"] = list_of(deletion);
+    schema
 }
 
 fn with_warnings(mut schema: Value) -> Value {

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use catena_app::module::{main_name, table};
 use catena_registry::config::{
     AppName, Change, ConfigCenter, DocumentName, ExpectedVersion, Format, Meta,
-    center::PUBLISHED_BYTES_MAX,
+    center::{HistoryEntry, PUBLISHED_BYTES_MAX},
 };
 use catena_telemetry::log::timestamp;
 use catena_text::printable;
@@ -78,8 +78,10 @@ pub(in crate::ctl) enum Command {
         /// Delete even if other documents of a built-in service need this one
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        author: AuthorArg,
     },
-    /// List the versions of a document, newest first
+    /// List the versions and deletions of a document with their authors, newest first
     History {
         #[command(flatten)]
         name: DocumentArgs,
@@ -144,7 +146,7 @@ pub(in crate::ctl) struct DocumentArgs {
 /// Argument for the author of a change.
 #[derive(clap::Args, Clone, Debug)]
 pub(in crate::ctl) struct AuthorArg {
-    /// Who publishes the document, for its history [default: the environment variable USER]
+    /// Who makes the change; the history shows this name as a claim [default: the environment variable USER]
     #[arg(long, value_name = "NAME")]
     author: Option<String>,
 }
@@ -236,12 +238,13 @@ pub(in crate::ctl) async fn run(
             name,
             expect,
             force,
+            author,
         } => {
             let name = name.document(center, namespace).await?;
             let expect = expect.map_or(ExpectedVersion::Any, ExpectedVersion::Version);
             ForceArg { force }
                 .center(center)
-                .delete(&name, expect)
+                .delete_by(&name, &author.name(), expect)
                 .await?;
             crate::print(&format!("{name}: deleted; its history is kept"));
             Ok(())
@@ -282,10 +285,14 @@ pub(in crate::ctl) async fn run(
 }
 
 async fn list(center: &ConfigCenter, app: &AppName) -> Result<()> {
-    let (documents, _) = center.documents(app).await?;
+    let documents = center.current_entries(app).await?;
     let listeners = center.listeners(app).await?;
     let mut rows = vec![row(["DOCUMENT", "VERSION", "FORMAT", "PUBLISHED", "BY"])];
-    rows.extend(documents.iter().map(|(doc, meta)| document_row(doc, meta)));
+    rows.extend(
+        documents
+            .iter()
+            .map(|(doc, entry)| document_row(doc, entry)),
+    );
     crate::print(table(&rows).trim_end());
     if !listeners.is_empty() {
         let names: Vec<&str> = listeners.keys().map(String::as_str).collect();
@@ -386,12 +393,20 @@ fn input_name(file: &Path) -> String {
 
 async fn history(center: &ConfigCenter, name: &DocumentName) -> Result<()> {
     let mut rows = vec![row(["VERSION", "FORMAT", "PUBLISHED", "BY", "WHY"])];
-    for meta in center.history(name).await? {
+    for entry in center.history_entries(name).await? {
+        for deletion in &entry.deletions {
+            let time = timestamp(Duration::from_millis(deletion.at_ms));
+            rows.push(row(["-", "-", &time, &deletion.shown_author(), "deleted"]));
+        }
+        let meta = &entry.meta;
+        if meta.version == 0 {
+            continue;
+        }
         rows.push(row([
             &meta.version.to_string(),
             meta.format.as_str(),
-            &published_at(&meta),
-            &meta.author,
+            &published_at(meta),
+            &entry.shown_author(),
             &meta.comment,
         ]));
     }
@@ -428,26 +443,38 @@ async fn watch(center: &ConfigCenter, app: &AppName, doc: Option<String>) -> Res
             interrupted = &mut interrupt => return Ok(interrupted?),
         };
         line = match &event.meta {
-            Some(meta) => format!(
-                "~ {}  version {}  {}  {}",
-                event.doc,
-                meta.version,
-                published_at(meta),
-                meta.author
-            ),
+            Some(meta) => {
+                let entry = async {
+                    center
+                        .history_entry(&app.document(&event.doc)?, meta.clone())
+                        .await
+                };
+                // The watch outlasts a failed read.
+                let author = entry
+                    .await
+                    .map(|entry| entry.shown_author())
+                    .unwrap_or_default();
+                format!(
+                    "~ {}  version {}  {}  {author}",
+                    event.doc,
+                    meta.version,
+                    published_at(meta)
+                )
+            }
             None => format!("- {}", event.doc),
         };
     }
     Ok(())
 }
 
-fn document_row(doc: &str, meta: &Meta) -> [String; 5] {
+fn document_row(doc: &str, entry: &HistoryEntry) -> [String; 5] {
+    let meta = &entry.meta;
     row([
         doc,
         &meta.version.to_string(),
         meta.format.as_str(),
         &published_at(meta),
-        &meta.author,
+        &entry.shown_author(),
     ])
 }
 
