@@ -103,12 +103,17 @@ async fn only_a_rule_that_names_an_endpoint_opens_it() {
 }
 
 #[tokio::test]
-async fn a_broad_rule_adds_its_scopes_to_every_endpoint() {
+async fn a_broad_rule_adds_its_scopes_but_leaves_logins_and_health_checks_open() {
     let gateway = FullGateway::with_authentication().await;
     let settings = gateway.set_access(json!([{"path": "/{*rest}", "scopes": ["staff"]}]));
     let [admin, both] =
         ["admin metrics", "admin metrics staff"].map(|scopes| bearer(&settings, scopes));
     for route in TABLE {
+        let open = ["/auth/", "/login", "/jwks.json", "/healthz", "/readyz"];
+        if open.iter().any(|part| route.path.contains(part)) {
+            assert!(!is_refusal(status(&gateway, route, "").await), "{route:?}");
+            continue;
+        }
         assert_eq!(status(&gateway, route, &admin).await, 403, "{route:?}");
         assert!(
             !is_refusal(status(&gateway, route, &both).await),

@@ -2,7 +2,7 @@
 //!
 //! The rules are in three layers: the settings, the defaults of the program, and those of all programs.
 //! The first layer with a rule for the request decides. Two kinds of rules only add their demand, and
-//! leave the decision to the next rule: a rule that is not understood, and a [broad](super::is_broad)
+//! leave the decision to the next rule: a rule that is not understood, and a [broad](is_broad)
 //! rule that matches one of Catena's own endpoints.
 
 use std::fmt::{self, Display};
@@ -10,7 +10,7 @@ use std::fmt::{self, Display};
 use catena_middleware::{Error, Result, chain::RouteRules, path::Spelling, protocol::is_websocket};
 use http::{Method, Request};
 
-use super::{Access, AccessRules, RequestHosts, rules::Rule};
+use super::{Access, AccessRules, RequestHosts, is_broad, rules::Rule};
 use crate::{AuthSettings, BuiltInRoute, Identity, SCOPE_MISSING};
 
 /// The token that a request needs. It must satisfy the rules for all spellings of the request, and for
@@ -170,6 +170,7 @@ impl<B> Rules<'_, B> {
     fn for_spelling(&self, spelling: &Spelling<'_>, host: &str, requirement: &mut Requirement) {
         if let Some(settings) = self.settings {
             let rules = settings.access.find_all(spelling, host);
+            let rules = rules.filter(|rule| !is_broad(&rule.path) || !self.takes_no_token());
             if self.apply(rules, Self::is_own_endpoint, requirement) {
                 return;
             }
@@ -228,6 +229,14 @@ impl<B> Rules<'_, B> {
     fn is_common_endpoint(&self) -> bool {
         let (method, path) = (self.request.method(), self.request.uri().path());
         !self.has_configured_route && self.common.find(method, path).is_some()
+    }
+
+    /// Whether the request is for an own endpoint whose clients have no token: logins, health checks,
+    /// and the endpoints that check a cookie or a shared key. A broad rule would lock them all out.
+    fn takes_no_token(&self) -> bool {
+        let (method, path) = (self.request.method(), self.request.uri().path());
+        let default = || (self.common.find(method, path)).or_else(|| self.own.find(method, path));
+        !self.has_configured_route && default() == Some(&Access::Public) && self.is_own_endpoint()
     }
 
     /// Whether Catena itself or a built-in service answers the request.

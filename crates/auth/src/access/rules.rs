@@ -215,7 +215,7 @@ impl AccessRules {
 pub(super) struct Rule {
     /// The index in the settings; `None` for a default.
     position: Option<usize>,
-    path: PathPattern,
+    pub(super) path: PathPattern,
     hosts: RuleHosts,
     methods: Vec<Method>,
     pub(super) access: Access,

@@ -16,6 +16,15 @@ use http::{Method, Request};
 use super::{TABLE, matches};
 use crate::{annotated_routes, nacos, routing::RouteSettings};
 
+/// The public pages that a broad rule may close, because no client depends on them.
+const PAGES: [&str; 5] = [
+    "/ping",
+    "/openapi.json",
+    "/docs",
+    "/docs/page.js",
+    "/chat/page.js",
+];
+
 /// The rules of the gateway, by path.
 fn rules() -> Vec<(&'static str, Access)> {
     vec![
@@ -39,10 +48,12 @@ fn rules() -> Vec<(&'static str, Access)> {
 /// Adds the gateway's rules, endpoints and operations.
 pub(crate) fn with_defaults(mut all: AccessRules) -> AccessRules {
     for (path, access) in rules() {
-        all = all.with(path, access).with_own_endpoint(path);
+        all = all.with(path, access);
     }
-    for route in TABLE {
-        all = all.with_own_endpoint(route.path);
+    let paths = rules().into_iter().map(|(path, _)| path);
+    let paths = paths.chain(TABLE.iter().map(|route| route.path));
+    for path in paths.filter(|path| !PAGES.contains(path)) {
+        all = all.with_own_endpoint(path);
     }
     all.with_operations(Operation::of_user_service())
         .with_operations(Operation::of_chat_service())

@@ -94,6 +94,7 @@ pub(crate) fn service(
         // Tokens are in the messages.
         .access(CALL_PATH, Access::Public)
         .access(STREAM_PATH, Access::Public)
+        .map_access(|rules| rules.with_own_endpoint("/{*rest}"))
         .time_limit(REQUEST_TIMEOUT)
         .without_time_limit(STREAM_PATH)
         .connection_limits(ConnectionLimits::GRPC)
