@@ -175,7 +175,9 @@ impl Alerts {
     pub(super) async fn close(&self, incident: &Incident) -> Result<()> {
         for alert in incident.alerts.iter().filter(|it| it.is_firing()) {
             let forgotten = match alert.kind {
-                AlertKind::Service => self.roster.forget(&alert.service).await.map(drop),
+                AlertKind::Service if alert.route.is_empty() => {
+                    self.roster.forget(&alert.service).await.map(drop)
+                }
                 AlertKind::Backup => self.backups.forget(&alert.route).await,
                 _ => Ok(()),
             };

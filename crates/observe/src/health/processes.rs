@@ -1,4 +1,4 @@
-//! The checks that follow from the reports of processes: disks, certificates and queue lag.
+//! The checks that follow from the reports of processes: disks, certificates, shards and queue lag.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -10,7 +10,7 @@ use crate::{
     alerts::{Alert, AlertKind, Incident},
 };
 
-/// The disks and certificates of services. Of several processes with the same one, the report closest
+/// The disks, certificates and shards of services. Of several processes with the same one, the report closest
 /// to the limit counts.
 pub(crate) fn resources<'a>(
     processes: impl IntoIterator<Item = &'a ProcessReport>,
@@ -43,6 +43,12 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
             let place =
                 directory.map_or_else(|| machine.to_owned(), |it| format!("{machine}:{it}"));
             Some(Check::disk((service, &place), (size - metric.value, size)))
+        }
+        "catena_buckets_unavailable" if metric.value > 0.0 => {
+            let detail = format!("{} buckets of users have no working shard", metric.value);
+            let check = Check::of_alert(AlertKind::Service, (service, "shards"), detail);
+            let advice = "read the log of the service; for orders, `catena ctl order shards` names the shard";
+            Some(check.with(State::Failure, advice))
         }
         _ => None,
     }

@@ -100,6 +100,8 @@ pub struct Answer {
     pub is_full: bool,
     /// Whether the member has the alarm CORRUPT.
     pub is_corrupt: bool,
+    /// Whether the member cannot write its audit log.
+    pub loses_audit_records: bool,
     /// The size and the quota of its data, in bytes.
     pub quota: Option<(f64, f64)>,
     /// The used and the whole space of its disk, in bytes.
@@ -131,6 +133,7 @@ impl Answer {
             id,
             has_leader: value("etcd_server_has_leader").map(|it| it > 0.0),
             is_leader: set("etcd_server_is_leader").next().is_some(),
+            loses_audit_records: set("catena_server_audit_log_failing").next().is_some(),
             is_full: alarms("NOSPACE").next().is_some(),
             is_corrupt: alarms("CORRUPT").any(|it| id_in(it, "server_id") == id),
             quota: value("etcd_mvcc_db_total_size_in_bytes")
@@ -207,6 +210,12 @@ impl StoreState {
             .iter()
             .filter_map(|it| Some(((STORE, it.title()), it.answer()?)));
         for (place, answer) in places {
+            if answer.loses_audit_records {
+                let log = format!("{} audit log", place.1);
+                let check = Check::of_alert(AlertKind::Member, (STORE, &log), "cannot be written");
+                let advice = "check the space and the permissions of the member's --audit-log-dir";
+                checks.push(check.with(State::Failure, advice));
+            }
             checks.extend(answer.disk.map(|usage| Check::disk(place, usage)));
             checks.extend(
                 answer

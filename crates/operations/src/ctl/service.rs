@@ -15,8 +15,8 @@ const MESH_TOKEN: &str = "mesh-token";
 
 /// The last words of the commands that only read. All others are reported to the audit log.
 #[rustfmt::skip]
-const READS: [&str; 12] = [
-    "ls", "show", "shards", "topology", "trace", "key", "alerts", "objectives", "silences", "check", "authority", "scale",
+const READS: [&str; 13] = [
+    "ls", "show", "shards", "topology", "trace", "key", "alerts", "objectives", "silences", "test", "check", "authority", "scale",
 ];
 
 /// The command of a service.

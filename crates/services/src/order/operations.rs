@@ -168,6 +168,8 @@ impl Operations {
         if lost.is_empty() {
             return Ok(None);
         }
+        let numbers = Vec::from_iter(lost.iter().map(|shard| (shard + 1).to_string()));
+        note_change("order-give-up", &numbers.join(","));
         let buckets = Box::pin(self.0.book.shards.give_up(&lost)).await?;
         tracing::warn!(
             buckets = ranges(&buckets),

@@ -232,6 +232,18 @@ fn growing_gauges_alert_before_their_limits() {
 }
 
 #[test]
+fn a_failing_shard_alerts() {
+    let alert = first_alert(&mut warm(6), |system, _| {
+        system.gauges = vec![gauge(
+            "catena_buckets_unavailable",
+            &[("service", "shop")],
+            9.0,
+        )];
+    });
+    assert_eq!(alert, (AlertKind::Service, Signal::Check));
+}
+
+#[test]
 fn rising_latency_and_lag_alert_before_their_limits() {
     let latency = first_alert(&mut warm(7), |system, step| {
         system.fault = ("database", step, 0.0);
