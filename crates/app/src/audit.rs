@@ -14,11 +14,15 @@ use std::{
 };
 
 use axum::{extract::Request, response::Response};
-use catena_audit::{Outcome, REPORT_RECORDS_MAX, Record};
+pub use catena_audit::Record;
+use catena_audit::{Outcome, REPORT_RECORDS_MAX};
 use catena_client::{Kv, actor::Actor};
 use catena_middleware::{chain::RouteRules, observe::Peer};
 use http::{Method, Uri};
-use tokio::{sync::mpsc, time::sleep};
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
 use tonic::{Code, Status};
 
 /// The most records that wait for the store. Refusals get half of them, so that a flood of
@@ -30,6 +34,9 @@ const REPORT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The pause after a report has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a command waits for its record. `ctl queue` also works while the store is down.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest path in a record.
 const PATH_BYTES_MAX: usize = 1024;
@@ -50,6 +57,23 @@ pub fn note_refusal(target: &str, reason: &str) {
     let _not_audited = CURRENT.try_with(|request| {
         request.report("request", target, Outcome::Refused, reason);
     });
+}
+
+/// Says that a refusal of the current request only asks its client for credentials.
+pub fn note_challenge() {
+    let _not_audited = CURRENT.try_with(|request| request.is_challenge.set(true));
+}
+
+/// Records what a command has done, under the identity that it has in the store. The error is a
+/// warning for its user.
+pub async fn report_command(kv: &dyn Kv, record: Record<'_>) -> Result<(), String> {
+    let sent = timeout(COMMAND_TIMEOUT, catena_audit::report(kv, &[record])).await;
+    match sent.unwrap_or(Err(catena_client::Error::Deadline)) {
+        Err(error) if !catena_audit::is_off(&error) => Err(format!(
+            "warning: the audit log has no record of this command: {error}"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Sends the records of a service to the store. Its task ends when the last clone is dropped.
@@ -80,6 +104,7 @@ impl Reporter {
             method: request.method().clone(),
             uri: request.uri().clone(),
             status: Cell::default(),
+            is_challenge: Cell::default(),
         })
     }
 
@@ -128,6 +153,7 @@ pub(crate) struct AuditedRequest {
     uri: Uri,
     /// The HTTP status and the gRPC code of the response.
     status: Cell<Option<(u16, Code)>>,
+    is_challenge: Cell<bool>,
 }
 
 impl AuditedRequest {
@@ -176,7 +202,7 @@ impl Drop for AuditedRequest {
         };
         let (action, target) = match self.actor.attempted() {
             Some((action, target)) => (action.as_str(), target.as_str()),
-            None if result != Outcome::Refused => return,
+            None if result != Outcome::Refused || self.is_challenge.get() => return,
             // The id of a job can fetch its response.
             None if self.uri.path().starts_with("/jobs/") => ("request", "/jobs/***"),
             None => ("request", self.uri.path()),

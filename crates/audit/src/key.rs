@@ -3,8 +3,12 @@
 use std::borrow::Cow;
 
 /// A key with the first text at its start, and the second one in it, goes on with a secret:
-/// the id of a session can end the session, and the id of a job can fetch its response.
-const SECRET_AFTER: [(&str, &str); 2] = [("/auth/v1/", "/sessions/"), ("/jobs/v1/", "/v1/")];
+/// an e-mail address, the id with which a session can be ended, or the id that fetches a job.
+const SECRET_AFTER: [(&str, &str); 3] = [
+    ("/users/v1/", "/emails/"),
+    ("/auth/v1/", "/sessions/"),
+    ("/jobs/v1/", "/v1/"),
+];
 
 /// A key as records have it. Bytes that are not UTF-8 are written as `\xff`.
 pub fn key_text(key: &[u8]) -> Cow<'_, str> {

@@ -16,13 +16,13 @@ pub const RECORDS_MAX: usize = 10_000;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Query {
-    /// The target, or a key in the range that is the target.
+    /// The target, a key in its range, or the account whose key it is.
     pub target: String,
     /// Whether `target` selects all targets that begin with it.
     pub is_prefix: bool,
     /// The user or the account.
     pub user: String,
-    /// The action, or one of its words: `user` selects `user-add`.
+    /// Parts of actions, separated by commas: `user` selects `user-add`.
     pub action: String,
     /// The name of the outcome.
     pub result: String,
@@ -44,18 +44,35 @@ impl Query {
             text.split(is_escaped).next().unwrap_or_default()
         }
         let target = plain_start(&self.target);
-        let others = [&self.user, &self.action, &self.result].map(|text| plain_start(text));
+        let user = Some(self.name()).filter(|name| !["anonymous", "member"].contains(name));
+        let others = [user.unwrap_or_default(), &self.result].map(plain_start);
         move |line| {
             others.iter().all(|text| line.contains(text))
+                && self.has_action(line)
                 && (line.contains(target) || line.contains("\"range_end\""))
         }
     }
 
+    /// The user, without the decoration that tables and the history of documents add.
+    fn name(&self) -> &str {
+        let mut kinds = ["certificate:", "store-user:"].iter();
+        let name = kinds.find_map(|kind| self.user.strip_prefix(kind));
+        name.unwrap_or(&self.user).trim_matches(['(', ')'])
+    }
+
+    fn has_action(&self, text: &str) -> bool {
+        self.action.is_empty() || catena_text::list(&self.action).any(|part| text.contains(part))
+    }
+
     pub(crate) fn selects(&self, record: &Record<'_>) -> bool {
-        let (user, action) = (&*self.user, &*self.action);
-        let has_action = record.action == action || record.action.split('-').any(|it| it == action);
-        (user.is_empty() || record.user == user || record.account == user)
-            && (action.is_empty() || has_action)
+        let names = [self.user.as_str(), self.name()];
+        let is_by_user = || {
+            names.contains(&&*record.user)
+                || names.contains(&&*record.account)
+                || record.who().starts_with(&format!("({})", self.name()))
+        };
+        (self.user.is_empty() || is_by_user())
+            && self.has_action(&record.action)
             && (self.result.is_empty() || self.result == record.result.name())
             && self.overlaps(&record.time, &record.time)
             && (self.target.is_empty() || self.selects_target(record))
@@ -70,7 +87,14 @@ impl Query {
         let wanted = key_bytes(&shorten(&self.target, TEXT_BYTES_MAX));
         let (start, end) = (key_bytes(&record.target), key_bytes(&record.range_end));
         let is_in_range = start <= wanted && (wanted < end || end == [0]);
-        start == wanted || is_in_range || (self.is_prefix && start.starts_with(&wanted))
+        let account = record
+            .target
+            .strip_prefix("/auth/v1/")
+            .and_then(|key| key.split_once("/accounts/"));
+        account.is_some_and(|(_, name)| name == self.target)
+            || start == wanted
+            || is_in_range
+            || (self.is_prefix && start.starts_with(&wanted))
     }
 }
 
@@ -167,6 +191,7 @@ mod tests {
         for (wanted, is_prefix, target, range_end, expected) in [
             ("/a", false, "/a", "", true),
             ("/a", false, "/ab", "", false),
+            ("bob", false, "/auth/v1/a/accounts/bob", "", true),
             ("/a", true, "/ab", "", true),
             ("/a/x", false, "/a/", "/a0", true),
             ("/a0", false, "/a/", "/a0", false),
@@ -190,6 +215,30 @@ mod tests {
             let record = serde_json::from_str(&line).unwrap();
             let is_found = query.line_filter()(&line) && query.selects(&record);
             assert_eq!(is_found, expected, "{wanted} in {line}");
+        }
+    }
+
+    #[test]
+    fn names_and_actions_are_found_as_people_write_them() {
+        for (by, action, user, expected) in [
+            ("certificate:root", "del", "root", true),
+            ("(anonymous)", "put, delete", "", true),
+            ("anonymous", "", "root", false),
+            ("root", "put", "root", false),
+        ] {
+            let query = Query {
+                user: by.to_owned(),
+                action: action.to_owned(),
+                ..Query::default()
+            };
+            let record = Record {
+                user: user.into(),
+                action: "delete".into(),
+                ..Record::default()
+            };
+            let line = serde_json::to_string(&record).unwrap();
+            let is_found = query.line_filter()(&line) && query.selects(&record);
+            assert_eq!(is_found, expected, "{query:?}");
         }
     }
 

@@ -111,7 +111,9 @@ impl Record<'_> {
 
     /// Where the request came from, for people.
     pub fn origin(&self) -> String {
-        join([&self.account_address, &self.address], " via ")
+        // Proxies do not report the port of their client.
+        let client = self.account_address.trim_end_matches(":0");
+        join([client, &self.address], " via ")
     }
 
     /// The target with its details, for people.

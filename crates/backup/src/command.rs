@@ -11,6 +11,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use catena_app::{
     App, Settings,
+    audit::{Record, report_command},
     module::{Module, parse, table},
 };
 use catena_client::Remote;
@@ -212,6 +213,14 @@ async fn export(
         };
         let (name, bytes) =
             outcome.map_err(|it| anyhow!("{machine} has failed: {}", printable(&it)))?;
+        let record = Record {
+            action: "ctl-backup".into(),
+            target: name.as_str().into(),
+            ..Record::default()
+        };
+        if let Err(warning) = report_command(&*app.kv(), record).await {
+            print_to_stderr(warning);
+        }
         let (path, mut shown) = (work.join("download"), Instant::now());
         let progress = |done: u64| {
             if done >= bytes || shown.elapsed() >= PROGRESS_PAUSE {
@@ -224,7 +233,8 @@ async fn export(
             }
         };
         let received = client.download((&name, bytes), &path, progress).await;
-        received.with_context(|| format!("cannot copy the backup from {url}"))?;
+        received
+            .with_context(|| format!("cannot copy the backup from {url} to {}", work.display()))?;
         return Ok(Some((unpack_and_check(&path, work, modules).await?, path)));
     }
     Ok(None)

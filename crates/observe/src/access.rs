@@ -9,10 +9,10 @@ use axum::{
     middleware::{Next, from_fn_with_state},
     response::Response,
 };
-use catena_app::{App, module::SharedKey};
+use catena_app::{App, audit::note_challenge, module::SharedKey};
 use catena_exporter::{KEY_HEADER, ingest_key_name};
 use catena_middleware::{RequestContext, Result, protocol::Protocol};
-use http::HeaderValue;
+use http::{HeaderValue, Method};
 
 use crate::KEY_ROOT;
 
@@ -36,6 +36,11 @@ pub(crate) fn protect(router: Router, app: &App, key: SharedKey) -> Router {
     }
 }
 
+/// Whether a request changes silences or incidents, so that its refusal is always audited.
+pub(crate) fn is_change(method: &Method, path: &str) -> bool {
+    !method.is_safe() && (path.starts_with("/v1/silences") || path.starts_with("/v1/incidents"))
+}
+
 async fn check(State(key): State<SharedKey>, request: Request, next: Next) -> Response {
     let protocol = RequestContext::current().map_or(Protocol::Http, |it| it.protocol());
     // SkyWalking's agents can send only this header.
@@ -43,6 +48,10 @@ async fn check(State(key): State<SharedKey>, request: Request, next: Next) -> Re
         .iter()
         .find_map(|name| request.headers().get(*name))
         .cloned();
+    // Catena's clients read the key only after a refusal.
+    if given.is_none() && !is_change(request.method(), request.uri().path()) {
+        note_challenge();
+    }
     match admit(&key, given).await {
         Ok(()) => next.run(request).await,
         Err(error) => protocol.error_response(error),

@@ -42,7 +42,7 @@ const WEBHOOK_SECRET: TypedKey<Option<String>> = Key::new("webhook-secret", "SEC
 const REPEAT_INTERVAL: TypedKey<Option<String>> = Key::new("repeat-interval", "TIME", "How often --collector-webhook is reminded of an open incident, from 1s to 720h; by default 4h (1440 buckets)")
     .parse(check_interval).typed();
 #[rustfmt::skip]
-const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URLS", "Alertmanagers that each get all alerts and silences, separated by commas, such as http://127.0.0.1:9093").parse(check_urls).typed();
+const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URLS", "Alertmanagers that each get all alerts and silences, separated by commas, such as http://127.0.0.1:9093").parse(check_urls).redact(catena_util::secrets::without_passwords).typed();
 
 fn check_secret(text: &str) -> Result<String, String> {
     if !text.is_empty() {

@@ -18,6 +18,10 @@ pub(super) async fn check(site: &Site) -> Result<()> {
         .succeeds("cat */var/lib/catena-member/audit/*.jsonl")
         .await?;
     ensure!(!files.contains(SECRET), "{files}");
+    ensure!(
+        !files.contains("/v1/silences") && !files.contains("/v1/reports"),
+        "{files}"
+    );
     ensure!(!files.contains("/registry/v1/"), "{files}");
     Ok(())
 }
@@ -80,6 +84,7 @@ async fn services_name_their_accounts(site: &Site) -> Result<()> {
     site.succeeds(&format!("{admin} {delete}")).await?;
     finds(site, path, &["ann", "DELETE", "refused"]).await?;
     finds(site, key, &["bob", "delete", "ok"]).await?;
+    finds(site, "bob", &["root", "ctl-auth-token", "admin"]).await?;
     let page = format!("https://10.0.0.1:9000/console/audit?target={key}");
     site.prints(&format!("{admin} {page}"), "<td>bob</td>")
         .await?;

@@ -20,12 +20,13 @@ impl Files {
         let mut found = SearchResult::default();
         let mut gaps = Vec::new();
         for series in [&self.changes, &self.refusals] {
+            series.check()?;
             found.merge(series.search(query)?, query.limit);
             if let Some(start) = series.complete_since()?
                 && query.overlaps("", &start)
             {
                 let name = series.name;
-                gaps.push(format!("its {name} before {start} are no longer kept"));
+                gaps.push(format!("files with its {name} before {start} were deleted"));
             }
         }
         let runs = self.runs.records()?;

@@ -17,6 +17,9 @@ use crate::Record;
 /// The number of files in a full series. The deletion of the oldest one frees this part of it.
 const FILES_MAX: u64 = 8;
 
+/// The step to the next file if records are gone. The missing number shows the gap to every search.
+const AFTER_GAP: u64 = 2;
+
 pub(super) struct Series {
     dir: PathBuf,
     pub(super) name: &'static str,
@@ -29,6 +32,7 @@ pub(super) struct Series {
 
 struct CurrentFile {
     file: File,
+    path: PathBuf,
     number: u64,
     bytes: u64,
 }
@@ -73,18 +77,37 @@ impl Series {
         Ok(())
     }
 
-    /// Makes the written lines durable. If someone has deleted the file, the next one is started.
+    /// Makes the written lines durable.
     pub(super) fn sync(&self) -> io::Result<()> {
-        let mut guard = self.current.lock();
-        let Some(current) = guard.as_mut() else {
-            return Ok(());
-        };
-        if !self.path(current.number).exists() {
-            *current = self.open(current.number + 1)?;
+        let file = self.current.lock().as_ref().map(|it| it.file.try_clone());
+        file.map_or(Ok(()), |file| file?.sync_data())
+    }
+
+    /// Continues the last file of an earlier run, unless another program has emptied it.
+    pub(super) fn resume(&self) -> io::Result<()> {
+        if let Some(last) = self.numbers()?.pop() {
+            let is_emptied = fs::metadata(self.path(last))?.size() == 0;
+            let number = if is_emptied { last + AFTER_GAP } else { last };
+            *self.current.lock() = Some(self.open(number)?);
         }
-        let file = current.file.try_clone()?;
-        drop(guard);
-        file.sync_data()
+        Ok(())
+    }
+
+    /// Lets a search see that another program has changed the current file.
+    pub(super) fn check(&self) -> io::Result<()> {
+        let mut current = self.current.lock();
+        current
+            .as_mut()
+            .map_or(Ok(()), |it| self.leave_if_changed(it))
+    }
+
+    /// Starts a new file if a program such as logrotate has moved, truncated or deleted this one.
+    fn leave_if_changed(&self, current: &mut CurrentFile) -> io::Result<()> {
+        let found = fs::metadata(&current.path);
+        if !found.is_ok_and(|found| found.size() == current.bytes) {
+            *current = self.open(current.number + AFTER_GAP)?;
+        }
+        Ok(())
     }
 
     fn write(&self, current: Option<CurrentFile>, lines: &[u8]) -> io::Result<CurrentFile> {
@@ -92,11 +115,16 @@ impl Series {
             Some(current) => current,
             None => self.open(self.numbers()?.pop().unwrap_or(1))?,
         };
+        self.leave_if_changed(&mut current)?;
         let length = lines.len() as u64;
         if current.bytes > 0 && current.bytes + length > self.bytes_max / FILES_MAX {
             current = self.open(current.number + 1)?;
         }
-        current.file.write_all(lines)?;
+        if let Err(error) = current.file.write_all(lines) {
+            // Half a line would stop a log shipper.
+            current.file.set_len(current.bytes)?;
+            return Err(error);
+        }
         current.bytes += length;
         Ok(current)
     }
@@ -104,16 +132,10 @@ impl Series {
     /// Opens a file for appending, and makes room for it.
     fn open(&self, number: u64) -> io::Result<CurrentFile> {
         create_dir(&self.dir)?;
-        let mut options = OpenOptions::new();
+        let (path, mut options) = (self.path(number), OpenOptions::new());
         let options = options.read(true).append(true).create(true).mode(0o640);
-        let mut file = options.open(self.path(number))?;
-        let bytes = file.metadata()?.size();
-        // A crash or a full disk can leave half a line, which must not spoil the next one.
-        let mut last_byte = [b'\n'];
-        file.read_at(&mut last_byte, bytes.saturating_sub(1))?;
-        if last_byte != [b'\n'] {
-            file.write_all(b"\n")?;
-        }
+        let file = options.open(&path)?;
+        let bytes = cut_after_last_line(&file)?;
         let mut total = self.bytes_max / FILES_MAX;
         for older in self.numbers()?.into_iter().rev().skip(1) {
             total += fs::metadata(self.path(older))?.size();
@@ -123,6 +145,7 @@ impl Series {
         }
         Ok(CurrentFile {
             file,
+            path,
             number,
             bytes,
         })
@@ -151,4 +174,20 @@ impl Series {
 /// The group may read, so that a log shipper need not be the member's user.
 pub(super) fn create_dir(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o750).create(dir)
+}
+
+/// Removes the half line that a crash can leave. Returns the size of the file.
+fn cut_after_last_line(file: &File) -> io::Result<u64> {
+    let (mut end, mut block) = (file.metadata()?.size(), [0; 4096]);
+    while end > 0 {
+        let start = end.saturating_sub(block.len() as u64);
+        let block = &mut block[..(end - start) as usize];
+        file.read_exact_at(block, start)?;
+        end = start;
+        if let Some(at) = block.iter().rposition(|byte| *byte == b'\n') {
+            end += at as u64 + 1;
+            break;
+        }
+    }
+    file.set_len(end).map(|()| end)
 }

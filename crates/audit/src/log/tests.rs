@@ -1,4 +1,9 @@
-use std::{fs, io::Write, os::unix::fs::symlink, path::Path};
+use std::{
+    fs,
+    io::{self, Write},
+    os::unix::fs::symlink,
+    path::Path,
+};
 
 use catena_telemetry::metrics::prometheus::IntCounter;
 
@@ -87,6 +92,26 @@ fn only_a_clean_restart_leaves_no_gap() {
             expected.map_or(gaps.is_empty(), |text| gaps.contains(text)),
             "{gaps}"
         );
+    }
+}
+
+#[test]
+fn another_program_can_move_truncate_or_delete_a_file() {
+    let changes: [fn(&Path) -> io::Result<()>; 3] = [
+        |path| fs::rename(path, path.with_extension("1")).and_then(|()| fs::write(path, "")),
+        |path| fs::write(path, ""),
+        |path| fs::remove_file(path),
+    ];
+    for change in changes {
+        let dir = tempfile::tempdir().unwrap();
+        let log = start(dir.path(), None);
+        append(&log, "a", Outcome::Ok);
+        log.flush();
+        change(&dir.path().join("changes-000001.jsonl")).unwrap();
+        append(&log, "b", Outcome::Ok);
+        let (targets, gaps) = search(&log, "");
+        assert_eq!(targets, "b");
+        assert!(gaps.contains("were deleted"), "{gaps}");
     }
 }
 

@@ -43,12 +43,12 @@ impl Log {
     }
 
     /// Records the start of a member, and any gap since the last run. `was_on` says whether the
-    /// member's data was last served with an audit log; `None` if the member is new.
+    /// member's data was last served with this log; `None` if the member is new.
     pub fn start(&self, member_id: u64, was_on: Option<bool>) -> io::Result<()> {
         let files = &self.files;
         let last_run = files.runs.records()?.pop();
         let reason = match (&last_run, was_on) {
-            (_, Some(false)) => Some("the log was off, or the data was restored or moved here"),
+            (_, Some(false)) => Some("the log was off or elsewhere, or the data was restored"),
             (None, Some(true)) => Some("their files are gone"),
             (Some(last), _) if last.action != STOP => Some("the member has stopped abruptly"),
             _ => None,
@@ -60,6 +60,8 @@ impl Log {
             let since = last_times.map(|record| record.time).max();
             files.note(GAP, &since.unwrap_or_default(), reason)?;
         }
+        files.changes.resume()?;
+        files.refusals.resume()?;
         files.note(START, &format!("{member_id:x}"), "")
     }
 

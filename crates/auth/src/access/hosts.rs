@@ -36,7 +36,7 @@ impl<'de> Deserialize<'de> for RuleHosts {
             List(Vec<String>),
         }
         let hosts = match value(from, EXPECTED)? {
-            Written::One(host) => vec![host],
+            Written::One(host) => catena_text::list(&host).map(str::to_owned).collect(),
             Written::List(hosts) => hosts,
         };
         // An empty list must not make a public rule apply to all hosts.

@@ -193,6 +193,9 @@ impl Accounts {
         if let Some(actor) = Actor::current().filter(|_| !is_right && stored.is_some()) {
             actor.attempt("login", name);
         }
+        if is_right {
+            Actor::identify(name);
+        }
         let stored = stored.filter(|_| is_right);
         Ok(stored.map(|(stored, account_revision)| {
             let account_hash = Some(sessions::hash(&stored.password));

@@ -97,6 +97,9 @@ async fn part(
     State(routes): State<Arc<Routes>>,
     Path((name, offset)): Path<(String, u64)>,
 ) -> Result<Vec<u8>> {
+    if offset == 0 {
+        catena_app::audit::note_change("backup-download", &name);
+    }
     let export = routes.exports.lock().get_mut(&name).map(|(file, used)| {
         *used = Instant::now();
         file.clone()

@@ -107,6 +107,11 @@ fn print_route(
     };
     let is_annotated = route.is_none() && target != BUILT_IN;
     let grpc_method = target.rsplit(' ').next().filter(|_| is_annotated);
+    if request.uri().host().is_none() && !request.headers().contains_key("host") {
+        crate::print_to_stderr(format_args!(
+            "this is for {method} without a host; other routes and rules can apply with --method and --host"
+        ));
+    }
     let required = explain_access(request, route, grpc_method, &auth)?;
     crate::print(&format!("\nWho may call it: {required}"));
     Ok(())

@@ -111,6 +111,9 @@ pub(crate) fn section(name: &str) -> &str {
 
 /// Takes the place of any page whose request was refused.
 pub(crate) fn sign_in(console: &Console, error: &Error) -> Page {
+    if error.is(&TOKEN_MISSING) {
+        catena_app::audit::note_challenge();
+    }
     let has_accounts = console.app.authenticator().is_some_and(|it| it.has_login());
     let content = html! {
         div.narrow {

@@ -1,6 +1,7 @@
 //! Registering, changing and deregistering instances, and their beats.
 
 use axum::{Json, extract::State};
+use catena_app::audit::note_change;
 use catena_middleware::error::Error;
 use catena_registry::{Instance, Status, Ulid};
 use catena_util::now_ms;
@@ -42,6 +43,10 @@ pub(super) async fn update(
 ) -> Result<&'static str> {
     let (store, service) = take_service(&naming, &mut params)?;
     let target = service.instance_at(take_endpoint(&mut params)?);
+    note_change(
+        "instance-update",
+        &format!("{}/{}", service.name, target.id),
+    );
     let properties = Properties::take(&mut params)?;
     let apply = |stored: Option<Instance>| stored.map(|old| properties.apply(old)).transpose();
     match store.change(&target, apply).await? {
@@ -58,6 +63,10 @@ pub(super) async fn deregister(
 ) -> Result<&'static str> {
     let (store, service) = take_service(&naming, &mut params)?;
     let target = service.instance_at(take_endpoint(&mut params)?);
+    note_change(
+        "instance-delete",
+        &format!("{}/{}", service.name, target.id),
+    );
     store.delete(&target).await?;
     Ok(OK)
 }

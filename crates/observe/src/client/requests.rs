@@ -12,7 +12,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::fan_out::FanOut;
-use crate::access::query_key;
+use crate::access::{is_change, query_key};
 
 static NO_COLLECTOR: Reason = Reason::new(
     503,
@@ -80,12 +80,12 @@ impl Client {
 
     /// Returns the body of a successful response.
     pub(crate) async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes> {
-        let mut response = self.exchange(&method, path, &body).await?;
-        if response.status() == StatusCode::FORBIDDEN {
-            let key = HeaderValue::from_bytes(&self.key.value().await?);
-            *self.known_key.lock() = key.ok();
-            response = self.exchange(&method, path, &body).await?;
+        if is_change(&method, path) {
+            // The audit log would record the refusal of a change without the key.
+            self.exchange_with_key(&Method::GET, "/v1/silences", &Bytes::new())
+                .await?;
         }
+        let response = self.exchange_with_key(&method, path, &body).await?;
         let reason = match response.status() {
             status if status.is_success() => return Ok(response.into_body()),
             StatusCode::BAD_REQUEST => &reasons::BAD_REQUEST,
@@ -99,6 +99,22 @@ impl Client {
             Some(message) => Error::of(reason).with_message(message.to_owned()),
             None => Error::of(reason),
         })
+    }
+
+    /// Reads the key, and repeats the request, if the collector refuses it.
+    async fn exchange_with_key(
+        &self,
+        method: &Method,
+        path: &str,
+        body: &Bytes,
+    ) -> Result<Response<Bytes>> {
+        let response = self.exchange(method, path, body).await?;
+        if response.status() != StatusCode::FORBIDDEN {
+            return Ok(response);
+        }
+        let key = HeaderValue::from_bytes(&self.key.value().await?);
+        *self.known_key.lock() = key.ok();
+        self.exchange(method, path, body).await
     }
 
     async fn exchange(&self, method: &Method, path: &str, body: &Bytes) -> Result<Response<Bytes>> {

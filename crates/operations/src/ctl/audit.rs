@@ -4,7 +4,7 @@ use std::{pin::pin, time::Duration};
 
 use anyhow::{Result, anyhow, ensure};
 use catena_api::errors;
-use catena_app::module::table;
+use catena_app::{audit::report_command, module::table};
 use catena_audit::{Outcome, Query, RECORDS_MAX, Record, parse_time};
 use catena_client::Kv;
 use catena_text::printable;
@@ -13,14 +13,11 @@ use tokio::time::timeout;
 /// A command that takes longer also gets a record before it ends, because it may be interrupted.
 const LONG_COMMAND: Duration = Duration::from_secs(2);
 
-/// How long a command waits for its record. `ctl queue` also works while the store is down.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Arguments of `catena ctl audit`.
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = None)]
 pub(super) struct Command {
-    /// Only records about this key, user, role, order or path
+    /// Only records about this key, account, user, role, order or path
     target: Option<String>,
 
     /// Also records about all targets that begin with TARGET
@@ -31,9 +28,9 @@ pub(super) struct Command {
     #[arg(long, value_name = "NAME")]
     by: Option<String>,
 
-    /// Only actions with this name or word, such as delete, user-add or member
-    #[arg(long)]
-    action: Option<String>,
+    /// Only actions whose name contains one of these texts, such as put,delete or member
+    #[arg(long, value_name = "NAMES")]
+    action: Vec<String>,
 
     /// Only records with this result
     #[arg(long, value_parser = Outcome::NAMES, ignore_case = true)]
@@ -61,7 +58,7 @@ pub(super) async fn run(kv: &dyn Kv, command: Command) -> Result<()> {
         target: command.target.unwrap_or_default(),
         is_prefix: command.prefix,
         user: command.by.unwrap_or_default(),
-        action: command.action.unwrap_or_default().to_lowercase(),
+        action: command.action.join(",").to_lowercase(),
         result: command.result.unwrap_or_default().to_lowercase(),
         since: command.since.unwrap_or_default(),
         until: command.until.unwrap_or_default(),
@@ -134,6 +131,17 @@ pub(super) async fn reported(
     result
 }
 
+/// Reports a change whose key in the store does not name its target.
+pub(super) async fn report_done(kv: &dyn Kv, action: &str, target: &str, detail: &str) {
+    let change = Record {
+        action: action.into(),
+        target: target.into(),
+        detail: detail.into(),
+        ..Record::default()
+    };
+    report(kv, &change, Outcome::Ok).await;
+}
+
 async fn report(kv: &dyn Kv, change: &Record<'_>, result: Outcome) {
     let is_running = result == Outcome::Unknown;
     let record = Record {
@@ -141,13 +149,9 @@ async fn report(kv: &dyn Kv, change: &Record<'_>, result: Outcome) {
         error: if is_running { "still running" } else { "" }.into(),
         ..change.clone()
     };
-    let sent = timeout(REPORT_TIMEOUT, catena_audit::report(kv, &[record])).await;
-    if let Err(error) = sent.unwrap_or(Err(catena_client::Error::Deadline))
-        && !catena_audit::is_off(&error)
+    if let Err(warning) = report_command(kv, record).await
         && !is_running
     {
-        crate::print_to_stderr(format_args!(
-            "warning: the audit log has no record of this command: {error}"
-        ));
+        crate::print_to_stderr(warning);
     }
 }

@@ -20,7 +20,7 @@ use catena_registry::config::Format;
 use catena_telemetry::log::timestamp;
 use tokio::time::timeout;
 
-use super::private_file::create_private_file;
+use super::{audit, private_file::create_private_file};
 
 /// The variable for `--auth`. `CATENA_AUTH` would also apply to services that start in the same shell.
 pub const AUTH_VARIABLE: &str = "CATENA_CTL_AUTH";
@@ -209,10 +209,12 @@ pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
             source,
         } => {
             ensure!(ttl.as_secs() > 0, "--ttl must be at least 1s");
-            let settings = source.read(kv, namespace).await?;
+            let settings = source.read(kv.clone(), namespace).await?;
             let scopes = split_scopes(&scopes);
             let token = settings.sign(&subject, &scopes, ttl).map_err(with_causes)?;
-            add_to_list(&tokens, &token, &subject, &scopes).await;
+            if add_to_list(&tokens, &token, &subject, &scopes).await {
+                audit::report_done(&*kv, "ctl-auth-token", &subject, &scopes.join(" ")).await;
+            }
             crate::print(&token);
         }
         Command::Tokens { subject } => print_tokens(&tokens, subject.as_deref()).await?,
@@ -222,7 +224,10 @@ pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
             crate::print(&file.map_err(with_causes)?);
         }
         Command::Revoke { subject } if !subject.is_empty() => {
-            revoke_subjects(&tokens, &subject).await?
+            revoke_subjects(&tokens, &subject).await?;
+            for name in &subject {
+                audit::report_done(&*kv, "ctl-auth-revoke", name, "").await;
+            }
         }
         Command::Revoke { .. } => {
             let token = read_secret("token", TOKEN_BYTES_MAX)?;
@@ -234,16 +239,22 @@ pub(super) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
     Ok(())
 }
 
-/// A failure is only a warning, because tokens are also signed before the store runs.
-async fn add_to_list(tokens: &ProgramTokens, token: &str, subject: &str, scopes: &[String]) {
+/// Returns whether the token is listed. A failure is only a warning, because tokens are also signed before the store runs.
+async fn add_to_list(
+    tokens: &ProgramTokens,
+    token: &str,
+    subject: &str,
+    scopes: &[String],
+) -> bool {
     let cause = match timeout(LISTING_TIMEOUT, tokens.add(token, subject, scopes)).await {
-        Ok(Ok(())) => return,
+        Ok(Ok(())) => return true,
         Ok(Err(error)) => with_causes(error).to_string(),
         Err(_elapsed) => "the store does not answer".to_owned(),
     };
     crate::print_to_stderr(format_args!(
         "warning: `catena ctl auth tokens` may not list this token ({cause}); it is valid, and can be revoked"
     ));
+    false
 }
 
 async fn print_tokens(tokens: &ProgramTokens, subject: Option<&str>) -> Result<()> {

@@ -186,7 +186,9 @@ impl CtlOptions {
             }
             Ok(Err(error)) => bail!("the store at {store} does not answer ({error}): {remedy}"),
             Err(_) => {
-                bail!("the store at {store} does not answer within {STORE_TIMEOUT:?}: {remedy}")
+                bail!(
+                    "the store at {store} does not answer within {STORE_TIMEOUT:?}: {remedy}; if it runs, `catena status` shows whether it has a quorum"
+                )
             }
         }
     }

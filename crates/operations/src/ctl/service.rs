@@ -50,8 +50,10 @@ impl ServiceCommand {
             }
             for value in flags.get_raw(id).into_iter().flatten() {
                 match argument.get_long() {
-                    Some(flag) => options.push(format!("--{flag}={}", value.display())),
-                    None => words.push(value.display().to_string()),
+                    Some(flag) if flag != "service" => {
+                        options.push(format!("--{flag}={}", value.display()))
+                    }
+                    _ => words.push(value.display().to_string()),
                 }
             }
         }

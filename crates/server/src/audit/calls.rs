@@ -135,7 +135,7 @@ impl Server {
         }
     }
 
-    fn audit_refusal(
+    pub(super) fn audit_refusal(
         &self,
         caller: &Caller,
         action: &str,

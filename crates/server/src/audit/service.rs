@@ -18,7 +18,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tonic::Status;
 
 use super::recorder::Recorder;
-use crate::{auth::Caller, server::Server};
+use crate::{auth::Caller, error::to_status, server::Server};
 
 /// Peer method that answers a query with the records of one member, both as JSON.
 const SEARCH: u32 = CUSTOM_METHOD_MIN + 30;
@@ -26,7 +26,7 @@ const SEARCH: u32 = CUSTOM_METHOD_MIN + 30;
 /// How long a search waits for a member. It is shorter than the timeout of Catena's client.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(8);
 
-const OFF: &str = "its audit log is off; --audit-log-dir turns it on";
+const OFF: &str = "its audit log is off; --audit-log-dir or `catena cluster update` turns it on";
 
 impl Server {
     /// Handles a call of the method with this path.
@@ -68,7 +68,18 @@ impl Server {
             range_end: Bytes::from_static(b"\0"),
             ..pb::RangeRequest::default()
         };
-        self.authorize(caller, Operation::Range(&all_keys)).await?;
+        // `authorize` would record a refusal as one for every key.
+        let identity = self.authorize(caller, Operation::Inspect).await;
+        let operation = Operation::Range(&all_keys);
+        identity
+            .and_then(|identity| {
+                self.reader
+                    .authorize(&identity, operation)
+                    .map_err(to_status)
+            })
+            .inspect_err(|refusal| {
+                self.audit_refusal(caller, "audit-search", (&[], &[]), refusal)
+            })?;
         if query.limit > RECORDS_MAX {
             let text = format!("a search returns at most {RECORDS_MAX} records");
             return Err(Status::invalid_argument(text));

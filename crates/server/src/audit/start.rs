@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use super::AuditConfig;
 use crate::{ServerConfig, StartError, metrics::ServerMetrics};
 
-/// An empty file in the data directory. It exists if the last start had an audit log.
+/// A file in the data directory with the path of the audit log, if the last start had one.
 const MARKER: &str = "member/audited";
 
 /// A search keeps a core busy, so further ones wait.
@@ -30,9 +30,8 @@ impl Audit {
         (member_id, is_new): (u64, bool),
     ) -> Result<Option<Self>, StartError> {
         let marker = server.data_dir.join(MARKER);
-        let was_on = marker.exists();
         let Some(config) = config else {
-            if was_on {
+            if marker.exists() {
                 fs::remove_file(&marker).map_err(failure_at(&marker))?;
             }
             return Ok(None);
@@ -44,9 +43,12 @@ impl Audit {
             lost_records: metrics.audit_records_lost.clone(),
         };
         let log = Log::open(options).map_err(failure_at(&config.dir))?;
+        let dir = config.dir.canonicalize().map_err(failure_at(&config.dir))?;
+        let dir = dir.as_os_str().as_encoded_bytes();
+        let was_on = fs::read(&marker).is_ok_and(|last| last == dir);
         log.start(member_id, (!is_new).then_some(was_on))
             .map_err(failure_at(&config.dir))?;
-        fs::write(&marker, "").map_err(failure_at(&marker))?;
+        fs::write(&marker, dir).map_err(failure_at(&marker))?;
         Ok(Some(Self {
             log: Arc::new(log),
             config: config.clone(),

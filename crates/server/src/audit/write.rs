@@ -12,7 +12,7 @@ use catena_api::{
     },
 };
 use catena_audit::{Outcome, Record, key_text};
-use catena_store::{AuthChange, Identity, Request};
+use catena_store::{AuthChange, Identity, Operation, Request};
 use tonic::Status;
 
 use super::recorder::{Recorder, abandoned, outcome, with_result};
@@ -155,7 +155,9 @@ impl<'a> AuditedWrite<'a> {
                 ..base.clone()
             });
         };
-        let keys = keys.filter(|write| base.result == Outcome::Refused || !self.is_routine(write));
+        let keys = keys.filter(|write| {
+            base.result == Outcome::Refused || !self.is_routine(write, base.revision)
+        });
         let mut others = Vec::new();
         for (index, write) in keys.enumerate() {
             // The size of a request limits its puts and its ranges.
@@ -177,7 +179,7 @@ impl<'a> AuditedWrite<'a> {
     }
 
     /// A client's explicit deletion, or its put without a lease, is never routine.
-    fn is_routine(&self, write: &KeyWrite<'_>) -> bool {
+    fn is_routine(&self, write: &KeyWrite<'_>, revision: Option<i64>) -> bool {
         let config = &self.recorder.audit.config;
         let is_own_service = self.recorder.is_internal() && !self.is_expiry;
         if config.records_routine || !(write.is_leased || is_own_service) {
@@ -186,7 +188,29 @@ impl<'a> AuditedWrite<'a> {
         // The registrations for go-zero and gRPC naming have no common prefix.
         let is_own_registration =
             is_own_service && write.is_leased && self.recorder.caller.actor.is_none();
-        is_own_registration || config.has_routine_prefix(write.key)
+        is_own_registration
+            || (config.has_routine_prefix(write.key) && !self.is_intervention(write, revision))
+    }
+
+    /// Whether an administrator revokes a lease, or a client attaches a permanent key to one.
+    fn is_intervention(&self, write: &KeyWrite<'_>, revision: Option<i64>) -> bool {
+        let reader = &self.recorder.server.reader;
+        match (&self.request, &self.recorder.identity, revision) {
+            _ if self.recorder.is_internal() => false,
+            (Request::LeaseRevoke(_), Some(identity), _) => {
+                reader.is_auth_enabled()
+                    && reader.authorize(identity, Operation::Administer).is_ok()
+            }
+            (Request::Put(_) | Request::Txn(_), _, Some(revision)) => {
+                let before = reader.range(&pb::RangeRequest {
+                    key: write.key.to_vec().into(),
+                    revision: revision - 1,
+                    ..pb::RangeRequest::default()
+                });
+                before.is_ok_and(|(found, _)| found.kvs.iter().any(|kv| kv.view().lease == 0))
+            }
+            _ => false,
+        }
     }
 
     /// Records a command that changes something else than keys.

@@ -92,6 +92,16 @@ async fn the_end_of_a_lease_is_recorded_except_for_registrations() {
 }
 
 #[tokio::test]
+async fn a_lease_for_a_permanent_key_is_no_routine() {
+    let (_dir, _fixture, kv) = start().await;
+    kv.put(request::put("/services/a", "")).await.unwrap();
+    for lease in [1, 2] {
+        assert!(put_leased(&kv, &["/services/a"], lease, 600).await);
+    }
+    assert_eq!(lines(&kv, "/").await, ["put /services/a ok"; 2]);
+}
+
+#[tokio::test]
 async fn the_last_key_of_a_large_deletion_is_found() {
     let (_dir, _fixture, kv) = start().await;
     for group in 10..21 {

@@ -4,6 +4,7 @@ use catena_api::inventory::{
     AddStockRequest, GetProductRequest, ListProductsRequest, ListProductsResponse, Product,
     PutProductRequest, inventory_server::Inventory,
 };
+use catena_app::audit::note_change;
 use catena_data::{Database, FromRow, Row, row, values};
 use catena_middleware::{
     Error, Reason, Result,
@@ -104,6 +105,7 @@ impl Inventory for Products {
                 price_cents,
             },
         ) = split(request);
+        note_change("product-put", &sku);
         self.callers.require_admin(&call)?;
         let mut checker = Checker::new();
         check_sku(&mut checker, "sku", &sku);
@@ -125,6 +127,7 @@ impl Inventory for Products {
 
     async fn add_stock(&self, request: Request<AddStockRequest>) -> RpcResult<Product> {
         let (call, AddStockRequest { sku, quantity }) = split(request);
+        note_change("stock-add", &sku);
         self.callers.require_admin(&call)?;
         let mut checker = Checker::new();
         check_sku(&mut checker, "sku", &sku);

@@ -1,6 +1,7 @@
 //! [`Balances`]: the gRPC service `catena.payment.v1.Payments`.
 
 use catena_api::payment::{Balance, DepositRequest, GetBalanceRequest, payments_server::Payments};
+use catena_app::audit::note_change;
 use catena_data::{Database, values};
 use catena_middleware::{
     Error, Reason, Result,
@@ -45,6 +46,7 @@ impl Payments for Balances {
 
     async fn deposit(&self, request: Request<DepositRequest>) -> RpcResult<Balance> {
         let (call, DepositRequest { user, cents }) = split(request);
+        note_change("balance-deposit", &user);
         self.callers.require_admin(&call)?;
         let (user, mut checker) = (self.callers.user(&call, &user).await?, Checker::new());
         checker.integer(&CENTS, cents);

@@ -1,6 +1,7 @@
 //! [`UserStore`]: users in a database, and the rules for them. All interfaces of the service use
 //! it.
 
+use catena_app::audit::note_change;
 use catena_data::{Admission, Database, OpenError, row};
 use catena_middleware::{
     error::{Error, Result},
@@ -137,18 +138,21 @@ impl UserStore {
 
     /// Replaces all fields of a user.
     pub async fn update(&self, id: i64, input: UserFields) -> Result<User> {
+        note_change("users-update", &id.to_string());
         let user = self.check(input)?;
         call_table!(self.update(id, user.into()), UPDATE)?.ok_or_else(not_found)
     }
 
     /// Changes some fields of a user.
     pub async fn patch(&self, id: i64, patch: UserPatch) -> Result<User> {
+        note_change("users-update", &id.to_string());
         let changes = self.check_patch(patch)?;
         call_table!(self.update(id, changes), UPDATE)?.ok_or_else(not_found)
     }
 
     /// Deletes a user. The id is not reused.
     pub async fn delete(&self, id: i64) -> Result<()> {
+        note_change("users-delete", &id.to_string());
         let has_existed = call_table!(self.delete(id), DELETE)?;
         has_existed.then_some(()).ok_or_else(not_found)
     }
