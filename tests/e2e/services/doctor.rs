@@ -66,9 +66,10 @@ async fn each_fault_is_reported_with_its_remedy(f: &Fixture<'_>) -> Result<()> {
             "set a writable directory",
         ),
     ] {
-        let output = catena()?
-            .run(&[&healthy_args[..], &[fault]].concat())?
-            .err()?;
+        let mut args = healthy_args.clone();
+        args.retain(|arg| arg.split('=').next() != fault.split('=').next());
+        args.push(fault);
+        let output = catena()?.run(&args)?.err()?;
         ensure!(
             output.contains("FAIL") && output.contains(remedy),
             "{fault}: {output}"
