@@ -439,7 +439,7 @@ mod tests {
             r#"[{"path": "/a", "hosts": []}]"#,
             r#"[{"path": "/a", "hosts": null}]"#,
             r#"[{"path": "/a", "hosts": "a.test:80"}]"#,
-            r#"[{"path": "/a", "hosts": "a.test,b.test"}]"#,
+            r#"[{"path": "/a", "hosts": "a.test;b.test"}]"#,
             r#"[{"path": "/a", "hosts": "shop.*"}]"#,
             r#"[{"path": "/a", "hosts": ["a", "b"]}, {"path": "/a", "host": "B"}]"#,
             r#"[{"path": "/a", "methods": ["G T"]}]"#,
