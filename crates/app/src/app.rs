@@ -11,7 +11,7 @@ use catena_middleware::{
     admit::host::Hosts,
     chain::ChainService,
     observe::RequestMetrics,
-    serve::{ConnectionLimits, ServerHandle, ServerTls, Threads, serve_on},
+    serve::{ConnectionLimits, ServeOptions, ServerHandle, ServerTls, Threads, serve_on},
 };
 use catena_registry::{
     Endpoint, Instance, RegisterOptions, Registry, RegistryOptions, Scheme, ServiceName, channel,
@@ -189,7 +189,14 @@ impl App {
                 process.hosts = Hosts::Any;
                 (Some(tls), None)
             }
-            None => self.inner.settings.tls.server(service.tls.take())?.unzip(),
+            None => {
+                let more = service.more_certificates.clone();
+                self.inner
+                    .settings
+                    .tls
+                    .server(service.tls.take(), more)?
+                    .unzip()
+            }
         };
         let listen = service.listen.as_ref();
         let listen = listen.unwrap_or(&self.inner.settings.listen);
@@ -224,7 +231,7 @@ impl App {
         };
         // The id contains the port, so it is not known earlier. New connections wait meanwhile.
         self.start_authentication(&id).await?;
-        let (limits, threads) = (service.connection_limits, service.threads);
+        let (limits, options) = (service.connection_limits, service.serve_options());
         let before_serving = service.before_serving.take();
         service.gate.get_or_insert_with(|| self.inner.gate.clone());
         let tracer = match service.is_traced {
@@ -234,7 +241,7 @@ impl App {
         tracer.set_instance(&id);
         self.start_exporter()?;
         if let Some(files) = tls_files {
-            self.inner.resources.add_certificate(&service.name, files);
+            self.inner.resources.add_certificates(&service.name, files);
         }
         let quiet_paths = service.quiet_paths;
         let started = RunningService {
@@ -249,13 +256,29 @@ impl App {
         if let Some(prepare) = before_serving {
             prepare(started.clone()).await;
         }
-        let handle = serve_routes(threads, listener, started.routes.clone(), limits, tls)?;
+        let handle = serve_routes(options, listener, started.routes.clone(), limits, tls)?;
         let mut running = self.inner.running.lock();
         running.listeners.push(handle);
         running
             .registrations
             .extend(registrant.map(Registrant::start));
         Ok(started)
+    }
+
+    /// Serves routes without TLS, authentication and `/metrics`, until the process stops.
+    #[doc(hidden)]
+    pub async fn serve_plain(
+        &self,
+        address: &str,
+        flag: &str,
+        routes: ChainService<axum::Router>,
+        limits: ConnectionLimits,
+    ) -> Result<(), StartError> {
+        let listener = self.listen(address, flag, false).await?;
+        let routes = routes.with_trusted_proxies(self.inner.settings.trusted_proxies.clone());
+        let handle = serve_routes(Threads::Shared.into(), listener, routes, limits, None)?;
+        self.inner.running.lock().listeners.push(handle);
+        Ok(())
     }
 
     /// Listens on an address. If other machines can reach it, the mesh, authentication or
@@ -537,13 +560,13 @@ impl std::fmt::Debug for App {
 /// Serves routes. This function is not generic, so the server is compiled once, in this crate, and
 /// not in every program.
 fn serve_routes(
-    threads: Threads,
+    options: ServeOptions,
     listener: TcpListener,
     routes: ChainService<axum::Router>,
     limits: ConnectionLimits,
     tls: Option<ServerTls>,
 ) -> std::io::Result<ServerHandle> {
-    serve_on(threads, listener, routes, limits, tls)
+    serve_on(options, listener, routes, limits, tls)
 }
 
 /// The error for an address that other machines can reach without authentication.

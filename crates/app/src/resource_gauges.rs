@@ -15,12 +15,12 @@ pub(crate) struct ResourceGauges(Arc<Mutex<Resources>>);
 
 #[derive(Default)]
 struct Resources {
-    certificates: Vec<(String, ServerTlsFiles)>,
+    certificates: Vec<(String, Vec<ServerTlsFiles>)>,
     directories: Vec<(String, PathBuf)>,
 }
 
 impl ResourceGauges {
-    pub(crate) fn add_certificate(&self, service: &str, files: ServerTlsFiles) {
+    pub(crate) fn add_certificates(&self, service: &str, files: Vec<ServerTlsFiles>) {
         self.0.lock().certificates.push((service.to_owned(), files));
     }
 
@@ -39,7 +39,8 @@ impl ResourceGauges {
         let resources = self.0.lock();
         let (mut expiries, mut free, mut sizes) = (Vec::new(), Vec::new(), Vec::new());
         for (service, files) in &resources.certificates {
-            expiries.extend(files.expiry().map(|time| ([("service", &**service)], time)));
+            let earliest = files.iter().filter_map(ServerTlsFiles::expiry).min();
+            expiries.extend(earliest.map(|time| ([("service", &**service)], time)));
         }
         for (service, directory) in &resources.directories {
             if let Ok(disk) = rustix::fs::statvfs(directory) {

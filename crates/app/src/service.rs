@@ -10,7 +10,8 @@ use catena_middleware::{
     chain::{ChainService, FindRules, RequestHandler},
     compression::Compression,
     cors::Cors,
-    serve::{ConnectionLimits, ServerTlsFiles, Threads},
+    observe::AccessLog,
+    serve::{ConnectionLimits, MoreCertificates, ServeOptions, ServerTlsFiles, Threads},
 };
 use catena_registry::{Layout, Scheme};
 use futures_util::future::BoxFuture;
@@ -48,8 +49,10 @@ pub struct Service {
     compression: Option<Compression>,
     find_rules: Option<FindRules>,
     pub(crate) connection_limits: ConnectionLimits,
-    pub(crate) threads: Threads,
+    threads: Threads,
     pub(crate) tls: Option<ServerTlsFiles>,
+    pub(crate) more_certificates: MoreCertificates,
+    access_log: Option<AccessLog>,
     pub(crate) listen: Option<String>,
     /// The flag that sets the address, for error messages.
     pub(crate) listen_flag: &'static str,
@@ -98,6 +101,8 @@ impl Service {
             connection_limits: ConnectionLimits::HTTP,
             threads: Threads::Shared,
             tls: None,
+            more_certificates: MoreCertificates::default(),
+            access_log: None,
             listen: None,
             listen_flag: "--listen",
             should_register: true,
@@ -282,6 +287,30 @@ impl Service {
         self
     }
 
+    /// Adds certificates for further names. The service then accepts only TLS.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn more_certificates(mut self, certificates: MoreCertificates) -> Self {
+        self.more_certificates = certificates;
+        self
+    }
+
+    /// Sets the access log of a gateway.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn access_log(mut self, log: Option<AccessLog>) -> Self {
+        self.access_log = log;
+        self
+    }
+
+    pub(crate) fn serve_options(&self) -> ServeOptions {
+        // The clients of a gateway can be on slow networks.
+        ServeOptions {
+            threads: self.threads,
+            sends_pings: self.find_rules.is_none(),
+        }
+    }
+
     /// Sets the address to listen on, `host:port`. `flag` is the flag of the program that sets it,
     /// such as `--shop-listen`. Error messages name it, and `--shop-advertise` for the address that
     /// callers use.
@@ -410,7 +439,7 @@ impl Service {
             visitors: self.visitors,
             reporter: self.reporter,
         };
-        let service = chain.layer(Router::new());
+        let service = chain.layer(Router::new()).with_access_log(self.access_log);
         let service = service.with_handler(dispatcher.into_handler());
         let service = service.with_trusted_proxies(process.trusted_proxies.clone());
         Ok(service.with_cors(self.cors).with_rules(self.find_rules))

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use catena_middleware::serve::{ServerTls, ServerTlsFiles};
+use catena_middleware::serve::{MoreCertificates, ServerTls, ServerTlsFiles};
 use catena_registry::channel::{ChannelOptions, Identity, Roots, TlsOptions};
 
 use crate::StartError;
@@ -52,14 +52,18 @@ impl TlsSettings {
     pub(crate) fn server(
         &self,
         own: Option<ServerTlsFiles>,
-    ) -> Result<Option<(ServerTls, ServerTlsFiles)>, StartError> {
+        more: MoreCertificates,
+    ) -> Result<Option<(ServerTls, Vec<ServerTlsFiles>)>, StartError> {
         let files = match own {
             Some(files) => Some(files),
             None => self.server_files()?,
         };
-        let tls = files
-            .map(|files| ServerTls::open(files.clone()).map(|tls| (tls, files)))
-            .transpose();
+        let files = Vec::from_iter(files.into_iter().chain(more.files));
+        if files.is_empty() && more.hosts.is_none() {
+            return Ok(None);
+        }
+        let tls = ServerTls::open_all(files.clone(), more.hosts.unwrap_or_default());
+        let tls = tls.map(|tls| Some((tls, files)));
         tls.map_err(|error| StartError::Setting(format!("cannot serve with TLS: {error}")))
     }
 

@@ -2,17 +2,21 @@
 
 use std::{
     fmt,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
 };
 
 use axum::extract::FromRequestParts;
 use catena_middleware::Error;
-use http::{Extensions, request::Parts};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, request::Parts};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::{
     AUTH_NOT_CONFIGURED, TOKEN_MISSING,
     revocations::{RevocationId, Stamp},
 };
+
+/// Servers trim spaces, so `alice ` would become `alice` without its encoding.
+const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// Who sent a request, according to its token.
 ///
@@ -24,6 +28,7 @@ pub struct Identity(Arc<Shared>);
 struct Shared {
     claims: VerifiedClaims,
     unrevoked_in: AtomicU64,
+    headers: OnceLock<Vec<(HeaderName, HeaderValue)>>,
 }
 
 impl PartialEq for Identity {
@@ -67,6 +72,7 @@ impl Identity {
         Self(Arc::new(Shared {
             claims,
             unrevoked_in: AtomicU64::new(0),
+            headers: OnceLock::new(),
         }))
     }
 
@@ -104,6 +110,29 @@ impl Identity {
     /// Whether the token has a scope.
     pub fn has_scope(&self, scope: &str) -> bool {
         self.claims().scopes.iter().any(|found| found == scope)
+    }
+
+    /// Sets the headers that name the user to a service behind a gateway.
+    #[doc(hidden)]
+    pub fn set_headers(&self, headers: &mut HeaderMap) {
+        for (name, value) in self.0.headers.get_or_init(|| self.encode_headers()) {
+            headers.insert(name, value.clone());
+        }
+    }
+
+    fn encode_headers(&self) -> Vec<(HeaderName, HeaderValue)> {
+        let encode = |text: &str| utf8_percent_encode(text, ENCODED).to_string();
+        let scopes = Vec::from_iter(self.scopes().iter().map(|scope| encode(scope)));
+        let texts = [
+            ("x-user-id", encode(self.subject())),
+            ("x-user-issuer", encode(self.issuer())),
+            ("x-user-scopes", scopes.join(" ")),
+        ];
+        let headers = texts.map(|(name, text)| {
+            let value = HeaderValue::try_from(text).expect("the text is printable ASCII");
+            (HeaderName::from_static(name), value)
+        });
+        headers.into()
     }
 
     /// All ways to revoke the token.

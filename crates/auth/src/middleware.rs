@@ -170,6 +170,7 @@ impl AuthMiddleware {
         }
         let token = SentToken::of(request)?;
         let identity = self.authenticator.verify(token.text).await?;
+        RequestContext::at_gateway(|request| request.set_user(identity.subject()));
         requirement.check(&identity)?;
         if let (Some(context), Some(value)) = (RequestContext::current(), token.authorization()) {
             context.set_authorization(value);
@@ -244,7 +245,7 @@ impl<'a> SentToken<'a> {
     }
 }
 
-/// The token in the query of a WebSocket or of an event stream. Queries are not logged.
+/// The token in the query of a WebSocket or of an event stream. The access log hides it.
 fn token_in_query(request: &Request<Body>) -> Option<&str> {
     let accepted = request.headers().get(header::ACCEPT);
     let is_event_stream =

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use catena_app::module::Module;
+use catena_app::module::{Module, Offer, Values};
 use catena_ctl::modules::install;
 pub(crate) use catena_ctl::modules::names;
 
@@ -33,7 +33,17 @@ pub(crate) fn all() -> &'static [&'static dyn Module] {
     install(MODULES, &[])
 }
 
-/// The services that `catena up` and `catena dev` run.
+/// The services that `catena up` and `catena dev` start with these settings.
+pub(crate) fn started(values: &Values) -> Vec<&'static dyn Module> {
+    let offer = Offer::of(values);
+    local()
+        .iter()
+        .copied()
+        .filter(|module| !offer.omits(*module))
+        .collect()
+}
+
+/// The services that `catena up` and `catena dev` can run.
 pub(crate) fn local() -> &'static [&'static dyn Module] {
     static LOCAL: OnceLock<Vec<&'static dyn Module>> = OnceLock::new();
     LOCAL.get_or_init(|| all().iter().copied().filter(|it| it.is_local()).collect())

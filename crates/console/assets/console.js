@@ -11,6 +11,7 @@ const edited = new WeakSet();
 /** The change whose preview is open. @type {{form: HTMLFormElement, fields: object} | undefined} */
 let pending;
 let toastTimer = 0;
+let openedCause = "";
 
 /** @param {string} id */
 function byId(id) {
@@ -109,6 +110,52 @@ async function refresh() {
   if (!main) return;
   document.title = page.title;
   update(byId("main"), main);
+  numberLines();
+  openCause();
+}
+
+/** The editor of a document, if the page has one. */
+function findEditor() {
+  const [text, gutter] = [document.querySelector(".lines textarea"), document.querySelector(".gutter")];
+  return text instanceof HTMLTextAreaElement && gutter ? { text, gutter } : undefined;
+}
+
+/** Shows the numbers of the editor's lines, and marks the line of an error. */
+function numberLines() {
+  const editor = findEditor();
+  if (!editor) return;
+  const numbers = editor.text.value.split("\n").map((_, index) => `${index + 1}\n`);
+  const failed = Math.min(Number(document.querySelector("#line-error [data-line]")?.getAttribute("data-line") ?? 0), numbers.length);
+  const mark = Object.assign(document.createElement("mark"), { textContent: numbers[failed - 1] ?? "" });
+  editor.gutter.replaceChildren(numbers.slice(0, Math.max(failed - 1, 0)).join(""), mark, numbers.slice(failed).join(""));
+  editor.gutter.scrollTop = editor.text.scrollTop;
+}
+
+/**
+ * Shows an error at its line of the editor. Returns false if it has no line.
+ * @param {HTMLElement} content
+ */
+function showAtLine(content) {
+  const [editor, problem] = [findEditor(), content.querySelector("[data-line]")];
+  if (!editor) return false;
+  byId("line-error").replaceChildren(...(problem ? [problem] : []));
+  numberLines();
+  if (!problem) return false;
+  const before = editor.text.value.split("\n").slice(0, Number(problem.getAttribute("data-line")) - 1);
+  const start = before.join("").length + before.length;
+  editor.text.setSelectionRange(start, start);
+  editor.text.focus();
+  editor.text.scrollTop = (editor.gutter.querySelector("mark")?.offsetTop ?? 0) - editor.text.clientHeight / 2;
+  return true;
+}
+
+/** Opens the span that has caused the failure of a trace, unless a link names another span. */
+function openCause() {
+  const span = document.getElementById(document.getElementById("cause")?.dataset.span ?? "");
+  if (!(span instanceof HTMLDetailsElement) || span.id === openedCause || location.hash) return;
+  openedCause = span.id;
+  span.open = true;
+  span.scrollIntoView({ block: "center" });
 }
 
 async function keepFresh() {
@@ -161,6 +208,7 @@ async function submit(form, button) {
   const { ok, content } = await request(path, fields);
   if (path === "sign-out" || (ok && path === "sign-in")) return location.reload();
   if (content.querySelector("[data-response]")) return showResponse(content);
+  if (form.querySelector(".lines") && showAtLine(content)) return;
   pending = { form, fields };
   showInDialog(content);
 }
@@ -213,7 +261,18 @@ document.addEventListener("formdata", (event) => {
 document.addEventListener("input", ({ target }) => {
   const form = target instanceof Element && target.closest("form");
   if (form) edited.add(form);
+  numberLines();
 });
+
+// `scroll` does not bubble.
+document.addEventListener(
+  "scroll",
+  () => {
+    const editor = findEditor();
+    if (editor) editor.gutter.scrollTop = editor.text.scrollTop;
+  },
+  true,
+);
 
 document.addEventListener("click", ({ target }) => {
   if (!(target instanceof HTMLButtonElement)) return;
@@ -243,4 +302,6 @@ document.addEventListener("keydown", (event) => {
 });
 
 localizeTimes(document);
+numberLines();
+openCause();
 void keepFresh();

@@ -49,6 +49,10 @@ impl Module for ConsoleModule {
         "Console"
     }
 
+    fn serves_grpc(&self) -> bool {
+        false
+    }
+
     fn serves(&self) -> &'static str {
         "/console/, /readyz, /metrics"
     }

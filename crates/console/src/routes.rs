@@ -97,7 +97,11 @@ async fn read(
     let params = Params::of_query(&query.unwrap_or_default());
     let mut cookies = Cookies::of(&headers);
     let user = session::user(&console, &headers, &mut cookies).await;
+    let has_orders = user.is_ok() && console.store.has_orders().await;
     let page = match &user {
+        Ok(_) if pages::section(&name) == "orders" && !has_orders => {
+            pages::Page::of_error(&not_found(&name))
+        }
         Ok(_) if name == "span" => {
             return cookies.add_to(fragment(pages::span(&console, &params).await));
         }
@@ -109,6 +113,7 @@ async fn read(
         user: user.as_ref().ok(),
         theme: session::cookie(&headers, "catena_theme").unwrap_or_default(),
         has_quorum: console.store.has_quorum(),
+        has_orders,
         search: params.text("q"),
     };
     cookies.add_to(html(page.status, frame.around(&page)))

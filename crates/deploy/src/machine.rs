@@ -1,7 +1,7 @@
 //! The settings and the systemd unit of a machine.
 
 use anyhow::{Result, anyhow};
-use catena_app::module::{Placement, QUEUE_URL, toml_text};
+use catena_app::module::{Module, Offer, Placement, QUEUE_URL, toml_text};
 
 use super::{
     authority::{CA, Holder, MEMBER_NAME},
@@ -108,6 +108,12 @@ pub(crate) fn settings(
             _ => {}
         }
     }
+    if runs("gateway") {
+        all.set(
+            Offer::SETTING,
+            Offer::text_for(&running_anywhere(description)?),
+        );
+    }
     if let (true, Some(port)) = (runs("console") && runs("gateway"), port("gateway")) {
         all.set("console.gateway", host.url(port));
         if overrides.text("gateway.tls-cert").is_none() {
@@ -117,6 +123,17 @@ pub(crate) fn settings(
     let mut all = all.with(overrides).without_empty();
     all.set(SERVICES, services);
     Ok(all)
+}
+
+/// The built-in services of all machines.
+pub(crate) fn running_anywhere(description: &Description) -> Result<Vec<&'static dyn Module>> {
+    let mut names = Vec::new();
+    for host in &description.hosts {
+        names.extend(services(description, host, &description.overrides(host))?);
+    }
+    let mut running = modules::all().to_vec();
+    running.retain(|module| names.iter().any(|name| name == module.name()));
+    Ok(running)
 }
 
 /// The listed or the standard services, and the order chain if it runs on this machine.

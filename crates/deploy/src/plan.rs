@@ -89,7 +89,15 @@ impl<'a> Plan<'a> {
             });
         }
         let (endpoints, namespace) = (endpoints(&description.hosts), description.namespace());
+        let running = machine::running_anywhere(&description)?;
         for program in &description.programs {
+            let name = &program.name;
+            anyhow::ensure!(
+                running
+                    .iter()
+                    .all(|module| module.registered_name() != name),
+                "Catena itself uses the name {name}: choose another one for the program, or remove it from `services`"
+            );
             folders.push(Folder {
                 path: directory.path.join(PROGRAMS).join(program.folder()?),
                 host: program.host()?,

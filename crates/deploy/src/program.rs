@@ -69,7 +69,10 @@ impl Program {
             "the name {name} is too long for a user of the system: it may have {NAME_BYTES_MAX} characters"
         );
         // Built-in services have more rights in the store.
-        let mut built_in = modules::all().iter();
+        // `user` and `chat` are free if the cluster does not run them, which the plan checks.
+        let mut built_in = modules::all()
+            .iter()
+            .filter(|it| !it.has_routes() || it.name() != it.registered_name());
         ensure!(
             built_in.all(|it| it.registered_name() != name) && name != "member",
             "Catena itself uses the name {name}: choose another one for the program"

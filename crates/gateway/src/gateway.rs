@@ -98,6 +98,15 @@ async fn keep_unchanged(response: Response) -> (Extension<ForwardedResponse>, Re
 /// routes, and `live` are the features that configuration documents can change. With `live`, it
 /// must be called within a tokio runtime.
 pub fn definition(users: UserClient, more: Router, live: Option<LiveFeatures>) -> Service {
+    definition_of(Some(users), more, live)
+}
+
+/// Like [`definition`], for a gateway that may lack the routes of the user service.
+pub(crate) fn definition_of(
+    users: Option<UserClient>,
+    more: Router,
+    live: Option<LiveFeatures>,
+) -> Service {
     let more = match &live {
         Some(live) => {
             let more = more.merge(live.jobs.router());
@@ -106,7 +115,7 @@ pub fn definition(users: UserClient, more: Router, live: Option<LiveFeatures>) -
         }
         None => more,
     };
-    let router: Router = routes::router().with_state(users).merge(more);
+    let router: Router = routes::router(users).merge(more);
     let finder = route_finder(router.clone());
     if let Some(live) = &live {
         live.routing.served.get_or_init(|| served_groups(&finder));

@@ -7,6 +7,7 @@
 //! | how configured routes pass requests on to other services | [`routing`] |
 //! | how a built-in service declares its routes | [`LiveFeatures::serve_annotated`] |
 //! | how the gateway is built | [`definition`] |
+//! | which certificates it presents, and how it redirects to HTTPS | `https/` |
 //! | how requests are parsed and validated | [`extract`] |
 //! | how idempotency keys work | `idempotency/` |
 //! | how requests run in the background | `jobs/` |
@@ -29,6 +30,7 @@ pub mod config_api;
 mod deprecated;
 mod digest;
 mod gateway;
+mod https;
 mod idempotency;
 mod invalid;
 mod jobs;
@@ -37,8 +39,10 @@ mod module;
 pub mod nacos;
 mod page;
 pub mod policies;
+mod readiness;
 pub mod routes;
 pub mod routing;
+mod settings;
 pub mod transcode;
 mod user_client;
 pub mod web;
@@ -49,6 +53,8 @@ pub use catena_middleware::extract;
 #[allow(deprecated, reason = "old names still compile")]
 pub use deprecated::{UserCalls, balanced};
 pub use gateway::{Gateway, GatewayOptions, MIDDLEWARE, definition};
+#[doc(hidden)]
+pub use https::redirect_address;
 pub use live::{LiveFeatureSettings, LiveFeatures};
 #[doc(hidden)]
 pub use module::GatewayModule;

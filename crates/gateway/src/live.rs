@@ -18,7 +18,7 @@ use crate::{
     idempotency::{self, IdempotencyKeys},
     jobs::{self, Jobs},
     policies::{Policies, PolicySettings},
-    routing::{self, Routing, RoutingSettings},
+    routing::{self, RouteOptions, Routing, RoutingSettings},
     transcode::own_paths,
     web::{Web, WebSettings},
 };
@@ -66,7 +66,8 @@ impl LiveFeatures {
     /// their shared rate limits is used, so all of them must use the same Redis.
     pub fn with_redis(app: &App, redis: Option<Redis>) -> Self {
         let transcoder = Transcoder::new(app);
-        let routing = Routing::new(app, transcoder.clone());
+        let web = Web::new();
+        let routing = Routing::new(app, transcoder.clone(), web.compression.clone());
         Self {
             app: app.clone(),
             idempotency_keys: IdempotencyKeys::new(app),
@@ -74,7 +75,7 @@ impl LiveFeatures {
             routing,
             transcoder,
             policies: Policies::new(app, redis),
-            web: Web::new(),
+            web,
         }
     }
 
@@ -99,9 +100,13 @@ impl LiveFeatures {
 
     /// Uses these settings from the next request on. Jobs run only after the first call.
     pub fn apply(&self, settings: &LiveFeatureSettings) {
+        self.apply_with(settings, RouteOptions::default());
+    }
+
+    pub(crate) fn apply_with(&self, settings: &LiveFeatureSettings, options: RouteOptions) {
         self.transcoder
             .set_descriptor_sets(&settings.descriptor_sets);
-        self.routing.apply(&settings.routes);
+        self.routing.apply(&settings.routes, options);
         self.app.set_upstreams(&settings.upstreams);
         self.policies.apply(&settings.policies);
         self.web.apply(&settings.web);

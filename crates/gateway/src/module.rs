@@ -1,109 +1,41 @@
 //! The gateway as a part of the `catena` program.
 
-use std::{ops::RangeInclusive, time::Duration};
-
 use axum::Router;
 use catena_api::{example::user_service_server::UserService, user::users_server::Users};
 use catena_app::{
-    App, Discovery, Outbound, RunningService, ServiceName, StartError, balanced_transport,
+    Outbound, RunningService, Settings, StartError, balanced_transport,
     module::{
         Context, DocumentResult, Examples, Key, KeyPrefix, KnownNames, Lookup, Module,
-        ModuleSettings, Names, PortFlag, Reader, TypedKey, global_store, parse,
+        ModuleSettings, Names, Offer, PortFlag, Reader, Values,
     },
 };
 use catena_config::ConfigCenter;
 use catena_middleware::{
-    Limits,
-    admit::{body::BodyLimits, target::HeadLimits},
-    serve::{ServerTls, ServerTlsFiles},
+    observe::{AccessFormat, AccessLog},
+    serve::Threads,
 };
 use catena_redis::{Redis, RedisUrl};
-use catena_registry::channel::Channel;
+use catena_telemetry::metrics::write_samples;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    LiveFeatureSettings, LiveFeatures, UserClient, chat, config_api, nacos,
+    LiveFeatureSettings, LiveFeatures, UserClient, chat, config_api,
+    gateway::definition_of,
+    https::{Certificates, redirect_address, redirect_service},
+    nacos, readiness,
     routes::{Group, auth, openapi, prometheus},
+    settings::{
+        ACCESS_LOG, ACCESS_LOG_FORMAT, CALL_TIMEOUT, GLOBAL_ENDPOINTS, NACOS, REDIS, REGION,
+        SETTINGS, connection_limits, head_limits, limits, route_options,
+    },
     transcode::{annotated_routes, own_paths},
 };
 
-const NAME: &str = "gateway";
+pub(crate) const NAME: &str = "gateway";
 
-/// How often a gateway that is not ready asks the store for instances of built-in services.
-const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The range of `body-bytes-max`. Each request can use this much memory.
-const BODY_BYTES: RangeInclusive<u64> = 1..=64 << 20;
-
-/// The range of `url-bytes-max`. The crate `http` parses no URL of 64 KiB or more.
-const URL_BYTES: RangeInclusive<u64> = 256..=65_000;
-
-/// The range of `header-bytes-max`. Each connection can use twice this much memory.
-const HEADER_BYTES: RangeInclusive<u64> = 1024..=1 << 20;
-
-/// The range of `headers-max`. hyper reserves room for this many headers for each request.
-const HEADERS: RangeInclusive<u64> = 16..=1000;
-
-/// The readiness check that fails until the gateway has something to pass requests on to.
-const DISCOVERY_CHECK: &str = "discovery";
-
-/// Interval between checks whether the user service has an instance.
-const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
-
-#[rustfmt::skip]
-const TLS_CERT: TypedKey<String> = Key::new("tls-cert", "FILE", "Certificate, in PEM format; the gateway then serves only HTTPS. A renewed certificate needs no restart").typed();
-#[rustfmt::skip]
-const TLS_KEY: TypedKey<String> = Key::new("tls-key", "FILE", "Key of the certificate in --gateway-tls-cert, in PEM format").typed();
-#[rustfmt::skip]
-const TLS_CLIENT_CA: TypedKey<String> = Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the authority in this file, in PEM format").typed();
-#[rustfmt::skip]
-const BODY_BYTES_MAX: TypedKey<u64> = Key::new("body-bytes-max", "BYTES", "Maximum size of a request body")
-    .default("1048576").parse(|text| parse::bytes(text, BODY_BYTES)).live().typed();
-#[rustfmt::skip]
-const BODY_IDLE: TypedKey<Duration> = Key::duration("body-idle", "10s", "Time limit for the next bytes of a request body to arrive").live().typed();
-#[rustfmt::skip]
-const URL_BYTES_MAX: TypedKey<usize> = Key::new("url-bytes-max", "BYTES", "Maximum size of the path and query of a request")
-    .default("8192").parse(|text| parse::bytes(text, URL_BYTES)).typed();
-#[rustfmt::skip]
-const HEADER_BYTES_MAX: TypedKey<usize> = Key::new("header-bytes-max", "BYTES", "Maximum size of all header names and values of a request together")
-    .default("16384").parse(|text| parse::bytes(text, HEADER_BYTES)).typed();
-#[rustfmt::skip]
-const HEADERS_MAX: TypedKey<usize> = Key::new("headers-max", "NUMBER", "Maximum number of headers of a request")
-    .default("100").parse(|text| parse::number(text, "a number of headers", HEADERS)).typed();
-#[rustfmt::skip]
-const REQUEST_TIMEOUT: TypedKey<Duration> = Key::duration("request-timeout", "3s", "Time limit for a request, except long polling, streams and configured routes").live().typed();
-#[rustfmt::skip]
-const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "2s", "Time limit for each call to the user service").live().typed();
-#[rustfmt::skip]
-const NACOS: TypedKey<bool> = Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients on the gateway's port, below /nacos, and by gRPC 1000 above that port").typed();
-#[rustfmt::skip]
-const NACOS_LISTEN: Key = Key::new("nacos-listen", "HOST:PORT", "Like --nacos, but at this address, and by gRPC 1000 above its port").parse(nacos::parse_address);
-#[rustfmt::skip]
-const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
-    .parse(redis_url).redact(catena_text::without_user).typed();
-#[rustfmt::skip]
-const REGION: TypedKey<Option<String>> = Key::new("region", "NAME", "Region in which this gateway runs; routes with single-writer need it").parse(global_store::region_name).typed();
-const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
-
-const SETTINGS: [Key; 15] = [
-    TLS_CERT.key,
-    TLS_KEY.key,
-    TLS_CLIENT_CA.key,
-    BODY_BYTES_MAX.key,
-    BODY_IDLE.key,
-    URL_BYTES_MAX.key,
-    HEADER_BYTES_MAX.key,
-    HEADERS_MAX.key,
-    REQUEST_TIMEOUT.key,
-    CALL_TIMEOUT.key,
-    NACOS.key,
-    NACOS_LISTEN,
-    REDIS.key,
-    REGION.key,
-    GLOBAL_ENDPOINTS.key,
-];
-
-const KEY_PREFIXES: [KeyPrefix; 4] = [
+const KEY_PREFIXES: [KeyPrefix; 6] = [
+    KeyPrefix::secret(catena_acme::KEY_ROOT),
+    KeyPrefix::visible(Offer::KEY_ROOT),
     KeyPrefix::secret("auth"),
     KeyPrefix::secret("idempotency"),
     KeyPrefix::secret("jobs"),
@@ -126,7 +58,7 @@ impl Module for GatewayModule {
     }
 
     fn serves(&self) -> &'static str {
-        "/ping, /user/{id}, /users, /chat, /v1/config/, /healthz, /readyz, /metrics"
+        "routes, /ping, /docs, /v1/config/, /healthz, /readyz, /metrics"
     }
 
     fn settings(&self) -> Vec<Key> {
@@ -142,13 +74,25 @@ impl Module for GatewayModule {
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
-        let opened = tls_files(settings)?.map(ServerTls::open).transpose();
-        opened.map_err(|error| format!("the gateway cannot serve HTTPS: {error}"))?;
+        if settings.get(&ACCESS_LOG).is_none() && settings.get(&ACCESS_LOG_FORMAT) != "json" {
+            return Err(
+                "--gateway-access-log-format needs --gateway-access-log, such as stdout".to_owned(),
+            );
+        }
         if settings.get(&REGION).is_some() != settings.get(&GLOBAL_ENDPOINTS).is_some() {
             let problem = "--gateway-region and --gateway-global-endpoints belong together: set both, or neither";
             return Err(problem.to_owned());
         }
         Ok(())
+    }
+
+    fn check_process(&self, values: &Values, process: &Settings) -> Result<(), String> {
+        let has_tls = !values.text("tls-cert").is_empty();
+        Certificates::check(
+            &ModuleSettings::of(self, values),
+            has_tls,
+            process.keyring(),
+        )
     }
 
     fn tables(&self) -> &'static [&'static str] {
@@ -204,10 +148,17 @@ impl Module for GatewayModule {
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
         head_limits(settings).set();
-        let has_routes = CancellationToken::new();
-        let (users, outbound) = user_client(context, has_routes.clone())?;
+        let (offer, has_routes) = (Offer::of(context.values()), CancellationToken::new());
+        context.spawn(offer.clone().record(app.kv(), app.namespace().to_owned()));
+        readiness::wait_for_upstreams(context, &offer, has_routes.clone())?;
+        let users = offer.has("user").then(|| user_client(context));
+        let (users, outbound) = users.transpose()?.unzip();
         let features = LiveFeatures::with_redis(app, connect_redis(context)?);
-        for module in context.modules() {
+        for module in context
+            .modules()
+            .iter()
+            .filter(|module| offer.has(module.name()))
+        {
             let (descriptors, services) = (module.descriptors(), module.grpc_services());
             let served = features.serve_annotated(module.registered_name(), descriptors, services);
             served.map_err(StartError::Setting)?;
@@ -219,35 +170,44 @@ impl Module for GatewayModule {
         let modules = context.modules().iter().map(|module| module.name());
         let nacos = nacos::Server::new(app, center.clone(), modules.collect());
         let routes = own_routes(context, &features, center, &nacos)?;
-        let tls = tls_files(settings).map_err(StartError::Setting)?;
-        let mut definition = crate::definition(users, routes, Some(features.clone()))
-            .threads(catena_middleware::serve::Threads::PerCore)
+        let certificates = Certificates::open(context)
+            .await
+            .map_err(StartError::Setting)?;
+        let access_log = open_access_log(context)?;
+        let mut definition = definition_of(users, routes, Some(features.clone()))
+            .threads(Threads::PerCore)
+            .connection_limits(connection_limits(settings))
             .limits(limits(settings))
             .without_time_limit(chat::PATH)
             .without_time_limit(prometheus::PATH)
             .without_time_limit(config_api::PREFIX)
             .without_time_limit(nacos::PREFIX)
-            .tls(tls.clone());
+            .access_log(access_log.clone());
         if settings.get(&NACOS) {
             definition = definition.checked_by_handlers(nacos::PREFIX);
         }
+        let for_hosts = certificates.clone();
         let served = context.serve_with_documents(
-            definition,
+            certificates.add_to(definition),
             Self::read_tables,
             move |running, documents| {
                 running.set_limits(limits(&documents.settings));
-                outbound.set_limit(documents.settings.get(&CALL_TIMEOUT));
-                features.apply(&documents.tables);
+                if let Some(outbound) = &outbound {
+                    outbound.set_limit(documents.settings.get(&CALL_TIMEOUT));
+                }
+                features.apply_with(&documents.tables, route_options(&documents.settings));
+                for_hosts.set_hosts(documents.tables.routes.hosts());
                 if !documents.tables.routes.rows().is_empty() {
                     has_routes.cancel();
                 }
             },
         );
         let running = served.await?;
+        serve_plain_http(context, &running, &certificates, access_log).await?;
         let ports = nacos::Ports {
             app,
             server: &nacos,
-            tls,
+            certificates: &certificates,
         };
         if let Some(address) = nacos::address(context.values()) {
             ports.serve_at(&address, limits(settings)).await?;
@@ -322,12 +282,23 @@ fn own_routes(
     nacos: &nacos::Server,
 ) -> Result<Router, StartError> {
     let app = context.app();
-    let chat_service =
-        balanced_transport(app.built_in_channel("chat")?, &Outbound::without_limit());
-    let mut groups = vec![Group::Config, Group::Chat, Group::Jobs];
-    let mut routes = config_api::router(center, app.closing())
-        .merge(prometheus::router(app.registry()))
-        .merge(chat::router(chat_service, app.closing()));
+    let offer = Offer::of(context.values());
+    let mut groups = vec![
+        Group::Process,
+        Group::Documentation,
+        Group::Config,
+        Group::Jobs,
+    ];
+    let mut routes =
+        config_api::router(center, app.closing()).merge(prometheus::router(app.registry()));
+    if offer.has("user") {
+        groups.push(Group::Users);
+    }
+    if offer.has("chat") {
+        let service = balanced_transport(app.built_in_channel("chat")?, &Outbound::without_limit());
+        groups.push(Group::Chat);
+        routes = routes.merge(chat::router(service, app.closing()));
+    }
     if context.settings.get(&NACOS) {
         groups.push(Group::Nacos);
         routes = routes.merge(nacos.router());
@@ -336,15 +307,15 @@ fn own_routes(
         groups.push(Group::Login);
         routes = routes.merge(auth::router(authenticator));
     }
-    Ok(routes.merge(openapi::router_with(&groups, features)))
+    Ok(routes.merge(openapi::router_of(
+        groups,
+        features.routing.annotated.clone(),
+    )))
 }
 
 /// The client of the user service in this process, or else of its instances in the registry, and
 /// the time limit of its calls.
-fn user_client(
-    context: &Context<'_>,
-    has_routes: CancellationToken,
-) -> Result<(UserClient, Outbound), StartError> {
+fn user_client(context: &Context<'_>) -> Result<(UserClient, Outbound), StartError> {
     let local = context.local::<dyn UserService>();
     if let Some((example, users)) = local.zip(context.local::<dyn Users>()) {
         let client = UserClient {
@@ -353,55 +324,9 @@ fn user_client(
         };
         return Ok((client, users.outbound));
     }
-    let (app, outbound) = (context.app(), Outbound::default());
-    let channel = app.built_in_channel("user")?;
-    let problem = "the gateway has no routes, and no instance of the service \"user\" is known yet: publish routes, or start one with \
-                   `catena run user`";
-    app.assign_check(DISCOVERY_CHECK, NAME);
-    app.health().set(DISCOVERY_CHECK, Err(problem.to_owned()));
-    let modules = context.modules().iter();
-    let routed = modules.filter(|module| !module.grpc_services().is_empty());
-    let routed = routed.map(|module| ServiceName::new(module.registered_name()));
-    context.spawn(pass_discovery_check(
-        app.clone(),
-        channel.clone(),
-        routed.collect::<Result<_, _>>()?,
-        has_routes,
-    ));
+    let (channel, outbound) = (context.app().built_in_channel("user")?, Outbound::default());
     let client = UserClient::remote(balanced_transport(channel, &outbound));
     Ok((client, outbound))
-}
-
-/// Waits for the first instance or route. If all of them leave later, the gateway stays ready.
-/// `routed` are the other built-in services that have routes.
-async fn pass_discovery_check(
-    app: App,
-    users: Channel,
-    routed: Vec<ServiceName>,
-    has_routes: CancellationToken,
-) {
-    let has_instance = async {
-        while users.instances().is_empty() {
-            tokio::time::sleep(DISCOVERY_INTERVAL).await;
-        }
-    };
-    let has_routed_instance = async {
-        loop {
-            for service in &routed {
-                let found = app.registry().instances(service).await;
-                if found.is_ok_and(|found| !found.instances.is_empty()) {
-                    return;
-                }
-            }
-            tokio::time::sleep(LOOKUP_INTERVAL).await;
-        }
-    };
-    tokio::select! {
-        () = has_instance => {}
-        () = has_routed_instance => {}
-        () = has_routes.cancelled() => {}
-    }
-    app.health().set(DISCOVERY_CHECK, Ok(()));
 }
 
 /// Connects to Redis, and shares verified tokens there if there are keys to sign the entries.
@@ -423,34 +348,57 @@ fn connect_redis(context: &Context<'_>) -> Result<Option<Redis>, StartError> {
     Ok(Some(redis))
 }
 
-fn redis_url(text: &str) -> Result<String, String> {
-    if !text.is_empty() {
-        let checked = RedisUrl::from(text.to_owned()).check();
-        checked.map_err(|error| error.to_string())?;
+/// Opens the port for plain HTTP. Orders of certificates begin when it can answer their challenges.
+async fn serve_plain_http(
+    context: &Context<'_>,
+    gateway: &RunningService,
+    certificates: &Certificates,
+    access_log: Option<AccessLog>,
+) -> Result<(), StartError> {
+    let (app, acme) = (context.app(), &certificates.acme);
+    if let Some(address) = redirect_address(context.values()) {
+        let service = redirect_service(app, &address, gateway.address().port(), acme.clone());
+        let (service, limits) = (
+            service.with_access_log(access_log),
+            connection_limits(&context.settings),
+        );
+        app.serve_plain(&address, "--gateway-redirect-listen", service, limits)
+            .await?;
     }
-    Ok(text.to_owned())
+    if let Some(acme) = acme {
+        context.spawn(acme.clone().run());
+    }
+    Ok(())
 }
 
-fn tls_files(settings: &ModuleSettings) -> Result<Option<ServerTlsFiles>, String> {
-    let [certificate, key, client_ca] =
-        [TLS_CERT, TLS_KEY, TLS_CLIENT_CA].map(|key| settings.get(&key));
-    ServerTlsFiles::from_settings("--gateway-tls", &certificate, &key, &client_ca)
-}
-
-fn head_limits(settings: &ModuleSettings) -> HeadLimits {
-    HeadLimits {
-        target_bytes: settings.get(&URL_BYTES_MAX),
-        header_bytes: settings.get(&HEADER_BYTES_MAX),
-        headers: settings.get(&HEADERS_MAX),
-    }
-}
-
-fn limits(settings: &ModuleSettings) -> Limits {
-    Limits {
-        body: BodyLimits {
-            bytes_max: settings.get(&BODY_BYTES_MAX),
-            idle: settings.get(&BODY_IDLE),
-        },
-        route: Some(settings.get(&REQUEST_TIMEOUT)),
-    }
+fn open_access_log(context: &Context<'_>) -> Result<Option<AccessLog>, StartError> {
+    let Some(output) = context.settings.get(&ACCESS_LOG) else {
+        return Ok(None);
+    };
+    let format = match context.settings.get(&ACCESS_LOG_FORMAT).as_str() {
+        "combined" => AccessFormat::Combined,
+        _ => AccessFormat::Json,
+    };
+    let log = AccessLog::open(&output, format).map_err(|error| {
+        StartError::Setting(format!(
+            "cannot write --gateway-access-log {output}: {error}"
+        ))
+    })?;
+    let (measured, flushed) = (log.clone(), log.clone());
+    context.app().metrics().add_writer(move |text| {
+        let help = "Lines of the access log that could not be written.";
+        write_samples(
+            text,
+            "catena_access_log_dropped_total",
+            help,
+            [([], measured.dropped())],
+        );
+    });
+    context.after_shutdown(async move {
+        if let Err(error) = flushed.flush().await {
+            tracing::error!(%error, "cannot write the last lines of the access log");
+        }
+    });
+    context.spawn(log.clone().run());
+    Ok(Some(log))
 }

@@ -8,10 +8,12 @@
 use std::net::SocketAddr;
 
 use catena_app::{
-    App, ServerTlsFiles, Service, StartError,
+    App, Service, StartError,
     module::{Key, Values},
 };
 use catena_middleware::{Limits, serve::Threads};
+
+use crate::https::Certificates;
 #[doc(hidden)]
 pub use catena_nacos::{GRPC_PORT_OFFSET, Server};
 pub use catena_nacos::{PREFIX, naming_router, router};
@@ -59,11 +61,11 @@ pub(crate) fn parse_address(text: &str) -> Result<String, String> {
     }
 }
 
-/// Starts the listeners for clients of Nacos, with the gateway's certificate.
+/// Starts the listeners for clients of Nacos, with the gateway's certificates.
 pub(crate) struct Ports<'a> {
     pub(crate) app: &'a App,
     pub(crate) server: &'a Server,
-    pub(crate) tls: Option<ServerTlsFiles>,
+    pub(crate) certificates: &'a Certificates,
 }
 
 impl Ports<'_> {
@@ -110,7 +112,7 @@ impl Ports<'_> {
         let service = service.listen(address, flag).threads(Threads::PerCore);
         Ok(self
             .app
-            .start(service.tls(self.tls.clone()))
+            .start(self.certificates.add_to(service))
             .await?
             .address())
     }

@@ -55,6 +55,12 @@ impl Compression {
         self.is_on.store(is_on, Relaxed);
     }
 
+    /// Whether a file of this type and size should be compressed.
+    #[doc(hidden)]
+    pub fn suits(&self, media_type: &str, bytes: u64) -> bool {
+        bytes >= BYTES_MIN as u64 && self.is_on.load(Relaxed) && is_text(media_type.as_bytes())
+    }
+
     /// Compresses a response if that is useful and the client [accepts gzip](accepts_gzip).
     pub async fn apply(&self, accepts_gzip: bool, mut response: Response) -> Response {
         if !self.is_on.load(Relaxed) || !is_compressible(&response) {

@@ -73,7 +73,7 @@ pub use envelope::Success;
 pub use error::{Error, Reason, Result, reasons};
 pub use lifecycle::Health;
 #[doc(hidden)]
-pub use request::{client_address, headers};
+pub use request::{client_address, gateway_request, headers};
 pub use request::{
     context::{self, RequestContext},
     language::{self, Language},

@@ -17,7 +17,9 @@ use clap::{Arg, ArgAction, Command};
 pub const BOOLEAN: &str = "BOOL";
 
 /// The placeholders of lists with commas. The values of a repeated flag for a list add up.
-pub const LISTS: [&str; 6] = [
+pub const LISTS: [&str; 8] = [
+    "FILES",
+    "FOLDERS",
     "LAYOUTS",
     "NAME=VALUE,…",
     "NAMES",

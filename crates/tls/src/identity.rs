@@ -42,6 +42,13 @@ const RSA: &str = "RSA with an unusual size or exponent";
 /// Reads a certificate, which its intermediate certificates may follow, and its private key. The
 /// result is the certificate resolver of a client or a server. The certificate can have any version.
 pub fn read_identity(certificates: &Path, key: &Path) -> Result<Arc<SingleCertAndKey>, FileError> {
+    Ok(Arc::new(read_certified_key(certificates, key)?.into()))
+}
+
+pub(crate) fn read_certified_key(
+    certificates: &Path,
+    key: &Path,
+) -> Result<CertifiedKey, FileError> {
     let chain = read_certificates(certificates)?;
     let signing_key = signing_key(&read_key(key)?).map_err(|error| FileError::new(key, error))?;
     identity(chain, signing_key).map_err(|mismatch| match mismatch {
@@ -56,6 +63,13 @@ pub fn read_identity(certificates: &Path, key: &Path) -> Result<Arc<SingleCertAn
 
 /// Like [`read_identity`], for the contents of the files.
 pub fn parse_identity(certificates: &[u8], key: &[u8]) -> Result<Arc<SingleCertAndKey>, Unusable> {
+    Ok(Arc::new(parse_certified_key(certificates, key)?.into()))
+}
+
+pub(crate) fn parse_certified_key(
+    certificates: &[u8],
+    key: &[u8],
+) -> Result<CertifiedKey, Unusable> {
     let chain = parse_certificates(certificates)?;
     identity(chain, signing_key(&parse_key(key)?)?).map_err(Unusable::new)
 }
@@ -74,13 +88,13 @@ enum Mismatch {
 fn identity(
     chain: Vec<CertificateDer<'static>>,
     key: Arc<dyn SigningKey>,
-) -> Result<Arc<SingleCertAndKey>, Mismatch> {
+) -> Result<CertifiedKey, Mismatch> {
     let public_key = key.public_key();
     let has_key = |certificate: &CertificateDer<'_>| {
         Fields::parse(certificate).map(|fields| fields.public_key) == public_key.as_deref()
     };
     match chain.iter().position(has_key) {
-        Some(0) => Ok(Arc::new(CertifiedKey::new(chain, Arc::clone(&key)).into())),
+        Some(0) => Ok(CertifiedKey::new(chain, Arc::clone(&key))),
         Some(index) => Err(Mismatch::Order(index + 1)),
         None => Err(Mismatch::OtherKey),
     }

@@ -25,6 +25,7 @@ pub mod issue;
 pub mod jws;
 mod pem;
 mod reloader;
+mod server_names;
 #[cfg(test)]
 mod tests;
 mod trust;
@@ -44,6 +45,7 @@ pub use reloader::Reloader;
 pub use trust::{Trust, read_roots, unverified_client_config};
 #[doc(hidden)]
 pub use {
+    server_names::{HostCertificates, ServerCertificates, lifetime},
     validity::expiry,
     x509::{common_name, uri_name},
 };

@@ -20,8 +20,8 @@ const WARNING_DAYS: i64 = 14;
 /// The first and the last second of a certificate, since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Validity {
-    start: i64,
-    end: i64,
+    pub(crate) start: i64,
+    pub(crate) end: i64,
 }
 
 impl Validity {

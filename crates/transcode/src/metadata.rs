@@ -6,6 +6,7 @@
 //! | `cookie`, `user-agent` and other standard headers | `grpcgateway-cookie`, … |
 //! | `idempotency-key`, `last-event-id` | the same |
 //! | `host`, and the client's address | `x-forwarded-host`, `x-forwarded-for` |
+//! | the verified token | `x-user-id`, `x-user-issuer`, `x-user-scopes` |
 //!
 //! Metadata of the service becomes the headers `grpc-metadata-NAME` and `grpc-trailer-NAME`.
 
@@ -83,6 +84,9 @@ pub(super) fn of_request(request: &Parts) -> Result<HeaderMap> {
     }
     if let Some(address) = client_address(request) {
         metadata.insert(FORWARDED_FOR, address);
+    }
+    if let Some(identity) = request.extensions.get::<catena_app::Identity>() {
+        identity.set_headers(&mut metadata);
     }
     Ok(metadata)
 }

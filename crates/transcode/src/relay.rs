@@ -3,7 +3,7 @@
 //! - A [`Conversation`] converts between the text messages of the client and the messages of the
 //!   service.
 //! - The gateway sends WebSocket pings to the client, which every browser and library answers, and
-//!   disconnects a client that misses two.
+//!   disconnects a client that misses them for a minute, in which no message passes either.
 //! - While one side does not read, the gateway does not read from the other side either.
 
 use std::{
@@ -44,7 +44,7 @@ const LAST_MESSAGES_TIMEOUT: Duration = Duration::from_secs(5);
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A client is disconnected after this many pings without an answer.
-const MISSED_PINGS_MAX: u32 = 2;
+const MISSED_PINGS_MAX: u32 = 6;
 
 /// The longest reason in a close frame.
 const REASON_BYTES_MAX: usize = 123;
@@ -81,7 +81,7 @@ pub enum MessageAction<M> {
 /// Detects clients that no longer answer pings.
 #[derive(Default)]
 struct PingState {
-    /// The pings since the last message from the client.
+    /// The pings since the last message in either direction.
     unanswered: AtomicU32,
     /// Whether the gateway waits for the service, and so does not read the client's answers.
     is_reading_paused: AtomicBool,
@@ -225,7 +225,12 @@ async fn deliver<C: Conversation>(
         let message = tokio::select! {
             message = messages.next() => match message {
                 Some(Ok(message)) => match conversation.receive(message) {
-                    Ok(MessageAction::Deliver(text)) => WsMessage::Text(text),
+                    Ok(MessageAction::Deliver(text)) => {
+                        // Pings wait behind unread messages. The timeout of writes ends a client that
+                        // reads nothing.
+                        ping_state.on_message();
+                        WsMessage::Text(text)
+                    }
                     Ok(MessageAction::Reply(reply)) => {
                         // A reply, such as a pong, only tells the service that the client is
                         // connected. If the channel is full, a waiting message does that too.

@@ -1,9 +1,10 @@
 //! gRPC calls to services in other processes, found through the registry.
 
 use catena_middleware::{
-    Language, Outbound, Result, Transport,
+    Language, Outbound, RequestContext, Result, Transport,
     deadline::GRPC_TIMEOUT,
     error::{Error, Reason, reasons},
+    gateway_request::GatewayRequest,
     protocol::Protocol,
 };
 use catena_registry::channel::{self, Call, CallOptions, CallTimeout, Channel};
@@ -69,7 +70,12 @@ impl RequestSender for Channel {
         if options.limit == CallTimeout::Default && !request.headers().contains_key(GRPC_TIMEOUT) {
             options.limit = CallTimeout::Never;
         }
-        self.client().begin(request, options)
+        let mut call = self.client().begin(request, options);
+        if !self.client().has_had_instances() {
+            call.is_optional =
+                RequestContext::at_gateway(GatewayRequest::excuse_absent_service) == Some(true);
+        }
+        call
     }
 
     fn send_once(&self, call: &Call) -> impl Future<Output = Result<Response<Body>>> + Send {
@@ -79,10 +85,11 @@ impl RequestSender for Channel {
 
 /// Sends the request of a call to one instance.
 pub(crate) async fn send_once(client: &channel::Client, call: &Call) -> Result<Response<Body>> {
-    let response = client.attempt(call).await;
-    Ok(response
-        .map_err(call_error)?
-        .map(|body| Body::new(body.map_err(Status::from))))
+    let mut response = client.attempt(call).await.map_err(call_error)?;
+    if let Some(endpoint) = response.body_mut().take_endpoint() {
+        RequestContext::at_gateway(|request| request.set_instance(endpoint));
+    }
+    Ok(response.map(|body| Body::new(body.map_err(Status::from))))
 }
 
 /// The error for a call that got no response. The instance and its address are only logged.

@@ -216,8 +216,8 @@ pub fn config_center(
     modules: &[&'static dyn Module],
     app: Option<&App>,
 ) -> ConfigCenter {
-    let mut center = ConfigCenter::new(kv)
-        .with_reviewer(Arc::new(Review::new(modules, app)))
+    let mut center = ConfigCenter::new(kv.clone())
+        .with_reviewer(Arc::new(Review::new(kv, modules, app)))
         .with_read_only_check(|kv, namespace| {
             Box::pin(super::global_store::why_read_only(kv, namespace))
         });

@@ -26,6 +26,7 @@ mod host;
 mod log_levels;
 #[expect(clippy::module_inception, reason = "a file is named after its type")]
 mod module;
+mod offer;
 pub mod program;
 mod review;
 mod settings;
@@ -39,6 +40,7 @@ pub use documents::{Documents, config_center, verified_author};
 pub use finding::{Finding, Severity};
 pub use host::{Context, Host, Local};
 pub use module::{DatabaseFile, Examples, KeyPrefix, Module, Placement, PortFlag};
+pub use offer::Offer;
 pub use review::{KnownNames, Lookup, Names, main_name};
 pub use settings::{ModuleSettings, check, declare};
 pub use shared_key::SharedKey;

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use super::{
     Context, DocumentResult, Finding, Key, KnownNames, Lookup, ModuleSettings, Names, Reader,
+    Values,
 };
-use crate::{App, RunningService, StartError};
+use crate::{App, RunningService, Settings, StartError};
 
 /// A built-in service.
 #[tonic::async_trait]
@@ -23,6 +24,11 @@ pub trait Module: Sync {
 
     /// What it serves, for the table of addresses.
     fn serves(&self) -> &'static str;
+
+    /// Whether its address is shown with `grpc://`, and not with `http://`.
+    fn serves_grpc(&self) -> bool {
+        !self.is_entry_point()
+    }
 
     /// Its own settings. Every service also has `listen`, and a registered service has `advertise`,
     /// `id`, `ttl` and `layouts`.
@@ -58,8 +64,18 @@ pub trait Module: Sync {
         &[]
     }
 
+    /// Whether gateways have routes to it, unless their [`Offer`](super::Offer) leaves it out.
+    fn has_routes(&self) -> bool {
+        !self.grpc_services().is_empty()
+    }
+
     /// Checks the settings together, if the service is to run.
     fn check(&self, _settings: &ModuleSettings) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Checks its settings against those of the process.
+    fn check_process(&self, _values: &Values, _process: &Settings) -> Result<(), String> {
         Ok(())
     }
 

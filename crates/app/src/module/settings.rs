@@ -81,6 +81,7 @@ pub fn check(module: &dyn Module, values: &Values, process: &Settings) -> Result
     if address.is_ok_and(|address| !address.ip().is_loopback()) && !is_allowed {
         return Err(unprotected(listen, &format!("--{}-listen", module.name())));
     }
+    module.check_process(values, process)?;
     module.check(&settings)
 }
 

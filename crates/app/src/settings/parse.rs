@@ -110,7 +110,7 @@ pub(super) fn file(path: &str) -> Result<String, String> {
 }
 
 /// An address to listen on, `host:port`. Without a host, it means all addresses of this machine.
-pub(super) fn listen_address(text: &str) -> Result<String, String> {
+pub fn listen_address(text: &str) -> Result<String, String> {
     let url = match text.rsplit_once(':') {
         Some(("", port)) => format!("0.0.0.0:{port}"),
         // An IPv6 address can be written without brackets.

@@ -2,8 +2,9 @@
 
 use std::net::Ipv6Addr;
 
+use catena_middleware::chain::RouteRules;
 use catena_util::de::{invalid, value};
-use http::{HeaderMap, Uri, header, uri::Authority};
+use http::{HeaderMap, Request, Uri, header, uri::Authority};
 use serde::{Deserialize, Deserializer};
 
 const EXPECTED: &str =
@@ -80,6 +81,16 @@ impl RequestHosts {
         let mut hosts: Vec<_> = spellings.map(str::to_ascii_lowercase).collect();
         hosts.dedup();
         Self(hosts)
+    }
+
+    /// Like [`new`](Self::new). If a route has chosen the site by the host, a final dot makes no difference.
+    pub(crate) fn of<B>(request: &Request<B>) -> Self {
+        let mut hosts = Self::new(request.uri(), request.headers());
+        let rules = request.extensions().get::<RouteRules>();
+        if rules.is_some_and(|rules| rules.is_for_host) {
+            hosts.0.retain(|host| !host.ends_with('.'));
+        }
+        hosts
     }
 
     /// The hosts. A request without any has the empty host, which no rule names.

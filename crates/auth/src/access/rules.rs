@@ -137,7 +137,7 @@ impl AccessRules {
     /// The hosts of a request, if the rules depend on them.
     pub(crate) fn hosts_of<B>(&self, request: &Request<B>) -> RequestHosts {
         match self.has_hosts {
-            true => RequestHosts::new(request.uri(), request.headers()),
+            true => RequestHosts::of(request),
             false => RequestHosts::default(),
         }
     }

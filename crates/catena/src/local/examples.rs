@@ -19,7 +19,7 @@ pub(crate) fn examples(
         let export = format!("export {}={}", namespace.variable(), namespace.text);
         examples.commands.push(export);
     }
-    for module in modules::local() {
+    for module in modules::started(values) {
         let url = url(module.name());
         let (scheme, address) = url.split_once("://").unwrap_or_default();
         address.clone_into(&mut examples.address);

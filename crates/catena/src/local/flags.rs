@@ -66,14 +66,17 @@ impl ServiceFlags {
         });
         given.read_flags(&self.0);
         warnings.extend_from_slice(given.warnings());
-        let mut values = mode.defaults(dir, variables);
+        let mut values = mode.defaults(dir, variables, &modules::started(&given));
         let key = variables
             .iter()
             .find(|(name, _)| name == CONFIG_KEY_VARIABLE);
         values.read_variables(key.cloned().as_slice(), |_| true);
         for setting in given.iter().filter(|it| it.source != Source::Default) {
             let (name, origin, command) = (setting.name.as_str(), &setting.origin, mode.command());
-            match mode.refusal(setting) {
+            match mode
+                .refusal(setting)
+                .or_else(|| why_not_started(setting, &given))
+            {
                 // In `dev`, documents can change the level in spite of the flag.
                 None if mode == Mode::Dev && name == "log-level" => {
                     values.set(name, &setting.text, Source::File, origin);
@@ -133,6 +136,16 @@ fn remove_flag_variables(mode: Mode, variables: &mut Vec<(String, String)>) -> V
     warnings.collect()
 }
 
+fn why_not_started(setting: &Setting, given: &Values) -> Option<String> {
+    let (table, _) = setting.name.split_once('.')?;
+    let module = modules::local()
+        .iter()
+        .find(|module| module.name() == table)?;
+    module::Offer::of(given)
+        .omits(*module)
+        .then(|| format!("--gateway-built-in leaves out the service {table}"))
+}
+
 /// A variable can name a real database for other commands, so it gets example data only on request.
 fn protect_databases(values: &mut Values) {
     for module in modules::local() {
@@ -163,7 +176,7 @@ impl clap::Args for ServiceFlags {
             _ => Mode::ServicesOnly,
         };
         let variables = module::variables().unwrap_or_default();
-        let defaults = mode.defaults(Path::new("DATA_DIR"), &variables);
+        let defaults = mode.defaults(Path::new("DATA_DIR"), &variables, modules::local());
         command
             .args(
                 modules::local()

@@ -86,7 +86,7 @@ impl ServicePorts {
     /// For `count` instances of each service, beside a store on `store_ports`.
     pub(crate) fn new(values: &Values, count: u8, store_ports: Vec<u16>) -> Result<Self> {
         let mut planned = store_ports;
-        for module in modules::local()
+        for module in modules::started(values)
             .iter()
             .filter(|it| !is_preference(**it, values))
         {
@@ -100,10 +100,10 @@ impl ServicePorts {
     }
 
     /// Sets the addresses of the instances at `index`, and returns them in the order of
-    /// [`modules::local`]. A service with a port flag gets a definite port, which can be printed.
+    /// [`modules::started`]. A service with a port flag gets a definite port, which can be printed.
     pub(crate) fn assign(&mut self, values: &mut Values, index: u8) -> Result<Vec<Address>> {
         let mut addresses = Vec::new();
-        for module in modules::local() {
+        for module in &modules::started(values) {
             let name = listen_setting(*module);
             let mut address = Address::parse(values.text(&name))?.of_instance(index)?;
             if is_preference(*module, values) && !self.reserve(address.port) {

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use catena_app::module::{CONFIG_KEY_VARIABLE, QUEUE_URL, Setting, Source, Values};
+use catena_app::module::{CONFIG_KEY_VARIABLE, Module, QUEUE_URL, Setting, Source, Values};
 
 use super::{language, ports};
 use crate::{modules, run::settings::all_settings};
@@ -64,14 +64,19 @@ impl Mode {
     ///
     /// A default that differs from that of `catena run` counts as a value from a file, so that
     /// services apply it, and documents, variables and flags override it.
-    pub(super) fn defaults(self, dir: &Path, variables: &[(String, String)]) -> Values {
+    pub(super) fn defaults(
+        self,
+        dir: &Path,
+        variables: &[(String, String)],
+        started: &[&dyn Module],
+    ) -> Values {
         let mut values = all_settings();
         for module in modules::local() {
             let address = format!("127.0.0.1:{}", ports::default_port(*module));
             values.set_default(&ports::listen_setting(*module), &address);
         }
         let mut set = |name: &str, text: &str| values.set(name, text, Source::File, name);
-        for module in modules::local() {
+        for module in started {
             for (key, text) in module.local_settings(dir) {
                 set(&format!("{}.{key}", module.name()), &text);
             }

@@ -4,7 +4,7 @@ use std::{borrow::Cow, process::ExitCode};
 
 use anyhow::{Context, Result};
 use axum::http::Request;
-use catena_app::{AuthSource, auth::AuthSettings};
+use catena_app::{AuthSource, auth::AuthSettings, module::Offer};
 use catena_gateway::{
     GatewayModule, MIDDLEWARE, annotated_routes, explain_access,
     routes::{Group, TABLE, matches},
@@ -54,9 +54,10 @@ pub(crate) fn main(options: &RoutesOptions) -> Result<ExitCode> {
     values.default_to_local_services();
     let settings = values.settings()?;
     let (routes, rejected) = read_routes(&settings)?;
+    let unused = read_unused(&settings)?;
     match &options.path {
-        Some(path) => print_route(&routes, options.request(path)?, &settings)?,
-        None => print_all(&routes),
+        Some(path) => print_route(&routes, options.request(path)?, &settings, &unused)?,
+        None => print_all(&routes, &unused),
     }
     for line in rejected {
         crate::print(&line);
@@ -64,9 +65,9 @@ pub(crate) fn main(options: &RoutesOptions) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_all(routes: &RoutingSettings) {
+fn print_all(routes: &RoutingSettings, unused: &[&str]) {
     let mut rows = configured(routes.rows());
-    rows.extend(built_in());
+    rows.extend(built_in(unused));
     crate::print(table(&with_titles(rows)).trim_end());
     crate::print("\nMiddleware, outermost first:");
     let order = MIDDLEWARE.map(|(scope, steps)| [format!("  {scope}"), steps.join(", ")]);
@@ -78,9 +79,16 @@ fn print_route(
     routes: &RoutingSettings,
     request: Request<()>,
     settings: &RunSettings,
+    unused: &[&str],
 ) -> Result<()> {
     let auth = read_auth(settings)?;
-    let mut served = vec![Group::Config, Group::Login];
+    let mut served = vec![
+        Group::Config,
+        Group::Login,
+        Group::Process,
+        Group::Documentation,
+        Group::Jobs,
+    ];
     if settings.values.text("gateway.nacos") == "true" {
         served.push(Group::Nacos);
     }
@@ -92,7 +100,8 @@ fn print_route(
     };
     let rows = match route {
         Some(route) => configured(route.rows()),
-        None => built_in().filter(applies).collect(),
+        None if routes.hides_built_in(&request, &served) => Vec::new(),
+        None => built_in(unused).filter(applies).collect(),
     };
     let Some([.., target, _]) = rows.first().cloned() else {
         crate::print(&format!("no route for {method} {path}"));
@@ -152,6 +161,22 @@ async fn read_routes(settings: &RunSettings) -> Result<(RoutingSettings, Vec<Str
     Ok((stored.documents.tables.routes.clone(), stored.rejected))
 }
 
+/// The built-in services that the gateways have no routes to.
+#[tokio::main(flavor = "current_thread")]
+async fn read_unused(settings: &RunSettings) -> Result<Vec<&'static str>> {
+    let (_store, kv) = Store::open_running(&settings.store, "this command").await?;
+    let offer = match settings.values.given(Offer::SETTING) {
+        Some(_) => None,
+        // The user may lack the right to read it.
+        None => Offer::read(&*kv, settings.values.text("namespace"))
+            .await
+            .ok(),
+    };
+    let offer = offer.unwrap_or_else(|| Offer::of(&settings.values));
+    let omitted = modules::all().iter().filter(|module| offer.omits(**module));
+    Ok(omitted.map(|module| module.name()).collect())
+}
+
 impl RoutesOptions {
     /// The request that `--path` and the other flags describe.
     fn request(&self, path: &str) -> Result<Request<()>> {
@@ -197,8 +222,11 @@ fn configured(rows: Vec<RouteRow>) -> Vec<[String; 6]> {
 }
 
 /// The routes that the gateway serves itself.
-fn built_in() -> impl Iterator<Item = [String; 6]> {
-    let annotated = modules::all().iter().flat_map(|module| {
+fn built_in(unused: &[&str]) -> impl Iterator<Item = [String; 6]> {
+    let offered = modules::all()
+        .iter()
+        .filter(|module| !unused.contains(&module.name()));
+    let annotated = offered.flat_map(|module| {
         // A gateway does not start with invalid annotations.
         let routes = annotated_routes(module.descriptors(), module.grpc_services());
         routes
@@ -209,7 +237,11 @@ fn built_in() -> impl Iterator<Item = [String; 6]> {
                 [&*method, "*", &path, "", &target, ""].map(str::to_owned)
             })
     });
-    let own = TABLE.iter().map(|route| {
+    // The paths of `user` and `chat` begin with their names.
+    let own = TABLE
+        .iter()
+        .filter(|route| !unused.iter().any(|name| route.path[1..].starts_with(name)));
+    let own = own.map(|route| {
         let mut flags = FLAGS.iter();
         let flag = flags.find(|(beginning, _)| route.path.starts_with(beginning));
         let flag = flag.map_or("", |(_, flag)| *flag);

@@ -217,7 +217,10 @@ impl Plan {
                     StoreKind::Catena => &self.members[index].name,
                     StoreKind::Etcd(_) | StoreKind::External(_) => &services.name,
                 };
-                let addresses = services.addresses.iter().zip(modules::local());
+                let addresses = services
+                    .addresses
+                    .iter()
+                    .zip(modules::started(&services.values));
                 let nacos = services.nacos_addresses().into_iter();
                 let nacos =
                     nacos.map(move |address| (address, format!("{name}, --gateway-nacos-listen")));

@@ -130,9 +130,8 @@ pub(super) fn ready(plan: &Plan, removed: &[String]) -> String {
         Some(services) => examples(services, endpoints, commands),
         None => format!("  {}\n", commands.join("\n  ")),
     };
-    let others = modules::local()
-        .iter()
-        .filter(|module| !has_column(**module));
+    let started = started(plan);
+    let others = started.iter().filter(|module| !has_column(**module));
     let others: Vec<&str> = others.map(|module| module.registered_name()).collect();
     let others = match plan.services.is_empty() {
         true => String::new(),
@@ -160,9 +159,18 @@ fn examples(services: &ServiceSpec, endpoints: String, commands: Vec<String>) ->
         ..Examples::default()
     };
     local::examples(examples, &services.values, |name| {
-        let index = modules::local().iter().position(|it| it.name() == name);
+        let index = modules::started(&services.values)
+            .iter()
+            .position(|it| it.name() == name);
         index.map(|index| services.url(index)).unwrap_or_default()
     })
+}
+
+fn started(plan: &Plan) -> Vec<&'static dyn Module> {
+    match plan.services.first() {
+        Some(services) => modules::started(&services.values),
+        None => modules::local().to_vec(),
+    }
 }
 
 /// Whether the table shows the addresses of a service: it does if they are fixed by default.
@@ -187,8 +195,9 @@ fn running_services<'a>(
 
 /// One row per process. Services that run in a member's process are in the member's row.
 fn rows(plan: &Plan, members: &[&MemberSpec], removed: &[String]) -> Vec<Vec<String>> {
+    let started = started(plan);
     let columns = || {
-        modules::local()
+        started
             .iter()
             .enumerate()
             .filter(|(_, module)| has_column(**module))

@@ -67,6 +67,15 @@ fn make_unique(values: &mut Values, index: u8) -> Result<()> {
             "--gateway-nacos-listen",
         );
     }
+    if let Some(first) = catena_gateway::redirect_address(values) {
+        let own = Address::parse(&first)?.of_instance(index)?.to_string();
+        values.set(
+            "gateway.redirect-listen",
+            &own,
+            Source::Flag,
+            "--gateway-redirect-listen",
+        );
+    }
     let mut change = |name: &str, change: &dyn Fn(&str) -> Result<String>| -> Result<()> {
         if let Some(given) = values.given(name).filter(|it| !it.text.is_empty()).cloned() {
             values.set(name, &change(&given.text)?, Source::Flag, &given.origin);
@@ -93,7 +102,8 @@ fn make_unique(values: &mut Values, index: u8) -> Result<()> {
 /// Runs the checks of `catena run`, so that no process starts with settings that it would refuse.
 fn check(mut values: Values, creates_certificate: bool) -> Result<()> {
     if creates_certificate {
-        // This setting needs the certificate, which does not exist yet.
+        // These settings need the certificate, which does not exist yet.
+        values.set("gateway.redirect-listen", "", Source::Flag, "--tls");
         values.set("gateway.tls-client-ca", "", Source::Flag, "--tls");
     }
     let mut values = SettingValues::new(values);

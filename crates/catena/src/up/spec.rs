@@ -24,7 +24,7 @@ pub(super) enum StoreKind {
 pub(super) struct ServiceSpec {
     /// Name of their process, if they have their own.
     pub(super) name: String,
-    /// The address of each service of [`modules::local`].
+    /// The address of each service of [`modules::started`].
     pub(super) addresses: Vec<Address>,
     /// The certificate that `--tls` creates for the gateway.
     pub(super) certificate: Option<DevelopmentCertificate>,
@@ -34,22 +34,25 @@ pub(super) struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// The URL of the service at an index of [`modules::local`].
+    /// The URL of the service at an index of [`modules::started`].
     pub(super) fn url(&self, index: usize) -> String {
         let address = &self.addresses[index];
         let (host, port) = (address.client_host(), address.port);
         let has = |name| !self.values.text(name).is_empty();
-        match modules::local()[index].is_entry_point() {
+        let module = modules::started(&self.values)[index];
+        let scheme = if module.serves_grpc() { "grpc" } else { "http" };
+        match module.is_entry_point() {
             true if self.certificate.is_some() => format!("https://localhost:{port}"),
-            true if has("gateway.tls-cert") || has("tls-cert") => format!("https://{host}:{port}"),
-            true => format!("http://{host}:{port}"),
-            false if has("tls-cert") => format!("grpcs://{host}:{port}"),
-            false => format!("grpc://{host}:{port}"),
+            true if has("gateway.tls-cert") || has("gateway.acme") => {
+                format!("https://{host}:{port}")
+            }
+            _ if has("tls-cert") => format!("{scheme}s://{host}:{port}"),
+            _ => format!("{scheme}://{host}:{port}"),
         }
     }
 
     pub(super) fn gateway_url(&self) -> String {
-        let gateway = modules::local()
+        let gateway = modules::started(&self.values)
             .iter()
             .position(|module| module.is_entry_point());
         gateway.map(|index| self.url(index)).unwrap_or_default()
@@ -77,7 +80,7 @@ impl ServiceSpec {
     pub(super) fn args(&self) -> Vec<String> {
         let mut args = vec!["run".to_owned()];
         args.extend(
-            modules::local()
+            modules::started(&self.values)
                 .iter()
                 .map(|module| module.name().to_owned()),
         );

@@ -7,8 +7,11 @@ use catena_exporter::Metric;
 use super::{Check, State};
 use crate::{
     ProcessReport,
-    alerts::{Alert, AlertKind, Incident},
+    alerts::{Alert, AlertKind, Incident, time},
 };
+
+/// Precedes the host in the place of an alert about ACME.
+pub(crate) const ACME: &str = "acme:";
 
 /// The disks, certificates and shards of services. Of several processes with the same one, the report closest
 /// to the limit counts.
@@ -43,6 +46,23 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
             let place =
                 directory.map_or_else(|| machine.to_owned(), |it| format!("{machine}:{it}"));
             Some(Check::disk((service, &place), (size - metric.value, size)))
+        }
+        "catena_acme_overdue" if metric.value > 0.0 => {
+            let host = metric.labels.get("host")?;
+            let detail = match process.limit(metric, "catena_acme_expiry_timestamp_seconds") {
+                Some(end) => format!(
+                    "the certificate cannot be renewed or used, and expires at {}",
+                    time((end * 1e3) as i64)
+                ),
+                None => "the host has no certificate".to_owned(),
+            };
+            let check = Check::of_alert(
+                AlertKind::Certificate,
+                (service, &format!("{ACME}{host}")),
+                detail,
+            );
+            let advice = "the log of a gateway has the cause; the CA must reach port 80 of the gateways under this name";
+            Some(check.with(State::Failure, advice))
         }
         "catena_buckets_unavailable" if metric.value > 0.0 => {
             let detail = format!("{} buckets of users have no working shard", metric.value);

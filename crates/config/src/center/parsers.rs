@@ -105,8 +105,11 @@ impl ConfigCenter {
             at_ms: u64::MAX,
         };
         let (mut effects, mut conditions) = (Vec::new(), Vec::new());
+        let unused = self.unused(name).await;
         for parser in self.parsers.iter() {
-            if app != SHARED && parser.application != application {
+            if (app != SHARED && parser.application != application)
+                || unused.contains(&&*parser.application)
+            {
                 continue;
             }
             let scope = Scope::new(name.app().ns(), &parser.application, profile)?;
@@ -125,8 +128,16 @@ impl ConfigCenter {
             is_blank: content.trim_ascii().is_empty(),
             is_gray,
             effects,
+            unused,
         };
         Ok((draft, conditions))
+    }
+
+    async fn unused(&self, name: &DocumentName) -> Vec<&'static str> {
+        match &self.reviewer {
+            Some(reviewer) => reviewer.unused(name).await,
+            None => Vec::new(),
+        }
     }
 
     /// Whether an application with a parser uses this document.
@@ -138,7 +149,11 @@ impl ConfigCenter {
     /// start, and would then start without the others too.
     pub(super) async fn check_deletion(&self, name: &DocumentName) -> Result<()> {
         let deleted = format!("{}/{}", name.app().app(), name.doc());
+        let unused = self.unused(name).await;
         for parser in self.parsers.iter().filter(|parser| parser.reads(name)) {
+            if unused.contains(&&*parser.application) {
+                continue;
+            }
             let scope = Scope::new(name.app().ns(), &parser.application, None)?;
             let (before, _) = self.read_others(scope, &mut Vec::new()).await?;
             let mut after = before.clone();

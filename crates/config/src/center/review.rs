@@ -16,6 +16,10 @@ pub trait Reviewer: Send + Sync {
     /// The application for which this one is another name, if there is one.
     fn main_name(&self, application: &str) -> Option<&'static str>;
 
+    /// The applications that would read a document, but that this system does not use. Their parsers do
+    /// not apply, so other programs can have their names.
+    fn unused<'a>(&'a self, name: &'a DocumentName) -> BoxFuture<'a, Vec<&'static str>>;
+
     /// Why the document must not be published: a path in it, and a message.
     fn refusal<'a>(&'a self, draft: &'a Draft<'a>) -> BoxFuture<'a, Option<(String, String)>>;
 
@@ -37,6 +41,8 @@ pub struct Draft<'a> {
     pub is_gray: bool,
     /// One entry for each application that has a parser, and would use the document.
     pub effects: Vec<Effect>,
+    /// The result of [`Reviewer::unused`].
+    pub unused: Vec<&'static str>,
 }
 
 /// What a document changes for one application.

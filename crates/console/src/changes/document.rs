@@ -82,7 +82,12 @@ async fn plan_step<'a>(
     };
     if !matches!(step, Step::Abort(_)) {
         let checked = step.run(&console.store.documents, &name, user, expected);
-        checked.await.map_err(document_error)?;
+        checked
+            .await
+            .map_err(|error| match error_line(&error, &after, current.format()) {
+                Some(line) => document_error(error).with_metadata("line", line.to_string()),
+                None => document_error(error),
+            })?;
     }
     if !matches!(step, Step::Abort(_) | Step::Delete) {
         let change = Change {
@@ -108,6 +113,27 @@ async fn plan_step<'a>(
             done.await.map(Into::into).map_err(document_error)
         }),
     })
+}
+
+/// The line of a document at which an error is.
+fn error_line(error: &config::Error, text: &str, format: config::Format) -> Option<usize> {
+    use config::Error::{
+        BadPlaceholder, Missing, Mistyped, Refused, Sealed, Unreadable, Unresolved,
+    };
+
+    let path = match error {
+        Unreadable {
+            line: line @ 1.., ..
+        } => return Some(*line),
+        Mistyped { path, .. }
+        | Missing { path }
+        | Unresolved { path, .. }
+        | BadPlaceholder { path, .. }
+        | Sealed { path, .. } => path,
+        Refused(violations) => &violations.first()?.path,
+        _ => return None,
+    };
+    super::source_text::line_of(text, format, path)
 }
 
 /// What a deletion removes for good.

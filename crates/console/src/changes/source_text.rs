@@ -192,6 +192,22 @@ fn toml_entries(text: &str, table: &DeTable<'_>) -> Vec<Node> {
     entries
 }
 
+/// The line of the value at a path such as `gateway.routes.0.path`, or else of its nearest parent.
+pub(super) fn line_of(text: &str, format: Format, path: &str) -> Option<usize> {
+    let root = Editor { text, format }.root()?;
+    let path = format!("{path}.");
+    let (mut node, mut rest, mut start) = (&root, path.as_str(), None);
+    // A key can have dots.
+    while let Some((child, below)) = node
+        .children
+        .iter()
+        .find_map(|child| Some((child, rest.strip_prefix(&child.key)?.strip_prefix('.')?)))
+    {
+        (node, rest, start) = (child, below, Some(child.start));
+    }
+    Some(text.get(..start?)?.matches('\n').count() + 1)
+}
+
 struct Editor<'a> {
     text: &'a str,
     format: Format,

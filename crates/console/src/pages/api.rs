@@ -18,9 +18,6 @@ use crate::{
 
 pub(crate) const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 
-/// The route that is shown first.
-const FIRST_ROUTE: &str = "POST /orders";
-
 /// Messages can contain themselves.
 const EXAMPLE_DEPTH_MAX: usize = 6;
 
@@ -30,7 +27,11 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     let routes = Rule::all(settings.as_ref().unwrap_or(&Value::Null), ROUTES);
     let document = api.as_ref().unwrap_or(&Value::Null);
     let chosen = Some(params.text("route")).filter(|route| !route.is_empty());
-    let chosen = chosen.unwrap_or_else(|| FIRST_ROUTE.to_owned());
+    let first = match document["paths"]["/orders"].is_null() {
+        true => "GET /ping",
+        false => "POST /orders",
+    };
+    let chosen = chosen.unwrap_or_else(|| first.to_owned());
     let (method, path) = chosen.split_once(' ').unwrap_or_default();
     let configured = Vec::from_iter(routes.iter().filter(|it| it.counts_as(&chosen)));
     let operation = &document["paths"][path][method.to_lowercase()];

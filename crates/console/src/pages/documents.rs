@@ -191,7 +191,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
         t("Author", "作者"),
     ];
     let content = html! {
-        (tabs(false))
+        (tabs("documents"))
         section.card { (table(&titles, &rows)) (paging.links) }
         @if user.may_change {
             form.card.row action="document" {
@@ -232,7 +232,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         None => None,
     };
     let content = html! {
-        (tabs(false))
+        (tabs("documents"))
         div { (warnings) }
         div.columns {
             div {
@@ -271,8 +271,12 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
         @if user.may_change && current.is_editable() {
             form.stack #editor method="post" action="preview" {
                 (hidden(&[("app", name.app().app()), ("name", name.doc()), ("base", &current.revision.to_string())]))
-                // Browsers drop a line feed after the start tag.
-                textarea name="content" rows="16" spellcheck="false" aria-label=(t("Content", "内容")) { "\n" (with_placeholders(&current.text())) }
+                div.lines {
+                    div.gutter data-source aria-hidden="true" {}
+                    // Browsers drop a line feed after the start tag.
+                    textarea name="content" rows="16" wrap="off" spellcheck="false" aria-label=(t("Content", "内容")) { "\n" (with_placeholders(&current.text())) }
+                }
+                div #line-error data-source role="alert" {}
                 div.row {
                     (field(t("Comment", "说明"), "comment", "", ""))
                     button.primary name="action" value="publish" { (t("Publish", "发布")) }

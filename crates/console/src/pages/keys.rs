@@ -4,7 +4,7 @@ use catena_client::pb::KeyValueView;
 use catena_middleware::Result;
 use maud::{Markup, html};
 
-use super::{Page, audit};
+use super::{Page, audit, leases};
 use crate::{
     changes::log,
     console::{Console, not_found, part},
@@ -15,7 +15,7 @@ use crate::{
         keys::{Entry, Listing},
         protected::check_value,
     },
-    view::{Tone, badge, bytes, card, diff, field, hidden, notice, shorten, t, table},
+    view::{bytes, card, diff, field, hidden, notice, shorten, t, table},
 };
 
 /// A list shows only the size of larger values.
@@ -25,11 +25,12 @@ const LISTED_CHARS_MAX: usize = 100;
 /// The page of a key shows this much of each version.
 const SHOWN_CHARS_MAX: usize = 50_000;
 
-pub(super) fn tabs(is_keys: bool) -> Markup {
+pub(super) fn tabs(current: &str) -> Markup {
     html! {
         p.row {
-            a.tab href="keys" aria-current=[is_keys.then_some("true")] { (t("Keys", "键")) }
-            a.tab href="documents" aria-current=[(!is_keys).then_some("true")] { (t("Documents", "配置文档")) }
+            a.tab href="keys" aria-current=[(current == "keys").then_some("true")] { (t("Keys", "键")) }
+            a.tab href="documents" aria-current=[(current == "documents").then_some("true")] { (t("Documents", "配置文档")) }
+            a.tab href="leases" aria-current=[(current == "leases").then_some("true")] { (t("Leases", "租约")) }
             a.tab href="audit" { (audit::title()) }
         }
     }
@@ -39,7 +40,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
     let prefix = params.bytes("prefix");
     let listing = console.store.list(prefix, params.bytes("from")).await?;
     let content = html! {
-        (tabs(true))
+        (tabs("keys"))
         section.card {
             form.row {
                 (field(t("Prefix", "前缀"), "prefix", &params.untrimmed("prefix"), "/registry/"))
@@ -76,7 +77,7 @@ fn path(key: &[u8]) -> Markup {
 }
 
 /// Bytes that are not text are escaped.
-fn text(key: &[u8]) -> String {
+pub(super) fn text(key: &[u8]) -> String {
     match str::from_utf8(key) {
         Ok(text) => catena_text::printable(text).to_string(),
         Err(_) => key.escape_ascii().to_string(),
@@ -98,7 +99,7 @@ pub(super) fn entries(listing: &Listing, params: &Params) -> Markup {
                         @if kv.value.len() > LISTED_BYTES_MAX { span.muted { (bytes(kv.value.len() as f64)) } }
                         @else { code { (value(kv, LISTED_CHARS_MAX)) } }
                     }
-                    td { @if kv.lease != 0 { (badge(Tone::Plain, &format!("{:x}", kv.lease))) } }
+                    td { @if kv.lease != 0 { (leases::link(kv.lease)) } }
                     td.number { (kv.mod_revision) }
                 },
             }
@@ -150,7 +151,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
                 dt { (t("Created at revision", "创建时的修订号")) } dd { (current.create_revision) }
                 dt { (t("Lease", "租约")) }
                 dd {
-                    @if current.lease == 0 { "–" } @else { (format!("{:x}", current.lease)) }
+                    @if current.lease == 0 { "–" } @else { (leases::link(current.lease)) }
                     @if let Some(lease) = lease { " (" (lease.ttl) " s / " (lease.granted_ttl) " s)" }
                 }
             }

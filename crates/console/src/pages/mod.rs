@@ -8,6 +8,7 @@ mod changes;
 mod charts;
 pub(crate) mod documents;
 mod keys;
+mod leases;
 mod mesh;
 pub(crate) mod orders;
 mod overview;

@@ -80,6 +80,7 @@ fn by_name<'a>(
         "charts" => Box::pin(charts::page(console, params)),
         "routes" => Box::pin(super::routes::page(console, user, params)),
         "keys" => Box::pin(keys::list(console, user, params)),
+        "leases" => Box::pin(super::leases::page(console, params)),
         "audit" => Box::pin(super::audit::page(console, user, params)),
         "key" => Box::pin(keys::one(console, user, params)),
         "documents" => Box::pin(documents::list(console, user, params)),
@@ -102,7 +103,7 @@ pub(crate) fn section(name: &str) -> &str {
     match name {
         "" | "changes" => "./",
         "service" | "charts" => "services",
-        "key" | "documents" | "document" | "audit" => "keys",
+        "key" | "documents" | "document" | "audit" | "leases" => "keys",
         "trace" => "traces",
         "order" | "dead-letters" => "orders",
         other => other,

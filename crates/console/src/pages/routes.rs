@@ -113,7 +113,17 @@ fn configured(routes: &[Rule<'_>], figures: &Figures) -> Markup {
 pub(super) fn target(route: &Rule<'_>) -> Markup {
     let services = route.services();
     let total = services.iter().map(|it| it.weight).sum::<Option<u64>>();
-    let options = ["grpc", "rewrite", "mirror", "timeout", "single-writer"];
+    let options = [
+        "folder",
+        "fallback",
+        "redirect",
+        "status",
+        "grpc",
+        "rewrite",
+        "mirror",
+        "timeout",
+        "single-writer",
+    ];
     html! {
         @for entry in &services {
             div {

@@ -51,17 +51,26 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let is_shown =
         |at: &usize| shows_all || !is_minor(&trace, *at) || slowest.iter().any(|it| it.0 == *at);
     let shown = Vec::from_iter((0..trace.rows.len()).filter(is_shown));
-    let paging = Paging::new(params, shown.len(), PAGE_ROWS)?;
+    let page_of = |at: usize| shown.partition_point(|shown| *shown < at) / PAGE_ROWS;
+    let cause = cause(&trace.rows);
+    let paging = Paging::starting_at(cause.map_or(0, page_of), params, shown.len(), PAGE_ROWS)?;
     let services = Vec::from_iter(BTreeSet::from_iter(
         trace.rows.iter().map(|row| &*row.service),
     ));
     let content = html! {
         (facts(&trace))
+        @if let Some(at) = cause {
+            @let row = &trace.rows[at];
+            p.notice.bad #cause data-span={ "span-" (row.id) } {
+                a href={ (params.link_with("page", page_of(at).to_string())) "#span-" (row.id) } { (row.service) ": " (hide(&row.name)) }
+                (t(" has failed: ", " 失败：")) (hide(row.error.as_deref().unwrap_or_default()))
+            }
+        }
         section.card #slowest {
             h2 { (t("Slowest hops", "最慢的环节")) }
             ol {
                 @for (at, row) in &slowest {
-                    @let page = shown.partition_point(|shown| shown < at) / PAGE_ROWS;
+                    @let page = page_of(*at);
                     li {
                         a href={ (params.link_with("page", page.to_string())) "#span-" (row.id) } { (row.service) ": " (hide(&row.name)) }
                         " " (micros(row.self_us + waits[*at]))
@@ -101,6 +110,29 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     };
     let title = trace.rows.first().map(|root| hide(&root.name).into_owned());
     Ok(Page::new(&title.unwrap_or(id), content))
+}
+
+/// The span that has caused the failure of a trace. From the outermost failed span, the search goes to
+/// the failed span below it that has ended last: earlier failures were retried or tolerated.
+fn cause(rows: &[Row]) -> Option<usize> {
+    let (mut cause, mut below) = (None, 0..rows.len());
+    let rank = |at: &usize| {
+        let row = &rows[*at];
+        (
+            Reverse(row.depth),
+            row.offset_us.saturating_add(row.duration_us),
+        )
+    };
+    while let Some(at) = below
+        .filter(|at| rows[*at].error.is_some())
+        .max_by_key(rank)
+    {
+        let descendants = rows[at + 1..]
+            .iter()
+            .take_while(|row| row.depth > rows[at].depth);
+        (cause, below) = (Some(at), at + 1..at + 1 + descendants.count());
+    }
+    cause
 }
 
 /// For each span that handles a message, the time since the end of its publication; otherwise 0.

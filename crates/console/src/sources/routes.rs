@@ -94,14 +94,24 @@ impl<'a> Rule<'a> {
 
     /// What a request needs besides path and method. Values of headers and cookies can be secrets.
     pub(crate) fn conditions(&self) -> Vec<String> {
-        let host = self.settings.get("host").map(text);
-        let host = host.map(|host| format!("{} {host}", t("host", "主机")));
+        let lists = [
+            ("host", t("host", "主机")),
+            ("hosts", t("host", "主机")),
+            ("allow", t("allow", "允许")),
+            ("deny", t("deny", "拒绝")),
+        ];
+        let lists = lists.into_iter().filter_map(|(key, title)| {
+            Some(format!(
+                "{title} {}",
+                texts(self.settings.get(key)?).join(" ")
+            ))
+        });
         let kinds = [("headers", t("header", "请求头")), ("cookies", "cookie")];
         let others = kinds.into_iter().flat_map(|(key, title)| {
             let names = self.settings[key].as_object().into_iter().flatten();
             names.map(move |(name, _)| format!("{title} {name}"))
         });
-        host.into_iter().chain(others).collect()
+        lists.chain(others).collect()
     }
 
     /// The services that get the requests of a route.

@@ -8,7 +8,7 @@ use catena_api::etcd::etcdserverpb::{
 };
 use catena_app::{
     App,
-    module::{Module, config_center},
+    module::{Module, Offer, config_center},
 };
 use catena_client::{
     Kv, Remote, Retry,
@@ -91,8 +91,26 @@ impl Store {
         Ok(self.range(request::get(key)).await?.pop())
     }
 
+    /// The ids of all leases, sorted.
+    pub(crate) async fn leases(&self) -> Result<Vec<i64>> {
+        let leases = self.reader.leases().await.map_err(unavailable)?.leases;
+        let mut ids = Vec::from_iter(leases.iter().map(|lease| lease.id));
+        ids.sort_unstable();
+        Ok(ids)
+    }
+
+    /// Whether the system has the order chain.
+    pub(crate) async fn has_orders(&self) -> bool {
+        let unused = Offer::unused(
+            &*self.reader,
+            self.app.namespace(),
+            &[&catena_services::OrderModule],
+        );
+        unused.await.is_empty()
+    }
+
     pub(crate) async fn lease(&self, id: i64) -> Result<pb::LeaseTimeToLiveResponse> {
-        let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+        let request = pb::LeaseTimeToLiveRequest { id, keys: true };
         let response = self.reader.lease_time_to_live(request);
         response.await.map_err(unavailable)
     }

@@ -11,6 +11,7 @@ pub(crate) struct Frame<'a> {
     pub(crate) user: Option<&'a User>,
     pub(crate) theme: &'a str,
     pub(crate) has_quorum: bool,
+    pub(crate) has_orders: bool,
     pub(crate) search: String,
 }
 
@@ -66,7 +67,13 @@ impl Frame<'_> {
             ("alerts", t("Alerts", "告警")),
             ("api", "API"),
         ];
-        let search = t("Key, service, order or trace", "键、服务、订单或链路");
+        let sections = sections
+            .into_iter()
+            .filter(|(link, _)| *link != "orders" || self.has_orders);
+        let search = match self.has_orders {
+            true => t("Key, service, order or trace", "键、服务、订单或链路"),
+            false => t("Key, service or trace", "键、服务或链路"),
+        };
         html! {
             header {
                 a.brand href="./" { img src="icon.svg" alt="" width="24" height="24"; "Catena" }

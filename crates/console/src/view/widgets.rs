@@ -33,7 +33,7 @@ pub(crate) fn notice(text: &str) -> Markup {
 
 pub(crate) fn problem(error: &Error) -> Markup {
     html! {
-        p.problem {
+        p.problem data-line=[error.metadata().get("line")] {
             (hide(error.message()))
             @for violation in error.violations() { ": " (hide(&violation.message)) }
         }
@@ -131,8 +131,18 @@ pub(crate) struct Paging {
 
 impl Paging {
     pub(crate) fn new(params: &Params, total: usize, size: usize) -> Result<Self> {
+        Self::starting_at(0, params, total, size)
+    }
+
+    /// Shows the page `first` until the user chooses another.
+    pub(crate) fn starting_at(
+        first: usize,
+        params: &Params,
+        total: usize,
+        size: usize,
+    ) -> Result<Self> {
         let last = total.saturating_sub(1) / size;
-        let page = params.optional("page")?.unwrap_or(0).min(last);
+        let page = params.optional("page")?.unwrap_or(first).min(last);
         let range = page * size..total.min((page + 1) * size);
         let link = |page: usize| params.link_with("page", page.to_string());
         let links = html! {

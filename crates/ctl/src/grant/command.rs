@@ -70,6 +70,7 @@ impl Command {
             reads_auth_documents,
             is_gateway,
             registers_others: self.nacos,
+            is_namesake: false,
         })
     }
 
@@ -96,10 +97,13 @@ pub async fn grant_to_certificate(store: &Remote, namespace: &str, service: &str
 
 /// Makes the changes that are still missing, so a second run completes an interrupted one.
 pub(crate) async fn run(store: &Remote, namespace: &str, command: Command) -> Result<()> {
-    let rights = command.service(namespace)?.rights();
+    let mut service = command.service(namespace)?;
+    let unused = catena_app::module::Offer::unused(store, namespace, modules::all()).await;
+    service.is_namesake = unused.contains(&command.service.as_str());
+    let rights = service.rights();
     let built_in = modules::all()
         .iter()
-        .find(|it| it.name() == command.service);
+        .find(|it| it.name() == command.service && !service.is_namesake);
     if let Some(name) = built_in
         .map(|it| it.registered_name())
         .filter(|it| *it != command.service)

@@ -118,6 +118,7 @@ pub(crate) fn write(options: &Options) -> Result<String> {
         image: &options.image,
         members: options.members,
         policies: &policies,
+        built_in: catena_app::module::Offer::text_for(&services),
         trusted_proxies: &options.trusted_proxies,
         gateway_tls_secret: options.gateway_tls_secret.as_deref(),
     };

@@ -26,6 +26,8 @@ pub(super) struct Cluster<'a> {
     pub(super) members: u8,
     pub(super) policies: &'a Policies,
     pub(super) trusted_proxies: &'a str,
+    /// The value of `--gateway-built-in`.
+    pub(super) built_in: String,
     pub(super) gateway_tls_secret: Option<&'a str>,
 }
 
@@ -225,6 +227,9 @@ data:
     }
 
     fn complete_gateway(&self, workload: &mut Workload<'_>) {
+        workload
+            .args
+            .push(format!("--gateway-built-in={}", self.built_in));
         self.put_behind_ingress(workload);
         if let Some(secret) = self.gateway_tls_secret {
             workload.health.1 = "HTTPS";

@@ -11,7 +11,7 @@
 //!   `lowerCamelCase`, 64-bit numbers are strings, and fields with their default value are absent.
 //! - If the request has a token, its subject replaces `from`.
 //! - The gateway answers the `Ping` messages of the chat service. It sends WebSocket pings to the
-//!   client, which every browser and library answers, and disconnects a client that misses two.
+//!   client, which every browser and library answers, and disconnects a client that misses them for a minute.
 //! - While a client does not read, the gateway does not read from the chat service either, so the
 //!   service's policy for slow readers applies.
 //!

@@ -1,4 +1,4 @@
-//! The routes that every gateway has.
+//! `/ping`, and the routes of the user service.
 
 use axum::Router;
 
@@ -10,9 +10,15 @@ use crate::UserClient;
 
 /// The router for the routes with handlers in this module. The middleware serves `/healthz`,
 /// `/readyz` and `/metrics`.
-pub(crate) fn router() -> Router<UserClient> {
-    Router::new()
+pub(crate) fn router(users: Option<UserClient>) -> Router {
+    let users = users.map(|users| user_routes().with_state(users));
+    users
+        .unwrap_or_default()
         .route(PING.path, PING.to(ping::ping))
+}
+
+fn user_routes() -> Router<UserClient> {
+    Router::new()
         .route(GET_USER.path, GET_USER.to(get_user::get_user))
         .route(CREATE_USER.path, CREATE_USER.to(users::create))
         .route(LIST_USERS.path, LIST_USERS.to(users::list))

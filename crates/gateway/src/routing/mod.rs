@@ -34,6 +34,8 @@
 //! | `table` | finds the route for a request |
 //! | `own_endpoints` | keeps broad routes from taking over logins and configuration |
 //! | `forward` | passes requests on to services |
+//! | `files`, `reply` | serve folders, redirects and fixed responses |
+//! | `network_rules` | applies `allow` and `deny` |
 //! | `single_writer` | lets one region at a time serve a route |
 //! | `region_check` | checks the gateway's region, and the services of such routes |
 //!
@@ -41,9 +43,13 @@
 //! ([`RouteRules`](catena_middleware::chain::RouteRules)). Requests that match no configured route
 //! go to an annotated route of a built-in service, or else to the gateway's own router.
 
+mod files;
 mod forward;
+mod network_rules;
+mod options;
 mod own_endpoints;
 mod region_check;
+mod reply;
 mod router;
 mod row;
 mod settings;
@@ -52,8 +58,11 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use options::RouteOptions;
+pub(crate) use reply::permanent_redirect;
 pub use router::Routing;
 pub(crate) use router::{RESERVED_PATHS, respond};
 pub use row::RouteRow;
 pub use settings::{RouteSettings, RoutingSettings};
+pub(crate) use settings::{authority, host};
 use single_writer::SingleWriter;

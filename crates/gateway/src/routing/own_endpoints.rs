@@ -22,6 +22,16 @@ static ENDPOINTS: LazyLock<PathTree<Option<&'static DocumentedRoute>>> = LazyLoc
     tree
 });
 
+/// Whether the gateway answers a path without a built-in service.
+pub(super) fn is_own_path(path: &str, served: &[Group]) -> bool {
+    let group = ENDPOINTS
+        .find(path, |endpoint| *endpoint)
+        .map(|endpoint| endpoint.group);
+    group.is_some_and(|group| {
+        served.contains(&group) && !matches!(group, Group::Users | Group::Chat)
+    })
+}
+
 impl RouteSettings {
     /// Whether a gateway that serves these groups answers a request itself, although the route matches.
     #[doc(hidden)]

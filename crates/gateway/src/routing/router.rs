@@ -4,6 +4,7 @@
 use std::{
     collections::HashMap,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use arc_swap::ArcSwap;
@@ -17,6 +18,7 @@ use catena_middleware::{
     RequestContext,
     admit::content,
     chain::{FindRules, RouteRules},
+    compression::Compression,
     error::{Error, Result, reasons},
     future::boxed,
     protocol::Protocol,
@@ -24,14 +26,18 @@ use catena_middleware::{
 use catena_registry::ServiceName;
 use catena_transcode::{AnnotatedMatch, AnnotatedRoutes, Transcoder};
 use futures_util::{FutureExt, future::BoxFuture};
-use http::{Request, Response, Uri, uri::PathAndQuery};
+use http::{Method, Request, Response, Uri, uri::PathAndQuery};
 use tower::ServiceExt;
 
 use super::{
-    RouteSettings, RoutingSettings, SingleWriter,
+    RouteOptions, RouteSettings, RoutingSettings, SingleWriter, files,
     forward::{Route, UpstreamClient},
+    network_rules::NetworkRules,
+    options::Shared,
+    own_endpoints::is_own_path,
     region_check::RegionCheck,
-    settings::Address,
+    reply,
+    settings::{Address, Target},
     table::RouteTable,
 };
 use crate::routes::Group;
@@ -47,6 +53,7 @@ pub struct Routing {
     /// The groups of its own routes that the gateway serves.
     pub(crate) served: Arc<OnceLock<Vec<Group>>>,
     transcoder: Transcoder,
+    compression: Compression,
     routes: Arc<ArcSwap<Routes>>,
     /// The routes of built-in services. They apply if no configured route does.
     pub(crate) annotated: Arc<ArcSwap<AnnotatedRoutes>>,
@@ -57,6 +64,8 @@ pub struct Routing {
 #[derive(Default)]
 struct Routes {
     table: RouteTable,
+    networks: NetworkRules,
+    request_timeout: Option<Duration>,
     /// In the order of the settings.
     routes: Vec<Arc<Route>>,
     /// The clients of all services. The next version of the settings uses them again.
@@ -69,15 +78,25 @@ enum FoundRoute {
     Configured(Arc<Route>),
     SingleWriter(Arc<Route>, SingleWriter),
     Annotated(AnnotatedMatch, Transcoder),
+    /// Configured routes have the path, but only for these methods.
+    OtherMethods(Vec<Method>),
+}
+
+/// The address of a job was checked when the job was accepted, and jobs have their own timeout.
+#[derive(Clone, Copy, PartialEq)]
+enum Sender {
+    Client,
+    Job,
 }
 
 impl Routing {
-    pub(crate) fn new(app: &App, transcoder: Transcoder) -> Self {
+    pub(crate) fn new(app: &App, transcoder: Transcoder, compression: Compression) -> Self {
         Self {
             app: app.clone(),
             authenticator: app.authenticator(),
             served: Arc::default(),
             transcoder,
+            compression,
             routes: Arc::default(),
             annotated: Arc::default(),
             single_writer: SingleWriter::default(),
@@ -111,7 +130,20 @@ impl Routing {
     }
 
     /// Uses these routes from the next request on.
-    pub(crate) fn apply(&self, settings: &RoutingSettings) {
+    pub(crate) fn apply(&self, settings: &RoutingSettings, options: RouteOptions) {
+        for route in &settings.routes {
+            if let Target::Folder(folder) = &route.target
+                && !files::is_allowed(&folder.path, &options.folders)
+            {
+                tracing::error!(folder = %folder.path.display(), "the folder of a route is not within --gateway-folders");
+            }
+        }
+        let shared = Arc::new(Shared {
+            options,
+            transcoder: self.transcoder.clone(),
+            compression: self.compression.clone(),
+            closing: self.app.closing(),
+        });
         let previous = self.routes.load();
         let mut upstreams = HashMap::new();
         let mut upstream = |address: Address| -> Arc<UpstreamClient> {
@@ -122,18 +154,15 @@ impl Routing {
                 .or_insert_with(|| known.unwrap_or_else(create))
                 .clone()
         };
-        let routes = settings.routes.iter().map(|route| {
-            let (transcoder, closing) = (self.transcoder.clone(), self.app.closing());
-            Arc::new(Route::new(
-                route.clone(),
-                &mut upstream,
-                transcoder,
-                closing,
-            ))
-        });
+        let routes = settings
+            .routes
+            .iter()
+            .map(|route| Arc::new(Route::new(route.clone(), &mut upstream, shared.clone())));
         let routes = routes.collect();
         self.routes.store(Arc::new(Routes {
             table: RouteTable::new(&settings.routes),
+            networks: NetworkRules::new(&settings.routes),
+            request_timeout: shared.options.request_timeout,
             routes,
             upstreams,
         }));
@@ -142,7 +171,7 @@ impl Routing {
     /// Returns the function with which the middleware finds the route of a request, and its rules.
     pub(crate) fn find_rules(&self) -> FindRules {
         let routing = self.clone();
-        Arc::new(move |request: &mut Request<Body>| routing.find(request))
+        Arc::new(move |request: &mut Request<Body>| routing.find_for(Sender::Client, request))
     }
 
     /// Whether a configured route applies to `GET path`, for a client that sends the headers of
@@ -156,9 +185,14 @@ impl Routing {
         self.routes.load().table.find(&get).is_some()
     }
 
+    /// Finds the route of a job's request.
+    pub(crate) fn find(&self, request: &mut Request<Body>) -> Result<Option<RouteRules>> {
+        self.find_for(Sender::Job, request)
+    }
+
     /// Finds the route of a request, for [`respond`]. Returns its rules, or `None` if neither a
     /// configured nor an annotated route matches.
-    pub(crate) fn find(&self, request: &mut Request<Body>) -> Result<Option<RouteRules>> {
+    fn find_for(&self, sender: Sender, request: &mut Request<Body>) -> Result<Option<RouteRules>> {
         if RESERVED_PATHS.contains(&request.uri().path()) {
             return Ok(None);
         }
@@ -168,8 +202,11 @@ impl Routing {
             .find(request)
             .map(|index| &routes.routes[index]);
         let Some(route) = found.filter(|route| !self.keeps(request, &route.settings)) else {
+            let timeout = routes.request_timeout.filter(|_| sender == Sender::Client);
             return match Protocol::of(request) {
-                Protocol::Http => Ok(self.find_annotated(request)),
+                Protocol::Http => Ok(self
+                    .find_other_methods(&routes.table, request)
+                    .or_else(|| self.find_annotated(request, timeout))),
                 // The gateway has no gRPC services of its own.
                 Protocol::Grpc => Err(Error::of(&reasons::UNIMPLEMENTED)),
             };
@@ -177,6 +214,12 @@ impl Routing {
         let route = route.clone();
         if let Some(context) = RequestContext::current() {
             context.set_route(route.label());
+            if let Some(request) = context.gateway() {
+                request.set_route(route.settings.clone());
+            }
+        }
+        if sender == Sender::Client {
+            routes.networks.check(&route.settings, request)?;
         }
         route.keep_encoding_if_needed(request);
         let rules = route.settings.rules();
@@ -202,17 +245,50 @@ impl Routing {
         }
     }
 
-    fn find_annotated(&self, request: &mut Request<Body>) -> Option<RouteRules> {
+    /// Keeps a request with a wrong method from reaching a built-in service with the same path.
+    fn find_other_methods(
+        &self,
+        table: &RouteTable,
+        request: &mut Request<Body>,
+    ) -> Option<RouteRules> {
+        let routes = table.other_methods(request);
+        let first = *routes.first()?;
+        if is_own_path(
+            request.uri().path(),
+            self.served.get().map_or(&[], Vec::as_slice),
+        ) {
+            return None;
+        }
+        RequestContext::at_gateway(|request| request.set_route(first.clone()));
+        let methods = routes
+            .iter()
+            .flat_map(|route| route.conditions.methods.clone());
+        request
+            .extensions_mut()
+            .insert(FoundRoute::OtherMethods(methods.collect()));
+        Some(RouteRules {
+            is_forwarded: true,
+            ..first.rules()
+        })
+    }
+
+    fn find_annotated(
+        &self,
+        request: &mut Request<Body>,
+        timeout: Option<Duration>,
+    ) -> Option<RouteRules> {
         let found = self.annotated.load().find(request)?;
         if let (AnnotatedMatch::Route(route), Some(context)) = (&found, RequestContext::current()) {
             context.set_route(route.label.clone());
         }
+        let is_stream = matches!(&found, AnnotatedMatch::Route(route)
+            if route.method.is_server_streaming() || route.method.is_client_streaming());
         let found = FoundRoute::Annotated(found, self.transcoder.clone());
         request.extensions_mut().insert(found);
         request.extensions_mut().insert(BuiltInRoute);
         content::postpone(request);
         Some(RouteRules {
-            timeout: None,
+            timeout: timeout.filter(|_| !is_stream),
             body_bytes_max: None,
             is_for_host: false,
             is_forwarded: false,
@@ -232,6 +308,10 @@ pub(crate) fn respond(
     let protocol = Protocol::of(&request);
     let error_response = move |error| protocol.error_response(error);
     match found {
+        FoundRoute::OtherMethods(allowed) => Box::pin(std::future::ready(reply::other_methods(
+            request.method(),
+            &allowed,
+        ))),
         FoundRoute::Configured(route) => boxed(|| async move {
             let response = route.respond(&mut request, protocol).await;
             response.unwrap_or_else(error_response)

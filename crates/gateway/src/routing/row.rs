@@ -4,16 +4,19 @@ use http::{Method, Request};
 
 use super::{
     RouteSettings, RoutingSettings,
+    own_endpoints::is_own_path,
+    reply::Reply,
     settings::{Target, WeightedService},
     table::RouteTable,
 };
+use crate::routes::Group;
 
 /// A row of the table: a service that gets requests of a route.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RouteRow {
     /// The methods, or `*`.
     pub methods: String,
-    /// The host, or `*`.
+    /// The hosts, or `*`.
     pub host: String,
     /// The path.
     pub path: String,
@@ -38,6 +41,15 @@ impl RoutingSettings {
         let index = RouteTable::new(&self.routes).find(request)?;
         self.routes.get(index).map(|route| &**route)
     }
+
+    /// Whether a route has the path of a request for other methods, and hides a built-in route.
+    #[doc(hidden)]
+    pub fn hides_built_in<B>(&self, request: &Request<B>, served: &[Group]) -> bool {
+        !is_own_path(request.uri().path(), served)
+            && !RouteTable::new(&self.routes)
+                .other_methods(request)
+                .is_empty()
+    }
 }
 
 impl RouteSettings {
@@ -49,14 +61,19 @@ impl RouteSettings {
         let headers = headers.map(|(name, _)| format!("header {name}"));
         let cookies = conditions.cookies.keys();
         let cookies = cookies.map(|name| format!("cookie {name}"));
+        let networks = self
+            .networks
+            .restricts()
+            .then(|| "client address".to_owned());
         let common = RouteRow {
             methods: or_wildcard(methods.join(",")),
-            host: match &conditions.host {
-                Some(host) if host.starts_with('.') => format!("*{host}"),
-                host => or_wildcard(host.clone().unwrap_or_default()),
-            },
+            host: or_wildcard(Vec::from_iter(conditions.host_names()).join(",")),
             path: self.path.as_str().to_owned(),
-            conditions: headers.chain(cookies).collect::<Vec<_>>().join(", "),
+            conditions: headers
+                .chain(cookies)
+                .chain(networks)
+                .collect::<Vec<_>>()
+                .join(", "),
             ..RouteRow::default()
         };
         let mut targets: Vec<(String, String)> = match &self.target {
@@ -64,6 +81,15 @@ impl RouteSettings {
             Target::Url(servers) => {
                 let row = |url| (format!("{url}{}", self.base_path), "1".to_owned());
                 servers.urls.iter().map(row).collect()
+            }
+            Target::Folder(folder) => {
+                vec![(format!("folder {}", folder.path.display()), String::new())]
+            }
+            Target::Reply(Reply::Redirect(location, _)) => {
+                vec![(format!("redirect {}", location.text), String::new())]
+            }
+            Target::Reply(Reply::Text(status, _)) => {
+                vec![(format!("status {}", status.as_u16()), String::new())]
             }
             Target::Grpc(grpc) => {
                 let target = format!("{} {}", grpc.service, grpc.method);

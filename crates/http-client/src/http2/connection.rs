@@ -19,8 +19,8 @@ use hyper::body::Body;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::TcpStream,
-    sync::Mutex,
-    time::{sleep, timeout},
+    sync::{Mutex, Notify},
+    time::timeout,
 };
 use tracing::debug;
 
@@ -80,6 +80,8 @@ pub(super) struct Connection {
     authority: Authority,
     /// The instance's limit of concurrent streams on this connection.
     pub(super) streams_max: u32,
+    /// Causes a ping before its usual time.
+    pub(super) probe: Arc<Notify>,
 }
 
 impl Connection {
@@ -141,11 +143,13 @@ impl Connection {
             FirstFrame::Other => return Err("the instance does not support HTTP/2".to_owned()),
         };
         let pings = connection.ping_pong().expect("nothing else takes it");
+        let probe = Arc::new(Notify::new());
+        let silence = ping_until_silent(pings, streams, probe.clone());
         spawn(async move {
             let reason = tokio::select! {
                 biased;
                 ended = connection => ended.err().map(|error| error_chain(&error)),
-                () = ping_until_silent(pings, streams) => Some("a ping got no reply".to_owned()),
+                () = silence => Some("a ping got no reply".to_owned()),
             };
             if let Some(reason) = reason {
                 debug!(%endpoint, reason, "connection lost");
@@ -156,6 +160,7 @@ impl Connection {
             scheme,
             authority,
             streams_max,
+            probe,
         })
     }
 
@@ -212,9 +217,9 @@ fn is_unprocessed(error: &h2::Error) -> bool {
 }
 
 /// Returns when the instance does not answer a ping.
-async fn ping_until_silent(mut pings: PingPong, streams: OpenStreams) {
+async fn ping_until_silent(mut pings: PingPong, streams: OpenStreams, probe: Arc<Notify>) {
     loop {
-        sleep(PING_INTERVAL).await;
+        let _is_early = timeout(PING_INTERVAL, probe.notified()).await;
         if streams.count() > 0 {
             let Ok(Ok(_pong)) = timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await else {
                 return;

@@ -217,8 +217,18 @@ impl Http2Pool {
             instance
                 .connections
                 .retain(|connection| connection.is_in_use() || connection.used_at.elapsed() < idle);
-            is_listed(key.instance)
-                && (!instance.connections.is_empty() || is_recent(instance.unresponsive_since))
+            if !is_listed(key.instance) {
+                // A frozen process loses its lease. Its streams end if it does not answer a ping.
+                let opened = instance
+                    .connections
+                    .iter()
+                    .filter_map(|pooled| pooled.connecting.peek());
+                opened
+                    .flatten()
+                    .for_each(|connection| connection.probe.notify_one());
+                return false;
+            }
+            !instance.connections.is_empty() || is_recent(instance.unresponsive_since)
         });
     }
 

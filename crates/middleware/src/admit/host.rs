@@ -24,6 +24,7 @@ impl Hosts {
             return Ok(());
         };
         let is_served = |host: &str| {
+            let host = host.strip_suffix('.').unwrap_or(host);
             is_loopback(host) || more.iter().any(|name| name.eq_ignore_ascii_case(host))
         };
         let is_admitted = match plain_host(authority) {

@@ -14,7 +14,7 @@ use http::{Request, Response};
 use tower::{Layer, Service};
 
 use super::{Chain, FindRules, Limits, RequestHandler, steps::Steps};
-use crate::{client_address::TrustedProxies, cors::Cors, future::boxed};
+use crate::{client_address::TrustedProxies, cors::Cors, future::boxed, observe::AccessLog};
 
 impl<S> Layer<S> for Chain {
     type Service = ChainService<S>;
@@ -33,6 +33,7 @@ impl<S> Layer<S> for Chain {
                 tracer: Tracer::default(),
                 quiet: None,
                 handler: None,
+                access_log: None,
             }),
             inner: Some(inner),
         }
@@ -68,6 +69,14 @@ impl<S> ChainService<S> {
     #[must_use]
     pub fn with_trusted_proxies(mut self, proxies: Option<TrustedProxies>) -> Self {
         Arc::make_mut(&mut self.steps).trusted_proxies = proxies;
+        self
+    }
+
+    /// Writes the requests to a gateway to this log. The log of the process then has only the failures.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_access_log(mut self, log: Option<AccessLog>) -> Self {
+        Arc::make_mut(&mut self.steps).access_log = log;
         self
     }
 

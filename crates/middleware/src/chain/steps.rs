@@ -23,7 +23,7 @@ use crate::{
     error::{Result, reasons},
     future::boxed,
     grpc_web::GrpcWebCall,
-    observe::RequestObserver,
+    observe::{AccessLog, RequestObserver},
     protocol::{Protocol, grpc_code},
     recover,
     request::{RequestContext, context::STALE},
@@ -44,6 +44,7 @@ pub(super) struct Steps {
     /// A prefix of paths, and the tracer for them.
     pub(super) quiet: Option<(&'static str, Tracer)>,
     pub(super) handler: Option<RequestHandler>,
+    pub(super) access_log: Option<AccessLog>,
 }
 
 impl Steps {
@@ -69,10 +70,12 @@ impl Steps {
             Some((prefix, tracer)) if request.uri().path().starts_with(prefix) => tracer,
             Some(_) | None => &self.tracer,
         };
-        let context = RequestContext::with_tracer(request, tracer);
+        let context = RequestContext::received(request, tracer, self.find_rules.is_some());
         let cors = self.cors.check(request);
         let peer = request.extensions().get().copied();
-        let observer = RequestObserver::start(context.clone(), self.chain.metrics.clone(), peer);
+        let mut observer =
+            RequestObserver::start(context.clone(), self.chain.metrics.clone(), peer);
+        observer.access_log.clone_from(&self.access_log);
         let work = pin!(context.clone().scope(async {
             let response = match self.admit(&context, cors.as_ref(), inner, request).await {
                 Ok(response) => response,
@@ -107,6 +110,9 @@ impl Steps {
         }
         if let Some(cors) = &cors {
             cors.set_headers(response.headers_mut());
+        }
+        if let Some(route) = context.gateway().and_then(|request| request.route.get()) {
+            route.finish(response.status(), response.headers_mut());
         }
         match grpc_web {
             Some(call) => call.response(response),

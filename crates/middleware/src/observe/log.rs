@@ -4,20 +4,32 @@ use std::net::SocketAddr;
 
 use catena_telemetry::log::skips_repetition;
 
-use super::Outcome;
-use crate::request::RequestContext;
+use super::{AccessLog, Outcome};
+use crate::{gateway_request::GatewayRequest, request::RequestContext};
 
 /// The first status of client errors, and of server errors.
 const CLIENT_ERROR_MIN: u16 = 400;
 pub(super) const SERVER_ERROR_MIN: u16 = 500;
 
-/// Writes the log line. It has neither bodies nor headers, which may contain secrets of the client.
-pub(super) fn write(context: &RequestContext, outcome: &Outcome, peer: Option<SocketAddr>) {
+/// Writes the log line. Bodies and most headers are left out, because they may contain secrets.
+pub(super) fn write(
+    context: &RequestContext,
+    outcome: &Outcome,
+    peer: Option<SocketAddr>,
+    access_log: Option<&AccessLog>,
+) {
     let has_failed = outcome.status >= SERVER_ERROR_MIN;
     let is_quiet = outcome.status < CLIENT_ERROR_MIN && context.span().tracer().is_quiet();
-    if is_quiet || (!has_failed && skips_repetition("request")) {
+    if is_quiet {
         return;
     }
+    if let Some(log) = access_log {
+        log.write(context, outcome, peer);
+    }
+    if !has_failed && (access_log.is_some() || skips_repetition("request")) {
+        return;
+    }
+    let request = context.gateway();
     let error = context.error();
     let route = context.route_name();
     let service = Some(context.span().tracer().origin().service()).filter(|name| !name.is_empty());
@@ -42,6 +54,11 @@ pub(super) fn write(context: &RequestContext, outcome: &Outcome, peer: Option<So
                 parent_id = trace.parent_id().map(tracing::field::display),
                 peer = peer.map(tracing::field::display),
                 service,
+                host = request.and_then(GatewayRequest::host).as_deref(),
+                path = request.map(GatewayRequest::target).as_deref(),
+                user = request.and_then(GatewayRequest::user),
+                user_agent = request.and_then(GatewayRequest::user_agent).as_deref(),
+                instance = request.and_then(GatewayRequest::instance),
                 $message
             )
         };

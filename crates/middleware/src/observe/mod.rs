@@ -5,6 +5,8 @@
 //! disconnected. In the last case the request's future is dropped, which only its destructor
 //! notices.
 
+mod access_line;
+mod access_log;
 mod log;
 mod metrics;
 mod observer;
@@ -13,3 +15,5 @@ pub(crate) mod span;
 pub use metrics::RequestMetrics;
 pub(crate) use observer::{Outcome, RequestObserver};
 pub use observer::{Peer, StreamedBody};
+#[doc(hidden)]
+pub use {access_line::AccessFormat, access_log::AccessLog};

@@ -14,7 +14,7 @@ use http::{Response, StatusCode};
 use http_body::{Body as _, Frame, SizeHint};
 use tonic::{Code, Status};
 
-use super::{RequestMetrics, log, span};
+use super::{AccessLog, RequestMetrics, log, span};
 use crate::{
     error::{Error, table},
     protocol::{Protocol, grpc_code, http_status},
@@ -64,6 +64,7 @@ pub(crate) struct RequestObserver {
     /// The status if the client leaves now. A server error stays one, even if nobody reads its body.
     status_if_dropped: u16,
     reported: bool,
+    pub(crate) access_log: Option<AccessLog>,
 }
 
 impl RequestObserver {
@@ -82,6 +83,7 @@ impl RequestObserver {
             latency: None,
             status_if_dropped: CLIENT_CLOSED_REQUEST,
             reported: false,
+            access_log: None,
         }
     }
 
@@ -143,7 +145,7 @@ impl RequestObserver {
         self.metrics.finish(&self.context, &outcome);
         let latency = self.latency.unwrap_or(outcome.duration);
         let recorded = span::finish(&self.context, &outcome, latency, self.peer);
-        let write = || log::write(&self.context, &outcome, self.peer);
+        let write = || log::write(&self.context, &outcome, self.peer, self.access_log.as_ref());
         match recorded {
             _ if self.is_nested => {}
             Some(span) => span.in_scope(write),

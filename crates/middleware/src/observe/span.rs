@@ -5,12 +5,12 @@ use std::{net::SocketAddr, time::Duration};
 use catena_telemetry::trace::{Attribute, Kind, Span};
 
 use super::{Outcome, log::SERVER_ERROR_MIN, metrics::method_name};
-use crate::{protocol::Protocol, request::RequestContext};
+use crate::{gateway_request::GatewayRequest, protocol::Protocol, request::RequestContext};
 
 /// Counts the request, and ends its span. Returns the span if it is recorded. `latency` is the time
 /// until the head of the response.
 ///
-/// The span has the route instead of the path and the query, which may contain secrets.
+/// The span has no query, which may contain secrets. Only the span of a gateway has the path.
 pub(super) fn finish(
     context: &RequestContext,
     outcome: &Outcome,
@@ -24,11 +24,16 @@ pub(super) fn finish(
     };
     let latency = Some(latency).filter(|_| !context.is_long());
     let has_failed = outcome.status >= SERVER_ERROR_MIN;
-    (span.tracer()).count((Kind::Request, method, route), latency, has_failed);
+    if !(has_failed && context.gateway().is_some_and(GatewayRequest::is_excused)) {
+        (span.tracer()).count((Kind::Request, method, route), latency, has_failed);
+    }
     let span = span.kept(context.started(), latency, has_failed)?;
     describe(&span, method, route);
     let status = Attribute::Integer(outcome.status.into());
     span.set("http.response.status_code", status);
+    if let Some(request) = context.gateway() {
+        span.set("url.path", Attribute::Text(&request.path()));
+    }
     if let Some(code) = outcome.grpc {
         span.set("rpc.grpc.status_code", Attribute::Integer(code as i64));
     }

@@ -34,13 +34,19 @@ pub struct TrustedProxy(pub SocketAddr);
 
 /// An IPv6 network. IPv4 networks are mapped to IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Network {
+pub struct Network {
     bits: u128,
     mask: u128,
 }
 
 impl Network {
-    fn parse(text: &str) -> Option<Self> {
+    /// Whether the address is in this network.
+    pub fn contains(&self, address: IpAddr) -> bool {
+        bits(address) & self.mask == self.bits
+    }
+
+    /// Parses `10.0.0.0/8`, or a single address.
+    pub fn parse(text: &str) -> Option<Self> {
         let (address, prefix) = match text.split_once('/') {
             Some((address, prefix)) => (address, Some(prefix.parse::<u32>().ok()?)),
             None => (text, None),
@@ -81,9 +87,7 @@ impl FromStr for TrustedProxies {
 
 impl TrustedProxies {
     fn contains(&self, address: IpAddr) -> bool {
-        let bits = bits(address);
-        let mut networks = self.0.iter();
-        networks.any(|network| bits & network.mask == network.bits)
+        self.0.iter().any(|network| network.contains(address))
     }
 
     /// Sets [`Peer`] to the client's address, and removes what no trusted proxy has reported about the

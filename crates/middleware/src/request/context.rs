@@ -6,6 +6,7 @@
 
 use std::{
     future::Future,
+    panic::AssertUnwindSafe,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -16,7 +17,7 @@ use std::{
 use catena_telemetry::trace::{Span, SpanKind, Tracer};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 
-use super::{Language, Protocol, Trace, trace};
+use super::{Language, Protocol, Trace, gateway_request::GatewayRequest, trace};
 use crate::error::Error;
 
 /// The header of responses that contain cached data, because a call to another service has failed. Its
@@ -49,6 +50,7 @@ pub struct RequestContext {
     caller: Option<Arc<Self>>,
     /// The last error that was sent.
     error: Mutex<Option<LoggedError>>,
+    gateway: Option<AssertUnwindSafe<GatewayRequest>>,
 }
 
 /// An error as it is logged.
@@ -69,6 +71,14 @@ impl RequestContext {
     /// Like [`new`](Self::new), with a span of this tracer.
     #[doc(hidden)]
     pub fn with_tracer<B>(request: &Request<B>, tracer: &Tracer) -> Arc<Self> {
+        Self::received(request, tracer, false)
+    }
+
+    pub(crate) fn received<B>(
+        request: &Request<B>,
+        tracer: &Tracer,
+        is_gateway: bool,
+    ) -> Arc<Self> {
         let span = server_span(request.uri().path(), request.headers(), tracer);
         Arc::new(Self {
             protocol: Protocol::of(request),
@@ -82,6 +92,7 @@ impl RequestContext {
             is_stale: AtomicBool::new(false),
             is_long: AtomicBool::new(false),
             caller: None,
+            gateway: is_gateway.then(|| AssertUnwindSafe(GatewayRequest::of(request))),
             error: Mutex::new(None),
         })
     }
@@ -107,6 +118,7 @@ impl RequestContext {
             is_stale: AtomicBool::new(false),
             is_long: AtomicBool::new(false),
             caller,
+            gateway: None,
             error: Mutex::new(None),
         })
     }
@@ -114,6 +126,20 @@ impl RequestContext {
     /// The context of the current task, if it handles a request.
     pub fn current() -> Option<Arc<Self>> {
         CURRENT.try_with(Arc::clone).ok()
+    }
+
+    /// `None` unless a gateway has received the request.
+    #[doc(hidden)]
+    pub fn gateway(&self) -> Option<&GatewayRequest> {
+        self.gateway.as_deref()
+    }
+
+    /// Calls a function if the current task handles a request to a gateway.
+    #[doc(hidden)]
+    pub fn at_gateway<T>(call: impl FnOnce(&GatewayRequest) -> T) -> Option<T> {
+        CURRENT
+            .try_with(|context| context.gateway().map(call))
+            .ok()?
     }
 
     /// Runs a future with this as the current context.

@@ -2,6 +2,7 @@
 
 pub mod client_address;
 pub mod context;
+pub mod gateway_request;
 pub mod headers;
 pub mod language;
 pub mod protocol;

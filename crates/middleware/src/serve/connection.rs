@@ -43,6 +43,7 @@ const ARRIVING_REQUEST_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Server {
     pub(super) limits: ConnectionLimits,
     pub(super) tls: Option<ServerTls>,
+    pub(super) sends_pings: bool,
     /// Whether the server will be stopped soon.
     pub(super) is_draining: Arc<AtomicBool>,
 }
@@ -64,7 +65,7 @@ pub(super) async fn serve_connection<S>(
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
-    let (limits, tls) = (server.limits, &server.tls);
+    let (limits, tls, sends_pings) = (server.limits, &server.tls, server.sends_pings);
     let head_deadline = Instant::now() + limits.head;
     let over_tls = tls.is_some().then_some(OverTls);
     let stream = match tls {
@@ -137,7 +138,8 @@ pub(super) async fn serve_connection<S>(
         Ok(true) if stream.is_http2() => {
             let serve = || async move {
                 let mut connection = std::pin::pin!(
-                    http2::builder(limits).serve_connection(TokioIo::new(stream), handler)
+                    http2::builder(limits, sends_pings)
+                        .serve_connection(TokioIo::new(stream), handler)
                 );
                 tokio::select! {
                     biased;

@@ -25,7 +25,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// The time limit for the reply to a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) fn builder(limits: ConnectionLimits) -> Builder<TokioExecutor> {
+pub(super) fn builder(limits: ConnectionLimits, sends_pings: bool) -> Builder<TokioExecutor> {
     let head = HeadLimits::current();
     let mut builder = Builder::new(TokioExecutor::new());
     builder
@@ -35,7 +35,7 @@ pub(super) fn builder(limits: ConnectionLimits) -> Builder<TokioExecutor> {
         .max_concurrent_streams(limits.streams_max)
         .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
         .max_header_list_size(u32::try_from(head.buffer_bytes()).unwrap_or(u32::MAX))
-        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_interval(sends_pings.then_some(PING_INTERVAL))
         .keep_alive_timeout(PING_TIMEOUT);
     builder
 }

@@ -48,6 +48,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// be closed.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 
+/// The most unsent bytes of a connection in the kernel. By default, a client must read megabytes before
+/// the next write succeeds, so a slow client would seem to make no progress.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
 /// The most open connections of a server. Further clients wait until a connection is closed.
 pub fn connections_max() -> usize {
     let descriptors = open_files_max().map_or(usize::MAX, |limit| limit as usize);
@@ -63,6 +68,25 @@ pub enum Threads {
     Shared,
     /// On one thread per core. This is faster, but handlers must not block.
     PerCore,
+}
+
+/// Options of [`serve_on`].
+#[derive(Clone, Copy, Debug)]
+pub struct ServeOptions {
+    /// Where the connections run.
+    pub threads: Threads,
+    /// Whether HTTP/2 clients must answer pings. A ping waits behind unread data, so a client that
+    /// reads slowly answers too late.
+    pub sends_pings: bool,
+}
+
+impl From<Threads> for ServeOptions {
+    fn from(threads: Threads) -> Self {
+        Self {
+            threads,
+            sends_pings: true,
+        }
+    }
 }
 
 /// A running server.
@@ -135,7 +159,7 @@ where
 
 /// Like [`serve_with_tls`], on the given threads.
 pub fn serve_on<S>(
-    threads: Threads,
+    options: impl Into<ServeOptions>,
     listener: TcpListener,
     service: S,
     limits: ConnectionLimits,
@@ -149,17 +173,24 @@ where
         + 'static,
     S::Future: Send,
 {
+    let ServeOptions {
+        threads,
+        sends_pings,
+    } = options.into();
     let address = listener.local_addr()?;
     // The kernel reduces this backlog to its maximum.
     SockRef::from(&listener).listen(i32::MAX)?;
     // Connections inherit this from the listener.
     let keep_alive = TcpKeepalive::new().with_time(TCP_KEEPALIVE);
     SockRef::from(&listener).set_tcp_keepalive(&keep_alive.with_interval(TCP_KEEPALIVE))?;
+    #[cfg(target_os = "linux")]
+    SockRef::from(&listener).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
     let stopping = CancellationToken::new();
     let is_draining = Arc::new(AtomicBool::new(false));
     let server = Arc::new(Server {
         limits,
         tls,
+        sends_pings,
         is_draining: is_draining.clone(),
     });
     let task = spawn(run(listener, service, server, threads, stopping.clone()));

@@ -34,9 +34,9 @@ mod write_timeout;
 pub use crate::deprecated::Serving;
 pub use close_signal::CloseSignal;
 pub use limits::ConnectionLimits;
+#[doc(hidden)]
+pub use listener::{ServeOptions, Threads, serve_on};
 pub use listener::{ServerHandle, connections_max, serve, serve_with_tls};
 #[doc(hidden)]
-pub use listener::{Threads, serve_on};
+pub use tls::{MoreCertificates, PeerName, PeerUri};
 pub use tls::{OverTls, ServerTls, ServerTlsFiles};
-#[doc(hidden)]
-pub use tls::{PeerName, PeerUri};

@@ -5,7 +5,9 @@
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
-use catena_tls::{FileError, Reloader, Trust, handshake_failure, read_identity};
+use catena_tls::{
+    FileError, HostCertificates, Reloader, ServerCertificates, Trust, handshake_failure,
+};
 use catena_util::task::spawn_blocking;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 use tokio_rustls::{
@@ -98,6 +100,15 @@ impl ServerTlsFiles {
     }
 }
 
+/// Further certificates of a server, for the clients that ask for their names.
+#[derive(Clone, Debug, Default)]
+pub struct MoreCertificates {
+    /// Their `client_ca` is not used.
+    pub files: Vec<ServerTlsFiles>,
+    /// Certificates that are not in files.
+    pub hosts: Option<HostCertificates>,
+}
+
 /// The TLS configuration of a server. Clones share it.
 ///
 /// The files are checked for changes at each new connection, so that certificates can be renewed
@@ -111,8 +122,19 @@ pub struct ServerTls {
 impl ServerTls {
     /// Reads the files, which must be usable.
     pub fn open(files: ServerTlsFiles) -> Result<Self, FileError> {
-        let config = Reloader::new(files.paths(), move || {
-            build_config(&files, Trust::server_config)
+        Self::open_all(vec![files], HostCertificates::default())
+    }
+
+    /// Like [`open`](Self::open), for several certificates. The first files are the default, and name
+    /// the CA of clients.
+    #[doc(hidden)]
+    pub fn open_all(
+        files: Vec<ServerTlsFiles>,
+        hosts: HostCertificates,
+    ) -> Result<Self, FileError> {
+        let paths = files.iter().flat_map(ServerTlsFiles::paths).collect();
+        let config = Reloader::new(paths, move || {
+            build_config(&files, &hosts, Trust::server_config)
         });
         config.load()?;
         Ok(Self {
@@ -125,7 +147,8 @@ impl ServerTls {
     #[doc(hidden)]
     pub fn of_mesh(files: ServerTlsFiles) -> Self {
         let paths = files.paths();
-        let build = move || build_config(&files, Trust::optional_server_config);
+        let (files, hosts) = ([files], HostCertificates::default());
+        let build = move || build_config(&files, &hosts, Trust::optional_server_config);
         Self {
             config: Arc::new(Reloader::new(paths, build)),
         }
@@ -160,18 +183,22 @@ impl ServerTls {
 }
 
 fn build_config(
-    files: &ServerTlsFiles,
+    files: &[ServerTlsFiles],
+    hosts: &HostCertificates,
     with_clients: fn(&Trust) -> ConfigBuilder<ServerConfig, WantsServerCert>,
 ) -> Result<ServerConfig, FileError> {
-    let identity = read_identity(&files.certificate, &files.key)?;
-    let config = match &files.client_ca {
+    let mut certificates = ServerCertificates::new(hosts.clone());
+    for pair in files {
+        certificates.read(&pair.certificate, &pair.key)?;
+    }
+    let config = match files.first().and_then(|first| first.client_ca.as_ref()) {
         Some(path) => with_clients(&Trust::read(path)?),
         None => ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports both versions of TLS")
             .with_no_client_auth(),
     };
-    let mut config = config.with_cert_resolver(identity);
+    let mut config = config.with_cert_resolver(Arc::new(certificates));
     config.alpn_protocols = PROTOCOLS.map(|name| name.as_bytes().to_vec()).into();
     Ok(config)
 }

@@ -35,6 +35,9 @@ pub struct Call {
     /// If the caller repeats calls itself: the instances that it has used for this call before.
     used_by_caller: Option<UsedInstances>,
     history: Mutex<History>,
+    /// Whether the service may not exist at all. A call without an instance then counts in no objective.
+    #[doc(hidden)]
+    pub is_optional: bool,
 }
 
 /// The earlier attempts of a call.
@@ -72,6 +75,7 @@ impl Call {
             selection: Selection::from(options.selector),
             split: head.extensions.remove(),
             used_by_caller,
+            is_optional: false,
             history: Mutex::new(History {
                 used: used.unwrap_or_default().into(),
                 ..History::default()

@@ -1,7 +1,13 @@
 //! [`Client`]: the part of a [`Channel`](super::Channel) or an [`HttpClient`](super::HttpClient) that
 //! does not depend on the protocol.
 
-use std::{collections::HashSet, fmt::Display, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::HashSet,
+    fmt::Display,
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use catena_http_client::{Attempt, FailureKind, Pool, SendFailure};
 use catena_telemetry::trace::Span;
@@ -100,6 +106,11 @@ impl Client {
             options,
             _tasks: tasks,
         }
+    }
+
+    /// Whether discovery has ever listed an instance.
+    pub fn has_had_instances(&self) -> bool {
+        self.balancer.has_had_instances.load(Ordering::Relaxed)
     }
 
     /// Begins a call, without sending anything.
@@ -201,7 +212,10 @@ impl Client {
                 break call.pick(&self.balancer);
             }
         };
-        picked.inspect_err(|_none| Span::count_unsent_call(self.balancer.service().as_str()))
+        if picked.is_err() && !call.is_optional {
+            Span::count_unsent_call(self.balancer.service().as_str());
+        }
+        picked
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -17,7 +18,10 @@ use super::{
     shared_balancer::{CallGuard, PickedInstance},
     timeout::Protocol,
 };
-use crate::balance::{Class, Outcome};
+use crate::{
+    Endpoint,
+    balance::{Class, Outcome},
+};
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
@@ -31,6 +35,7 @@ pub struct ResponseBody {
     inner: ReceivedBody,
     /// The running call. `None` once it has ended.
     call: Option<Call>,
+    endpoint: Option<Arc<Endpoint>>,
 }
 
 #[derive(Debug)]
@@ -76,6 +81,7 @@ impl ResponseBody {
         call.count_unknown_status(&parts.headers);
         let mut body = Self {
             inner,
+            endpoint: Some(call.picked.endpoint.clone()),
             call: Some(call),
         };
         // The caller may never read an empty body, such as that of a gRPC response with trailers
@@ -84,6 +90,12 @@ impl ResponseBody {
             body.finish();
         }
         http::Response::from_parts(parts, body)
+    }
+
+    /// Takes the address of the instance that has answered.
+    #[doc(hidden)]
+    pub fn take_endpoint(&mut self) -> Option<Arc<Endpoint>> {
+        self.endpoint.take()
     }
 
     /// Takes the call, if it is still running.

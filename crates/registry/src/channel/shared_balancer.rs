@@ -5,7 +5,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -52,6 +52,7 @@ pub(crate) struct SharedBalancer {
     /// The balancer's times are relative to this moment.
     origin: Instant,
     synced: watch::Sender<bool>,
+    pub(super) has_had_instances: AtomicBool,
     calls: AtomicU64,
     repeats: AtomicU64,
     /// The time of the last call, in milliseconds since `origin`.
@@ -79,6 +80,7 @@ impl SharedBalancer {
             }),
             origin: Instant::now(),
             synced: watch::Sender::new(false),
+            has_had_instances: AtomicBool::new(false),
             calls: AtomicU64::new(0),
             repeats: AtomicU64::new(0),
             called_at_ms: AtomicU64::new(0),
@@ -191,6 +193,8 @@ impl SharedBalancer {
     }
 
     fn apply(&self, change: &Change) {
+        self.has_had_instances
+            .fetch_or(!change.all.is_empty(), Ordering::Relaxed);
         let now = self.now();
         let result = {
             let balancer = &mut self.state.lock().balancer;

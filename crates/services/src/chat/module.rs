@@ -22,6 +22,10 @@ impl Module for ChatModule {
         "Chat service"
     }
 
+    fn has_routes(&self) -> bool {
+        true
+    }
+
     fn serves(&self) -> &'static str {
         "example.ChatService, health, reflection, /readyz, /metrics"
     }

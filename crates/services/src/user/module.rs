@@ -36,6 +36,10 @@ impl Module for UserModule {
         "User service"
     }
 
+    fn has_routes(&self) -> bool {
+        true
+    }
+
     fn serves(&self) -> &'static str {
         "example.UserService, catena.user.v1.Users, health, reflection, /readyz, /metrics"
     }

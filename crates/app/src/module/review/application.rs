@@ -57,7 +57,11 @@ pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
     } else if has_any(&draft.tree[AUTH.0], &AUTH.1) {
         warnings.extend(gateways_without_auth_documents(lookup).await);
     }
-    for module in modules.iter().copied() {
+    for module in modules
+        .iter()
+        .copied()
+        .filter(|module| !draft.unused.contains(&module.name()))
+    {
         let (name, own) = (module.name(), module.registered_name());
         let mut settings = Vec::from_iter(keys(module).iter().map(|key| key.name));
         settings.extend(module.tables());

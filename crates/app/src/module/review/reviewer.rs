@@ -1,10 +1,19 @@
 //! [`Review`]: runs all checks.
 
-use catena_config::center::review::{Draft, Effect, Reviewer};
+use std::sync::Arc;
+
+use catena_client::Kv;
+use catena_config::{
+    DocumentName, SHARED,
+    center::review::{Draft, Effect, Reviewer},
+};
 use futures_util::future::BoxFuture;
 
 use super::{Lookup, Names, application, names, overrides, units};
-use crate::{App, module::Module};
+use crate::{
+    App,
+    module::{Module, Offer},
+};
 
 /// The names in the table `auth`, which belongs to no module.
 const AUTH: Names = Names {
@@ -19,13 +28,19 @@ const WARNINGS_MAX: usize = 32;
 pub(in crate::module) struct Review {
     modules: Vec<&'static dyn Module>,
     app: Option<App>,
+    kv: Arc<dyn Kv>,
 }
 
 impl Review {
-    pub(in crate::module) fn new(modules: &[&'static dyn Module], app: Option<&App>) -> Self {
+    pub(in crate::module) fn new(
+        kv: Arc<dyn Kv>,
+        modules: &[&'static dyn Module],
+        app: Option<&App>,
+    ) -> Self {
         Self {
             modules: modules.to_vec(),
             app: app.cloned(),
+            kv,
         }
     }
 
@@ -76,6 +91,19 @@ fn unusable(draft: &Draft<'_>, effect: &Effect) -> Option<String> {
 impl Reviewer for Review {
     fn main_name(&self, application: &str) -> Option<&'static str> {
         application::main_name(&self.modules, application)
+    }
+
+    fn unused<'a>(&'a self, name: &'a DocumentName) -> BoxFuture<'a, Vec<&'static str>> {
+        let application = name.app().app().split('@').next().unwrap_or_default();
+        let mut readers = self.modules.clone();
+        readers
+            .retain(|module| module.has_routes() && [module.name(), SHARED].contains(&application));
+        Box::pin(async move {
+            match readers.is_empty() {
+                true => Vec::new(),
+                false => Offer::unused(&*self.kv, name.app().ns(), &readers).await,
+            }
+        })
     }
 
     fn refusal<'a>(&'a self, draft: &'a Draft<'a>) -> BoxFuture<'a, Option<(String, String)>> {

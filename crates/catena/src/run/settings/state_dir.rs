@@ -51,7 +51,8 @@ fn moved(setting: &Setting, dir: &Path) -> Option<String> {
             let urls: Vec<String> = text.split(',').map(|url| moved_url(url, dir)).collect();
             Some(urls.join(","))
         }
-        kind if kind == "DIR" || setting.name == "cache-file" => {
+        "FILE" if ["stdout", "stderr", "-"].contains(&text) => None,
+        kind if kind == "DIR" || ["cache-file", "gateway.access-log"].contains(&&*setting.name) => {
             Some(dir.join(text).to_string_lossy().into_owned())
         }
         _ => None,

@@ -167,8 +167,10 @@ impl SettingValues {
 
     /// If no service is named, selects those of `catena up`.
     pub(crate) fn default_to_local_services(&mut self) {
-        self.values
-            .set_default(SERVICES.name, &modules::names(modules::local()));
+        self.values.set_default(
+            SERVICES.name,
+            &modules::names(&modules::started(&self.values)),
+        );
     }
 
     /// Checks the values.
@@ -180,6 +182,9 @@ impl SettingValues {
         if let StoreSettings::Remote(store) = &store {
             app = app.endpoints(&store.endpoints);
         }
+        module::Offer::of(&self.values)
+            .check(modules::all())
+            .map_err(anyhow::Error::msg)?;
         let services = self.services()?;
         for service in &services {
             module::check(*service, &self.values, &app).map_err(anyhow::Error::msg)?;

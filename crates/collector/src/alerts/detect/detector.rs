@@ -22,7 +22,10 @@ use crate::alerts::{
 };
 use crate::{
     ProcessReport,
-    health::{Check, processes::resources},
+    health::{
+        Check,
+        processes::{ACME, resources},
+    },
     history::History,
 };
 
@@ -303,6 +306,7 @@ impl Detector {
                 AlertKind::Lag => {
                     self.started_ms > clock.ago(SHORT) || self.backlogs.holds(alert, clock)
                 }
+                AlertKind::Certificate if alert.route.starts_with(ACME) => false,
                 kind if kind.is_outage() => false,
                 _ => self.limit_holds(alert),
             };

@@ -9,4 +9,5 @@ mod messages;
 mod page;
 pub(crate) mod schema;
 
+pub(crate) use page::router_of;
 pub use page::{router, router_with};

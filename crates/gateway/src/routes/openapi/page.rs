@@ -14,7 +14,7 @@ use crate::{
     routes::{DOCS, DOCS_SCRIPT, Group, OPENAPI},
 };
 
-/// The groups that every gateway serves.
+/// The groups of [`definition`](crate::definition).
 const ALWAYS: [Group; 3] = [Group::Users, Group::Process, Group::Documentation];
 
 /// The routes `/openapi.json` and `/docs`. They describe the routes that every gateway has, and the
@@ -31,7 +31,11 @@ pub fn router_with(groups: &[Group], features: &LiveFeatures) -> Router {
 }
 
 fn build(groups: &[Group], annotated: Arc<ArcSwap<AnnotatedRoutes>>) -> Router {
-    let groups = [&ALWAYS[..], groups].concat();
+    router_of([&ALWAYS[..], groups].concat(), annotated)
+}
+
+/// Describes exactly these groups.
+pub(crate) fn router_of(groups: Vec<Group>, annotated: Arc<ArcSwap<AnnotatedRoutes>>) -> Router {
     // The first request creates the document, so it has the routes that were added in the meantime.
     let create = move || Bytes::from(document(&groups, &annotated.load()).to_string());
     let document = Arc::new(LazyLock::new(create));

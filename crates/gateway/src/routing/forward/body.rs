@@ -1,6 +1,6 @@
 //! The bodies that are passed on, and the time limit for the response to a request.
 //!
-//! | body | the response must begin within 60 s after | enforced by |
+//! | body | the response must begin within the timeout after | enforced by |
 //! |---|---|---|
 //! | none, or has arrived with the head | the start of the call | the HTTP client |
 //! | is still arriving | the last part that the service has taken | [`Upload::watch`] |
@@ -31,22 +31,18 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{headers, mirror::BodyCopy};
 
-/// The time within which a response must begin, if the route has no time limit. As in nginx, this
-/// is long enough for most long polls.
-pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// Larger bodies rarely arrive in one part.
 const SINGLE_PART_BYTES_MAX: u64 = 64 << 10;
 
 /// Longer responses rarely arrive together with their head.
 const SHORT_RESPONSE_BYTES_MAX: u64 = 4 << 10;
 
-/// Prepares the body of a request for the service. `copy` gets each part for a mirror. `deadline` is
-/// the end of [`RESPONSE_TIMEOUT`], if that applies. Returns an [`Upload`] if the body is still arriving.
+/// Prepares the body of a request for the service. `copy` gets each part for a mirror. The response must
+/// begin within `timeout`. Returns an [`Upload`] if the body is still arriving.
 pub(super) fn for_service(
     request: &mut Request<Body>,
     copy: Option<BodyCopy>,
-    deadline: Option<Instant>,
+    timeout: Option<Duration>,
 ) -> Result<Option<Arc<Upload>>> {
     if request.body().is_end_stream() {
         return Ok(None);
@@ -67,7 +63,8 @@ pub(super) fn for_service(
     }
     let upload = Arc::new(Upload {
         failure: OnceLock::new(),
-        deadline: deadline.map(Mutex::new),
+        timeout,
+        progress: Mutex::new(Instant::now()),
     });
     *body = Body::new(ForwardedBody {
         first,
@@ -105,8 +102,9 @@ pub(super) fn read_if_arrived(body: &mut Body) -> bool {
 pub(super) struct Upload {
     /// The error of reading the client's body, if there was one.
     failure: OnceLock<Error>,
-    /// When the response must have begun. Each part of the body moves it.
-    deadline: Option<Mutex<Instant>>,
+    timeout: Option<Duration>,
+    /// When the service has taken the last part of the body.
+    progress: Mutex<Instant>,
 }
 
 impl Upload {
@@ -130,13 +128,11 @@ impl Upload {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.deadline.as_ref().map(|deadline| *deadline.lock())
+        Some(*self.progress.lock() + self.timeout?)
     }
 
     fn record_progress(&self) {
-        if let Some(deadline) = &self.deadline {
-            *deadline.lock() = Instant::now() + RESPONSE_TIMEOUT;
-        }
+        *self.progress.lock() = Instant::now();
     }
 }
 
@@ -225,8 +221,8 @@ mod tests {
             Ok::<_, Infallible>("a")
         });
         let mut request = Request::new(Body::from_stream(parts));
-        let deadline = Some(Instant::now() + RESPONSE_TIMEOUT);
-        let upload = for_service(&mut request, None, deadline).unwrap().unwrap();
+        let timeout = Some(Duration::from_secs(60));
+        let upload = for_service(&mut request, None, timeout).unwrap().unwrap();
         (request.into_body(), upload)
     }
 

@@ -70,7 +70,7 @@ impl Destinations {
         request: &mut Request<Body>,
         protocol: Protocol,
         deadline: Option<ResponseDeadline>,
-    ) -> Result<(Response<Body>, &UpstreamClient)> {
+    ) -> Result<(Response<Body>, &Arc<UpstreamClient>)> {
         let [only] = self.0.as_slice() else {
             // Boxed, so that the futures of routes with one service stay small.
             return Box::pin(self.send_by_weight(mem::take(request), protocol, deadline)).await;
@@ -84,7 +84,7 @@ impl Destinations {
         request: Request<Body>,
         protocol: Protocol,
         deadline: Option<ResponseDeadline>,
-    ) -> Result<(Response<Body>, &UpstreamClient)> {
+    ) -> Result<(Response<Body>, &Arc<UpstreamClient>)> {
         let (head, body) = request.into_parts();
         let body = ReplayableBody::new(body);
         let mut untried: Vec<(&Destination, u64)> =
@@ -111,7 +111,7 @@ impl Destinations {
 
 impl Destination {
     /// Adds the selection of instances to a request, and returns the client for it.
-    fn prepare(&self, request: &mut Request<Body>) -> &UpstreamClient {
+    fn prepare(&self, request: &mut Request<Body>) -> &Arc<UpstreamClient> {
         if let Some(split) = &self.split {
             request.extensions_mut().insert(split.clone());
         }

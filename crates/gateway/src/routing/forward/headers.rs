@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `connection` and those that it names, `transfer-encoding`, … | removed: hop-by-hop headers belong to one connection |
 //! | `te` | `trailers` if the client accepts trailers, and otherwise removed |
-//! | `x-user-…` | removed: services may trust these headers to identify the user |
+//! | `x-user-…` | removed; `x-user-id`, `x-user-issuer` and `x-user-scopes` are set from the verified token |
 //! | `host` | the address or the URL of the service; unchanged with `preserve-host` |
 //! | `x-forwarded-for`, `-proto`, `-host` | the client's address, scheme and host |
 //! | `x-forwarded-prefix` | the start of the path that the route has removed |
@@ -23,6 +23,7 @@
 use std::net::IpAddr;
 
 use axum::body::Body;
+use catena_app::Identity;
 use catena_middleware::{
     client_address::{TrustedProxy, connection_address},
     context::inject_headers,
@@ -60,6 +61,7 @@ pub(super) fn for_service(
     // HTTP/2 has the host in the URI.
     let authority = request.uri().authority();
     let authority = authority.and_then(|host| HeaderValue::from_str(host.as_str()).ok());
+    let identity = request.extensions().get::<Identity>().cloned();
     let headers = request.headers_mut();
     // The HTTP client sets `host` if it is missing.
     let host = authority.or(headers.remove(header::HOST));
@@ -73,6 +75,9 @@ pub(super) fn for_service(
         headers.insert(header::HOST, host.clone());
     }
     set_forwarded(headers, peer, scheme, host, prefix);
+    if let Some(identity) = identity {
+        identity.set_headers(headers);
+    }
     if found.cookies > 1 {
         join_values(headers, &header::COOKIE, b"; ");
     }

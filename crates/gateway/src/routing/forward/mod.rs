@@ -11,7 +11,9 @@
 //! copied without being interpreted.
 
 mod body;
+mod departure;
 mod destinations;
+mod frames;
 mod headers;
 mod mirror;
 mod path;

@@ -13,21 +13,24 @@ use catena_middleware::{
     protocol::Protocol,
 };
 use catena_registry::ServiceName;
-use catena_transcode::{GrpcMethod, Transcoder};
+use catena_transcode::GrpcMethod;
 use http::{Request, Response, StatusCode, Version, header};
 use http_body::Body as _;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use super::{
     UpstreamClient, body,
+    departure::Departure,
     destinations::Destinations,
     headers,
     mirror::Mirror,
     path,
     websocket::{self, Handshake},
 };
-use crate::routing::settings::{Address, RouteSettings, Servers, Target};
+use crate::routing::{
+    options::Shared,
+    settings::{Address, RouteSettings, Servers, Target},
+};
 
 /// A route, with the clients of its services.
 pub(in crate::routing) struct Route {
@@ -36,8 +39,7 @@ pub(in crate::routing) struct Route {
     label: Arc<str>,
     destinations: Destinations,
     mirror: Option<Mirror>,
-    transcoder: Transcoder,
-    closing: CancellationToken,
+    shared: Arc<Shared>,
 }
 
 impl Route {
@@ -45,23 +47,23 @@ impl Route {
     pub(in crate::routing) fn new(
         settings: Arc<RouteSettings>,
         mut upstream: impl FnMut(Address) -> Arc<UpstreamClient>,
-        transcoder: Transcoder,
-        closing: CancellationToken,
+        shared: Arc<Shared>,
     ) -> Self {
         let destinations = match &settings.target {
             Target::Services(services) => Destinations::services(services, &mut upstream),
             Target::Url(servers) => Destinations::one(upstream(Address::Url(servers.clone()))),
-            Target::Grpc(_) | Target::Annotated(_) => Destinations::default(),
+            Target::Grpc(_) | Target::Annotated(_) | Target::Folder(_) | Target::Reply(_) => {
+                Destinations::default()
+            }
         };
         let mirror = settings.mirror.clone();
         let mirror = mirror.map(|name| upstream(Address::Service(name)));
         Self {
             label: settings.path.as_str().into(),
             destinations,
-            mirror: mirror.map(|upstream| Mirror::new(upstream, closing.clone())),
+            mirror: mirror.map(|upstream| Mirror::new(upstream, shared.closing.clone())),
             settings,
-            transcoder,
-            closing,
+            shared,
         }
     }
 
@@ -72,12 +74,7 @@ impl Route {
         client: &Arc<UpstreamClient>,
     ) -> Self {
         let settings = Arc::new(self.settings.to_gateways(gateways.clone()));
-        Self::new(
-            settings,
-            |_| client.clone(),
-            self.transcoder.clone(),
-            self.closing.clone(),
-        )
+        Self::new(settings, |_| client.clone(), self.shared.clone())
     }
 
     pub(in crate::routing) fn is_single_writer(&self) -> bool {
@@ -93,7 +90,7 @@ impl Route {
             }
             Target::Grpc(method) => Vec::from_iter(ServiceName::new(&method.service).ok()),
             Target::Annotated(name) => vec![name.clone()],
-            Target::Url(_) => Vec::new(),
+            Target::Url(_) | Target::Folder(_) | Target::Reply(_) => Vec::new(),
         }
     }
 
@@ -122,14 +119,26 @@ impl Route {
         request: &mut Request<Body>,
         protocol: Protocol,
     ) -> Result<Response<Body>> {
-        let settings = &*self.settings;
+        let (settings, options) = (&*self.settings, &self.shared.options);
+        let changes = settings.request_headers.as_ref();
+        let changes = changes.map(|changes| changes.fill(&settings.path, request));
+        let change_headers = |request: &mut Request<Body>| {
+            if let Some(changes) = &changes {
+                changes.apply_to_request(request.headers_mut());
+            }
+        };
         match &settings.target {
+            Target::Folder(folder) => return folder.respond(settings, &self.shared, request),
+            Target::Reply(reply) => return reply.respond(&settings.path, request),
             Target::Grpc(method) => {
+                change_headers(request);
                 return boxed(|| self.transcode(method, mem::take(request))).await;
             }
             Target::Annotated(service) => {
+                change_headers(request);
                 return boxed(|| {
-                    self.transcoder
+                    self.shared
+                        .transcoder
                         .call_annotated(service.as_str(), mem::take(request))
                 })
                 .await;
@@ -139,6 +148,7 @@ impl Route {
         let handshake = Handshake::begin(request);
         let prefix = path::for_service(request, settings)?;
         headers::for_service(request, protocol, settings.forwarding, prefix);
+        change_headers(request);
         let mut second_handshake = None;
         let mut copy = None;
         if handshake.is_some() {
@@ -151,9 +161,11 @@ impl Route {
         }
         // A gRPC stream can take any time until its first message.
         let is_timed = protocol == Protocol::Http && settings.timeout.is_none();
-        let deadline = is_timed.then(|| Instant::now() + body::RESPONSE_TIMEOUT);
-        let upload = body::for_service(request, copy, deadline)?;
-        let deadline = deadline.filter(|_| upload.is_none()).map(ResponseDeadline);
+        let timeout = is_timed.then_some(options.response_timeout);
+        let upload = body::for_service(request, copy, timeout)?;
+        let deadline = timeout
+            .filter(|_| upload.is_none())
+            .map(|timeout| ResponseDeadline(Instant::now() + timeout));
         let (mut response, mut upstream) = {
             let sent = pin!(self.destinations.send(request, protocol, deadline));
             match upload {
@@ -167,8 +179,13 @@ impl Route {
             (response, upstream) =
                 Box::pin(self.destinations.send(&mut request, protocol, deadline)).await?;
         }
-        websocket::relay(handshake, &mut response, &self.closing)?;
-        if self.prepare_for_client(&mut response) {
+        let departure = || Departure::new(upstream, options.unregistered_timeout);
+        websocket::relay(handshake, &mut response, departure, &self.shared.closing)?;
+        let is_complete = body::read_if_arrived(response.body_mut());
+        if !is_complete && protocol == Protocol::Http {
+            response = response.map(|body| departure().watch(body));
+        }
+        if self.prepare_for_client(&mut response, is_complete) {
             let headers = response.headers_mut();
             Box::pin(path::correct_location(headers, settings, upstream)).await;
         }
@@ -176,11 +193,10 @@ impl Route {
     }
 
     /// Changes the head of a response for the client. Returns whether it has a `Location`.
-    fn prepare_for_client(&self, response: &mut Response<Body>) -> bool {
+    fn prepare_for_client(&self, response: &mut Response<Body>, is_complete: bool) -> bool {
         let status = response.status();
         // The client's connection may use another HTTP version than the connection to the service.
         *response.version_mut() = Version::default();
-        let is_complete = body::read_if_arrived(response.body_mut());
         let extensions = response.extensions_mut();
         if !is_complete {
             extensions.insert(StreamedBody);
@@ -207,6 +223,9 @@ impl Route {
             .filter(|(name, _)| !name.is_empty())
             .map(|(name, value)| (name.to_owned(), decode(value).unwrap_or_default()))
             .collect();
-        self.transcoder.call(method, &parameters, request).await
+        self.shared
+            .transcoder
+            .call(method, &parameters, request)
+            .await
     }
 }

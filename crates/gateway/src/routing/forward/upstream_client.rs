@@ -81,6 +81,22 @@ impl UpstreamClient {
         }
     }
 
+    /// Whether the registry answers, and has no instance with this URL.
+    pub(super) async fn has_lost(&self, url: &str) -> bool {
+        let Address::Service(name) = &self.address else {
+            return false;
+        };
+        let address = url.split_once("://").map_or(url, |(_, address)| address);
+        let found = self.app.registry().instances(name).await;
+        found.is_ok_and(|found| {
+            let mut endpoints = found
+                .instances
+                .iter()
+                .flat_map(|instance| &instance.endpoints);
+            !endpoints.any(|endpoint| endpoint.address() == address)
+        })
+    }
+
     fn http(&self) -> Result<&ServiceClient> {
         if let Some(client) = self.http.get() {
             return Ok(client);

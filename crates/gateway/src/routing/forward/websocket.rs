@@ -1,20 +1,35 @@
 //! WebSockets between a client and a service.
 
-use axum::body::Body;
+use std::{io, time::Duration};
+
+use axum::{body::Body, extract::ws::close_code};
 use catena_middleware::{
     error::{Error, Result, reasons},
     long_requests,
     protocol::is_websocket,
 };
 use catena_util::task::spawn;
+use futures_util::future::try_join;
 use http::{Method, Request, Response, StatusCode, Version, header};
 use http_body::Body as _;
-use hyper::upgrade::{OnUpgrade, on};
+use hyper::upgrade::{OnUpgrade, Upgraded, on};
 use hyper_util::rt::TokioIo;
-use tokio::io::copy_bidirectional;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, copy, split},
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 
-use super::headers::FORWARDED_HOST;
+use super::{
+    departure::{self, Departure},
+    frames::Frames,
+    headers::FORWARDED_HOST,
+};
+
+const BUFFER_BYTES: usize = 8 << 10;
+
+/// How long a client has to take a close frame of the gateway, and to answer it.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The client's part of a handshake, which the service accepts or refuses.
 pub(super) struct Handshake {
@@ -67,6 +82,7 @@ pub(super) fn without_own_origin(request: &Request<Body>) -> Option<Box<Request<
 pub(super) fn relay(
     handshake: Option<Handshake>,
     response: &mut Response<Body>,
+    departure: impl FnOnce() -> Departure,
     closing: &CancellationToken,
 ) -> Result<()> {
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -77,25 +93,74 @@ pub(super) fn relay(
         return Err(Error::of(&reasons::BAD_UPSTREAM_RESPONSE).with_source(cause));
     };
     let permit = long_requests::acquire_permit()?;
-    let (service, closing) = (on(response), closing.clone());
+    let (service, departure, closing) = (on(response), departure(), closing.clone());
     spawn(async move {
         let _permit = permit;
-        let copy = async {
-            let (client, service) = tokio::try_join!(client, service)?;
-            let (mut client, mut service) = (TokioIo::new(client), TokioIo::new(service));
-            copy_bidirectional(&mut client, &mut service).await?;
-            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(())
+        let result = match try_join(client, service).await {
+            Ok((client, service)) => copy_both_ways(client, service, &departure, &closing).await,
+            Err(error) => Err(io::Error::other(error)),
         };
-        tokio::select! {
-            result = copy => {
-                if let Err(error) = result {
-                    tracing::debug!(%error, "WebSocket ended");
-                }
-            }
-            () = closing.cancelled() => {}
+        if let Err(error) = result {
+            tracing::debug!(%error, "WebSocket ended");
         }
     });
     Ok(())
+}
+
+/// If the gateway ends the WebSocket, a close frame tells the client why.
+async fn copy_both_ways(
+    client: Upgraded,
+    service: Upgraded,
+    departure: &Departure,
+    closing: &CancellationToken,
+) -> io::Result<()> {
+    let (mut from_client, mut to_client) = split(TokioIo::new(client));
+    let (mut from_service, mut to_service) = split(TokioIo::new(service));
+    let (mut frames, has_departed) = (Frames::default(), CancellationToken::new());
+    let upward = async {
+        copy(&mut from_client, &mut to_service).await?;
+        to_service.shutdown().await
+    };
+    let downward = async {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        loop {
+            let length = tokio::select! {
+                biased;
+                read = from_service.read(&mut buffer) => read?,
+                () = departure.wait() => {
+                    has_departed.cancel();
+                    continue;
+                }
+            };
+            if length == 0 {
+                return to_client.shutdown().await;
+            }
+            let mut unsent = &buffer[..length];
+            while !unsent.is_empty() {
+                let (sent, rest) = unsent.split_at(to_client.write(unsent).await?);
+                if sent.is_empty() {
+                    return Err(io::ErrorKind::WriteZero.into());
+                }
+                frames.pass(sent);
+                unsent = rest;
+            }
+            to_client.flush().await?;
+        }
+    };
+    let (code, reason) = tokio::select! {
+        ended = try_join(upward, downward) => return ended.map(drop),
+        () = has_departed.cancelled() => (close_code::AGAIN, departure::CAUSE),
+        () = closing.cancelled() => (close_code::AWAY, "the gateway is stopping"),
+    };
+    let close = async {
+        to_client.write_all(&frames.close(code, reason)).await?;
+        to_client.shutdown().await?;
+        // Unread data would cause a reset, which can discard the close frame.
+        copy(&mut from_client, &mut tokio::io::sink())
+            .await
+            .map(drop)
+    };
+    timeout(CLOSE_TIMEOUT, close).await?
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use super::parsed::FromText;
 /// The conditions of a route, in addition to its path. All requests meet empty conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::routing) struct Conditions {
-    /// A host in lower case, or `.example.com` for all hosts below `example.com`.
-    pub(in crate::routing) host: Option<String>,
+    /// Empty for all hosts. Each is in lower case, or `.example.com` for all hosts below `example.com`.
+    pub(in crate::routing) hosts: Vec<String>,
     pub(in crate::routing) methods: Vec<Method>,
     /// Names and values, sorted by name.
     pub(in crate::routing) headers: Vec<(HeaderName, String)>,
@@ -26,6 +26,34 @@ impl Conditions {
 
     /// Whether a request meets the conditions. The host is not checked.
     pub(in crate::routing) fn are_met(&self, method: &Method, headers: &HeaderMap) -> bool {
+        self.accepts(method) && self.accepts_headers(headers)
+    }
+
+    /// The hosts without a final dot, which makes no difference.
+    pub(in crate::routing) fn host_keys(&self) -> impl Iterator<Item = &str> {
+        self.hosts.iter().map(|host| host.trim_end_matches('.'))
+    }
+
+    /// The hosts as they are shown, such as `*.example.com`.
+    pub(in crate::routing) fn host_names(&self) -> impl Iterator<Item = String> {
+        self.host_keys().map(|host| match host.starts_with('.') {
+            true => format!("*{host}"),
+            false => host.to_owned(),
+        })
+    }
+
+    /// Orders the routes of one path as the table does. `None` if the route is for other hosts or headers.
+    pub(in crate::routing) fn rank(&self, host: &str, headers: &HeaderMap) -> Option<usize> {
+        let matches = |key: &&str| *key == host || (key.starts_with('.') && host.ends_with(key));
+        let length = match self.hosts.is_empty() {
+            true => 0,
+            false => self.host_keys().filter(matches).map(str::len).max()?,
+        };
+        self.accepts_headers(headers)
+            .then_some((length << 16) + self.count())
+    }
+
+    pub(in crate::routing) fn accepts_headers(&self, headers: &HeaderMap) -> bool {
         let has_header = |(name, value): &(HeaderName, String)| {
             let mut values = headers.get_all(name).iter();
             values.any(|found| found.as_bytes() == value.as_bytes())
@@ -33,9 +61,7 @@ impl Conditions {
         let has_cookie = |(name, value): (&String, &String)| {
             cookies(headers).any(|found| found == (name.as_str(), value.as_str()))
         };
-        self.accepts(method)
-            && self.headers.iter().all(has_header)
-            && self.cookies.iter().all(has_cookie)
+        self.headers.iter().all(has_header) && self.cookies.iter().all(has_cookie)
     }
 
     /// As in other routers, `GET` includes `HEAD`.
@@ -54,13 +80,18 @@ fn cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
     pairs.filter_map(|pair| pair.trim().split_once('='))
 }
 
-/// The host of a request, in lower case and without the port.
-pub(in crate::routing) fn host<B>(request: &Request<B>) -> Option<String> {
-    let authority = match request.uri().authority() {
-        Some(authority) => authority.clone(),
-        None => Authority::try_from(request.headers().get(header::HOST)?.as_bytes()).ok()?,
-    };
-    Some(authority.host().to_ascii_lowercase())
+/// The host of a request with its port.
+pub(crate) fn authority<B>(request: &Request<B>) -> Option<Authority> {
+    match request.uri().authority() {
+        Some(authority) => Some(authority.clone()),
+        None => Authority::try_from(request.headers().get(header::HOST)?.as_bytes()).ok(),
+    }
+}
+
+/// The host of a request, in lower case, and without the port and a final dot.
+pub(crate) fn host<B>(request: &Request<B>) -> Option<String> {
+    let authority = authority(request)?;
+    Some(authority.host().trim_end_matches('.').to_ascii_lowercase())
 }
 
 /// A host in the settings: `shop.example.com`, or `*.example.com`.
@@ -71,7 +102,11 @@ impl FromText for Host {
         "a host without a port, such as shop.example.com or *.example.com";
 
     fn from_text(text: &str) -> Option<Self> {
-        let host = text.to_ascii_lowercase();
+        let host = match text.is_ascii() {
+            true => text.to_ascii_lowercase(),
+            // Clients send such a name in Punycode.
+            false => url::Host::parse(text).ok()?.to_string(),
+        };
         let name = host.strip_prefix("*.").unwrap_or(&host);
         let authority = Authority::try_from(name).ok()?;
         let is_host = authority.host() == name && !name.contains('*');
@@ -114,6 +149,7 @@ mod tests {
             ("*.example.com", Some(".example.com")),
             ("shop.example.com:80", None),
             ("http://shop.example.com", None),
+            ("*.Bücher.example", Some(".xn--bcher-kva.example")),
             ("*", None),
             ("*.*.com", None),
             ("", None),

@@ -1,6 +1,10 @@
 //! [`RoutingSettings`]: the list of routes. Contradictory routes are refused.
 
-use std::{fmt, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    fmt,
+    sync::Arc,
+};
 
 use catena_middleware::path::CheckedRules;
 use catena_util::de::invalid;
@@ -23,6 +27,42 @@ impl RoutingSettings {
     /// `0.path`, and what to write instead.
     pub fn warnings(&self) -> Vec<(String, String)> {
         self.warnings.clone()
+    }
+
+    /// The hosts of all routes.
+    pub(crate) fn hosts(&self) -> Vec<String> {
+        let hosts = self
+            .routes
+            .iter()
+            .flat_map(|route| route.conditions.host_names());
+        BTreeSet::from_iter(hosts).into_iter().collect()
+    }
+}
+
+/// Finds routes that an earlier route hides for some of their hosts.
+fn warn_about_shared_hosts(routes: &mut [RouteSettings]) {
+    let mut owners = HashMap::new();
+    for route in routes {
+        let conditions = &route.conditions;
+        let mut methods = Vec::from_iter(conditions.methods.iter().map(Some));
+        methods.extend(methods.is_empty().then_some(None));
+        let mut is_hidden = false;
+        for host in conditions.host_keys() {
+            for method in &methods {
+                let key = (
+                    route.path.shape(),
+                    host,
+                    *method,
+                    &conditions.headers,
+                    &conditions.cookies,
+                );
+                is_hidden |= *owners.entry(key).or_insert(&conditions.hosts) != &conditions.hosts;
+            }
+        }
+        if is_hidden {
+            let message = "an earlier route has the same path for one of these hosts, and applies instead: remove the host from one of them";
+            route.check.warn("path", message);
+        }
     }
 }
 
@@ -59,6 +99,7 @@ impl<'de> Visitor<'de> for RoutesVisitor {
                 route.check.warn("single-writer", message);
             }
         }
+        warn_about_shared_hosts(&mut routes);
         let checked = CheckedRules::new(routes, |route| {
             let conditions = Conditions {
                 methods: Vec::new(),

@@ -2,16 +2,22 @@
 //! changes nothing.
 
 mod conditions;
+mod fields;
+mod header_changes;
 mod list;
+mod networks;
 mod parsed;
 mod rewrite;
 mod route;
 mod servers;
 mod target;
+mod template;
 
-pub(super) use conditions::{Conditions, host};
+pub(super) use conditions::Conditions;
+pub(crate) use conditions::{authority, host};
 pub use list::RoutingSettings;
 pub(super) use route::Forwarding;
 pub use route::RouteSettings;
 pub(super) use servers::Servers;
 pub(super) use target::{Address, BaseUrl, Target, WeightedService};
+pub(super) use template::Template;

@@ -33,6 +33,36 @@ impl<'de, T: FromText> Deserialize<'de> for Parsed<T> {
     }
 }
 
+/// One or more values: a list, or a text with commas or spaces.
+pub(super) struct ParsedList<T>(pub(super) Vec<T>);
+
+impl<T> Default for ParsedList<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<'de, T: FromText> Deserialize<'de> for ParsedList<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let items = match serde_json::Value::deserialize(from)? {
+            serde_json::Value::Array(items) => items,
+            single => vec![single],
+        };
+        let texts: Option<Vec<_>> = items.iter().map(|item| item.as_str()).collect();
+        let words = texts
+            .iter()
+            .flatten()
+            .flat_map(|text| text.split(','))
+            .flat_map(str::split_whitespace);
+        match words.map(T::from_text).collect::<Option<Vec<_>>>() {
+            // An empty list must not stand for all hosts or all clients.
+            Some(list) if list.is_empty() => Err(catena_util::de::invalid(T::EXPECTED)),
+            Some(list) => Ok(Self(list)),
+            None => Err(D::Error::invalid_value(Unexpected::Str("…"), &T::EXPECTED)),
+        }
+    }
+}
+
 /// The error for a route as a whole, such as for settings that contradict each other.
 pub(super) fn invalid<E: Error>(expected: &str) -> E {
     E::invalid_value(Unexpected::Map, &expected)

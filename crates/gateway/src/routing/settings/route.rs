@@ -1,27 +1,18 @@
 //! [`RouteSettings`]: the settings of one route.
 
-use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
+use std::time::Duration;
 
 use catena_middleware::{
     chain::RouteRules,
-    path::{Methods, PathPattern, RuleCheck},
+    gateway_request::ConfiguredRoute,
+    path::{PathPattern, RuleCheck},
 };
 use catena_registry::ServiceName;
-use catena_transcode::GrpcMethod;
-use catena_util::de::quantity;
-use http::HeaderName;
-use serde::{Deserialize, Deserializer, de::Error};
+use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::{
-    conditions::{Conditions, Host},
-    parsed::{Parsed, invalid},
+    Conditions, Servers, Target, Template, header_changes::HeaderChanges, networks::Networks,
     rewrite::Rewrite,
-    servers::{Servers, Trust, Urls},
-    target::{GrpcTarget, Target, WeightedService},
-};
-use crate::{
-    invalid::{method_names, table},
-    routing::{RESERVED_PATHS, single_writer},
 };
 
 /// The settings of one route.
@@ -29,7 +20,10 @@ use crate::{
 pub struct RouteSettings {
     pub(in crate::routing) path: PathPattern,
     pub(in crate::routing) conditions: Conditions,
+    pub(in crate::routing) networks: Networks,
     pub(in crate::routing) target: Target,
+    pub(in crate::routing) request_headers: Option<HeaderChanges<Template>>,
+    pub(super) response_headers: Option<HeaderChanges<HeaderValue>>,
     /// A service that gets a copy of each request.
     pub(in crate::routing) mirror: Option<ServiceName>,
     pub(in crate::routing) rewrite: Option<Rewrite>,
@@ -41,7 +35,7 @@ pub struct RouteSettings {
     /// Whether only the writing region serves the route. It then has a `timeout`.
     pub(in crate::routing) is_single_writer: bool,
     /// Whether the settings say `single-writer: false`.
-    allows_all_writers: bool,
+    pub(super) allows_all_writers: bool,
     pub(super) check: RuleCheck,
 }
 
@@ -51,8 +45,9 @@ impl RouteSettings {
         RouteRules {
             timeout: self.timeout,
             body_bytes_max: self.body_bytes_max,
-            is_for_host: self.conditions.host.is_some(),
-            is_forwarded: matches!(self.target, Target::Services(_) | Target::Url(_)),
+            is_for_host: !self.conditions.hosts.is_empty(),
+            // Folders count too, because file systems can ignore letter case.
+            is_forwarded: !matches!(self.target, Target::Grpc(_) | Target::Annotated(_)),
         }
     }
 
@@ -60,7 +55,11 @@ impl RouteSettings {
     pub(crate) fn grpc_method(&self) -> Option<&str> {
         match &self.target {
             Target::Grpc(grpc) => Some(&grpc.method),
-            Target::Services(_) | Target::Url(_) | Target::Annotated(_) => None,
+            Target::Services(_)
+            | Target::Url(_)
+            | Target::Annotated(_)
+            | Target::Folder(_)
+            | Target::Reply(_) => None,
         }
     }
 
@@ -78,6 +77,7 @@ impl RouteSettings {
     pub(in crate::routing) fn to_gateways(&self, gateways: Servers) -> Self {
         Self {
             target: Target::Url(gateways),
+            request_headers: None,
             mirror: None,
             rewrite: None,
             base_path: String::new(),
@@ -86,6 +86,14 @@ impl RouteSettings {
                 ..self.forwarding
             },
             ..self.clone()
+        }
+    }
+}
+
+impl ConfiguredRoute for RouteSettings {
+    fn finish(&self, status: StatusCode, headers: &mut HeaderMap) {
+        if let Some(changes) = &self.response_headers {
+            changes.apply_to_response(status, headers);
         }
     }
 }
@@ -109,175 +117,5 @@ impl Default for Forwarding {
             compress_responses: true,
             default_language: true,
         }
-    }
-}
-
-/// The settings as they are written.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-struct Fields {
-    path: Parsed<PathPattern>,
-    host: Option<Parsed<Host>>,
-    #[serde(default, deserialize_with = "method_names")]
-    methods: Vec<String>,
-    #[serde(default)]
-    headers: BTreeMap<String, String>,
-    #[serde(default)]
-    cookies: BTreeMap<String, String>,
-    service: Option<Parsed<ServiceName>>,
-    #[serde(default, deserialize_with = "super::target::services")]
-    services: Option<Vec<WeightedService>>,
-    url: Option<Urls>,
-    trust: Option<Trust>,
-    grpc: Option<Parsed<GrpcTarget>>,
-    mirror: Option<Parsed<ServiceName>>,
-    rewrite: Option<Parsed<Rewrite>>,
-    timeout: Option<Parsed<Duration>>,
-    #[serde(default, deserialize_with = "byte_count")]
-    body_bytes_max: Option<NonZeroU64>,
-    preserve_host: Option<bool>,
-    decompress_requests: Option<bool>,
-    compress_responses: Option<bool>,
-    default_language: Option<bool>,
-    single_writer: Option<bool>,
-}
-
-impl Fields {
-    fn timeout<E: Error>(&self) -> Result<Option<Duration>, E> {
-        match self.timeout.as_ref().map(|Parsed(timeout)| *timeout) {
-            timeout if self.single_writer != Some(true) => Ok(timeout),
-            Some(timeout) if timeout > single_writer::TIMEOUT_MAX => Err(invalid(&format!(
-                "a `timeout` of at most {:?} together with `single-writer`",
-                single_writer::TIMEOUT_MAX
-            ))),
-            timeout => Ok(timeout.or(Some(single_writer::TIMEOUT_DEFAULT))),
-        }
-    }
-
-    fn forwarding<E: Error>(&self) -> Result<Forwarding, E> {
-        let switches = [
-            ("preserve-host", self.preserve_host),
-            ("decompress-requests", self.decompress_requests),
-            ("compress-responses", self.compress_responses),
-            ("default-language", self.default_language),
-        ];
-        if self.grpc.is_some()
-            && let Some((name, _)) = switches.iter().find(|(_, value)| value.is_some())
-        {
-            return Err(invalid(&format!("no `{name}` together with `grpc`")));
-        }
-        let default = Forwarding::default();
-        Ok(Forwarding {
-            preserve_host: self.preserve_host.unwrap_or(default.preserve_host),
-            decompress_requests: self
-                .decompress_requests
-                .unwrap_or(default.decompress_requests),
-            compress_responses: self
-                .compress_responses
-                .unwrap_or(default.compress_responses),
-            default_language: self.default_language.unwrap_or(default.default_language),
-        })
-    }
-}
-
-fn byte_count<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU64>, D::Error> {
-    let parse = |text: &str| NonZeroU64::new(catena_text::bytes(text).ok()?);
-    quantity(from, parse, "a number of bytes above 0, such as 1MiB")
-}
-
-/// Finds the settings of a route that cannot work.
-fn check(path: &PathPattern, methods: &Methods, rewrite: Option<&Rewrite>) -> RuleCheck {
-    let mut check = RuleCheck::new(path, methods);
-    if RESERVED_PATHS.contains(&path.as_str()) {
-        let message = "the gateway answers this path itself: choose another `path`, and set `rewrite` to this one";
-        check.warn("path", message);
-    }
-    if let Some(message) = rewrite.and_then(Rewrite::warning) {
-        check.warn("rewrite", message);
-    }
-    check
-}
-
-impl<'de> Deserialize<'de> for RouteSettings {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let fields: Fields = table(from, "a table with a `path` and a `service`")?;
-        let (forwarding, timeout) = (fields.forwarding()?, fields.timeout()?);
-        if fields.trust.is_some() && !fields.url.as_ref().is_some_and(Urls::has_https) {
-            return Err(invalid(
-                "`trust` only with a `url` that starts with https://",
-            ));
-        }
-        let base_path = fields.url.as_ref().map(|urls| urls.path.clone());
-        let Parsed(path) = fields.path;
-        let rewrite = fields
-            .rewrite
-            .map(|Parsed(rewrite)| rewrite.with_aliases_of(&path));
-        if rewrite
-            .as_ref()
-            .is_some_and(|rewrite| !rewrite.is_valid_for(&path))
-        {
-            return Err(invalid(
-                "a `rewrite` that uses only the parameters in `path`",
-            ));
-        }
-        let mirror = fields.mirror.map(|Parsed(mirror)| mirror);
-        let target = match (fields.service, fields.services, fields.url, fields.grpc) {
-            (Some(Parsed(service)), None, None, None) => {
-                Target::Services(vec![WeightedService::new(service)])
-            }
-            (None, Some(services), None, None) => {
-                if services.iter().all(|service| service.weight == 0) {
-                    return Err(invalid("`services` with at least one weight above 0"));
-                }
-                Target::Services(services)
-            }
-            (None, None, Some(urls), None) => Target::Url(urls.into_servers(fields.trust)),
-            (Some(Parsed(service)), None, None, Some(Parsed(grpc))) => {
-                if rewrite.is_some() || mirror.is_some() {
-                    return Err(invalid("no `rewrite` and no `mirror` together with `grpc`"));
-                }
-                match grpc {
-                    GrpcTarget::Method(method) => Target::Grpc(GrpcMethod {
-                        service: service.as_str().to_owned(),
-                        method,
-                    }),
-                    GrpcTarget::Annotated => Target::Annotated(service),
-                }
-            }
-            _ => {
-                return Err(invalid(
-                    "either `service`, `services` or `url`, and `grpc` only with `service`",
-                ));
-            }
-        };
-        let headers = fields.headers.into_iter();
-        let headers = headers.map(|(name, value)| Some((HeaderName::try_from(name).ok()?, value)));
-        let Some(mut headers) = headers.collect::<Option<Vec<_>>>() else {
-            return Err(invalid("`headers` with the names of HTTP headers"));
-        };
-        // The settings are sorted by the names as written. In lower case, their order can differ.
-        headers.sort_by(|(a, _), (b, _)| a.as_str().cmp(b.as_str()));
-        let Some(methods) = Methods::parse(&fields.methods) else {
-            return Err(invalid("`methods` with HTTP methods such as GET"));
-        };
-        Ok(Self {
-            check: check(&path, &methods, rewrite.as_ref()),
-            path,
-            conditions: Conditions {
-                host: fields.host.map(|Parsed(Host(host))| host),
-                methods: methods.into_list(),
-                headers,
-                cookies: fields.cookies,
-            },
-            target,
-            mirror,
-            rewrite,
-            base_path: base_path.unwrap_or_default(),
-            forwarding,
-            timeout,
-            is_single_writer: fields.single_writer == Some(true),
-            allows_all_writers: fields.single_writer == Some(false),
-            body_bytes_max: fields.body_bytes_max.map(NonZeroU64::get),
-        })
     }
 }

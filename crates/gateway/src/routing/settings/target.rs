@@ -18,6 +18,7 @@ use super::{
     Servers,
     parsed::{FromText, Parsed},
 };
+use crate::routing::{files::Folder, reply::Reply};
 
 /// Where the requests of a route go.
 #[derive(Clone, Debug)]
@@ -30,6 +31,8 @@ pub(in crate::routing) enum Target {
     Grpc(GrpcMethod),
     /// The gRPC methods of a service that have annotations `google.api.http`, called with JSON.
     Annotated(ServiceName),
+    Folder(Folder),
+    Reply(Reply),
 }
 
 impl Target {
@@ -45,7 +48,7 @@ impl Target {
     fn service_names(&self) -> Vec<&str> {
         match self {
             Self::Services(services) => services.iter().map(|it| it.name.as_str()).collect(),
-            Self::Url(_) => Vec::new(),
+            Self::Url(_) | Self::Folder(_) | Self::Reply(_) => Vec::new(),
             Self::Grpc(method) => vec![method.service.as_str()],
             Self::Annotated(service) => vec![service.as_str()],
         }

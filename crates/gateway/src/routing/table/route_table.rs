@@ -37,12 +37,21 @@ impl RouteTable {
         ordered.sort_by_key(|(_, route)| std::cmp::Reverse(route.conditions.count()));
         for (index, route) in ordered {
             let hosts = table.paths.entry(&route.path);
-            let candidates = match &route.conditions.host {
-                Some(host) => hosts.by_host.entry(host.clone()).or_default(),
-                None => &mut hosts.any,
+            let candidate = || Candidate {
+                index,
+                route: route.clone(),
             };
-            table.has_hosts |= route.conditions.host.is_some();
-            candidates.push(Candidate { index, route });
+            for host in route.conditions.host_keys() {
+                hosts
+                    .by_host
+                    .entry(host.to_owned())
+                    .or_default()
+                    .push(candidate());
+                table.has_hosts = true;
+            }
+            if route.conditions.hosts.is_empty() {
+                hosts.any.push(candidate());
+            }
         }
         table
     }
@@ -57,6 +66,22 @@ impl RouteTable {
             let found = candidates.find(|found| found.route.conditions.are_met(method, headers))?;
             Some(found.index)
         })
+    }
+
+    /// The routes that would apply to a request with another method.
+    pub(in crate::routing) fn other_methods<B>(
+        &self,
+        request: &Request<B>,
+    ) -> Vec<&Arc<RouteSettings>> {
+        let host = self.has_hosts.then(|| host(request)).flatten();
+        let (host, mut found) = (host.unwrap_or_default(), Vec::new());
+        self.paths.find(request.uri().path(), |hosts| {
+            let routes = hosts.for_host(&host).map(|candidate| &candidate.route);
+            found
+                .extend(routes.filter(|route| route.conditions.accepts_headers(request.headers())));
+            None::<()>
+        });
+        found
     }
 }
 

@@ -1,0 +1,156 @@
+//! The requests to the CA.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use catena_middleware::web_client::WebClient;
+use catena_registry::channel::retry_after;
+use futures_util::future::BoxFuture;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Full};
+use instant_acme::{
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeStatus, ChallengeType,
+    Error, HttpClient, Identifier, Key, NewOrder, Order, OrderStatus, RetryPolicy,
+};
+use parking_lot::Mutex;
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+
+use crate::{
+    records::Result,
+    renewal::{Issuer, Renewal},
+};
+
+/// How much of an error page is logged.
+const ERROR_BYTES_MAX: usize = 500;
+
+/// `directory` is the URL of the CA.
+pub(crate) fn issuer(web: WebClient, directory: String) -> Issuer {
+    Box::new(move |renewal| {
+        let client = Client {
+            web: web.clone(),
+            retry_after: Arc::default(),
+        };
+        let directory = directory.clone();
+        Box::pin(async move {
+            let result = order(client.clone(), directory, renewal).await;
+            renewal.retry_after = *client.retry_after.lock();
+            result
+        })
+    })
+}
+
+async fn order(client: Client, directory: String, renewal: &mut Renewal<'_>) -> Result<String> {
+    let der = renewal.records.account_key().await?.serialize_der();
+    let key = (Key::from_pkcs8_der(der.as_slice().into())?, der.try_into()?);
+    // The CA returns the existing account of this key, if it has one.
+    let builder = Account::builder_with_http(Box::new(client));
+    let (account, _credentials) = builder.create_from_key(key, directory).await?;
+    let mut order = match resume(&account, renewal).await? {
+        Some(order) => order,
+        None => place(&account, renewal).await?,
+    };
+    if order.state().status == OrderStatus::Pending {
+        authorize(&mut order, renewal).await?;
+    }
+    if order.state().status == OrderStatus::Ready {
+        let key = renewal
+            .records
+            .unseal(renewal.host, &renewal.stored.order.key)?;
+        let mut subject = CertificateParams::new([renewal.host.to_owned()])?;
+        subject.distinguished_name = DistinguishedName::new();
+        let request = subject.serialize_request(&KeyPair::from_pem(&key)?)?;
+        order.finalize_csr(request.der()).await?;
+    }
+    Ok(order.poll_certificate(&RetryPolicy::new()).await?)
+}
+
+/// The order of an earlier attempt, if it can still succeed.
+async fn resume(account: &Account, renewal: &Renewal<'_>) -> Result<Option<Order>> {
+    let stored = &renewal.stored.order;
+    if stored.url.is_empty() || renewal.records.unseal(renewal.host, &stored.key).is_err() {
+        return Ok(None);
+    }
+    match account.order(stored.url.clone()).await {
+        Ok(mut order) => Ok((order.state().status != OrderStatus::Invalid).then_some(order)),
+        // The CA does not know the order. Some CAs say so without a body.
+        Err(Error::Api(_) | Error::Json(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn place(account: &Account, renewal: &mut Renewal<'_>) -> Result<Order> {
+    let names = [Identifier::Dns(renewal.host.to_owned())];
+    let order = account.new_order(&NewOrder::new(&names)).await?;
+    let stored = &mut renewal.stored.order;
+    stored.key = renewal
+        .records
+        .seal(renewal.host, &KeyPair::generate()?.serialize_pem())?;
+    order.url().clone_into(&mut stored.url);
+    renewal.save().await?;
+    Ok(order)
+}
+
+/// Lets the CA fetch the challenge from any gateway, and waits for its verdict.
+async fn authorize(order: &mut Order, renewal: &mut Renewal<'_>) -> Result<()> {
+    const MISSING: &str = "the order has no authorization";
+
+    let mut authorizations = order.authorizations();
+    let mut authorization = authorizations.next().await.ok_or(MISSING)??;
+    if authorization.status == AuthorizationStatus::Pending {
+        let challenge = authorization.challenge(ChallengeType::Http01);
+        let mut challenge = challenge.ok_or("the CA does not offer the challenge http-01")?;
+        renewal.stored.order.key_authorization = challenge.key_authorization().as_str().to_owned();
+        renewal.save().await?;
+        if challenge.status == ChallengeStatus::Pending {
+            challenge.set_ready().await?;
+        }
+    }
+    if order.poll_ready(&RetryPolicy::new()).await? == OrderStatus::Ready {
+        return Ok(());
+    }
+    let mut authorizations = order.authorizations();
+    let mut authorization = authorizations.next().await.ok_or(MISSING)??;
+    let mut challenges = authorization.refresh().await?.challenges.iter();
+    Err(
+        match challenges.find_map(|challenge| challenge.error.clone()) {
+            Some(problem) => problem.into(),
+            None => "the CA has refused the order".into(),
+        },
+    )
+}
+
+/// Notes `Retry-After`, which the library drops from errors.
+#[derive(Clone)]
+struct Client {
+    web: WebClient,
+    retry_after: Arc<Mutex<Duration>>,
+}
+
+impl HttpClient for Client {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> BoxFuture<'static, std::result::Result<BytesResponse, Error>> {
+        let client = self.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let Ok(body) = body.collect().await;
+            let response = client
+                .web
+                .send(Request::from_parts(head, body.to_bytes()))
+                .await;
+            let response = response
+                .map_err(|cause| Error::Other(format!("cannot reach the CA: {cause}").into()))?;
+            *client.retry_after.lock() = retry_after(response.headers()).unwrap_or_default();
+            let status = response.status();
+            if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+                let text = String::from_utf8_lossy(response.body());
+                let text = catena_util::shorten(&text, ERROR_BYTES_MAX);
+                return Err(Error::Other(
+                    format!("the CA responds with {status}: {text}").into(),
+                ));
+            }
+            Ok(response.map(Full::new).into())
+        })
+    }
+}

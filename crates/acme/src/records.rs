@@ -1,0 +1,134 @@
+//! [`Records`]: the keys in the store, and their values.
+
+use std::{error::Error, sync::Arc};
+
+use catena_client::{
+    Kv,
+    pb::{Compare, RequestOp, TxnRequest},
+    request::{self, Operation},
+};
+use catena_config::{DocumentName, Keyring};
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+
+/// The first part of the keys.
+pub const KEY_ROOT: &str = "acme";
+
+pub(crate) const CERTIFICATES: &str = "certificates/";
+pub(crate) const ORDERS: &str = "orders/";
+const ACCOUNT: &str = "account";
+
+/// Errors of the store, of the keys and of the CA are all logged, and retried.
+pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Certificate {
+    /// In PEM format.
+    pub(crate) chain: String,
+    /// In PEM format, sealed.
+    pub(crate) key: String,
+}
+
+/// The state of a host that waits for a certificate.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub(crate) struct Order {
+    /// In seconds since 1970.
+    pub(crate) next_attempt: i64,
+    pub(crate) failures: u32,
+    pub(crate) error: String,
+    /// The order at the CA; empty before it is placed.
+    pub(crate) url: String,
+    /// The key of the new certificate, sealed.
+    pub(crate) key: String,
+    /// The response to the challenge: its token, a dot, and the thumbprint of the account.
+    pub(crate) key_authorization: String,
+}
+
+pub(crate) struct Records {
+    pub(crate) kv: Arc<dyn Kv>,
+    pub(crate) prefix: String,
+    keyring: Keyring,
+    /// Binds sealed values to their place, so that no service unseals them from its documents.
+    place: DocumentName,
+}
+
+impl Records {
+    pub(crate) fn new(
+        kv: Arc<dyn Kv>,
+        namespace: &str,
+        directory: &str,
+        keyring: Keyring,
+    ) -> Result<Self> {
+        let authority = catena_util::hex(&digest(&SHA256, directory.as_bytes()).as_ref()[..4]);
+        Ok(Self {
+            kv,
+            prefix: format!("/{KEY_ROOT}/v1/{namespace}/{authority}/"),
+            keyring,
+            place: DocumentName::new(namespace, "catena-acme", "keys")?,
+        })
+    }
+
+    pub(crate) fn key(&self, kind: &str, host: &str) -> String {
+        format!("{}{kind}{host}", self.prefix)
+    }
+
+    pub(crate) fn seal(&self, owner: &str, secret: &str) -> Result<String> {
+        Ok(self.keyring.seal(&self.place, owner, secret)?)
+    }
+
+    pub(crate) fn unseal(&self, owner: &str, sealed: &str) -> Result<String> {
+        Ok(self.keyring.unseal_at(&self.place, owner, sealed)?)
+    }
+
+    pub(crate) async fn order(&self, host: &str) -> Result<Option<Order>> {
+        let found = self
+            .kv
+            .range(request::get(self.key(ORDERS, host)))
+            .await?
+            .kvs
+            .pop();
+        Ok(found
+            .map(|found| serde_json::from_slice(&found.value()))
+            .transpose()?)
+    }
+
+    /// The key of the account. A key that is missing or cannot be unsealed is replaced.
+    pub(crate) async fn account_key(&self) -> Result<rcgen::KeyPair> {
+        let name = self.key(ACCOUNT, "");
+        loop {
+            let found = self.kv.range(request::get(name.clone())).await?.kvs.pop();
+            let found = found.map(|found| found.view()).unwrap_or_default();
+            if let Ok(key) = self.unseal(ACCOUNT, &String::from_utf8_lossy(&found.value)) {
+                return Ok(rcgen::KeyPair::from_pem(&key)?);
+            }
+            let sealed = self.seal(ACCOUNT, &rcgen::KeyPair::generate()?.serialize_pem())?;
+            let unchanged = request::modified_at(name.clone(), found.mod_revision);
+            self.write(
+                vec![unchanged],
+                vec![request::put(name.clone(), sealed).op()],
+            )
+            .await?;
+        }
+    }
+
+    /// Returns the new revision, or `None` if a condition does not hold.
+    pub(crate) async fn write(
+        &self,
+        compare: Vec<Compare>,
+        success: Vec<RequestOp>,
+    ) -> Result<Option<i64>> {
+        let failure = Vec::new();
+        let response = self
+            .kv
+            .txn(TxnRequest {
+                compare,
+                success,
+                failure,
+            })
+            .await?;
+        Ok(response
+            .succeeded
+            .then(|| response.header.unwrap_or_default().revision))
+    }
+}

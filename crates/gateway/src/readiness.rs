@@ -1,0 +1,90 @@
+//! A gateway with built-in services is ready when it has an instance of one, or a route.
+
+use std::time::Duration;
+
+use catena_api::user::users_server::Users;
+use catena_app::{
+    App, Discovery, ServiceName, StartError,
+    module::{Context, Offer},
+};
+use catena_registry::channel::Channel;
+use tokio_util::sync::CancellationToken;
+
+use crate::module::NAME;
+
+/// How often a gateway that is not ready asks the store for instances of built-in services.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The readiness check that fails until the gateway has something to pass requests on to.
+const DISCOVERY_CHECK: &str = "discovery";
+
+/// Interval between checks whether the user service has an instance.
+const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Adds the readiness check, unless there is nothing to wait for.
+pub(crate) fn wait_for_upstreams(
+    context: &Context<'_>,
+    offer: &Offer,
+    has_routes: CancellationToken,
+) -> Result<(), StartError> {
+    let app = context.app();
+    let mut routed = context.modules().to_vec();
+    routed.retain(|module| !module.grpc_services().is_empty() && offer.has(module.name()));
+    let awaited = match routed.first() {
+        _ if context.local::<dyn Users>().is_some() => return Ok(()),
+        _ if offer.has("user") => "user",
+        Some(module) => module.name(),
+        None => return Ok(()),
+    };
+    let problem = format!(
+        "the gateway has no routes, and no instance of the service {awaited:?} is known yet: publish routes, or start one with \
+         `catena run {awaited}`"
+    );
+    app.assign_check(DISCOVERY_CHECK, NAME);
+    app.health().set(DISCOVERY_CHECK, Err(problem));
+    let users = offer
+        .has("user")
+        .then(|| app.built_in_channel("user"))
+        .transpose()?;
+    let routed = routed
+        .iter()
+        .map(|module| ServiceName::new(module.registered_name()));
+    let routed = routed.collect::<Result<_, _>>()?;
+    context.spawn(pass_discovery_check(app.clone(), users, routed, has_routes));
+    Ok(())
+}
+
+/// Waits for the first instance or route. If all of them leave later, the gateway stays ready.
+/// `routed` are the other built-in services that have routes.
+async fn pass_discovery_check(
+    app: App,
+    users: Option<Channel>,
+    routed: Vec<ServiceName>,
+    has_routes: CancellationToken,
+) {
+    let has_instance = async {
+        while users
+            .as_ref()
+            .is_none_or(|users| users.instances().is_empty())
+        {
+            tokio::time::sleep(DISCOVERY_INTERVAL).await;
+        }
+    };
+    let has_routed_instance = async {
+        loop {
+            for service in &routed {
+                let found = app.registry().instances(service).await;
+                if found.is_ok_and(|found| !found.instances.is_empty()) {
+                    return;
+                }
+            }
+            tokio::time::sleep(LOOKUP_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = has_instance => {}
+        () = has_routed_instance => {}
+        () = has_routes.cancelled() => {}
+    }
+    app.health().set(DISCOVERY_CHECK, Ok(()));
+}

@@ -1,0 +1,15 @@
+//! Serves the files of a folder.
+//!
+//! The crate `headers` evaluates ranges and conditions, and `mime_guess` knows the media types.
+//! tower-http's `ServeDir` is not used: it ignores `If-Range`, so a resumed download can mix two versions
+//! of a file.
+//!
+//! As in nginx, files are opened, and small files are read, on the thread of the connection.
+
+mod body;
+mod confinement;
+mod folder;
+mod response;
+
+pub(super) use confinement::{is_allowed, relative_path};
+pub(super) use folder::Folder;

@@ -1,0 +1,358 @@
+//! Reads the settings of one route, and refuses those that contradict each other.
+
+use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
+
+use catena_middleware::{
+    client_address::Network,
+    path::{Methods, PathPattern, RuleCheck},
+};
+use catena_registry::ServiceName;
+use catena_transcode::GrpcMethod;
+use catena_util::de::quantity;
+use http::{HeaderName, StatusCode};
+use serde::{Deserialize, Deserializer, de::Error};
+
+use super::{
+    Forwarding, RouteSettings, Template,
+    conditions::{Conditions, Host},
+    header_changes::{HeaderFields, is_unlikely_condition},
+    networks::Networks,
+    parsed::{Parsed, ParsedList, invalid},
+    rewrite::Rewrite,
+    servers::{Trust, Urls},
+    target::{GrpcTarget, Target, WeightedService},
+    template::{PLACEHOLDERS, has_nginx_variable},
+};
+use crate::{
+    invalid::{method_names, table},
+    routing::{
+        RESERVED_PATHS,
+        files::{Folder, relative_path},
+        reply::Reply,
+        single_writer,
+    },
+};
+
+/// The settings as they are written.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+struct Fields {
+    path: Parsed<PathPattern>,
+    host: Option<ParsedList<Host>>,
+    #[serde(default)]
+    hosts: ParsedList<Host>,
+    #[serde(default, deserialize_with = "method_names")]
+    methods: Vec<String>,
+    #[serde(default)]
+    headers: BTreeMap<String, String>,
+    #[serde(default)]
+    cookies: BTreeMap<String, String>,
+    service: Option<Parsed<ServiceName>>,
+    #[serde(default, deserialize_with = "super::target::services")]
+    services: Option<Vec<WeightedService>>,
+    url: Option<Urls>,
+    trust: Option<Trust>,
+    grpc: Option<Parsed<GrpcTarget>>,
+    mirror: Option<Parsed<ServiceName>>,
+    rewrite: Option<Parsed<Rewrite>>,
+    timeout: Option<Parsed<Duration>>,
+    #[serde(default, deserialize_with = "byte_count")]
+    body_bytes_max: Option<NonZeroU64>,
+    preserve_host: Option<bool>,
+    decompress_requests: Option<bool>,
+    compress_responses: Option<bool>,
+    default_language: Option<bool>,
+    single_writer: Option<bool>,
+    #[serde(default)]
+    allow: ParsedList<Network>,
+    #[serde(default)]
+    deny: ParsedList<Network>,
+    request_headers: Option<HeaderFields>,
+    response_headers: Option<HeaderFields>,
+    folder: Option<String>,
+    fallback: Option<String>,
+    redirect: Option<String>,
+    status: Option<u16>,
+    body: Option<String>,
+}
+
+impl Fields {
+    fn timeout<E: Error>(&self) -> Result<Option<Duration>, E> {
+        match self.timeout.as_ref().map(|Parsed(timeout)| *timeout) {
+            timeout if self.single_writer != Some(true) => Ok(timeout),
+            Some(timeout) if timeout > single_writer::TIMEOUT_MAX => Err(invalid(&format!(
+                "a `timeout` of at most {:?} together with `single-writer`",
+                single_writer::TIMEOUT_MAX
+            ))),
+            timeout => Ok(timeout.or(Some(single_writer::TIMEOUT_DEFAULT))),
+        }
+    }
+
+    /// Refuses the settings that would have no effect.
+    fn refuse_unused<E: Error>(&self) -> Result<(), E> {
+        if self.trust.is_some() && !self.url.as_ref().is_some_and(Urls::has_https) {
+            return Err(invalid(
+                "`trust` only with a `url` that starts with https://",
+            ));
+        }
+        if self.grpc.is_some() && (self.rewrite.is_some() || self.mirror.is_some()) {
+            return Err(invalid("no `rewrite` and no `mirror` together with `grpc`"));
+        }
+        if self.grpc.is_some()
+            && self
+                .request_headers
+                .as_ref()
+                .is_some_and(HeaderFields::adds_other_than_metadata)
+        {
+            return Err(invalid(
+                "`request-headers` named grpc-metadata-… together with `grpc`",
+            ));
+        }
+        let targets = [
+            ("grpc", self.grpc.is_some()),
+            ("service", self.service.is_some() || self.services.is_some()),
+            ("url", self.url.is_some()),
+            ("folder", self.folder.is_some()),
+            ("redirect", self.redirect.is_some()),
+            ("status", self.status.is_some()),
+        ];
+        let Some((target, _)) = targets.into_iter().find(|(_, is_set)| *is_set) else {
+            return Ok(());
+        };
+        // Each setting, and the targets that use it.
+        #[rustfmt::skip]
+        let settings = [
+            ("preserve-host", self.preserve_host.is_some(), "service url"),
+            ("decompress-requests", self.decompress_requests.is_some(), "service url"),
+            ("compress-responses", self.compress_responses.is_some(), "service url folder"),
+            ("default-language", self.default_language.is_some(), "service url"),
+            ("request-headers", self.request_headers.is_some(), "service url grpc"),
+            ("single-writer", self.single_writer.is_some(), "service url grpc"),
+            ("mirror", self.mirror.is_some(), "service url"),
+            ("rewrite", self.rewrite.is_some(), "service url folder"),
+            ("folder", self.folder.is_some(), "folder"),
+            ("fallback", self.fallback.is_some(), "folder"),
+            ("redirect", self.redirect.is_some(), "redirect"),
+            ("status", self.status.is_some(), "redirect status"),
+            ("body", self.body.is_some(), "status"),
+        ];
+        match settings
+            .iter()
+            .find(|(_, is_set, targets)| *is_set && !targets.contains(target))
+        {
+            Some((name, ..)) => Err(invalid(&format!("no `{name}` together with `{target}`"))),
+            None => Ok(()),
+        }
+    }
+
+    fn take_target<E: Error>(&mut self) -> Result<Target, E> {
+        let service = self.service.take().map(|Parsed(service)| service);
+        let grpc = self.grpc.take().map(|Parsed(grpc)| grpc);
+        match (service, self.services.take(), self.url.take(), grpc) {
+            (Some(service), None, None, None) => {
+                Ok(Target::Services(vec![WeightedService::new(service)]))
+            }
+            (None, Some(services), None, None) => {
+                match services.iter().any(|service| service.weight > 0) {
+                    true => Ok(Target::Services(services)),
+                    false => Err(invalid("`services` with at least one weight above 0")),
+                }
+            }
+            (None, None, Some(urls), None) => Ok(Target::Url(urls.into_servers(self.trust.take()))),
+            (Some(service), None, None, Some(GrpcTarget::Method(method))) => {
+                let service = service.as_str().to_owned();
+                Ok(Target::Grpc(GrpcMethod { service, method }))
+            }
+            (Some(service), None, None, Some(GrpcTarget::Annotated)) => {
+                Ok(Target::Annotated(service))
+            }
+            (None, None, None, None) if self.folder.is_some() => self.folder().map(Target::Folder),
+            (None, None, None, None) if self.redirect.is_some() || self.status.is_some() => {
+                self.reply().map(Target::Reply)
+            }
+            _ => Err(invalid(
+                "either `service`, `services` or `url`, and `grpc` only with `service`; or else `folder`, `redirect` or `status`",
+            )),
+        }
+    }
+
+    fn folder<E: Error>(&self) -> Result<Folder, E> {
+        let path = self.folder.as_deref().unwrap_or_default().trim();
+        if path.is_empty() || path.contains(['{', '$']) {
+            return Err(invalid(
+                "a `folder` without placeholders, such as /srv/www/shop",
+            ));
+        }
+        let fallback = self.fallback.as_deref().map(|text| {
+            let file = relative_path(text.trim())
+                .filter(|file| file.extension().is_some() && !text.contains(['{', '$']));
+            file.ok_or_else(|| {
+                invalid("a `fallback` with one file of the folder, such as /index.html")
+            })
+        });
+        Ok(Folder {
+            path: path.into(),
+            fallback: fallback.transpose()?,
+        })
+    }
+
+    fn reply<E: Error>(&self) -> Result<Reply, E> {
+        let status = self.status.and_then(|code| StatusCode::from_u16(code).ok());
+        let Some(redirect) = &self.redirect else {
+            let body = self.body.clone().unwrap_or_default();
+            return match status.filter(|status| matches!(status.as_u16(), 200..300 | 400..600)) {
+                Some(StatusCode::NO_CONTENT) if !body.is_empty() => {
+                    Err(invalid("no `body` with the `status` 204"))
+                }
+                Some(status) => Ok(Reply::Text(status, body.into())),
+                None => Err(invalid(
+                    "a `status` from 200 to 599, and `redirect` with those from 300 to 399",
+                )),
+            };
+        };
+        if !matches!(self.status, None | Some(301..=303 | 307 | 308)) {
+            return Err(invalid(
+                "the `status` 301, 302, 303, 307 or 308 together with `redirect`",
+            ));
+        }
+        let Parsed(path) = &self.path;
+        let template =
+            Template::parse(redirect.trim(), path).filter(|_| !has_nginx_variable(redirect));
+        let template =
+            template.ok_or_else(|| invalid(&format!("a `redirect` with {PLACEHOLDERS}")))?;
+        match template.is_location(path) {
+            true => Ok(Reply::Redirect(template, status)),
+            false => Err(invalid(
+                "a percent-encoded `redirect` such as /new/{id} or https://example.com{path}, with no parameter in its host",
+            )),
+        }
+    }
+
+    /// Finds the settings that cannot work as they are meant.
+    fn check(
+        &self,
+        methods: &Methods,
+        rewrite: Option<&Rewrite>,
+        headers: &[(HeaderName, String)],
+    ) -> RuleCheck {
+        let Parsed(path) = &self.path;
+        let mut check = RuleCheck::new(path, methods);
+        if RESERVED_PATHS.contains(&path.as_str()) {
+            let message = "the gateway answers this path itself: choose another `path`, and set `rewrite` to this one";
+            check.warn("path", message);
+        }
+        if let Some(message) = rewrite.and_then(Rewrite::warning) {
+            check.warn("rewrite", message);
+        }
+        if headers
+            .iter()
+            .any(|(name, value)| is_unlikely_condition(name, value))
+        {
+            let message = "this is a condition that requests must meet: to set a header, write `response-headers: { set: … }` or `request-headers: { set: … }`";
+            check.warn("headers", message);
+        }
+        for (key, changes) in [
+            ("request-headers", &self.request_headers),
+            ("response-headers", &self.response_headers),
+        ] {
+            if changes
+                .as_ref()
+                .is_some_and(HeaderFields::has_nginx_variable)
+            {
+                let message = "a variable of nginx is sent as it is: headers of requests can have {client}, {host}, {scheme} and {path}";
+                check.warn(key, message);
+            }
+        }
+        check
+    }
+
+    fn forwarding(&self) -> Forwarding {
+        let default = Forwarding::default();
+        Forwarding {
+            preserve_host: self.preserve_host.unwrap_or(default.preserve_host),
+            decompress_requests: self
+                .decompress_requests
+                .unwrap_or(default.decompress_requests),
+            compress_responses: self
+                .compress_responses
+                .unwrap_or(default.compress_responses),
+            default_language: self.default_language.unwrap_or(default.default_language),
+        }
+    }
+}
+
+fn byte_count<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU64>, D::Error> {
+    let parse = |text: &str| NonZeroU64::new(catena_text::bytes(text).ok()?);
+    quantity(from, parse, "a number of bytes above 0, such as 1MiB")
+}
+
+impl<'de> Deserialize<'de> for RouteSettings {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let mut fields: Fields = table(from, "a table with a `path` and a `service`")?;
+        fields.refuse_unused()?;
+        let (forwarding, timeout) = (fields.forwarding(), fields.timeout()?);
+        let base_path = fields.url.as_ref().map(|urls| urls.path.clone());
+        let target = fields.take_target()?;
+        let Parsed(path) = &fields.path;
+        let rewrite = fields
+            .rewrite
+            .take()
+            .map(|Parsed(rewrite)| rewrite.with_aliases_of(path));
+        if rewrite
+            .as_ref()
+            .is_some_and(|rewrite| !rewrite.is_valid_for(path))
+        {
+            return Err(invalid(
+                "a `rewrite` that uses only the parameters in `path`",
+            ));
+        }
+        let headers = fields.headers.clone().into_iter();
+        let headers = headers.map(|(name, value)| Some((HeaderName::try_from(name).ok()?, value)));
+        let Some(mut headers) = headers.collect::<Option<Vec<_>>>() else {
+            return Err(invalid("`headers` with the names of HTTP headers"));
+        };
+        // The settings are sorted by the names as written. In lower case, their order can differ.
+        headers.sort_by(|(a, _), (b, _)| a.as_str().cmp(b.as_str()));
+        let Some(methods) = Methods::parse(&fields.methods) else {
+            return Err(invalid("`methods` with HTTP methods such as GET"));
+        };
+        let check = fields.check(&methods, rewrite.as_ref(), &headers);
+        let hosts = fields
+            .host
+            .unwrap_or_default()
+            .0
+            .into_iter()
+            .chain(fields.hosts.0);
+        Ok(Self {
+            check,
+            path: path.clone(),
+            networks: Networks {
+                allow: fields.allow.0,
+                deny: fields.deny.0,
+            },
+            request_headers: fields
+                .request_headers
+                .map(|changes| changes.for_requests(path))
+                .transpose()?,
+            response_headers: fields
+                .response_headers
+                .map(|changes| changes.for_responses(path))
+                .transpose()?,
+            conditions: Conditions {
+                hosts: hosts.map(|Host(host)| host).collect(),
+                methods: methods.into_list(),
+                headers,
+                cookies: fields.cookies,
+            },
+            target,
+            mirror: fields.mirror.map(|Parsed(mirror)| mirror),
+            rewrite,
+            base_path: base_path.unwrap_or_default(),
+            forwarding,
+            timeout,
+            is_single_writer: fields.single_writer == Some(true),
+            allows_all_writers: fields.single_writer == Some(false),
+            body_bytes_max: fields.body_bytes_max.map(NonZeroU64::get),
+        })
+    }
+}
