@@ -20,6 +20,9 @@ use crate::{
 /// backend-batch-interval.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The most deletions of a compaction for which a write waits.
+const DELETIONS_PER_LOCK: usize = 32;
+
 /// Applied bytes that are flushed without further delay. This is far below the limit at which
 /// entries wait for the engine.
 const FLUSH_BYTES: usize = 8 << 20;
@@ -151,9 +154,16 @@ impl EntryApplier {
             if flushed.transpose()?.is_some() {
                 (share_of_flush, flush_at) = (0.0, clock.now() + FLUSH_INTERVAL);
             }
-            if let Some(slice) = scanned.transpose()?.flatten() {
+            if let Some(mut slice) = scanned.transpose()?.flatten() {
                 next_slice_at = now + self.compaction_pause.mul_f64(slice.share_of_batch);
                 share_of_flush += slice.share_of_flush;
+                while self
+                    .store
+                    .lock()
+                    .delete_part_of_slice(&mut slice, DELETIONS_PER_LOCK)
+                {
+                    tokio::task::yield_now().await;
+                }
                 if !self.store.lock().finish_compaction_slice(slice) {
                     // A client may wait for the mark that the compaction is complete, and no other
                     // write may follow.

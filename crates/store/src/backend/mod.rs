@@ -2,7 +2,8 @@
 //!
 //! Every engine keeps this contract, which the tests in `tests` check for each of them:
 //!
-//! - [`Backend::write`] is atomic, and durable when it returns. One thread at a time calls it.
+//! - [`Backend::write`] is atomic, and durable when it returns. One thread at a time calls it. A write to
+//!   a staged engine is durable only when that engine is promoted.
 //! - [`Backend::view`] is a consistent snapshot. It does not block writes, and later writes do not
 //!   change it.
 //! - Keys are ordered bytewise within a bucket.

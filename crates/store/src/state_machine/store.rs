@@ -246,15 +246,25 @@ impl Store {
         })
     }
 
+    /// Deletes up to `limit` of the records that a slice has found, so that entries can be applied between
+    /// the parts. Returns true if records are left.
+    pub fn delete_part_of_slice(&mut self, slice: &mut ScannedSlice, limit: usize) -> bool {
+        for record in slice.dropped.drain(..limit.min(slice.dropped.len())) {
+            self.metadata
+                .index
+                .compact_key(&record.index_key, slice.compaction.target);
+            self.pending.delete_record(record.engine_key);
+            self.pending.is_dirty = true;
+        }
+        !slice.dropped.is_empty()
+    }
+
     /// Deletes what the last slice has found. Entries may have been applied since the slice began,
     /// but no snapshot may have been installed. Returns true if there are more slices.
-    pub fn finish_compaction_slice(&mut self, slice: ScannedSlice) -> bool {
+    pub fn finish_compaction_slice(&mut self, mut slice: ScannedSlice) -> bool {
         let (target, previous) = (slice.compaction.target, slice.compaction.previous);
-        self.pending.is_dirty |= slice.is_last || !slice.dropped.is_empty();
-        for record in slice.dropped {
-            self.metadata.index.compact_key(&record.index_key, target);
-            self.pending.delete_record(record.engine_key);
-        }
+        self.delete_part_of_slice(&mut slice, usize::MAX);
+        self.pending.is_dirty |= slice.is_last;
         self.compactions.pop_front();
         if !slice.is_last {
             self.compactions.push_front(slice.compaction);
