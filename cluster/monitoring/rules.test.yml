@@ -36,6 +36,8 @@ tests:
       - {series: 'catena_disk_size_bytes{job="good"}', values: 1000+0x70}
       - {series: 'catena_queue_lag{job="good"}', values: 900-10x70}
       - {series: 'catena_certificate_expiry_timestamp_seconds{job="good"}', values: 9000000+0x70}
+      - {series: 'catena_acme_overdue{job="good"}', values: 0+0x70}
+      - {series: 'catena_acme_overdue{job="bad"}', values: 1+0x70}
       - {series: 'catena_server_defrag_failing{job="good"}', values: 0+0x70}
       - {series: 'catena_server_defrag_failing{job="bad"}', values: 1+0x70}
       - {series: 'catena_store_size_bytes{job="bad"}', values: 100+10x70}
@@ -79,6 +81,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations: {summary: A consumer falls behind}
+      - alertname: CatenaAcme
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: "A gateway cannot get or renew a certificate"}
       - alertname: CatenaCertificate
         eval_time: 70m
         exp_alerts:

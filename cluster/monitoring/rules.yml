@@ -81,3 +81,8 @@ groups:
           catena_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations: {summary: "A certificate expires within 14 days"}
+      - alert: CatenaAcme
+        expr: >-
+          catena_acme_overdue == 1
+        labels: {severity: warning}
+        annotations: {summary: "A gateway cannot get or renew a certificate"}

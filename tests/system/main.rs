@@ -1,7 +1,7 @@
 //! The whole system as real processes: a store, a gateway and the built-in services.
 //!
 //! The name of each test begins with its subject: [`cluster`], [`backup`], [`orders`], [`observe`],
-//! [`console`], [`mesh`], [`regions`], [`scaling`] or [`own_services`]. `tests/run system mesh::` runs one
+//! [`console`], [`mesh`], [`regions`], [`scaling`], [`site`] or [`own_services`]. `tests/run system mesh::` runs one
 //! subject. The subjects share one program, so that the tests of one run while those of another wait.
 
 mod backup;
@@ -17,6 +17,7 @@ mod orders;
 mod own_services;
 mod regions;
 mod scaling;
+mod site;
 
 use std::{
     process::ExitCode,
@@ -37,6 +38,9 @@ const CASES: &[&[Case]] = &[
     backup::CASES,
     backup::arrangements::CASES,
     orders::shards::CASES,
+    site::CERTIFICATE_CASES,
+    site::ROUTE_CASES,
+    site::CASES,
     scaling::CASES,
     mesh::CASES,
     observe::traces::CASES,

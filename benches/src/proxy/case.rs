@@ -33,6 +33,10 @@ pub(crate) enum Case {
     Grpc,
     /// REST, translated to gRPC
     RestToGrpc,
+    /// The small response, with an access log in the format `combined`.
+    Logged,
+    /// The small response from a file.
+    File,
 }
 
 impl Case {
@@ -40,6 +44,8 @@ impl Case {
     pub(crate) fn title(self) -> &'static str {
         match self {
             Case::Small => "small JSON",
+            Case::Logged => "small JSON, access log",
+            Case::File => "small file",
             Case::Large => "64 KiB",
             Case::Token => "small JSON, token and rate limit",
             Case::TokenLarge => "64 KiB, token and rate limit",
@@ -53,7 +59,9 @@ impl Case {
     /// The proxies that are measured.
     pub(crate) fn proxies(self) -> &'static [Proxy] {
         match self {
-            Case::Token | Case::TokenLarge => &[Proxy::Catena, Proxy::Nginx],
+            Case::Token | Case::TokenLarge | Case::Logged | Case::File => {
+                &[Proxy::Catena, Proxy::Nginx]
+            }
             Case::RestToGrpc => &[Proxy::Catena, Proxy::GrpcGateway],
             Case::Small => &[
                 Proxy::Catena,
@@ -73,7 +81,8 @@ impl Case {
         match self {
             Case::Small => Some((1.15, Proxy::Nginx)),
             Case::Large => Some((1.1, Proxy::Nginx)),
-            Case::Token | Case::TokenLarge => Some((1.5, Proxy::Nginx)),
+            Case::Token | Case::TokenLarge | Case::File => Some((1.5, Proxy::Nginx)),
+            Case::Logged => Some((1.25, Proxy::Nginx)),
             Case::Grpc => Some((0.7, Proxy::Envoy)),
             Case::RestToGrpc => Some((0.5, Proxy::GrpcGateway)),
             Case::Tls | Case::Http2 => None,
@@ -83,7 +92,8 @@ impl Case {
     /// The path and query of the request.
     pub(super) fn path(self) -> &'static str {
         match self {
-            Case::Small | Case::Token | Case::Tls | Case::Http2 => "/api/small",
+            Case::Small | Case::Token | Case::Tls | Case::Http2 | Case::Logged => "/api/small",
+            Case::File => "/small.json",
             Case::Large | Case::TokenLarge => "/api/large",
             Case::Grpc => "/echo.Echo/Small",
             Case::RestToGrpc => "/v1/small/1?name=Alice",
@@ -93,7 +103,9 @@ impl Case {
     /// Whether `body` is the correct response.
     pub(super) fn expects(self, body: &[u8]) -> bool {
         match self {
-            Case::Small | Case::Token | Case::Tls | Case::Http2 => body == SMALL_BODY.as_bytes(),
+            Case::Small | Case::Token | Case::Tls | Case::Http2 | Case::Logged | Case::File => {
+                body == SMALL_BODY.as_bytes()
+            }
             Case::Large | Case::TokenLarge => body.len() == LARGE_BYTES,
             Case::Grpc => body == GRPC_BODY,
             // Catena wraps the message in its envelope, and grpc-gateway adds spaces at random.

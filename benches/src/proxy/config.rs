@@ -2,7 +2,7 @@
 //!
 //! All proxies have one thread for each core, balance over the same upstream addresses, keep their
 //! connections to them, and add `x-forwarded-for`, `x-forwarded-proto` and an id to each request. Only
-//! Catena logs requests.
+//! Catena logs a sample of the requests, unless the case has access logs.
 
 use std::{net::SocketAddr, path::Path};
 
@@ -40,8 +40,10 @@ pub(super) struct Site<'a> {
 }
 
 /// The document for Catena's gateway.
-pub(super) fn catena(case: Case) -> Value {
+pub(super) fn catena(site: Site<'_>) -> Value {
+    let case = site.case;
     let route = match case {
+        Case::File => json!({"path": "/{*rest}", "folder": site.directory}),
         Case::Grpc => json!({"path": "/echo.Echo/{method}", "service": GRPC_SERVICE}),
         Case::RestToGrpc => {
             json!({"path": "/v1/{*rest}", "service": GRPC_SERVICE, "grpc": "annotated"})
@@ -78,7 +80,13 @@ pub(super) fn nginx(site: Site<'_>) -> String {
     let servers = lines(site.upstreams, |address| format!("server {address};"));
     let tls = if case.has_tls() { "ssl" } else { "" };
     let http2 = if case.has_http2() { "http2" } else { "" };
+    let log = if case == Case::Logged {
+        "access_log nginx-access.log;"
+    } else {
+        ""
+    };
     let (module, pass) = match case {
+        Case::File => ("proxy", "root .;"),
         Case::Grpc => ("grpc", "grpc_pass grpc://service;"),
         _ => (
             "proxy",
@@ -100,7 +108,7 @@ pub(super) fn nginx(site: Site<'_>) -> String {
             ssl_certificate {CERTIFICATE_FILE};
             ssl_certificate_key {KEY_FILE};
             location / {{
-                {pass}
+                {pass} {log}
                 {module}_set_header X-Forwarded-For $remote_addr;
                 {module}_set_header X-Forwarded-Proto $scheme;
                 {module}_set_header X-Request-Id $request_id;

@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 
 use super::{
     Case, Programs, Proxy,
-    case::LARGE_BYTES,
+    case::{LARGE_BYTES, SMALL_BODY},
     client::{START_TIMEOUT, Target},
     config::{
         self, CERTIFICATE_FILE, CONNECTIONS_MAX, GRPC_SERVICE, HTTP_SERVICE, KEY_FILE, LARGE_FILE,
@@ -63,6 +63,7 @@ impl<'a> Testbed<'a> {
         testbed.write(KEY_FILE, certified.signing_key.serialize_pem())?;
         let large: Vec<u8> = (0..LARGE_BYTES).map(|_| rand::random()).collect();
         testbed.write(LARGE_FILE, large)?;
+        testbed.write(&Case::File.path()[1..], SMALL_BODY)?;
         let auth = testbed.file(AUTH_FILE).display().to_string();
         testbed.ctl(&["auth", "init", &auth], "")?;
         let token = ["auth", "token", "client", "--ttl", "24h", "--auth", &auth];
@@ -200,12 +201,22 @@ impl<'a> Testbed<'a> {
 
     /// Publishes the document of the case, and adds the arguments that start a gateway.
     fn configure_gateway(&self, command: &mut Command, site: Site<'_>) -> Result<()> {
-        let document = config::catena(site.case).to_string();
+        let document = config::catena(site).to_string();
         self.ctl(&["config", "put", "gateway", "proxy.json", "-"], &document)?;
         command.args(["run", "gateway", "--endpoints", &self.store.endpoints()]);
         command.args(["--gateway-listen", &site.listen.to_string()]);
         if site.case.has_token() {
             command.arg("--auth").arg(self.file(AUTH_FILE));
+        }
+        if site.case == Case::File {
+            command.arg("--gateway-folders").arg(site.directory);
+        }
+        if site.case == Case::Logged {
+            command.args([
+                "--gateway-access-log-format=combined",
+                "--gateway-access-log",
+            ]);
+            command.arg(self.file("catena-access.log"));
         }
         if site.case.has_tls() {
             let certificate = self.file(CERTIFICATE_FILE);

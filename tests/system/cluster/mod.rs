@@ -5,6 +5,7 @@
 mod audit;
 mod faults;
 mod guards;
+mod own_site;
 mod site;
 
 use std::{env, thread, time::Duration};
@@ -24,26 +25,37 @@ pub(crate) fn add(suite: &mut Suite) {
     add("survives_its_faults_with_postgres", || {
         run(Orders::Postgres, faults::survive)
     });
+    add("own_site", || {
+        // The packages cannot be installed from within the network.
+        crate::console::install::script_command("own_site.js")?;
+        run_without_cluster(Orders::Sqlite, own_site::follow)
+    });
     add("is_secure_and_grows", || run(Orders::Sqlite, guards::check));
     if env::args().any(|argument| argument.contains("quiet_for_ten_minutes")) {
         add("quiet_for_ten_minutes", || run(Orders::Sqlite, stay_quiet));
     }
 }
 
+fn run(orders: Orders, test: impl AsyncFnOnce(&Site) -> Result<()> + Send + 'static) -> Result<()> {
+    run_without_cluster(orders, async |site| {
+        site.follow("Creating the cluster").await?;
+        site.wait_until_healthy().await?;
+        test(site).await
+    })
+}
+
 /// Runs a test on the host of the administrator. It gets a thread of its own, which stays in that
 /// namespace.
-fn run(orders: Orders, test: impl AsyncFnOnce(&Site) -> Result<()> + Send + 'static) -> Result<()> {
+fn run_without_cluster(
+    orders: Orders,
+    test: impl AsyncFnOnce(&Site) -> Result<()> + Send + 'static,
+) -> Result<()> {
     let thread = thread::spawn(move || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build()?;
         runtime.block_on(with_time_limit(2 * TIME_LIMIT, async {
             let site = Site::new(orders).await?;
-            let result = async {
-                site.follow("Creating the cluster").await?;
-                site.wait_until_healthy().await?;
-                test(&site).await
-            };
-            result.await.map_err(|error| site.with_logs(error))
+            test(&site).await.map_err(|error| site.with_logs(error))
         }))
     });
     thread

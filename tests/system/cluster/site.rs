@@ -49,7 +49,11 @@ fn with_real_addresses(text: &str) -> String {
 
 /// The fenced blocks of a section of the page, without their first lines.
 pub(super) fn blocks(heading: &str) -> Result<Vec<&'static str>> {
-    let mut sections = PAGE.split("\n## ");
+    blocks_of(PAGE, heading)
+}
+
+pub(super) fn blocks_of(page: &'static str, heading: &str) -> Result<Vec<&'static str>> {
+    let mut sections = page.split("\n## ");
     let section = sections.find(|it| it.starts_with(heading));
     let blocks = section.context("no such section")?.split("```");
     let blocks = blocks.skip(1).step_by(2);

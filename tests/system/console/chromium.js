@@ -31,12 +31,12 @@ async function checkAccessibility(page) {
   }
 }
 
-async function withPage(address, work) {
+async function withPage(address, work, options) {
   const { chromium } = require('playwright-core');
   const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--no-sandbox', ...QUIET] });
   try {
     const settings = { viewport: { width: 1366, height: 768 }, locale: 'en', timezoneId: 'Asia/Shanghai' };
-    const page = await browser.newPage({ baseURL: `http://${address}/console/`, ...settings });
+    const page = await browser.newPage({ baseURL: `http://${address}/console/`, ...settings, ...options });
     page.setDefaultTimeout(STEP_TIMEOUT_MS);
     await work(page).catch(async error => {
       console.log(page.url(), await page.locator('body').innerText());
@@ -49,8 +49,8 @@ async function withPage(address, work) {
 
 Object.assign(exports, { button, checkAccessibility, confirm, link });
 
-exports.run = (address, work) =>
-  withPage(address, work).then(
+exports.run = (address, work, options) =>
+  withPage(address, work, options).then(
     () => console.log('script: passed'),
     error => console.log(`${error.stack}\nscript: failed`),
   );

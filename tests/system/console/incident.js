@@ -44,6 +44,7 @@ async function openSpike(page) {
 async function openTrace(page) {
   await follow(page, link(page, ROUTE));
   await page.locator('.span.failing', { hasText: ROUTE }).first().waitFor();
+  await page.locator('.span.failing[open]', { hasText: 'Failed:' }).first().waitFor();
   await page.locator('.log', { hasText: 'request failed' }).first().click();
   await page.locator('.log[open]', { hasText: '503' }).waitFor();
 }

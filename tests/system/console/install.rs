@@ -17,6 +17,23 @@ const PACKAGE: [(&str, &str); 2] = [
 
 /// A script of this directory.
 pub(super) fn script(name: &str) -> Result<Tool, MissingProgram> {
+    let [script, modules, chromium] = paths(name)?;
+    Ok(Tool::new("node".into())
+        .leading_arg(&script)
+        .env("NODE_PATH", &modules)
+        .env("CHROMIUM", &chromium))
+}
+
+/// Like [`script`], as a command for a shell.
+pub(crate) fn script_command(name: &str) -> Result<String, MissingProgram> {
+    let [script, modules, chromium] = paths(name)?;
+    Ok(format!(
+        "env NODE_PATH='{modules}' CHROMIUM='{chromium}' node '{script}'"
+    ))
+}
+
+/// The paths of a script, of its packages and of the browser.
+fn paths(name: &str) -> Result<[String; 3], MissingProgram> {
     let path = env::var_os("PATH").unwrap_or_default();
     let mut programs = env::split_paths(&path).flat_map(|dir| BROWSERS.map(|name| dir.join(name)));
     let missing = || {
@@ -34,10 +51,11 @@ pub(super) fn script(name: &str) -> Result<Tool, MissingProgram> {
         "{}/../../tests/system/console/{name}",
         env!("CARGO_MANIFEST_DIR")
     );
-    Ok(Tool::new("node".into())
-        .leading_arg(&script)
-        .env("NODE_PATH", &dir.join("node_modules").to_string_lossy())
-        .env("CHROMIUM", &chromium.to_string_lossy()))
+    Ok([
+        script,
+        dir.join("node_modules").display().to_string(),
+        chromium.display().to_string(),
+    ])
 }
 
 fn install(dir: &Path) -> io::Result<()> {

@@ -4,7 +4,7 @@ mod access;
 mod browser;
 mod changes;
 mod client;
-mod install;
+pub(crate) mod install;
 mod keys;
 mod outages;
 mod routes;

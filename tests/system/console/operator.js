@@ -55,6 +55,11 @@ async function drain(page) {
 async function publishAndRollBack(page) {
   await page.goto('document?app=shop&name=main.yaml');
   const editor = page.getByLabel('Content', { exact: true });
+  await editor.fill('a: 1\nb: 2\nc: d: e\nf: 4');
+  await button(page, 'Publish').click();
+  await page.locator('#line-error', { hasText: 'line 3' }).waitFor();
+  assert.equal(await page.textContent('.gutter mark'), '3\n');
+  assert.equal(await page.textContent('.gutter'), '1\n2\n3\n4\n');
   for (const text of ['greeting: hello', 'greeting: bye']) {
     await editor.fill(text);
     await page.waitForResponse(/document\?/);
@@ -79,6 +84,9 @@ run(process.argv[2], async page => {
   await checkAccessibility(page);
   await drain(page);
   await publishAndRollBack(page);
+  await page.goto('leases');
+  await page.getByRole('row', { name: /\/registry\/v1\/.* \d+ s \d+ s/ }).first().waitFor();
+  await checkAccessibility(page);
 
   const key = 'key?key=/config/v1/default/shop/main.yaml';
   for (const other of ['services', 'keys', key, 'documents', 'charts', 'traces', 'orders', `order?id=${order}`, 'alerts', 'changes']) {

@@ -21,7 +21,8 @@ pub(crate) const CASES: &[Case] = &[
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// Metrics that exist only with some settings, so that the generated reference can lack them.
-const OPTIONAL: [&str; 9] = [
+const OPTIONAL: [&str; 10] = [
+    "catena_acme_overdue",
     "catena_certificate_expiry_timestamp_seconds",
     "catena_disk_free_bytes",
     "catena_disk_size_bytes",

@@ -471,3 +471,30 @@ async fn a_log_record_without_a_service_has_that_of_the_record_before() {
     lines.sort();
     assert_eq!(lines, ["1 shop", "2 stock", "3 stock"]);
 }
+
+#[tokio::test]
+async fn zipkin_spans_can_be_protobuf() {
+    let collector = Collector::new().await;
+    let endpoint = message(&[(1, b"mailer"), (2, &[10, 0, 0, 7])], &[(4, 80)]);
+    let tag = message(&[(1, b"error"), (2, b"no route")], &[]);
+    let id = 7_u64.to_be_bytes();
+    let mut span = message(
+        &[(1, &id), (3, &id), (5, b"send"), (8, &endpoint), (11, &tag)],
+        &[(4, 1), (7, 100)],
+    );
+    prost::encoding::fixed64::encode(6, &1_000_000, &mut span);
+    let list = message(&[(1, &span)], &[]);
+    let response = collector.post("/api/v2/spans", "application/x-protobuf", list.into());
+    assert_eq!(response.await.0, 202);
+    let row = &collector.trace(7).await.rows[0];
+    assert_eq!(
+        (
+            &*row.service,
+            &*row.name,
+            row.kind.as_str(),
+            row.duration_us
+        ),
+        ("mailer", "send", "client", 100)
+    );
+    assert_eq!(row.error.as_deref(), Some("no route"));
+}
