@@ -82,9 +82,7 @@ async fn place(account: &Account, renewal: &mut Renewal<'_>) -> Result<Order> {
     let names = [Identifier::Dns(renewal.host.to_owned())];
     let order = account.new_order(&NewOrder::new(&names)).await?;
     let stored = &mut renewal.stored.order;
-    stored.key = renewal
-        .records
-        .seal(renewal.host, &KeyPair::generate()?.serialize_pem())?;
+    stored.key = renewal.records.new_key(renewal.host)?;
     order.url().clone_into(&mut stored.url);
     renewal.save().await?;
     Ok(order)

@@ -73,8 +73,12 @@ impl Records {
         format!("{}{kind}{host}", self.prefix)
     }
 
-    pub(crate) fn seal(&self, owner: &str, secret: &str) -> Result<String> {
-        Ok(self.keyring.seal(&self.place, owner, secret)?)
+    /// A new private key, sealed. All CAs and clients support its curve.
+    pub(crate) fn new_key(&self, owner: &str) -> Result<String> {
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        Ok(self
+            .keyring
+            .seal(&self.place, owner, &key.serialize_pem())?)
     }
 
     pub(crate) fn unseal(&self, owner: &str, sealed: &str) -> Result<String> {
@@ -102,7 +106,7 @@ impl Records {
             if let Ok(key) = self.unseal(ACCOUNT, &String::from_utf8_lossy(&found.value)) {
                 return Ok(rcgen::KeyPair::from_pem(&key)?);
             }
-            let sealed = self.seal(ACCOUNT, &rcgen::KeyPair::generate()?.serialize_pem())?;
+            let sealed = self.new_key(ACCOUNT)?;
             let unchanged = request::modified_at(name.clone(), found.mod_revision);
             self.write(
                 vec![unchanged],

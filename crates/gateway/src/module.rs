@@ -87,6 +87,12 @@ impl Module for GatewayModule {
     }
 
     fn check_process(&self, values: &Values, process: &Settings) -> Result<(), String> {
+        let listen = values.text("gateway.listen");
+        if redirect_address(values).is_some_and(|plain| plain == listen && !plain.ends_with(":0")) {
+            return Err(format!(
+                "{listen} cannot serve both HTTPS and plain HTTP: give --gateway-listen another port, such as 443"
+            ));
+        }
         let has_tls = !values.text("tls-cert").is_empty();
         Certificates::check(
             &ModuleSettings::of(self, values),

@@ -83,7 +83,7 @@ const KEEPALIVE_TIMEOUT: TypedKey<Duration> = Key::duration("keepalive-timeout",
 #[rustfmt::skip]
 const RESPONSE_TIMEOUT: TypedKey<Duration> = Key::duration("response-timeout", "60s", "Timeout for an upstream to begin its HTTP response, if the route has no timeout").live().typed();
 #[rustfmt::skip]
-const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration("unregistered-timeout", "20s", "Timeout for a silent HTTP response or WebSocket whose instance has left the registry").live().typed();
+const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration("unregistered-timeout", "20s", "Timeout for a silent HTTP response or WebSocket whose instance is down or has left the registry").live().typed();
 pub(crate) const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
 pub(crate) const SETTINGS: [Key; 27] = [

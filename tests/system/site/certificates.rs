@@ -7,7 +7,7 @@ use framework::{Tool, case, catena_binary, free_port};
 use rustix::process::Signal;
 
 use super::{
-    curl, curl_until,
+    curl, curl_until, etcdctl,
     pebble::{Options, Pebble, self_signed},
     publish,
 };
@@ -72,7 +72,7 @@ async fn an_order_outlives_its_gateway_and_a_failing_renewal_alerts(
     };
     let original = serial(curl_until(&second, "open").await?);
     ensure!(pebble.orders() == 1, "{}", pebble.process.output());
-    let stored = chain.catena("etcdctl get --prefix /acme/").await?.ok()?;
+    let stored = etcdctl(chain, "get --prefix /acme/").await?;
     ensure!(
         stored.contains("CERTIFICATE") && !stored.contains("PRIVATE KEY"),
         "{stored}"

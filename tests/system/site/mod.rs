@@ -63,3 +63,11 @@ async fn publish(chain: &Chain, routes: &str) -> Result<String> {
         .await?
         .ok()
 }
+
+async fn etcdctl(chain: &Chain, arguments: &str) -> Result<String> {
+    let command = format!(
+        "etcdctl --endpoints={} {arguments}",
+        chain.store.endpoints()
+    );
+    chain.catena(&command).await?.ok()
+}

@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use framework::case;
 use rustix::process::Signal;
 
-use super::{curl, curl_until, publish, upstream};
+use super::{curl, curl_until, etcdctl, publish, upstream};
 use crate::{Case, STEP_TIMEOUT, fixture::Chain, poll};
 
 pub(crate) const CASES: &[Case] = &[
@@ -18,6 +18,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(only_the_offered_services_have_routes_and_names),
     case!(an_absent_built_in_service_counts_in_no_objective),
     case!(no_spelling_avoids_a_guard),
+    case!(one_broken_page_does_not_close_the_site),
     case!(likely_mistakes_are_refused),
     case!(the_access_log_has_each_request_without_secrets),
 ];
@@ -27,7 +28,9 @@ async fn start(chain: &mut Chain, built_in: &str, routes: &str) -> Result<()> {
     publish(chain, routes).await?;
     chain.set("gateway-built-in", built_in);
     chain.add("gateway", &["gateway"])?;
-    chain.wait_until_ready().await
+    curl_until(&format!("{}/readyz", chain.gateway.address), "1 200")
+        .await
+        .map(drop)
 }
 
 /// Each row has a path with options of curl, and texts of the response. `!` marks a text that is absent.
@@ -77,17 +80,15 @@ async fn only_the_offered_services_have_routes_and_names(chain: &mut Chain) -> R
     .await?;
     let routes = chain.catena("routes").await?.ok()?;
     ensure!(
-        routes.contains("/products/") && !routes.contains("/users") && !routes.contains("/orders"),
+        routes.contains("/products/") && !routes.contains(" /users") && !routes.contains("/orders"),
         "{routes}"
     );
-    let page = curl(&format!(
-        "{}/console/orders",
-        chain.address("console", "console")
-    ))?;
-    ensure!(
-        page.contains("1 404") && !page.contains("href=\"orders"),
-        "{page}"
-    );
+    let page = curl_until(
+        &format!("{}/console/orders", chain.address("console", "console")),
+        "1 404",
+    )
+    .await?;
+    ensure!(!page.contains("href=\"orders"), "{page}");
     Ok(())
 }
 
@@ -116,6 +117,7 @@ async fn no_spelling_avoids_a_guard(chain: &mut Chain) -> Result<()> {
     let routes = format!(
         "{{ path: /**, {url}, request-headers: {{ set: {{ x-role: guest }} }} }},
          {{ path: /admin/**, {url}, allow: 127.0.1.0/24, deny: [127.0.1.9] }},
+         {{ path: /debug/**, status: 404 }},
          {{ path: /admin/open, {url} }},
          {{ path: '/old/{{*rest}}', redirect: '/{{rest}}' }},
          {{ path: /routes.yaml, folder: '{dir}' }},
@@ -136,6 +138,8 @@ async fn no_spelling_avoids_a_guard(chain: &mut Chain) -> Result<()> {
         chain,
         &[
             ("/admin/open", &["1 200"]),
+            ("/debug/a", &["1 404"]),
+            ("//debug;x/a", &["1 403"]),
             (
                 "/ -H x-role:root -H x_role:root",
                 &["x-role: guest", "!root"],
@@ -143,6 +147,22 @@ async fn no_spelling_avoids_a_guard(chain: &mut Chain) -> Result<()> {
             ("/old//evil.test?a", &["location: /evil.test?a"]),
             ("/routes.yaml", &["FOLDER_NOT_ALLOWED"]),
             ("/assets/a.js", &["1 404", "x-a: b", "!max-age"]),
+        ],
+    )
+}
+
+async fn one_broken_page_does_not_close_the_site(chain: &mut Chain) -> Result<()> {
+    let urls = format!(
+        "'http://{}', 'http://{}'",
+        upstream::start()?,
+        upstream::start()?
+    );
+    start(chain, "none", &format!("{{ path: /**, url: [{urls}] }}")).await?;
+    check(
+        chain,
+        &[
+            ("/broken#[1-100]", &["1 500", "!1 503"]),
+            ("/[1-20]", &["1 200", "!1 503"]),
         ],
     )
 }
@@ -239,10 +259,7 @@ async fn the_access_log_has_each_request_without_secrets(chain: &mut Chain) -> R
 async fn streams_of_a_frozen_instance_end(chain: &mut Chain) -> Result<()> {
     let (key, address) = ("/microservices/web/1", upstream::start()?);
     let instance = format!(r#"{{"id":"1","name":"web","endpoints":["http://{address}"]}}"#);
-    chain
-        .catena(&format!("etcdctl put {key} {instance}"))
-        .await?
-        .ok()?;
+    etcdctl(chain, &format!("put {key} {instance}")).await?;
     chain.add("chat", &["chat"])?;
     chain.set("gateway-unregistered-timeout", "1s");
     start(
@@ -274,7 +291,7 @@ async fn streams_of_a_frozen_instance_end(chain: &mut Chain) -> Result<()> {
         (chat, try_again),
     ];
     chain.process("chat")?.signal(Signal::STOP)?;
-    chain.catena(&format!("etcdctl del {key}")).await?.ok()?;
+    etcdctl(chain, &format!("del {key}")).await?;
     for (mut stream, expected) in streams {
         let mut rest = Vec::new();
         stream.read_to_end(&mut rest)?;

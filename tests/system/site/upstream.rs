@@ -29,6 +29,7 @@ fn respond(mut stream: TcpStream) -> io::Result<u64> {
     let head = read_head(&mut BufReader::new(&stream))?;
     let response = match head.split(' ').nth(1) {
         Some("/socket") => "101 OK\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n".to_owned(),
+        Some("/broken") => "500 Error\r\nconnection: close\r\ncontent-length: 0\r\n\r\n".to_owned(),
         Some("/events") => "200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nhi\r\n".to_owned(),
         _ => format!(
             "200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{head}",

@@ -105,6 +105,11 @@ fn print_route(
     };
     let Some([.., target, _]) = rows.first().cloned() else {
         crate::print(&format!("no route for {method} {path}"));
+        if !request.headers().contains_key("host")
+            && routes.rows().iter().any(|row| row.host != "*")
+        {
+            crate::print_to_stderr("some routes apply only with --host");
+        }
         return Ok(());
     };
     crate::print(table(&with_titles(rows)).trim_end());

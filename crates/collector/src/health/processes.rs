@@ -61,7 +61,7 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
                 (service, &format!("{ACME}{host}")),
                 detail,
             );
-            let advice = "the log of a gateway has the cause; the CA must reach port 80 of the gateways under this name";
+            let advice = "the gateways' logs have the cause, and so does `catena etcdctl get --prefix /acme/v1/ | grep -A1 /orders/`";
             Some(check.with(State::Failure, advice))
         }
         "catena_buckets_unavailable" if metric.value > 0.0 => {

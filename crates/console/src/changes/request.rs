@@ -120,7 +120,6 @@ fn parse_header(line: &str) -> Result<(HeaderName, HeaderValue)> {
         ))
     })?;
     let own = [
-        "host",
         "content-length",
         "transfer-encoding",
         "connection",

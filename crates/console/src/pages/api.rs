@@ -34,6 +34,9 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     let chosen = chosen.unwrap_or_else(|| first.to_owned());
     let (method, path) = chosen.split_once(' ').unwrap_or_default();
     let configured = Vec::from_iter(routes.iter().filter(|it| it.counts_as(&chosen)));
+    let host = configured
+        .first()
+        .and_then(|route| route.hosts().into_iter().next());
     let operation = &document["paths"][path][method.to_lowercase()];
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
     let body = (!schema.is_null()).then(|| format!("{:#}", example(document, schema, "", 0)));
@@ -66,7 +69,10 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
                         (field(t("Path", "路径"), "path", path, "/ping"))
                         button.primary name="action" value="request" { (t("Send", "发送")) }
                     }
-                    label { (t("Headers", "请求头")) textarea name="headers" rows="2" spellcheck="false" { (headers(operation)) } }
+                    label { (t("Headers", "请求头")) textarea name="headers" rows="2" spellcheck="false" {
+                        @if let Some(host) = host { "host: " (host.replace('*', "www")) "\n" }
+                        (headers(operation))
+                    } }
                     label { (t("Body", "请求体")) textarea name="body" rows="8" spellcheck="false" { (body.unwrap_or_default()) } }
                 }
                 section.card #response aria-live="polite" { p.muted { (t("The response appears here.", "响应将显示在这里。")) } }

@@ -10,7 +10,7 @@ use catena_middleware::{
 };
 use catena_tls::Trust;
 use catena_util::task::spawn_blocking;
-use http::{Request, Response, Uri, header};
+use http::{Request, Response, Uri};
 
 use crate::{
     console::unavailable,
@@ -78,7 +78,6 @@ impl Gateway {
         parts.path_and_query = request.uri().path_and_query().cloned();
         let url = Uri::from_parts(parts)?;
         *request.uri_mut() = url.clone();
-        request.headers_mut().remove(header::HOST);
         let options = WebOptions {
             trust: self.authority.clone(),
             body_bytes_max: BODY_BYTES_MAX,

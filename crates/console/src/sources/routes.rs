@@ -92,6 +92,12 @@ impl<'a> Rule<'a> {
         path == self.path && (self.methods.is_empty() || self.methods.iter().any(is_listed))
     }
 
+    pub(crate) fn hosts(&self) -> Vec<String> {
+        ["host", "hosts"]
+            .map(|key| texts(&self.settings[key]))
+            .concat()
+    }
+
     /// What a request needs besides path and method. Values of headers and cookies can be secrets.
     pub(crate) fn conditions(&self) -> Vec<String> {
         let lists = [

@@ -2,6 +2,7 @@
 //!
 //! `/admin/{*rest}` may be restricted beside an open `/{*rest}` to the same service. The open route gets
 //! `//admin` and `/ADMIN`, which the service may read as `/admin`. So the restriction applies to them too.
+//! The same holds for a route that blocks its path with a `status` such as 403.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use catena_middleware::{
 };
 use http::Request;
 
-use super::{RouteSettings, host};
+use super::{RouteSettings, host, reply::Reply, settings::Target};
 
 static ADDRESS_NOT_ALLOWED: Reason = Reason::new(
     403,
@@ -29,10 +30,13 @@ pub(super) struct NetworkRules(PathRules<Arc<RouteSettings>>);
 impl NetworkRules {
     pub(super) fn new(routes: &[Arc<RouteSettings>]) -> Self {
         let mut rules = Self::default();
-        if routes.iter().any(|route| route.networks.restricts()) {
+        if routes
+            .iter()
+            .any(|route| route.networks.restricts() || is_block(route))
+        {
             // Of equal rules, the last applies.
             let mut routes = routes.to_vec();
-            routes.sort_by_key(|route| route.networks.restricts());
+            routes.sort_by_key(|route| route.networks.restricts() || is_block(route));
             for route in routes {
                 let path = PathPattern::parse(&normalize(route.path.as_str()));
                 let path = path.as_ref().unwrap_or(&route.path);
@@ -54,14 +58,23 @@ impl NetworkRules {
         let client = request.extensions().get().map(|Peer(address)| address.ip());
         let host = host(request).unwrap_or_default();
         let rank = |route: &Arc<RouteSettings>| route.conditions.rank(&host, request.headers());
+        let is_reply = matches!(route.target, Target::Reply(_));
         let mut spellings = Spelling::others(request, self.0.has_capitals())?;
         spellings.push(Spelling::of(request));
         let mut others = spellings
             .iter()
             .flat_map(|spelling| self.0.find_ranked(spelling, rank));
-        match route.networks.admits(client) && others.all(|other| other.networks.admits(client)) {
+        match route.networks.admits(client)
+            && others.all(|other| other.networks.admits(client) && (is_reply || !is_block(other)))
+        {
             true => Ok(()),
             false => Err(Error::of(&ADDRESS_NOT_ALLOWED)),
         }
     }
+}
+
+/// A catch-all only answers what is left, and blocks nothing.
+fn is_block(route: &RouteSettings) -> bool {
+    route.path.starts_with_literal()
+        && matches!(&route.target, Target::Reply(Reply::Text(status, _)) if status.is_client_error())
 }

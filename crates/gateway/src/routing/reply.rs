@@ -2,6 +2,7 @@
 
 use axum::{
     Extension,
+    body::Body,
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -29,8 +30,15 @@ impl Reply {
                 Ok(response)
             }
             Self::Text(status, body) => {
-                let kind = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
-                Ok((*status, kind, Extension(ForwardedResponse), body.clone()).into_response())
+                let kind = (!body.is_empty())
+                    .then_some([(header::CONTENT_TYPE, "text/plain; charset=utf-8")]);
+                Ok((
+                    *status,
+                    kind,
+                    Extension(ForwardedResponse),
+                    Body::from(body.clone()),
+                )
+                    .into_response())
             }
         }
     }

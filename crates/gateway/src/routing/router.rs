@@ -30,7 +30,7 @@ use http::{Method, Request, Response, Uri, uri::PathAndQuery};
 use tower::ServiceExt;
 
 use super::{
-    RouteOptions, RouteSettings, RoutingSettings, SingleWriter, files,
+    RouteOptions, RouteSettings, RoutingSettings, SingleWriter,
     forward::{Route, UpstreamClient},
     network_rules::NetworkRules,
     options::Shared,
@@ -132,10 +132,8 @@ impl Routing {
     /// Uses these routes from the next request on.
     pub(crate) fn apply(&self, settings: &RoutingSettings, options: RouteOptions) {
         for route in &settings.routes {
-            if let Target::Folder(folder) = &route.target
-                && !files::is_allowed(&folder.path, &options.folders)
-            {
-                tracing::error!(folder = %folder.path.display(), "the folder of a route is not within --gateway-folders");
+            if let Target::Folder(folder) = &route.target {
+                folder.report_mistakes(&options.folders);
             }
         }
         let shared = Arc::new(Shared {

@@ -32,9 +32,10 @@ use super::{
     http1, http2,
     linger::{LingeringBody, discards_body},
     timed_stream::TimedStream,
+    unread_body::UnreadBody,
     write_timeout::WriteTimeout,
 };
-use crate::{future::boxed, observe::Peer};
+use crate::{future::boxed, observe::Peer, protocol::Protocol};
 
 /// How long a stopped server waits for the head of a request that is arriving.
 const ARRIVING_REQUEST_MAX: Duration = Duration::from_secs(1);
@@ -117,6 +118,10 @@ pub(super) async fn serve_connection<S>(
                 request.extensions_mut().insert(name.clone());
             }
         }
+        let is_watched = !sends_pings
+            && request.version() == Version::HTTP_2
+            && Protocol::of(&request) == Protocol::Http;
+        let read_timeout = is_watched.then_some(limits.write_idle);
         let is_last = request.version() < Version::HTTP_2 && server.is_draining.load(Relaxed);
         service
             .clone()
@@ -126,6 +131,9 @@ pub(super) async fn serve_connection<S>(
                 if is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
                     let close = HeaderValue::from_static("close");
                     response.headers_mut().insert(header::CONNECTION, close);
+                }
+                if let Some(timeout) = read_timeout {
+                    response = response.map(|body| UnreadBody::wrap(body, timeout));
                 }
                 active.track(response)
             })

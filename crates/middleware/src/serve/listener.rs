@@ -76,7 +76,7 @@ pub struct ServeOptions {
     /// Where the connections run.
     pub threads: Threads,
     /// Whether HTTP/2 clients must answer pings. A ping waits behind unread data, so a client that
-    /// reads slowly answers too late.
+    /// reads slowly answers too late. Without pings, `write_idle` also applies to each response, except in gRPC.
     pub sends_pings: bool,
 }
 

@@ -27,6 +27,7 @@ mod tests;
 mod threads;
 mod timed_stream;
 mod tls;
+mod unread_body;
 mod write_timeout;
 
 #[doc(hidden)]

@@ -29,7 +29,7 @@ use super::{
     timeout::Protocol,
 };
 use crate::{
-    Change, ClientSlot, Scheme, ServiceName,
+    Change, ClientSlot, Scheme, ServiceName, Status,
     balance::{Class, Outcome},
     health::{self, GrpcProbe, HttpProbe},
 };
@@ -85,7 +85,10 @@ impl Client {
             slot,
             (idle / 4).clamp(SWEEP_MIN, SWEEP_MAX),
             move |views| {
-                let listed: HashSet<_> = views.iter().map(|view| view.key.0).collect();
+                let alive = views
+                    .iter()
+                    .filter(|view| view.instance.status != Status::Down);
+                let listed: HashSet<_> = alive.map(|view| view.key.0).collect();
                 swept.retain(idle, &|key| listed.contains(&key));
             },
         );

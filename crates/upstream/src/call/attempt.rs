@@ -2,9 +2,11 @@
 
 use std::{mem, pin::pin, sync::Arc, time::Duration};
 
-use catena_middleware::{Deadline, Error, Reason, Result, protocol::Protocol, reasons};
+use catena_middleware::{
+    Deadline, Error, Reason, RequestContext, Result, protocol::Protocol, reasons,
+};
 use catena_telemetry::trace::Span;
-use http::Response;
+use http::{Response, StatusCode};
 use tonic::body::Body;
 
 use super::{
@@ -62,12 +64,24 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
         // The rest of the response is not limited, because a stream may last for hours.
         drop(permit);
         match result {
+            Ok(response) if self.is_broken_page(&response) => {
+                attempt.end(Outcome::Unknown);
+                Ok(response)
+            }
             Ok(response) => Ok(attempt.observe(S::PROTOCOL, response)),
             Err(error) => {
                 attempt.end(self.outcome_of_error(&error, retries));
                 Err(error)
             }
         }
+    }
+
+    /// All paths of a route share a breaker. If 500 counted by default, any visitor could close a whole
+    /// site by requesting one broken page.
+    fn is_broken_page(&self, response: &Response<Body>) -> bool {
+        response.status() == StatusCode::INTERNAL_SERVER_ERROR
+            && !self.method.settings.has_own_breaker
+            && RequestContext::at_gateway(|_| ()).is_some()
     }
 
     /// The failure of one instance shows nothing about the method, if another instance will be tried.

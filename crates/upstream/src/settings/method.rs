@@ -45,6 +45,8 @@ pub(crate) struct MethodSettings {
     /// can raise it.
     pub(crate) idempotency: IdempotencyLevel,
     pub(crate) breaker: BreakerSettings,
+    /// Whether a document names the breaker.
+    pub(crate) has_own_breaker: bool,
     /// The most retries of a call.
     pub(crate) retries: u32,
     /// The longest time of a call, with its retries.
@@ -64,6 +66,7 @@ impl MethodSettings {
         let fallback = method.fallback.or(service.fallback);
         Self {
             idempotency,
+            has_own_breaker: method.breaker.or(service.breaker).is_some(),
             breaker: method.breaker.or(service.breaker).unwrap_or_default(),
             retries: method.retries.or(service.retries).unwrap_or(RETRIES),
             timeout: method

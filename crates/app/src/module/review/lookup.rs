@@ -10,7 +10,10 @@ use futures_util::future::join;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::{App, module::Module};
+use crate::{
+    App,
+    module::{Module, Offer},
+};
 
 /// The time for each source of names. A publication must not hang with the collector.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -83,9 +86,14 @@ impl Lookup<'_> {
         let asked = Vec::from_iter(asked.map(|it| timeout(TIMEOUT, it.known_names(self))));
         let (registered, answers) = join(self.registered(), join_all(asked)).await;
         let (mut all, has_registry) = (KnownNames::default(), registered.is_some());
+        let unused = match self.app {
+            Some(app) => Offer::unused(&*app.kv(), self.namespace(), self.modules).await,
+            None => Vec::new(),
+        };
         let built_in = self
             .modules
             .iter()
+            .filter(|module| !unused.contains(&module.name()))
             .map(|it| it.registered_name().to_owned());
         all.services
             .extend(built_in.chain(registered.into_iter().flatten()));

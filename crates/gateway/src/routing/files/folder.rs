@@ -10,7 +10,11 @@ use catena_middleware::{Error, Reason, Result, reasons};
 use http::Method;
 use rustix::io::Errno;
 
-use super::{confinement, is_allowed, relative_path, response::OpenFile};
+use super::{
+    confinement::{self, is_allowed},
+    relative_path,
+    response::OpenFile,
+};
 use crate::routing::{
     RouteSettings,
     options::Shared,
@@ -74,7 +78,10 @@ impl Folder {
             && found.as_ref().is_err_and(is_missing)
             && !confinement::has_hidden_name(path)
         {
-            found = self.open(allowed, fallback);
+            // Without its fallback, the whole application is down. A server error raises an alert.
+            found = self.open(allowed, fallback).map_err(|error| {
+                io::Error::other(format!("the fallback {}: {error}", fallback.display()))
+            });
         }
         let compression = route
             .forwarding
@@ -91,6 +98,16 @@ impl Folder {
         })
     }
 
+    /// Logs why the folder or its fallback cannot be served now.
+    pub(in crate::routing) fn report_mistakes(&self, allowed: &[PathBuf]) {
+        let name = self.fallback.clone().unwrap_or_default();
+        if !is_allowed(&self.path, allowed) {
+            tracing::error!(folder = %self.path.display(), "the folder of a route is not within --gateway-folders");
+        } else if let Err(error) = confinement::open(allowed, &self.path, &name) {
+            tracing::error!(path = %self.path.join(name).display(), %error, "cannot open the folder or the fallback of a route");
+        }
+    }
+
     /// Opens a regular file.
     fn open(&self, allowed: &[PathBuf], name: &Path) -> io::Result<OpenFile> {
         let file = confinement::open(allowed, &self.path, name)?;
@@ -101,9 +118,7 @@ impl Folder {
         if !metadata.is_file() {
             return Err(ErrorKind::NotFound.into());
         }
-        let media_type = mime_guess::from_path(name)
-            .first_raw()
-            .unwrap_or("application/octet-stream");
+        let media_type = media_type(name);
         Ok(OpenFile {
             file,
             metadata,
@@ -119,4 +134,13 @@ fn is_missing(error: &io::Error) -> bool {
         error.kind(),
         NotFound | NotADirectory | IsADirectory | InvalidFilename
     ) || matches!(Errno::from_io_error(error), Some(Errno::LOOP | Errno::NXIO))
+}
+
+fn media_type(name: &Path) -> &'static str {
+    match mime_guess::from_path(name).first_raw() {
+        // Players expect the registered names.
+        Some("audio/m4a") => "audio/mp4",
+        Some("video/vnd.dlna.mpeg-tts") => "video/mp2t",
+        known => known.unwrap_or("application/octet-stream"),
+    }
 }

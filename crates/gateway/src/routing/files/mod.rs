@@ -11,5 +11,5 @@ mod confinement;
 mod folder;
 mod response;
 
-pub(super) use confinement::{is_allowed, relative_path};
+pub(super) use confinement::relative_path;
 pub(super) use folder::Folder;

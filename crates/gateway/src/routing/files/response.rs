@@ -19,6 +19,9 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 
 use super::body::body;
 
+/// Reproducible builds give all their files one time: Nix in 1970, buildpacks in 1980, npm in 1985.
+const FIXED_TIME_MAX: i64 = 499_162_500;
+
 /// The dates of HTTP end with the year 9999.
 const SECONDS_MAX: i64 = 253_402_300_799;
 
@@ -103,8 +106,7 @@ struct Validators {
 impl Validators {
     fn of(metadata: &Metadata, is_compressed: bool) -> Self {
         let (seconds, nanos) = match metadata.mtime() {
-            // Reproducible builds give all their files this time.
-            ..=1 => (metadata.ctime(), metadata.ctime_nsec()),
+            ..=FIXED_TIME_MAX => (metadata.ctime(), metadata.ctime_nsec()),
             seconds => (seconds, metadata.mtime_nsec()),
         };
         let weak = if is_compressed { "W/" } else { "" };

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use super::UpstreamClient;
 
-pub(super) const CAUSE: &str = "the instance has left the registry, and is silent";
+pub(super) const CAUSE: &str = "the instance is silent, and is down or has left the registry";
 
 /// How often the registry is consulted within the timeout.
 const CHECKS: u32 = 4;

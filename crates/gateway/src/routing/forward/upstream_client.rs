@@ -81,7 +81,7 @@ impl UpstreamClient {
         }
     }
 
-    /// Whether the registry answers, and has no instance with this URL.
+    /// Whether the registry answers, and has no living instance with this URL.
     pub(super) async fn has_lost(&self, url: &str) -> bool {
         let Address::Service(name) = &self.address else {
             return false;
@@ -89,10 +89,12 @@ impl UpstreamClient {
         let address = url.split_once("://").map_or(url, |(_, address)| address);
         let found = self.app.registry().instances(name).await;
         found.is_ok_and(|found| {
-            let mut endpoints = found
+            // `catena register` keeps a frozen program registered, and marks it as down.
+            let alive = found
                 .instances
                 .iter()
-                .flat_map(|instance| &instance.endpoints);
+                .filter(|instance| instance.status != catena_registry::Status::Down);
+            let mut endpoints = alive.flat_map(|instance| &instance.endpoints);
             !endpoints.any(|endpoint| endpoint.address() == address)
         })
     }

@@ -81,7 +81,12 @@ impl Template {
         let mut text = String::new();
         for (before, name) in &self.parts {
             text.push_str(before);
-            text.extend(name.as_deref().map(&value));
+            let value = name.as_deref().map(&value).unwrap_or_default();
+            // These characters are plain in a path, but not in a query.
+            match text.contains('?') {
+                true => text.push_str(&value.replace('&', "%26").replace('+', "%2B")),
+                false => text.push_str(&value),
+            }
         }
         text
     }
