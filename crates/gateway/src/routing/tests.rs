@@ -178,7 +178,7 @@ async fn errors_name_the_routes_and_no_values() {
         ),
         (
             json!({"path": "/b"}),
-            "gateway.routes.1: expected either `service`, `services` or `url`, and `grpc` only with `service`, found a map",
+            "gateway.routes.1: expected either `service`, `services` or `url`, and `grpc` only with `service`; or else `folder`, `redirect` or `status`, found a map",
         ),
         (
             json!({"path": "/b", "services": [{"name": "shop", "weight": 0}]}),

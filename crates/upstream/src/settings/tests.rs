@@ -33,6 +33,7 @@ async fn defaults_apply_without_settings() {
             calls_min: 20,
             failure_ratio: 0.5,
         },
+        has_own_breaker: false,
         retries: 2,
         is_hedged: false,
         fallback: None,
