@@ -99,7 +99,11 @@ fn init_says_what_the_loss_of_a_machine_costs() {
     assert!(
         !cluster
             .read("machines/10.0.0.1/catena.toml")
-            .contains("order")
+            .contains("[order]")
+    );
+    cluster.assert_has(
+        "10.0.0.1",
+        &["gateway.built-in user,chat,inventory,payment,notification,order"],
     );
 }
 

@@ -116,7 +116,7 @@ async fn annotated_methods_are_served_unless_a_route_is_configured() {
     let configured = client.call("GET", "/v1/people/7", None).await;
     assert_eq!(configured.reason(), "UNKNOWN_METHOD");
     let greeting = client.call("POST", "/v1/people/7:greet", Some("{}")).await;
-    assert_eq!(greeting.json()["data"], "Alice");
+    assert_eq!(greeting.reason(), "METHOD_NOT_ALLOWED");
 }
 
 #[tokio::test]

@@ -37,6 +37,7 @@ pub(crate) struct Description {
     pub(crate) text: String,
     pub(crate) hosts: Vec<Host>,
     pub(crate) orders: Orders,
+    pub(crate) hides_unused_services: bool,
     pub(crate) programs: Vec<Program>,
     settings: Settings,
     machines: Vec<(Host, Settings)>,
@@ -50,6 +51,8 @@ struct File {
     hosts: Spanned<Words>,
     database: Option<String>,
     orders_on: Option<Spanned<String>>,
+    #[serde(default)]
+    hide_unused_services: bool,
     #[serde(default)]
     settings: Settings,
     #[serde(default)]
@@ -81,6 +84,9 @@ hosts = {}
 
 # The order chain runs on all machines with `database`, or on one machine with `orders-on = \"HOST\"`.
 {orders}
+
+# The gateways have no routes to the built-in services that no machine of this file runs.
+hide-unused-services = true
 
 # The keys of catena.toml go below `settings` for all machines, and below `machines.\"HOST\"` for one. For example:
 # [settings.gateway]
@@ -130,6 +136,7 @@ hosts = {}
             spans: (file.hosts.span(), file.orders_on.map(|host| host.span())),
             settings: file.settings,
             programs: file.programs,
+            hides_unused_services: file.hide_unused_services,
             orders,
             hosts,
             text,

@@ -108,7 +108,7 @@ pub(crate) fn settings(
             _ => {}
         }
     }
-    if runs("gateway") {
+    if runs("gateway") && description.hides_unused_services {
         all.set(
             Offer::SETTING,
             Offer::text_for(&running_anywhere(description)?),

@@ -89,14 +89,17 @@ impl<'a> Plan<'a> {
             });
         }
         let (endpoints, namespace) = (endpoints(&description.hosts), description.namespace());
-        let running = machine::running_anywhere(&description)?;
+        let running = match description.hides_unused_services {
+            true => machine::running_anywhere(&description)?,
+            false => crate::modules::all().to_vec(),
+        };
         for program in &description.programs {
             let name = &program.name;
             anyhow::ensure!(
                 running
                     .iter()
                     .all(|module| module.registered_name() != name),
-                "Catena itself uses the name {name}: choose another one for the program, or remove it from `services`"
+                "Catena itself uses the name {name}: choose another one for the program, or remove it from `services` and set hide-unused-services"
             );
             folders.push(Folder {
                 path: directory.path.join(PROGRAMS).join(program.folder()?),
