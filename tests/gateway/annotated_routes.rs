@@ -111,6 +111,9 @@ async fn annotated_methods_are_served_unless_a_route_is_configured() {
     let metrics = client.call("GET", "/metrics", None).await.body;
     assert!(metrics.contains(r#""/v1/people/{user_id}""#), "{metrics}");
 
+    let greeting = client.call("POST", "/v1/people/7:greet", Some("{}")).await;
+    assert_eq!(greeting.json()["data"], "Alice");
+
     let route = json!({"path": "/v1/people/{id}", "methods": ["GET"], "service": "people", "grpc": "a.B/C"});
     gateway.set_routes(json!([route]));
     let configured = client.call("GET", "/v1/people/7", None).await;

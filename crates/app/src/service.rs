@@ -44,6 +44,7 @@ pub struct Service {
     body_limits: BodyLimits,
     /// The path below which HTML forms are accepted.
     forms: Option<&'static str>,
+    any_content_at: Option<&'static str>,
     cors: Cors,
     access: AccessRules,
     compression: Option<Compression>,
@@ -94,6 +95,7 @@ impl Service {
             route_limits: RouteLimits::default(),
             body_limits: BodyLimits::default(),
             forms: None,
+            any_content_at: None,
             cors: Cors::default(),
             access: AccessRules::new(),
             compression: None,
@@ -196,6 +198,14 @@ impl Service {
     #[must_use]
     pub fn forms_below(mut self, path: &'static str) -> Self {
         self.forms = Some(path);
+        self
+    }
+
+    /// For a path whose handler checks the content type itself. It must refuse HTML forms.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn any_content_at(mut self, path: &'static str) -> Self {
+        self.any_content_at = Some(path);
         self
     }
 
@@ -440,6 +450,7 @@ impl Service {
             reporter: self.reporter,
         };
         let service = chain.layer(Router::new()).with_access_log(self.access_log);
+        let service = service.with_any_content_at(self.any_content_at);
         let service = service.with_handler(dispatcher.into_handler());
         let service = service.with_trusted_proxies(process.trusted_proxies.clone());
         Ok(service.with_cors(self.cors).with_rules(self.find_rules))

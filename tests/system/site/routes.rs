@@ -19,6 +19,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(an_absent_built_in_service_counts_in_no_objective),
     case!(no_spelling_avoids_a_guard),
     case!(one_broken_page_does_not_close_the_site),
+    case!(the_collector_takes_protobuf_of_zipkin_but_no_form),
     case!(likely_mistakes_are_refused),
     case!(the_access_log_has_each_request_without_secrets),
 ];
@@ -165,6 +166,21 @@ async fn one_broken_page_does_not_close_the_site(chain: &mut Chain) -> Result<()
             ("/[1-20]", &["1 200", "!1 503"]),
         ],
     )
+}
+
+async fn the_collector_takes_protobuf_of_zipkin_but_no_form(chain: &mut Chain) -> Result<()> {
+    chain.set("collector-database", &chain.sqlite("collector"));
+    chain.add("collector", &["collector"])?;
+    let post = format!(
+        "-d @/dev/null {}/api/v2/spans",
+        chain.address("collector", "collector")
+    );
+    curl_until(
+        &format!("{post} -H content-type:application/x-protobuf"),
+        "1 202",
+    )
+    .await?;
+    curl_until(&post, "1 415").await.map(drop)
 }
 
 async fn likely_mistakes_are_refused(chain: &Chain) -> Result<()> {

@@ -104,9 +104,10 @@ fn accept_agents(mut service: Service, http: Router, grpc: Router) -> Service {
     service
         .grpc(TraceService(grpc.clone()))
         .http(http.merge(grpc))
-        // This admits protobuf, and refuses all browsers. The other routes take only JSON, which a page
-        // of another site cannot send.
+        // This admits protobuf, and refuses all browsers. The other routes take only JSON or protobuf,
+        // which a page of another site cannot send.
         .forms_below("/v1/")
+        .any_content_at("/api/v2/spans")
         .without_time_limit(SKYWALKING)
         .limits(limits)
 }

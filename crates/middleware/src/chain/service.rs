@@ -34,6 +34,7 @@ impl<S> Layer<S> for Chain {
                 quiet: None,
                 handler: None,
                 access_log: None,
+                any_content_at: None,
             }),
             inner: Some(inner),
         }
@@ -77,6 +78,14 @@ impl<S> ChainService<S> {
     #[must_use]
     pub fn with_access_log(mut self, log: Option<AccessLog>) -> Self {
         Arc::make_mut(&mut self.steps).access_log = log;
+        self
+    }
+
+    /// Leaves the check of the content type to the handler of this path.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_any_content_at(mut self, path: Option<&'static str>) -> Self {
+        Arc::make_mut(&mut self.steps).any_content_at = path;
         self
     }
 

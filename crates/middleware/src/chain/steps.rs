@@ -45,6 +45,8 @@ pub(super) struct Steps {
     pub(super) quiet: Option<(&'static str, Tracer)>,
     pub(super) handler: Option<RequestHandler>,
     pub(super) access_log: Option<AccessLog>,
+    /// A path whose handler checks the content type itself.
+    pub(super) any_content_at: Option<&'static str>,
 }
 
 impl Steps {
@@ -262,7 +264,7 @@ impl Steps {
                 false => origin::admit(request)?,
             }
         }
-        if !accepts_forms {
+        if !accepts_forms && self.any_content_at != Some(path) {
             content::admit(request)?;
         }
         Ok(None)
