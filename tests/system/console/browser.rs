@@ -78,7 +78,7 @@ async fn an_operator_uses_every_page(chain: &mut Chain) -> Result<()> {
     Ok(())
 }
 
-/// All requests for products fail, because the canary of the inventory service has no instance.
+/// All requests for products fail, because the only instance of the inventory service is dead.
 async fn an_alert_leads_to_its_log_line_and_the_canary(chain: &mut Chain) -> Result<()> {
     let script = script("incident.js")?;
     let database = format!("--collector-database={}", chain.sqlite("traces"));
@@ -88,10 +88,12 @@ async fn an_alert_leads_to_its_log_line_and_the_canary(chain: &mut Chain) -> Res
         &[&database, "--collector-resolution=200ms"],
     )?;
     let split = "upstreams: { catena-inventory: { split: [{ weight: 10 }, { version: '2', weight: 90 }] } }";
-    chain
-        .store
-        .client(0)?
+    let store = chain.store.client(0)?;
+    store
         .put("/config/v1/default/_shared/canary.yaml", split)
+        .await?;
+    store
+        .put("/services/catena-inventory/1", "127.0.0.1:1")
         .await?;
     let console = start_alone(chain).await?;
     chain.add_with("old", &["gateway"], &["--service-version=1"])?;

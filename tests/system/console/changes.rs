@@ -146,7 +146,12 @@ async fn an_incident_is_shown_and_silenced(chain: &mut Chain) -> Result<()> {
         &["collector"],
         &[&database, "--collector-resolution=100ms"],
     )?;
-    // All requests for products fail, because no inventory service runs.
+    // All requests for products fail, because the instance of the inventory service is dead.
+    (chain
+        .store
+        .client(0)?
+        .put("/services/catena-inventory/1", "127.0.0.1:1"))
+    .await?;
     chain.add("gateway", &["gateway"])?;
     let console = start_alone(chain).await?;
     let load = async {

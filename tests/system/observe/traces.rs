@@ -248,9 +248,10 @@ async fn spans_have_no_secrets_and_need_the_key(chain: &mut Chain) -> Result<()>
     chain.kill("collector")?;
     let stored =
         ["traces.db", "traces.db-wal"].map(|name| fs::read(chain.path(name)).unwrap_or_default());
-    // The user is in many statements, and is also the key of the message with the order's result.
+    // The user is in many statements, and is also in a path, and the key of the message with the order's result.
     let as_key = "messaging.message.key\u{fffd}hushed-user";
     let stored = String::from_utf8_lossy(&stored.concat()).replace(as_key, "");
+    let stored = stored.replace("/admin/balances/hushed-user/deposits", "");
     assert!(stored.contains("db.query.text"));
     let token = chain.gateway.token.as_deref().context("no token")?;
     for secret in [&token[token.len() - 20..], key, "hushed"] {
