@@ -221,7 +221,9 @@ fn packages_are_named_after_their_folder() {
 /// parts of the program that a first build does not need and the tests enable, the fuzzers, and
 /// features that programs of users must not get.
 const WITH_FEATURES: &[(&str, &str)] = &[
+    ("acme", "[features]"),
     ("acme", "instant-acme"),
+    ("gateway", "[features]"),
     ("app", "[features]"),
     ("app", "catena-data"),
     ("app", "catena-queue"),
