@@ -45,7 +45,7 @@ pub(crate) fn pause(failures: u32, issued: Option<&Issued>) -> i64 {
 }
 
 /// How long a host may wait for its certificate before an alert. The second attempt is over by then.
-pub(crate) fn patience(issued: Option<&Issued>) -> i64 {
+pub(crate) fn alert_delay(issued: Option<&Issued>) -> i64 {
     issued
         .map_or(i64::MAX, |issued| issued.lifetime() / 12)
         .min(2 * MINUTE)
