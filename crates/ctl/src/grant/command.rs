@@ -70,7 +70,7 @@ impl Command {
             reads_auth_documents,
             is_gateway,
             registers_others: self.nacos,
-            is_namesake: false,
+            reuses_built_in_name: false,
         })
     }
 
@@ -99,11 +99,11 @@ pub async fn grant_to_certificate(store: &Remote, namespace: &str, service: &str
 pub(crate) async fn run(store: &Remote, namespace: &str, command: Command) -> Result<()> {
     let mut service = command.service(namespace)?;
     let unused = catena_app::module::Offer::unused(store, namespace, modules::all()).await;
-    service.is_namesake = unused.contains(&command.service.as_str());
+    service.reuses_built_in_name = unused.contains(&command.service.as_str());
     let rights = service.rights();
     let built_in = modules::all()
         .iter()
-        .find(|it| it.name() == command.service && !service.is_namesake);
+        .find(|it| it.name() == command.service && !service.reuses_built_in_name);
     if let Some(name) = built_in
         .map(|it| it.registered_name())
         .filter(|it| *it != command.service)

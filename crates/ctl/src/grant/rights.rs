@@ -83,7 +83,7 @@ pub(super) struct Service {
     pub(super) is_gateway: bool,
     pub(super) registers_others: bool,
     /// Whether it only has the name of a built-in service, which the system does not use.
-    pub(super) is_namesake: bool,
+    pub(super) reuses_built_in_name: bool,
 }
 
 impl Service {
@@ -124,7 +124,8 @@ impl Service {
             // It checks that a gateway runs.
             prefixes.push(self.key("config-listener", &format!("{GATEWAY}/")));
         }
-        if !self.is_gateway && !self.is_namesake && built_in(self.name.as_str()).is_some() {
+        if !self.is_gateway && !self.reuses_built_in_name && built_in(self.name.as_str()).is_some()
+        {
             prefixes.push(self.key("auth", "visitor-key"));
         }
         if self.name.as_str() == SCALER {
@@ -160,7 +161,7 @@ impl Service {
         if let Some(queue) = built_in(name.as_str()).and_then(Module::queue) {
             prefixes.push(self.key("databases", &format!("{queue}.queue/")));
         }
-        let owners = (!self.is_namesake)
+        let owners = (!self.reuses_built_in_name)
             .then_some(name.as_str())
             .into_iter()
             .chain(self.is_gateway.then_some(GATEWAY));
