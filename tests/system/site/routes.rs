@@ -119,7 +119,7 @@ async fn no_spelling_avoids_a_guard(chain: &mut Chain) -> Result<()> {
         "{{ path: /**, {url}, request-headers: {{ set: {{ x-role: guest }} }} }},
          {{ path: /admin/**, {url}, allow: 127.0.1.0/24, deny: [127.0.1.9] }},
          {{ path: /debug/**, status: 404 }},
-         {{ path: /admin/open, {url} }},
+         {{ path: /admin/open, {url}, allow: '::/0' }},
          {{ path: '/old/{{*rest}}', redirect: '/{{rest}}' }},
          {{ path: /routes.yaml, folder: '{dir}' }},
          {{ path: /assets/**, folder: '{dir}www', response-headers: {{ set: {{ cache-control: max-age=9, x-a: b }} }} }}"

@@ -29,6 +29,21 @@ impl Conditions {
         self.accepts(method) && self.accepts_headers(headers)
     }
 
+    /// Whether both have a host and a method in common.
+    pub(super) fn overlap(&self, other: &Self) -> bool {
+        let includes =
+            |key: &str, host: &str| key == host || (key.starts_with('.') && host.ends_with(key));
+        let is_shared = |own: &str| {
+            other
+                .host_keys()
+                .any(|key| includes(key, own) || includes(own, key))
+        };
+        let shares_host =
+            self.hosts.is_empty() || other.hosts.is_empty() || self.host_keys().any(is_shared);
+        shares_host
+            && (self.methods.is_empty() || self.methods.iter().any(|method| other.accepts(method)))
+    }
+
     /// The hosts without a final dot, which makes no difference.
     pub(in crate::routing) fn host_keys(&self) -> impl Iterator<Item = &str> {
         self.hosts.iter().map(|host| host.trim_end_matches('.'))

@@ -66,6 +66,18 @@ fn warn_about_shared_hosts(routes: &mut [RouteSettings]) {
     }
 }
 
+/// Finds open routes below a route with `allow` or `deny`.
+fn warn_about_lost_restrictions(routes: &mut [RouteSettings]) {
+    let restricted = routes.iter().filter(|route| route.networks.restricts());
+    let restricted = Vec::from_iter(restricted.cloned());
+    for route in routes {
+        if restricted.iter().any(|other| route.escapes(other)) {
+            let message = "this route takes requests from a route with `allow` or `deny`, and is open to all clients: repeat the restriction, or set `allow: \"::/0\"` if that is intended";
+            route.check.warn("path", message);
+        }
+    }
+}
+
 impl<'de> Deserialize<'de> for RoutingSettings {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         from.deserialize_option(RoutesVisitor)
@@ -100,6 +112,7 @@ impl<'de> Visitor<'de> for RoutesVisitor {
             }
         }
         warn_about_shared_hosts(&mut routes);
+        warn_about_lost_restrictions(&mut routes);
         let checked = CheckedRules::new(routes, |route| {
             let conditions = Conditions {
                 methods: Vec::new(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use catena_middleware::{
     chain::RouteRules,
     gateway_request::ConfiguredRoute,
-    path::{PathPattern, RuleCheck},
+    path::{PathPattern, RuleCheck, Segment},
 };
 use catena_registry::ServiceName;
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -73,6 +73,19 @@ impl RouteSettings {
             && self.target.overlaps(&other.target)
     }
 
+    /// Whether this route takes requests from a route with `allow` or `deny`, and serves them to everyone.
+    pub(super) fn escapes(&self, restricted: &Self) -> bool {
+        let (own, other) = (&self.conditions, &restricted.conditions);
+        let precedence =
+            |conditions: &Conditions| (!conditions.hosts.is_empty(), conditions.count());
+        !self.networks.restricts()
+            && !matches!(self.target, Target::Reply(_))
+            && covers(restricted.path.segments(), self.path.segments())
+            && (self.path.shape() != restricted.path.shape()
+                || precedence(own) >= precedence(other))
+            && own.overlap(other)
+    }
+
     /// The route that passes the same requests on to the gateways of another region, unchanged.
     pub(in crate::routing) fn to_gateways(&self, gateways: Servers) -> Self {
         Self {
@@ -86,6 +99,17 @@ impl RouteSettings {
                 ..self.forwarding
             },
             ..self.clone()
+        }
+    }
+}
+
+/// Whether the first pattern matches every path that the second one matches.
+fn covers(wide: &[Segment], narrow: &[Segment]) -> bool {
+    match (wide, narrow) {
+        ([], []) | ([Segment::Rest(_), ..], [_, ..]) => true,
+        ([], _) | (_, [] | [Segment::Rest(_), ..]) => false,
+        ([first, wide @ ..], [second, narrow @ ..]) => {
+            (first == second || matches!(first, Segment::Parameter(_))) && covers(wide, narrow)
         }
     }
 }
