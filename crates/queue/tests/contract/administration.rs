@@ -6,11 +6,14 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use catena_middleware::reasons::{CONFLICT, INVALID_PARAM, NOT_FOUND};
 use catena_queue::{PARTITION_LOST, QUEUE_UNAVAILABLE, dead_letters};
 use framework::{case, wait_until};
-use tokio::{time::sleep, try_join};
+use tokio::{
+    time::{sleep, timeout},
+    try_join,
+};
 
 use crate::{
     Case,
@@ -30,6 +33,7 @@ async fn new_partitions_keep_the_order_under_load(f: &Fixture) -> Result<()> {
     let mut member = f.subscribe("g").await?;
     let operator = connect(&f.url, |_| ()).await?;
     let (has_grown, total, seen) = (Cell::new(false), Cell::new(None), Cell::new(0));
+    let last_refusal = Cell::new(None);
     let publish = async {
         let (mut published, mut batches_left) = (Vec::new(), 5);
         while batches_left > 0 {
@@ -38,6 +42,7 @@ async fn new_partitions_keep_the_order_under_load(f: &Fixture) -> Result<()> {
             let batch = f.messages(first..first + BATCH, 20);
             while let Err(error) = f.queue.publish(&batch).await {
                 assert!(error.is(&QUEUE_UNAVAILABLE), "{error:?}");
+                last_refusal.set(Some(error));
                 sleep(Duration::from_millis(100)).await;
             }
             published.extend(batch);
@@ -72,7 +77,17 @@ async fn new_partitions_keep_the_order_under_load(f: &Fixture) -> Result<()> {
         has_grown.set(true);
         Ok(())
     };
-    let (published, received, ()) = try_join!(publish, consume, grow)?;
+    let Ok(result) = timeout(WAIT, async { try_join!(publish, consume, grow) }).await else {
+        bail!(
+            "has grown: {}; received {} of {:?}; last refusal: {:?}; {:?}",
+            has_grown.get(),
+            seen.get(),
+            total.get(),
+            last_refusal.take(),
+            f.state().await?
+        );
+    };
+    let (published, received, ()) = result?;
     assert_received(&received, &published);
     let used: BTreeSet<_> = received.iter().map(|delivery| delivery.partition).collect();
     assert!(used.last() >= Some(&4), "{used:?}");
