@@ -65,6 +65,7 @@ const CASES: &[(&[Case], &[Etcdctl])] = &[
     (damage::files::CASES, LATEST),
     (damage::directory::CASES, LATEST),
     (damage::corruption::CASES, &[Etcdctl::Catena]),
+    (damage::healing::CASES, &[Etcdctl::Catena]),
     (damage::log_directory::CASES, &[Etcdctl::Catena]),
     (damage::lost_quorum::CASES, &[Etcdctl::Catena]),
     (damage::restore::CASES, &[Etcdctl::Catena]),

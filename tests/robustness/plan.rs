@@ -11,7 +11,8 @@ use crate::{
 
 /// The plans of CI: number of members, and faults that are injected one after another. The longest
 /// runs come first.
-const CI: [(usize, &[&str]); 24] = [
+const CI: [(usize, &[&str]); 25] = [
+    (3, &["heal", "volumes-away"]),
     (3, &["replace", "add-and-remove"]),
     (3, &["away-until-snapshot"]),
     (3, &["rolling-restart", "move-leader", "lease-ends"]),

@@ -8,6 +8,8 @@
 pub mod config;
 pub mod files;
 pub mod fuzzing;
+pub mod heal;
+pub mod kubernetes;
 pub mod migrate;
 pub mod notify;
 pub mod program;

@@ -171,6 +171,17 @@ fn read_stdin() -> mpsc::Receiver<StopRequest> {
     receiver
 }
 
+/// Replaces this process by a new start with the same arguments. Returns only if that fails.
+pub fn restart() -> std::io::Error {
+    use std::os::unix::process::CommandExt;
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    // An upgrade may have replaced the file.
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut command = std::process::Command::new(program.unwrap_or_else(|| name.clone().into()));
+    command.arg0(name).args(arguments).exec()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -107,7 +107,7 @@ pub mod transport;
 pub mod types;
 mod wire;
 
-pub use data_dir::{identity, restore, wal_dir};
+pub use data_dir::{founding, identity, restore, wal_dir};
 pub use error::{
     CallError, LinearizableReadError, MemberError, MoveError, ProposeError, Remedy, StartError,
     StopCause,
@@ -115,6 +115,7 @@ pub use error::{
 pub use members::{
     id,
     level::{ClusterLevel, Holdout, LEVEL, LevelError},
+    replacement::{Place, PlaceError, PlaceRequest},
 };
 pub use node::{
     AppliedEntry, CUSTOM_METHOD_MIN, Config, ExpectedMember, Handler, LEADER_LEASE_MAX, Leadership,

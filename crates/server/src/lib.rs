@@ -74,6 +74,8 @@ pub use connection::{MemberTls, TlsUrls, raise_descriptor_limit};
 #[allow(deprecated, reason = "old names still compile")]
 pub use deprecated::Indoor;
 pub use member::{Member, MemberCore, StartError, StopReason, TemporaryMember};
+#[doc(hidden)]
+pub use member::{founder_ids, listen_while_waiting};
 pub use member_options::MemberOptions;
 #[doc(hidden)]
 pub use migration::MIGRATION_TAG;

@@ -26,6 +26,7 @@ pub mod jws;
 mod pem;
 mod reloader;
 mod server_names;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod trust;
@@ -45,7 +46,9 @@ pub use reloader::Reloader;
 pub use trust::{Trust, read_roots, unverified_client_config};
 #[doc(hidden)]
 pub use {
+    context::Peers,
     server_names::{HostCertificates, ServerCertificates, lifetime},
+    summary::Summary,
     validity::expiry,
     x509::{common_name, uri_name},
 };

@@ -57,7 +57,7 @@ const VALUE: &str = "the value that is damaged on the first member";
 
 /// Restores all members from a snapshot, the first one from a copy with a changed value and with
 /// `flags`. Starts the other two.
-async fn corrupt_first_member(f: &mut Fixture<'_>, flags: &[&str]) -> Result<()> {
+pub(super) async fn corrupt_first_member(f: &mut Fixture<'_>, flags: &[&str]) -> Result<()> {
     let client = f.cluster.client(0)?;
     for n in 0..KEYS {
         put_with_retry(&client, &format!("k{n}"), "v").await?;

@@ -9,6 +9,7 @@ mod advice;
 pub(crate) mod corruption;
 pub(crate) mod directory;
 pub(crate) mod files;
+pub(crate) mod healing;
 pub(crate) mod log_directory;
 pub(crate) mod lost_quorum;
 mod recovery;

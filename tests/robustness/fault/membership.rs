@@ -1,11 +1,12 @@
 //! Members that join, are promoted, leave or are replaced, and members that are away until they
 //! need a snapshot.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use anyhow::Result;
 use catena_api::etcd::etcdserverpb as pb;
-use framework::wait_until;
+use framework::{Member, wait_until};
+use rand::Rng;
 use serde_json::json;
 
 use super::{Fault, fault};
@@ -16,6 +17,14 @@ pub(super) const FAULTS: &[Fault] = &[
     fault!("replace", None, replace_running)
         .needs_majority()
         .replaces_members(),
+    fault!("heal", None, heal)
+        .needs_majority()
+        .catena_only()
+        .replaces_members(),
+    fault!("volumes-away", None, volumes_away)
+        .needs_majority()
+        .catena_only()
+        .replaces_members(),
     fault!("away-until-snapshot", None, away).needs_majority(),
 ];
 
@@ -24,6 +33,8 @@ pub(super) const FAULTS: &[Fault] = &[
 const CHANGED_TIMEOUT: Duration = Duration::from_secs(60);
 /// Operations while the member is away: more than the number of log entries that are kept.
 const AWAY_OPERATIONS: u64 = 2_500;
+/// Other faults expect a damaged member to refuse its start.
+const NO_HEALING: &str = "--auto-heal=false";
 /// Log messages of Catena and etcd after the installation of a snapshot.
 const INSTALLED: [&str; 3] = [
     "installed snapshot",
@@ -50,6 +61,78 @@ async fn replace_running(testbed: &mut Testbed) -> Result<()> {
         "exit status of the replaced member",
         format!("{name}: {status}"),
     )
+}
+
+/// Wipes any member, which replaces itself.
+async fn heal(testbed: &mut Testbed) -> Result<()> {
+    let size = testbed.size();
+    let index = testbed.random.random_range(0..size);
+    let (name, old) = (testbed.name(index), id_of(testbed, index).await?);
+    let fault = testbed.begin_fault("heal", &[index], &[]);
+    testbed.kill(index).await?;
+    testbed.cluster.members[index].wipe()?;
+    enable_healing(testbed, index);
+    testbed.restart(index).await?;
+    let new = wait_until("a new id", CHANGED_TIMEOUT, async || {
+        id_of(testbed, index).await.ok().filter(|id| *id != old)
+    })
+    .await?;
+    testbed.cluster.members[index].add_flag(NO_HEALING);
+    testbed.member_joined(&name, new);
+    testbed.wait_for_operations(200).await?;
+    testbed.end_fault(fault, "id of the new member", format!("{new:x}"))
+}
+
+fn enable_healing(testbed: &mut Testbed, index: usize) {
+    let members = format!("--initial-cluster={}", testbed.cluster.initial_cluster());
+    for flag in ["--auto-heal", &members] {
+        testbed.cluster.members[index].add_flag(flag);
+    }
+}
+
+/// All members start without their volumes, one after the other. If two or all of them served an empty
+/// store, the clients would see their writes vanish. Then the volumes return.
+async fn volumes_away(testbed: &mut Testbed) -> Result<()> {
+    let all = Vec::from_iter(0..testbed.size());
+    let fault = testbed.begin_fault("volumes-away", &all, &[]);
+    let dirs = Vec::from_iter(testbed.cluster.members.iter().map(Member::data_dir));
+    testbed.kill(0).await?;
+    enable_healing(testbed, 0);
+    testbed.restart(0).await?;
+    let marker = dirs[0].with_added_extension("founded");
+    wait_until("the marker", CHANGED_TIMEOUT, async || {
+        marker.exists().then_some(())
+    })
+    .await?;
+    for (index, dir) in dirs.iter().enumerate() {
+        testbed.kill(index).await?;
+        fs::rename(dir, dir.with_added_extension("away"))?;
+    }
+    for &index in all.iter().rev() {
+        let warnings = |testbed: &Testbed| {
+            testbed.cluster.members[index]
+                .log()
+                .matches("no usable data, and waits")
+                .count()
+        };
+        let before = warnings(testbed);
+        enable_healing(testbed, index);
+        testbed.start_process(index)?;
+        wait_until("the member waits", CHANGED_TIMEOUT, async || {
+            (warnings(testbed) > before).then_some(())
+        })
+        .await?;
+    }
+    for (index, dir) in dirs.iter().enumerate() {
+        testbed.kill(index).await?;
+        fs::remove_dir_all(dir)?;
+        fs::rename(dir.with_added_extension("away"), dir)?;
+    }
+    for member in &mut testbed.cluster.members {
+        member.add_flag(NO_HEALING);
+    }
+    testbed.start_stopped().await?;
+    testbed.end_fault(fault, "members that have waited", all.len())
 }
 
 /// Removes a stopped member with its data, and adds a new one.

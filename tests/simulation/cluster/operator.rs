@@ -3,12 +3,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use catena_raft::MemberError;
+use catena_raft::{MemberError, PlaceError, PlaceRequest};
 use catena_store::Member;
 
 use super::{Cluster, Process};
 use crate::{
     clients::{WitnessProgress, run_witness, with_timeout},
+    disk::Crash,
     sim::{self, Event, SimRng, count_event},
 };
 
@@ -100,9 +101,7 @@ impl Operator {
             return false;
         };
         count_event(Event::MemberAdded);
-        self.cluster.build(id, None);
-        sim::spawn(run_witness(self.cluster.clone(), id, self.seen.clone()));
-        self.cluster.must_start(id).await;
+        self.start_new(id).await;
         if learner {
             self.promote(id).await;
         }
@@ -133,6 +132,9 @@ impl Operator {
 
     /// Replaces a member whose disk is damaged.
     pub(crate) async fn replace(&self, id: u64) {
+        if self.rng.once_in(2) && self.heal(id).await {
+            return;
+        }
         let end = sim::now() + REPLACED_WITHIN;
         while self.cluster.ids().contains(&id) {
             assert!(
@@ -146,6 +148,49 @@ impl Operator {
         if self.grow(false).await {
             count_event(Event::MemberReplaced);
         }
+    }
+
+    /// Lets a member ask for a new id, as `--auto-heal` does. Returns whether it has got one in time.
+    async fn heal(&self, id: u64) -> bool {
+        let Some(old) = self
+            .any()
+            .and_then(|process| process.node.reader().member(id))
+        else {
+            return false;
+        };
+        let request = PlaceRequest {
+            peer_urls: old.peer_urls,
+            new_id: 1 + self.rng.below(1 << 60),
+            old_ids: None,
+        };
+        self.cluster.invariants().expect_removal(id);
+        self.cluster.crash(id, Crash::Kill);
+        let end = sim::now() + 3 * TIMEOUT;
+        while let Some(via) = self.any().filter(|_| sim::now() < end) {
+            let (node, mut request) = (via.node.clone(), request.clone());
+            request.old_ids = Some((node.cluster_id(), id));
+            let answer = via.call(async move { node.grant_place(&request).await });
+            let answer = with_timeout(TIMEOUT, answer).await.flatten();
+            sim::trace(|| format!("member {id:x} asks for a place: {answer:?}"));
+            match answer {
+                Some(Ok(place)) => {
+                    assert_ne!(place.member_id, id, "a member without data keeps its id");
+                    self.cluster.remove(id);
+                    self.start_new(place.member_id).await;
+                    count_event(Event::MemberHealed);
+                    return true;
+                }
+                Some(Err(PlaceError::NotListed)) => return false,
+                Some(Err(_)) | None => sim::sleep(Duration::from_millis(100)).await,
+            }
+        }
+        false
+    }
+
+    async fn start_new(&self, id: u64) {
+        self.cluster.build(id, None);
+        sim::spawn(run_witness(self.cluster.clone(), id, self.seen.clone()));
+        self.cluster.must_start(id).await;
     }
 
     /// Removes a member, and stops its machine a little later.

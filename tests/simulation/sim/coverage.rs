@@ -47,6 +47,8 @@ pub(crate) enum Event {
     MemberPromoted,
     MemberRemoved,
     MemberReplaced,
+    /// A damaged member has got a new id from the leader.
+    MemberHealed,
     LeaderMoved,
     Defragmented,
     // What clients see.
@@ -71,7 +73,7 @@ pub(crate) enum Event {
 }
 
 /// The events of a cluster under all faults.
-pub(crate) const FAULT_EVENTS: [Event; 48] = [
+pub(crate) const FAULT_EVENTS: [Event; 49] = [
     Event::Kill,
     Event::PowerCut,
     Event::ReorderedPowerCut,
@@ -109,6 +111,7 @@ pub(crate) const FAULT_EVENTS: [Event; 48] = [
     Event::MemberPromoted,
     Event::MemberRemoved,
     Event::MemberReplaced,
+    Event::MemberHealed,
     Event::LeaderMoved,
     Event::Defragmented,
     Event::OutcomeUnknown,

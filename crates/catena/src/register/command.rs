@@ -20,17 +20,21 @@ use super::{
 };
 use crate::{
     remote_store::{PERMISSION_DENIED, RemoteStore},
-    shutdown::StopRequests,
+    shutdown::{StopRequests, restart},
 };
 
 /// Time limit for each call to the store during shutdown. If it is exceeded, the lease expires by
 /// itself.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The restarts after a renewal are spread over a quarter of the remaining validity, and at most a day.
+const RESTART_DELAY_SECS_MAX: i64 = 24 * 60 * 60;
+
 /// Why the instance leaves the registry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
     Signal,
+    CertificatesRenewed,
     CommandExited,
     EnvoyExited,
     Bypass,
@@ -47,7 +51,11 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
     let relay = start_relay(store.clone(), &registry, &settings).await?;
     let mut sidecar = None;
     if let Some(mesh) = &settings.mesh {
-        let plane = ControlPlane::new(store, registry.clone(), &settings.registry.namespace);
+        let plane = ControlPlane::new(
+            store.clone(),
+            registry.clone(),
+            &settings.registry.namespace,
+        );
         let start = Sidecar::start(
             &mesh.token_file,
             plane,
@@ -79,10 +87,11 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
         _request = signals.next() => End::Signal,
         () = exited(program.as_mut()) => End::CommandExited,
         () = failed(sidecar.as_mut()) => End::EnvoyExited,
+        () = renewed(&*store, &settings) => End::CertificatesRenewed,
         () = bypassed(&settings) => End::Bypass,
     };
     let shutdown = async {
-        if let (Some(registration), End::Signal) = (&registration, end) {
+        if let (Some(registration), End::Signal | End::CertificatesRenewed) = (&registration, end) {
             tokio::select! {
                 () = drain(registration, settings.drain_delay) => {}
                 () = exited(program.as_mut()) => {}
@@ -96,6 +105,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
         }
         match end {
             End::Signal | End::CommandExited => code,
+            End::CertificatesRenewed => Err(restart()).context("cannot start again"),
             End::EnvoyExited | End::Bypass => Ok(ExitCode::FAILURE),
         }
     };
@@ -191,6 +201,23 @@ async fn failed(sidecar: Option<&mut Sidecar>) {
         None => pending().await,
     };
     tracing::error!(%error, "stopping, because no calls can pass");
+}
+
+/// Completes some time after a renewal. Most programs read their certificates only at their start, and
+/// the instances of a service should not restart together.
+async fn renewed(store: &dyn Kv, settings: &Settings) {
+    let Some(holder) = &settings.certificates else {
+        return pending().await;
+    };
+    let expiry = holder.expiry();
+    holder.renew_beyond(store, expiry).await;
+    let window = ((expiry - catena_renewal::now()) / 4).clamp(0, RESTART_DELAY_SECS_MAX);
+    let delay_secs = rand::random_range(0..=window).cast_unsigned();
+    tracing::info!(
+        delay_secs,
+        "the program will restart with its renewed certificates"
+    );
+    sleep(Duration::from_secs(delay_secs)).await;
 }
 
 /// Completes when callers can reach the program without passing Envoy.

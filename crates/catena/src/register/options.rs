@@ -47,6 +47,10 @@ pub(crate) struct Options {
     #[arg(last = true)]
     command: Vec<OsString>,
 
+    /// Renew the certificate in this file from a cluster with auto-renew, and then restart the program; the flag can be repeated
+    #[arg(long, value_name = "FILE")]
+    renew: Vec<std::path::PathBuf>,
+
     /// Id of this instance in the registry [default: HOST-PORT]
     #[arg(long, env = "CATENA_ID", value_name = "NAME")]
     id: Option<String>,
@@ -148,6 +152,7 @@ pub(super) struct Settings {
     pub(super) drain_delay: Duration,
     pub(super) stop_timeout: Duration,
     pub(super) log: LogConfig,
+    pub(super) certificates: Option<catena_renewal::Holder>,
 }
 
 impl Options {
@@ -164,7 +169,13 @@ impl Options {
         let endpoints = self.store.endpoints.join(",");
         let endpoints = given(Some(&endpoints)).unwrap_or(DEFAULT_ENDPOINT);
         let mesh = self.mesh.settings(&endpoint)?;
+        let holder = || {
+            catena_renewal::Holder::new(self.renew.clone(), self.store.tls.cacert.clone().into())
+        };
+        let certificates = (!self.renew.is_empty()).then(holder).transpose();
         Ok(Settings {
+            certificates: certificates
+                .context("--renew needs --cacert, and certificates that it can replace")?,
             store: RemoteStore::new(endpoints, self.store.tls.clone())?,
             registry,
             instance: self.instance(mesh.as_ref().map_or(&endpoint, |it| &it.endpoint))?,

@@ -17,7 +17,6 @@ pub(crate) mod report;
 pub(crate) mod routes;
 pub(crate) mod settings;
 mod store;
-mod store_auth;
 mod store_health;
 
 pub(crate) use command::{EXAMPLES, NOT_READY, main, read_values, serve};

@@ -12,7 +12,7 @@ use catena_telemetry::log::LevelControl;
 use catena_util::task::spawn;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{settings::RunSettings, store::Store, store_auth, store_health};
+use super::{settings::RunSettings, store::Store, store_health};
 use crate::modules;
 
 /// Interval between checks whether the store answers.
@@ -25,7 +25,6 @@ pub(crate) struct Process {
     /// The services, in the order of their start, with their URLs.
     pub(crate) urls: Vec<(&'static dyn Module, String)>,
     pub(super) store_watcher: Option<AbortOnDropHandle<()>>,
-    _store_auth: Option<AbortOnDropHandle<()>>,
     _store_health: Option<AbortOnDropHandle<()>>,
 }
 
@@ -34,7 +33,10 @@ impl Process {
     pub(crate) async fn start(settings: RunSettings, log_level: LevelControl) -> Result<Self> {
         // Servers derive their limit of connections from it.
         catena_server::raise_descriptor_limit();
-        let (store, kv) = Store::open(settings.store).await?;
+        let (mut store, kv) = Store::open(settings.store).await?;
+        if let (Store::Embedded { member, .. }, true) = (&mut store, settings.enables_store_auth) {
+            member.enable_auth(None);
+        }
         let app = match App::with_store(kv, settings.app.embedded_store(store.is_embedded())) {
             Ok(app) => app,
             Err(error) => {
@@ -48,7 +50,6 @@ impl Process {
             let watcher = watch_store(registry.clone(), address.clone(), is_embedded);
             AbortOnDropHandle::new(spawn(watcher))
         };
-        let enable_auth = |port| AbortOnDropHandle::new(spawn(store_auth::enable(port)));
         let has = |name: &str| settings.services.iter().any(|it| it.name() == name);
         let metrics = has("collector").then(|| app.metrics());
         let (states, health) = tokio::sync::watch::channel(StoreState::default());
@@ -65,7 +66,6 @@ impl Process {
             ),
             urls: Vec::new(),
             store_watcher: (!is_embedded).then(watch),
-            _store_auth: settings.own_port.map(enable_auth),
             _store_health: store_health,
         };
         process.store.pass_to(&process.services);

@@ -7,6 +7,7 @@ use catena_app::module::Host;
 use catena_backup::Snapshots;
 use catena_client::{Kv, Remote};
 use catena_console::StatusSource;
+use catena_member_cli::heal::Healer;
 use catena_server::{Member, ServerConfig, StopReason};
 use futures_util::FutureExt;
 
@@ -21,6 +22,7 @@ pub(crate) enum Store {
         config: Box<ServerConfig>,
         tls: Box<TlsFlags>,
         wal_dir: Option<PathBuf>,
+        healer: Option<Box<Healer>>,
     },
     /// A store in other processes, and its client.
     Remote(RemoteStore, Box<Remote>),
@@ -37,6 +39,7 @@ impl Store {
                 let config = Box::new(settings.server.clone());
                 let tls = Box::new(settings.tls.clone());
                 let wal_dir = settings.options.recovery.wal_dir.clone();
+                let healer = Healer::of(&settings).map(Box::new);
                 let has_compaction_flags = settings.has_compaction_flags;
                 match server::start(*settings).await {
                     Ok(mut member) => {
@@ -50,6 +53,7 @@ impl Store {
                                 config,
                                 tls,
                                 wal_dir,
+                                healer,
                             },
                             kv,
                         ))
@@ -134,6 +138,7 @@ impl Store {
             config,
             tls,
             wal_dir,
+            ..
         } = self
         else {
             return std::future::pending().await;
@@ -153,10 +158,16 @@ impl Store {
         }
     }
 
-    /// Stops an embedded member.
+    /// Stops an embedded member. If it has failed and can heal, the process starts again.
     pub(crate) async fn stop(self) {
         match self {
-            Self::Embedded { member, .. } => member.stop().await,
+            Self::Embedded { member, healer, .. } => {
+                let reason = member.stopped().now_or_never();
+                member.stop().await;
+                if let (Some(healer), Some(reason)) = (healer, reason) {
+                    healer.restart_if_curable(&reason).await;
+                }
+            }
             Self::Remote(..) => {}
         }
     }

@@ -47,6 +47,9 @@ pub struct Check {
     /// Whether this failure is worse than others that raise the same alert.
     #[serde(skip)]
     pub(crate) is_critical: bool,
+    /// Whether a warning raises the alert too, because somebody must learn of an event that is over.
+    #[serde(skip)]
+    pub(crate) alerts_as_warning: bool,
 }
 
 impl Check {
@@ -61,6 +64,7 @@ impl Check {
             alert: None,
             usage: None,
             is_critical: false,
+            alerts_as_warning: false,
         }
     }
 

@@ -1,15 +1,22 @@
 //! [`StoreState`]: what the members of the store have answered, and the checks that follow from it.
 
+use std::collections::BTreeMap;
+
 use catena_exporter::Metric;
 use tokio::sync::watch;
 
 use super::{Check, State};
-use crate::alerts::{AlertKind, REACHED, STORE};
+use crate::alerts::{AlertKind, REACHED, STORE, time};
 
 /// The share of the quota above which a store gets a warning. Members that compact by themselves
 /// stay below it.
 const QUOTA_WARNING: f64 = 0.7;
 
+/// A member that has healed raises an alert for a short time, and has a warning for a day.
+const HEALED_ALERT_MS: i64 = 60_000;
+const HEALED_WARNING_MS: i64 = 86_400_000;
+
+const FIND_CAUSE: &str = "its log has the cause; check its disk, and delete member.damaged in its data directory if that exists";
 const START_MEMBER: &str = "start the member there, or read its log and check the network; if its data is lost, or from another \
     backup, replace it with `catena cluster replace HOST` or `catena rebuild`";
 const CORRECT_ENDPOINT: &str = "start the member there, open its port in the firewall, or correct --endpoints, and for TLS --cacert, \
@@ -101,6 +108,10 @@ pub struct Answer {
     pub disk: Option<(f64, f64)>,
     /// The end of its first certificate, in seconds since 1970.
     pub expiry: Option<f64>,
+    /// The same for the last certificate of each client, after its name.
+    pub client_expiries: Vec<(String, f64)>,
+    /// When it has replaced its data, in seconds since 1970.
+    pub healed: Option<f64>,
 }
 
 impl Answer {
@@ -134,6 +145,10 @@ impl Answer {
                 .zip(limit("etcd_server_quota_backend_bytes")),
             disk: disk.map(|(free, size)| (size - free, size)),
             expiry: value("catena_server_certificate_expiry_timestamp_seconds"),
+            client_expiries: set("catena_server_client_certificate_expiry_timestamp_seconds")
+                .filter_map(|sample| Some((sample.labels.get("client")?.clone(), sample.value)))
+                .collect(),
+            healed: value("catena_server_healed_timestamp_seconds"),
         }
     }
 }
@@ -219,6 +234,11 @@ impl StoreState {
                 );
                 checks.push(check.with(State::Failure, MAKE_ROOM));
             }
+            checks.extend(
+                answer
+                    .healed
+                    .and_then(|time| check_healing(place.1, time, now_ms)),
+            );
             checks.extend(answer.disk.map(|usage| Check::disk(place, usage)));
             checks.extend(
                 answer
@@ -226,7 +246,21 @@ impl StoreState {
                     .map(|end| Check::certificate(place, end, now_ms)),
             );
         }
+        checks.extend(self.check_clients(now_ms));
         checks
+    }
+
+    /// The clients whose certificates end soon. A renewed one may have been shown to only one member.
+    fn check_clients(&self, now_ms: i64) -> Vec<Check> {
+        let mut latest = BTreeMap::<_, f64>::new();
+        for (name, end) in self.answers().flat_map(|answer| &answer.client_expiries) {
+            let known = latest.entry(format!("client {name}")).or_default();
+            *known = known.max(*end);
+        }
+        let checks = latest
+            .iter()
+            .map(|(name, end)| Check::certificate((STORE, name), *end, now_ms));
+        checks.filter(|check| check.state != State::Ok).collect()
     }
 
     /// The size and the quota of the member that has the least room.
@@ -300,4 +334,21 @@ impl StoreState {
         };
         Some(check.with(state, advice))
     }
+}
+
+fn check_healing(member: &str, healed_secs: f64, now_ms: i64) -> Option<Check> {
+    let healed_ms = (healed_secs * 1e3) as i64;
+    let detail = format!(
+        "was lost or damaged; the member has replaced itself at {}",
+        time(healed_ms)
+    );
+    let check = Check {
+        alerts_as_warning: now_ms - healed_ms < HEALED_ALERT_MS,
+        ..Check::of_alert(
+            AlertKind::Member,
+            (STORE, &format!("{member} data")),
+            detail,
+        )
+    };
+    (now_ms - healed_ms < HEALED_WARNING_MS).then(|| check.with(State::Warning, FIND_CAUSE))
 }

@@ -10,10 +10,7 @@ use catena_registry::config::center::VerifiedAuthor;
 
 /// The user or the certificate that the store has accepted. A store without authentication accepts
 /// any password, so nobody is verified there.
-pub(crate) async fn verified_author(
-    store: &Remote,
-    tls: &TlsFiles,
-) -> Result<Option<VerifiedAuthor>> {
+pub async fn verified_author(store: &Remote, tls: &TlsFiles) -> Result<Option<VerifiedAuthor>> {
     // As in the store, a password takes precedence over a certificate.
     let author = match store.user_name() {
         Some(name) => Some(VerifiedAuthor::StoreUser(name.to_owned())),

@@ -307,7 +307,7 @@ async fn get(center: &ConfigCenter, name: &DocumentName, version: Option<u64>) -
 
 /// Writes stored content to standard output. A file or a pipe gets it byte for byte, and a terminal
 /// gets it with control characters escaped.
-pub(super) fn print_content(content: &[u8]) -> Result<()> {
+pub fn print_content(content: &[u8]) -> Result<()> {
     let mut out = io::stdout();
     let written = match out.is_terminal() {
         true => out.write_all(printable_lines(content).as_bytes()),

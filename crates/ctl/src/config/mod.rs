@@ -9,6 +9,7 @@ mod schema;
 mod seal;
 mod verdict;
 
-pub(crate) use author::verified_author;
+pub use author::verified_author;
+pub use document::print_content;
 pub(crate) use document::{Command, run};
 pub(crate) use seal::run as run_without_store;

@@ -110,6 +110,7 @@ impl Service {
             self.key("registry-service", ""),
             "/microservices/".to_owned(),
             "/services/".to_owned(),
+            catena_renewal::RELEASED.to_owned(),
             self.key("auth", "revoked/"),
             self.key("observe", "ingest-key"),
             catena_mesh::Keys::of(&self.namespace).certificate(),

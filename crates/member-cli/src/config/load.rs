@@ -21,7 +21,7 @@ pub enum Error {
 }
 
 /// Reads and validates the settings of a member.
-pub(crate) fn read_settings(arguments: &[String]) -> Result<Action<Box<ServerSettings>>, Error> {
+pub fn read_settings(arguments: &[String]) -> Result<Action<Box<ServerSettings>>, Error> {
     Ok(match read_values(arguments)? {
         Action::Run(values) => {
             // The notices are logged only at a start, but a misspelt key is a likely cause of an error.

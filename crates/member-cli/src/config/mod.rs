@@ -32,8 +32,10 @@ mod tls;
 mod validate;
 mod values;
 
-pub use load::{Error, FlagAssignment, from_assignments, read_values, settings_from_values};
-pub(crate) use load::{read_settings, values_from_arguments, values_from_file};
+pub use load::{
+    Error, FlagAssignment, from_assignments, read_settings, read_values, settings_from_values,
+};
+pub(crate) use load::{values_from_arguments, values_from_file};
 pub use notice::Notice;
 pub use parse::{Action, flag_for_variable};
 pub use settings::ServerSettings;

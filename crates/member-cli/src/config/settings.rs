@@ -13,7 +13,11 @@ use tracing::Level;
 use super::{
     TlsFlags, auth, flags, gates, log_outputs, notice::Notice, syntax, validate, values::FlagValues,
 };
-use crate::server::{MemberOutputs, SrvDiscovery};
+use crate::{
+    heal::Marker,
+    kubernetes::StatefulSet,
+    server::{MemberOutputs, SrvDiscovery},
+};
 
 /// All settings of `catena server`.
 #[derive(Clone, Debug)]
@@ -29,6 +33,10 @@ pub struct ServerSettings {
     pub(crate) defragment_above: u64,
     /// `--auto-defrag`.
     pub(crate) auto_defrag: bool,
+    /// Set with `--auto-heal`.
+    pub(crate) marker: Option<Marker>,
+    pub(crate) renewals_file: Option<PathBuf>,
+    pub(crate) root_password_file: Option<PathBuf>,
     /// Whether `--auto-compaction-mode` or `--auto-compaction-retention` was given.
     pub has_compaction_flags: bool,
     pub(crate) discovery: Option<SrvDiscovery>,
@@ -37,6 +45,16 @@ pub struct ServerSettings {
     pub(crate) log_outputs: MemberOutputs,
     /// Messages to log first.
     pub notices: Vec<Notice>,
+}
+
+impl ServerSettings {
+    /// The value of `--stateful-set`.
+    pub fn stateful_set(&self) -> Option<&StatefulSet> {
+        match &self.marker {
+            Some(Marker::ConfigMap(set)) => Some(set),
+            Some(Marker::File(_)) | None => None,
+        }
+    }
 }
 
 /// Checks the values and converts them. The error is a message for the user.
@@ -49,6 +67,9 @@ pub(crate) fn settings(mut values: FlagValues) -> Result<ServerSettings, String>
     let megabytes = values.uint("bootstrap-defrag-threshold-megabytes");
     Ok(ServerSettings {
         options: options(&values, &server, &mut notices)?,
+        marker: marker(&values, &server)?,
+        renewals_file: path(&values, "renewals-file"),
+        root_password_file: path(&values, "root-password-file"),
         server,
         tls: TlsFlags::read(&values)?,
         defragment_above: megabytes.saturating_mul(1 << 20),
@@ -131,9 +152,7 @@ fn recovery(values: &FlagValues, server: &ServerConfig) -> RecoveryConfig {
     let gates = gates::states(values);
     let interval = |flag| Some(values.duration(flag)).filter(|interval| !interval.is_zero());
     let mut config = RecoveryConfig::default();
-    config.wal_dir = Some(values.text("wal-dir"))
-        .filter(|dir| !dir.is_empty())
-        .map(PathBuf::from);
+    config.wal_dir = path(values, "wal-dir");
     config.force_new_cluster = values.bool("force-new-cluster");
     config.initial_check = gates["InitialCorruptCheck"];
     config.periodic_check = interval("corrupt-check-time");
@@ -141,6 +160,23 @@ fn recovery(values: &FlagValues, server: &ServerConfig) -> RecoveryConfig {
         interval("compact-hash-check-time").filter(|_| gates["CompactHashCheck"]);
     config.rebuild_command = Some(crate::rebuild::command_line(&server.data_dir));
     config
+}
+
+fn path(values: &FlagValues, flag: &str) -> Option<PathBuf> {
+    Some(values.text(flag))
+        .filter(|text| !text.is_empty())
+        .map(PathBuf::from)
+}
+
+fn marker(values: &FlagValues, server: &ServerConfig) -> Result<Option<Marker>, String> {
+    let has_members = values.is_set("initial-cluster") || values.is_set("discovery-srv");
+    match (values.bool("auto-heal"), path(values, "auto-heal-marker"), values.text("stateful-set")) {
+        (false, None, "") => Ok(None),
+        (false, ..) => Err("--auto-heal-marker and --stateful-set need --auto-heal".to_owned()),
+        (true, file, "") => Marker::file(file, &server.data_dir).map(Some),
+        (true, None, name) if !has_members => Ok(Some(Marker::ConfigMap(StatefulSet::new(name, server)?))),
+        (true, ..) => Err("--stateful-set replaces --initial-cluster, --discovery-srv and --auto-heal-marker: remove them".to_owned()),
+    }
 }
 
 /// The peer URLs of a member that joins a running cluster. It was added with these URLs, so as in

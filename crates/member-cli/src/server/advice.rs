@@ -130,7 +130,9 @@ fn rejoin(config: &ServerConfig, wal_dir: Option<&Path>, cluster: &ClusterInfo) 
         .map(String::as_str)
         .collect();
     let certificates = match endpoints.iter().any(|url| url.starts_with("https:")) {
-        true => "; for TLS, add --cacert, --cert and --key",
+        true => {
+            "; in a cluster from catena cluster init, use catena cluster replace instead; for TLS, add --cacert, --cert and --key"
+        }
         false => "",
     };
     let peer_urls = own.map_or(&config.advertise_peer, |own| &own.peer_urls);

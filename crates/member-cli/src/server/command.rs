@@ -2,19 +2,18 @@
 
 use std::{path::Path, process::ExitCode};
 
-use catena_raft::identity;
-use catena_runtime::Runtime;
-use catena_server::{Member, Remedy, ServerConfig, StopReason};
+use catena_server::{Member, ServerConfig, StopReason};
 use catena_telemetry::log::{self, LogConfig};
 use catena_terminal::PROGRAM;
 use tracing::{error, info, warn};
 
 use super::{
-    advice_for, check_initial_cluster, discover_members, help_text, init_log,
-    initial_cluster::warn_about_unknown_files,
+    advice_for, discover_members, help_text, init_log,
+    startup::{StartFailure, start},
 };
 use crate::{
     config::{self, Action, ServerSettings, TlsFlags},
+    heal::Healer,
     notify,
     shutdown::{StopRequest, StopRequests},
     version,
@@ -68,19 +67,6 @@ fn run(settings: ServerSettings) -> ExitCode {
     run_until_stopped(settings)
 }
 
-/// Why a member did not start, and what helps.
-#[derive(Debug)]
-pub struct StartFailure {
-    cause: String,
-    remedy: Remedy,
-}
-
-impl std::fmt::Display for StartFailure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.cause)
-    }
-}
-
 /// The message for a member that did not start: the cause, and what to do.
 pub async fn failure_message(
     failure: StartFailure,
@@ -95,13 +81,6 @@ pub async fn failure_message(
     }
 }
 
-impl From<String> for StartFailure {
-    fn from(cause: String) -> Self {
-        let remedy = Remedy::SEE_MESSAGE;
-        Self { cause, remedy }
-    }
-}
-
 #[tokio::main]
 async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
     if let Err(error) = discover_members(&mut settings).await {
@@ -110,8 +89,14 @@ async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
     }
     let (config, tls) = (settings.server.clone(), settings.tls.clone());
     let wal_dir = settings.options.recovery.wal_dir.clone();
+    let healer = Healer::of(&settings);
     match serve(settings).await {
-        Ok(reason) => report_stop(&reason, &config, &tls, wal_dir.as_deref()).await,
+        Ok(reason) => {
+            if let Some(healer) = healer {
+                healer.restart_if_curable(&reason).await;
+            }
+            report_stop(&reason, &config, &tls, wal_dir.as_deref()).await
+        }
         Err(StartFailure { cause, remedy }) => {
             let next = advice_for(remedy, &config, &tls, wal_dir.as_deref()).await;
             error!(error = cause, next, "failed to start");
@@ -172,56 +157,6 @@ async fn serve(settings: ServerSettings) -> Result<StopReason, StartFailure> {
 async fn close_stopped(member: Member, reason: StopReason) -> StopReason {
     member.stop().await;
     reason
-}
-
-/// Starts the member. If its data directory is new, etcd's checks of the initial cluster come
-/// first.
-pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
-    let open_ports = super::open_ports::OpenPorts::of(&settings);
-    let runtime = Runtime::system();
-    warn_about_unknown_files(&settings.server.data_dir);
-    let identity = identity::read(runtime.disk.as_ref(), &settings.server.data_dir);
-    let identity = identity.map_err(start_failure)?;
-    crate::migrate::check_start(&settings, identity)?;
-    let config = settings.server;
-    let data_dir = config.data_dir.display();
-    match identity {
-        Some(_) => info!(%data_dir, dir_type = "member", "server has already been initialized"),
-        None => {
-            if settings.discovery.is_none() {
-                check_initial_cluster(&config)?;
-            }
-            info!(%data_dir, dir_type = "empty", "Initialize and start etcd server");
-        }
-    }
-    let mut options = settings.options;
-    options.tls = settings.tls.open(&config.data_dir)?;
-    // Only now is it certain that the settings have paths, and not the text of a key.
-    settings.tls.log(&config);
-    let check_expiry = super::expiry::warn_periodically(options.tls.clone());
-    let started = Member::start_with(config, options, runtime).await;
-    let mut member = started.map_err(|error| StartFailure {
-        cause: error.to_string(),
-        remedy: error.remedy(),
-    })?;
-    open_ports.warn(&mut member);
-    if settings.tls.is_used() {
-        member.run_in_background("check-expiry", Box::pin(check_expiry));
-    }
-    if settings.auto_defrag {
-        member.defragment_automatically();
-    }
-    if settings.defragment_above > 0 {
-        member.defragment_above(settings.defragment_above);
-    }
-    Ok(member)
-}
-
-fn start_failure(error: catena_raft::StartError) -> StartFailure {
-    StartFailure {
-        cause: error.to_string(),
-        remedy: error.remedy(),
-    }
 }
 
 fn exit_during_start(request: StopRequest) -> ! {

@@ -123,10 +123,11 @@ pub(crate) fn warn_about_unknown_files(data_dir: &Path) {
     let Ok(entries) = std::fs::read_dir(data_dir) else {
         return;
     };
-    for entry in entries
-        .flatten()
-        .filter(|entry| entry.file_name() != "member" && entry.file_name() != auto_tls::DIRECTORY)
-    {
+    for entry in entries.flatten().filter(|entry| {
+        ["member", auto_tls::DIRECTORY, crate::heal::HISTORY]
+            .iter()
+            .all(|name| entry.file_name() != *name)
+    }) {
         warn!(
             filename = %entry.file_name().to_string_lossy(),
             data_dir = %data_dir.display(),

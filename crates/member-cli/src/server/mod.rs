@@ -8,13 +8,16 @@ mod help;
 mod initial_cluster;
 mod log;
 pub mod open_ports;
+mod renewal;
+mod startup;
 
 pub use advice::advice_for;
 pub use advice::{REJOIN_ADVICE, shell_quoted};
-pub use command::{failure_message, main, start};
+pub use command::{failure_message, main};
 pub(crate) use discovery::SrvDiscovery;
 pub use discovery::discover_members;
 pub use help::help_text;
 pub use initial_cluster::check_initial_cluster;
 pub use log::init_log;
 pub(crate) use log::{MemberOutputs, Rotation};
+pub use startup::start;

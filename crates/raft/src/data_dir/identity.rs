@@ -27,7 +27,7 @@ const FIRST_FORMAT: u32 = 1;
 const FORMAT: u32 = FIRST_FORMAT + LEVEL;
 
 /// The identity of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// The cluster's id.
     pub cluster_id: u64,

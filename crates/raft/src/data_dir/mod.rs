@@ -11,6 +11,7 @@
 
 pub(crate) mod checks;
 pub(crate) mod force_new_cluster;
+pub mod founding;
 pub mod identity;
 mod paths;
 pub mod restore;

@@ -37,6 +37,10 @@ impl DataDirPaths {
         self.member.join("identity")
     }
 
+    pub(crate) fn incarnation(&self) -> PathBuf {
+        self.member.join("incarnation")
+    }
+
     pub(crate) fn wal(&self) -> PathBuf {
         self.wal.clone()
     }

@@ -156,6 +156,25 @@ pub fn find(
     Ok((owner == Some(owner_of(identity))).then_some(dir))
 }
 
+/// The ids of the cluster and of the member that own a log directory; `None` if it is unused.
+pub fn owner(disk: &dyn Disk, wal_dir: &Path) -> Result<Option<(u64, u64)>, StartError> {
+    let text = read_text(disk, &wal_dir.join(OWNER))?.unwrap_or_default();
+    let mut ids = text
+        .split([' ', ','])
+        .filter_map(|word| u64::from_str_radix(word, 16).ok());
+    match (ids.next(), ids.next()) {
+        (Some(member_id), Some(cluster_id)) => Ok(Some((cluster_id, member_id))),
+        _ => check_unused(disk, wal_dir).map(|()| None),
+    }
+}
+
+/// Whether the member last had its log in this directory, which is now missing or empty.
+pub fn is_lost(disk: &dyn Disk, data_dir: &Path, wal_dir: &Path) -> Result<bool, StartError> {
+    let paths = DataDirPaths::new(data_dir).with_wal_dir(Some(wal_dir));
+    let recorded = read_text(disk, &paths.wal_dir_record())?.map(PathBuf::from);
+    Ok(recorded == Some(paths.wal()) && check_unused(disk, wal_dir).is_ok())
+}
+
 /// Whether the log directory has the log of this member. Fails if it has another log.
 pub fn has_log_of(
     disk: &dyn Disk,

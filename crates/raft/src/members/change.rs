@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use catena_runtime::NetError;
-use catena_store::{Command, Member, Request};
+use catena_store::{Command, Member};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -155,7 +155,7 @@ async fn change_as_leader(shared: &Shared, request: &MemberRequest) -> ChangeAtt
 /// Confirms that this member leads. Waits until everything committed is applied, and until each
 /// reachable member has answered once: right after an election, no member has answered yet. Returns
 /// `None` if that takes too long, or if this member does not lead.
-async fn wait_until_ready(shared: &Shared) -> Option<()> {
+pub(super) async fn wait_until_ready(shared: &Shared) -> Option<()> {
     let index = read_index::confirmed_read_index(shared, APPLIED_WAIT).await?;
     let deadline = shared.now() + shared.settings.election;
     let has_unanswered_peer = || {
@@ -171,7 +171,7 @@ async fn wait_until_ready(shared: &Shared) -> Option<()> {
 
 /// Calls the members that will remain after a removal. One that has died a moment ago still counts as
 /// connected, and the removal of a healthy member could then leave no quorum.
-async fn confirm_connected(shared: &Shared, view: &mut ClusterView, removed: u64) {
+pub(super) async fn confirm_connected(shared: &Shared, view: &mut ClusterView, removed: u64) {
     let limit = shared.settings.election;
     let others = view
         .connected
@@ -194,7 +194,7 @@ async fn confirm_connected(shared: &Shared, view: &mut ClusterView, removed: u64
     }
 }
 
-fn cluster_view(shared: &Shared, configuration: &Configuration) -> ClusterView {
+pub(super) fn cluster_view(shared: &Shared, configuration: &Configuration) -> ClusterView {
     let status = shared.consensus.status();
     let own = shared.identity.member_id;
     let answers =
@@ -238,12 +238,11 @@ pub(super) async fn apply_plan(
         return ChangeOutcome::NotLeader(None);
     }
     let (batch_id, mut outcomes) = shared.applier.pending.register();
-    let commands = match plan.record {
-        Some(record) => {
-            let command = Command::new(Request::Member(record)).encode();
-            batch::encode(batch_id, std::iter::once(&command))
-        }
-        None => EncodedBatch::default(),
+    let encode = |record| Command::new(record).encode();
+    let records = Vec::from_iter(plan.records.into_iter().map(encode));
+    let commands = match records.is_empty() {
+        true => EncodedBatch::default(),
+        false => batch::encode(batch_id, records.iter()),
     };
     let consensus = &shared.consensus;
     let changed = match plan.address_change {
@@ -261,7 +260,9 @@ pub(super) async fn apply_plan(
     shared.applier.pending.forget(batch_id);
     if changed == ChangeOutcome::Applied
         && let Ok(outcomes) = outcomes.try_recv()
-        && let Some(Err(error)) = outcomes.first().map(|outcome| &outcome.result)
+        && let Some(error) = outcomes
+            .iter()
+            .find_map(|outcome| outcome.result.as_ref().err())
     {
         // The plan was checked against the same members, so this is a bug.
         tracing::error!(%error, "state machine rejected a committed membership change");

@@ -19,6 +19,7 @@ pub mod id;
 pub(crate) mod level;
 mod plan;
 mod promotion;
+pub(crate) mod replacement;
 mod single_member;
 
 pub(crate) use change::{change, forwarded};

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use catena_store::{Member, MemberChange, Members};
+use catena_store::{Member, MemberChange, Members, Request};
 
 use crate::{MemberError, types::Peer, wire::MemberRequest};
 
@@ -36,7 +36,7 @@ pub(super) struct ClusterView {
 }
 
 /// A checked change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct MembershipPlan {
     /// The voters after the change.
     pub(super) voters: BTreeSet<u64>,
@@ -44,18 +44,18 @@ pub(super) struct MembershipPlan {
     pub(super) peers: BTreeMap<u64, Peer>,
     /// If set, only the addresses of this member change, and `voters` and `peers` are ignored.
     pub(super) address_change: Option<(u64, Peer)>,
-    /// The record for the state machine.
-    pub(super) record: Option<MemberChange>,
+    /// The records for the state machine.
+    pub(super) records: Vec<Request>,
 }
 
 /// The number of votes that a majority of `voters` needs.
-fn quorum(voters: usize) -> usize {
+pub(super) fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
 impl ClusterView {
     /// The voters in the state machine. New ones may still be learners in Raft.
-    fn listed_voters(&self) -> impl Iterator<Item = &Member> {
+    pub(super) fn listed_voters(&self) -> impl Iterator<Item = &Member> {
         let present = self.members.present.values();
         present.filter(|member| !member.is_learner)
     }
@@ -79,12 +79,12 @@ impl ClusterView {
         })
     }
 
-    fn unchanged(&self) -> MembershipPlan {
+    pub(super) fn unchanged(&self) -> MembershipPlan {
         MembershipPlan {
             voters: self.voters.clone(),
             peers: self.peers.clone(),
             address_change: None,
-            record: None,
+            records: Vec::new(),
         }
     }
 
@@ -146,7 +146,8 @@ fn add(
     }
     let mut plan = view.unchanged();
     plan.peers.insert(id, new_peer(peer_urls));
-    plan.record = Some(new_member(id, peer_urls, is_learner));
+    plan.records
+        .push(Request::Member(new_member(id, peer_urls, is_learner)));
     Ok(plan)
 }
 
@@ -168,7 +169,8 @@ fn remove(view: &ClusterView, id: u64) -> Result<MembershipPlan, MemberError> {
     if plan.voters.is_empty() {
         return Err(MemberError::NotEnoughStarted);
     }
-    plan.record = Some(MemberChange::Remove { id });
+    plan.records
+        .push(Request::Member(MemberChange::Remove { id }));
     Ok(plan)
 }
 
@@ -189,7 +191,8 @@ fn promote(view: &ClusterView, id: u64) -> Result<MembershipPlan, MemberError> {
     }
     let mut plan = view.unchanged();
     plan.voters.insert(id);
-    plan.record = Some(MemberChange::Promote { id });
+    plan.records
+        .push(Request::Member(MemberChange::Promote { id }));
     Ok(plan)
 }
 
@@ -207,13 +210,13 @@ fn update(
     peer.peer_urls.clone_from(&peer_urls);
     Ok(MembershipPlan {
         address_change: Some((id, peer)),
-        record: Some(MemberChange::Update { id, peer_urls }),
+        records: vec![Request::Member(MemberChange::Update { id, peer_urls })],
         ..view.unchanged()
     })
 }
 
 /// The Raft peer of a new member.
-fn new_peer(peer_urls: &[String]) -> Peer {
+pub(super) fn new_peer(peer_urls: &[String]) -> Peer {
     Peer {
         name: String::new(),
         peer_urls: peer_urls.to_vec(),
@@ -306,7 +309,10 @@ mod tests {
         let plan = plan(&add_voter(4), &healthy(3)).unwrap();
         assert_eq!(plan.voters, BTreeSet::from([1, 2, 3]));
         assert!(plan.peers.contains_key(&4));
-        assert_eq!(plan.record, Some(new_member(4, &url(4), false)));
+        assert_eq!(
+            plan.records,
+            [Request::Member(new_member(4, &url(4), false))]
+        );
     }
 
     #[test]
@@ -366,7 +372,10 @@ mod tests {
         assert_eq!(refusal(&remove(2), &view), MemberError::Unhealthy);
         let plan = plan(&remove(3), &view).unwrap();
         assert_eq!(plan.voters, BTreeSet::from([1, 2]));
-        assert_eq!(plan.record, Some(MemberChange::Remove { id: 3 }));
+        assert_eq!(
+            plan.records,
+            [Request::Member(MemberChange::Remove { id: 3 })]
+        );
     }
 
     #[test]
@@ -393,7 +402,10 @@ mod tests {
         view.matched.insert(4, 90);
         let plan = plan(&promote, &view).unwrap();
         assert_eq!(plan.voters, BTreeSet::from([1, 2, 3, 4]));
-        assert_eq!(plan.record, Some(MemberChange::Promote { id: 4 }));
+        assert_eq!(
+            plan.records,
+            [Request::Member(MemberChange::Promote { id: 4 })]
+        );
     }
 
     #[test]

@@ -78,7 +78,7 @@ async fn promote_one(shared: &Shared, pending: &BTreeSet<u64>) {
         voters,
         peers: configuration.peers.clone(),
         address_change: None,
-        record: None,
+        records: Vec::new(),
     };
     let changed = apply_plan(shared, &configuration, plan).await;
     tracing::info!(

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 
 use super::{Config, Leadership, Shared, Status, peer_service::PeerService, start};
 use crate::{
-    CallError, LevelError, LinearizableReadError, MemberError, MoveError, ProposeError, StartError,
-    StopCause,
+    CallError, LevelError, LinearizableReadError, MemberError, MoveError, Place, PlaceError,
+    PlaceRequest, ProposeError, Remedy, StartError, StopCause,
     leadership::transfer,
-    members::{self, id, level},
+    members::{self, id, level, replacement},
     proposals::{self, ProposalQueue},
     read_index::{self, ReadIndexQueue, ThreadReadQueue},
     types::{TokioTypeConfig, TypeConfig},
@@ -89,6 +89,15 @@ impl Node {
         } else if method::is_data_loss_refusal(&refusal) {
             shared.stop.set(StopCause::Refused(refusal));
         }
+    }
+
+    /// Stops this member, because its data is wrong.
+    pub fn stop_as_damaged(&self, what: String) {
+        let remedy = Remedy::Replace;
+        self.inner
+            .shared
+            .stop
+            .set(StopCause::Store { what, remedy });
     }
 
     /// The service that answers the other members.
@@ -228,6 +237,11 @@ impl Node {
         peer_urls: Vec<String>,
     ) -> Result<Vec<Member>, MemberError> {
         self.change(MemberRequest::Update { id, peer_urls }).await
+    }
+
+    /// As the leader, gives a member without usable data a new id in place of its old one.
+    pub async fn grant_place(&self, request: &PlaceRequest) -> Result<Place, PlaceError> {
+        replacement::grant(&self.inner.shared, request).await
     }
 
     async fn change(&self, request: MemberRequest) -> Result<Vec<Member>, MemberError> {

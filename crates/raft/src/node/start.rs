@@ -19,7 +19,7 @@ use super::{
 use crate::{
     Remedy, StartError,
     consensus::{Consensus, OpenraftAdapter},
-    data_dir::{DataDirPaths, checks, force_new_cluster, identity},
+    data_dir::{DataDirPaths, checks, force_new_cluster, founding, identity},
     leadership::{LeaderContact, takeover::Takeover},
     log_retention::{LogBounds, LogMeter},
     proposals::ProposalQueue,
@@ -167,6 +167,7 @@ async fn open(
 ) -> Result<(Arc<EntryApplier>, mpsc::Receiver<EngineRequest>), StartError> {
     let paths = DataDirPaths::new(&config.data_dir).with_wal_dir(config.wal_dir.as_deref());
     checks::check_log(runtime.disk.as_ref(), &paths)?;
+    founding::finish(runtime.disk.as_ref(), &paths)?;
     let (wal, recovered) = {
         let (runtime_of_wal, dir) = (runtime.clone(), paths.wal());
         let options = catena_wal::Options {

@@ -10,7 +10,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::time::{Instant, timeout_at};
 
 use super::{dial::dial, status::from_status};
-use crate::wire::method;
+use crate::{members::replacement::has_peer_urls, wire::method};
 
 /// How long [`discover`] waits for further answers, once it has a sufficient one.
 const FURTHER_ANSWERS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,11 +29,9 @@ pub struct ClusterInfo {
 impl ClusterInfo {
     /// The member with these peer URLs, in any order.
     pub fn member_at(&self, peer_urls: &[String]) -> Option<&Member> {
-        let has_same_urls = |member: &&Member| {
-            member.peer_urls.len() == peer_urls.len()
-                && peer_urls.iter().all(|url| member.peer_urls.contains(url))
-        };
-        self.members.iter().find(has_same_urls)
+        self.members
+            .iter()
+            .find(|member| has_peer_urls(member, peer_urls))
     }
 
     /// Checks that a member without data may start under this id. It may not if it had data before:

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use catena_runtime::{NetError, Network, Task};
 use futures_util::future::join_all;
 
-use super::{Transport, discover};
+use super::{Transport, discover, handshake::CLUSTER_MISMATCH};
 use crate::{Node, wire::method};
 
 /// Pause between two rounds of calls.
@@ -31,7 +31,7 @@ impl Transport {
     }
 
     async fn greet_members(self: Arc<Self>, node: Node) {
-        let mut greeted = BTreeSet::new();
+        let (mut greeted, mut logged) = (BTreeSet::new(), BTreeSet::new());
         loop {
             let mut ids = self.shared.addresses.ids();
             ids.retain(|id| *id != node.member_id() && !greeted.contains(id));
@@ -40,6 +40,7 @@ impl Transport {
             let calls: Vec<_> = ids.iter().map(call).collect();
             let answers = join_all(calls).await;
             for (id, answer) in ids.into_iter().zip(answers) {
+                log_as_etcd(id, &answer, &mut logged);
                 match answer {
                     Ok(_) => greeted.extend([id]),
                     Err(NetError::Refused(text)) => node.stop_if_refused(text),
@@ -66,5 +67,28 @@ impl Transport {
                 shared.addresses.learn(member.id, &member.peer_urls);
             }
         }
+    }
+}
+
+/// Start scripts of Helm charts for etcd wait for these lines. Each is logged once for a member.
+fn log_as_etcd(id: u64, answer: &Result<Bytes, NetError>, logged: &mut BTreeSet<(u64, bool)>) {
+    let is_mismatch =
+        matches!(answer, Err(NetError::Refused(text)) if text.starts_with(CLUSTER_MISMATCH));
+    if answer.is_err() && !is_mismatch {
+        return;
+    }
+    let remote_peer_id = format!("{id:x}");
+    let is_first = logged.insert((id, is_mismatch));
+    if is_first && is_mismatch {
+        tracing::warn!(
+            remote_peer_id,
+            error = CLUSTER_MISMATCH,
+            "request sent was ignored by remote peer due to cluster ID mismatch"
+        );
+    } else if is_first {
+        tracing::info!(
+            remote_peer_id,
+            "established TCP streaming connection with remote peer"
+        );
     }
 }

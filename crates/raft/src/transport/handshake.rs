@@ -18,6 +18,9 @@ use super::{
 };
 use crate::{Node, runtime::blocking, wire::method};
 
+/// The beginning of the text that refuses a member of another cluster.
+pub(super) const CLUSTER_MISMATCH: &str = "cluster ID mismatch";
+
 /// Implements the gRPC service `Door`.
 pub(super) struct HandshakeService {
     pub(super) shared: Arc<TransportShared>,
@@ -37,10 +40,14 @@ impl HandshakeService {
         }
         if hello.cluster_id != own.cluster_id {
             return Err(format!(
-                "cluster ID mismatch: {:x} is in cluster {:x}, {:x} in cluster {:x}; check \
+                "{CLUSTER_MISMATCH}: {:x} is in cluster {:x}, {:x} in cluster {:x}; check \
                  --initial-cluster and --initial-cluster-token",
                 hello.from, hello.cluster_id, own.member_id, own.cluster_id
             ));
+        }
+        // This comes first, because all ids that a removed member knows may have been replaced.
+        if self.node.reader().is_removed(hello.from) {
+            return Err(method::removed_refusal(hello.from));
         }
         if hello.to != own.member_id || hello.from == own.member_id {
             return Err(format!(
@@ -48,9 +55,6 @@ impl HandshakeService {
                  URLs",
                 hello.from, hello.to, own.member_id
             ));
-        }
-        if self.node.reader().is_removed(hello.from) {
-            return Err(method::removed_refusal(hello.from));
         }
         Ok(())
     }

@@ -68,6 +68,11 @@ impl Incarnations {
         }
     }
 
+    /// The recorded incarnation of a member.
+    pub(super) fn of(&self, id: u64) -> Option<u64> {
+        self.known.lock().get(&id).copied()
+    }
+
     /// Whether the member has a recorded incarnation.
     pub(super) fn is_known(&self, id: u64) -> bool {
         self.known.lock().contains_key(&id)

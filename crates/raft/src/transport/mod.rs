@@ -3,7 +3,8 @@
 //! - [`Transport`] implements [`catena_runtime::Network`] and serves the calls of the other
 //!   members;
 //! - [`AddressBook`] holds the addresses of the members;
-//! - [`discover`] asks a running cluster for its members, before this member has an identity.
+//! - [`discover`] asks a running cluster for its members, before this member has an identity;
+//! - [`rejoin`] has the calls with which a member without data founds or rejoins its cluster.
 //!
 //! A connection begins with a handshake. It checks the protocol version, the cluster, both member
 //! ids and the *incarnation* of the data directory. It returns a session id, which every call
@@ -25,6 +26,7 @@ mod incarnations;
 mod level;
 mod network;
 mod peer_connection;
+pub mod rejoin;
 mod reused_stream;
 mod server;
 mod sessions;

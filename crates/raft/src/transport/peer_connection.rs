@@ -411,7 +411,14 @@ impl Inner {
         };
         let hello = super::level::announcing(hello);
         let answer = DoorClient::new(channel.clone()).hello(hello).await;
-        let answer = answer.map_err(|status| from_status(&status))?.into_inner();
+        let answer = answer.map_err(|status| match status.code() {
+            // A member that waits for its place serves no handshakes.
+            tonic::Code::Unimplemented => {
+                NetError::Unreachable(format!("{url} has no running member"))
+            }
+            _ => from_status(&status),
+        });
+        let answer = answer?.into_inner();
         self.check_incarnation(answer.incarnation).await?;
         let session = MetadataValue::try_from(answer.session)
             .map_err(|_| NetError::Refused("peer returned an invalid session id".to_owned()))?;

@@ -24,13 +24,14 @@ use super::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, KEEPALIVE, METHOD_KEY, SESSION_KEY,
     STREAM_WINDOW_BYTES, Transport,
     handshake::HandshakeService,
+    rejoin::RejoinService,
     sessions::Sessions,
     status::{from_status, to_status},
 };
 use crate::{Node, Observer, wire::method};
 
 /// Largest handshake message: it has a few numbers.
-const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
+pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
 
 /// Maximum number of open calls and streams on one connection. Further ones wait.
 const STREAMS_MAX: u32 = 256;
@@ -73,6 +74,7 @@ impl Transport {
             peers,
             move |request: Request<()>| authenticate(&sessions, request),
         );
+        let rejoin = RejoinService::Running(self.shared.clone(), node.clone());
         let stopped = async move {
             let reason = node.stopped().await;
             tracing::debug!(%reason, "closing peer port");
@@ -86,6 +88,7 @@ impl Transport {
             .http2_keepalive_interval(Some(KEEPALIVE))
             .http2_keepalive_timeout(Some(KEEPALIVE))
             .add_service(DoorServer::new(handshake).max_decoding_message_size(HANDSHAKE_BYTES_MAX))
+            .add_service(rejoin.into_server())
             .add_service(peers)
             .serve_with_incoming_shutdown(incoming, stopped)
             .await

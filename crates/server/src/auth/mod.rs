@@ -21,6 +21,7 @@ mod authorize;
 mod caller;
 mod change;
 mod config;
+mod enable;
 mod jwt;
 mod jwt_keys;
 mod login;
@@ -34,3 +35,4 @@ pub(crate) use self::{
     password::PasswordHasher,
     token_cache::TokenCache,
 };
+pub(crate) use enable::enable_at_start;

@@ -19,6 +19,7 @@ use std::{
     time::Duration,
 };
 
+use catena_raft::transport::rejoin::PeerCertificate;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Instant, Sleep},
@@ -69,6 +70,8 @@ pub(crate) struct FloodGuard<S> {
     read_ahead: Vec<u8>,
     control_frames: ControlFrameCounter,
     activity: ActivityFlag,
+    /// Only set on the peer port.
+    pub(super) certificate: PeerCertificate,
     _permit: ConnectionPermit,
 }
 
@@ -80,6 +83,7 @@ impl<S> FloodGuard<S> {
         permit: ConnectionPermit,
     ) -> Self {
         Self {
+            certificate: PeerCertificate::default(),
             _permit: permit,
             stream,
             server,
@@ -161,12 +165,13 @@ impl<S: AsyncRead + Unpin> FloodGuard<S> {
     }
 }
 
-/// Required by tonic on the peer port. Peers identify themselves in their handshake, so no address
-/// is needed.
+/// Required by tonic on the peer port.
 impl<S> Connected for FloodGuard<S> {
-    type ConnectInfo = ();
+    type ConnectInfo = PeerCertificate;
 
-    fn connect_info(&self) {}
+    fn connect_info(&self) -> PeerCertificate {
+        self.certificate.clone()
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for FloodGuard<S> {

@@ -20,7 +20,7 @@ use super::{
 use crate::{Url, metrics::RejectReason, server::Server};
 
 /// Delay after a failed `accept`, for example because there are no free file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Number of connections that may wait to be accepted, if the system allows as many. At the
 /// connection limit, new clients wait in this queue.
@@ -180,7 +180,7 @@ impl Listener {
         }
     }
 
-    async fn accept(&self) -> io::Result<Connection> {
+    pub(super) async fn accept(&self) -> io::Result<Connection> {
         match self {
             Self::Tcp(listener, _) => {
                 let (stream, address) = listener.accept().await?;

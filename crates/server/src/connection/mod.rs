@@ -27,6 +27,7 @@ mod limits;
 mod listener;
 mod serve;
 mod tls;
+mod waiting;
 mod wake_batch;
 
 pub(crate) use self::{
@@ -37,6 +38,7 @@ pub(crate) use self::{
     listener::{Listener, Port},
     serve::{PortHandlers, serve_clients, serve_peers},
     tls::{OverTls, Security},
+    waiting::serve_while_waiting,
     wake_batch::ensure_linearizable,
 };
 pub use self::{

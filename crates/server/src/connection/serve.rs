@@ -375,7 +375,9 @@ fn serve_peer_port(
         async move {
             let peer = connection.peer();
             let opened = security.open(connection, remote, &server).await?;
-            Some(Ok(FloodGuard::new(opened.stream, server, peer, permit)))
+            let mut guard = FloodGuard::new(opened.stream, server, peer, permit);
+            guard.certificate.0 = opened.client.map(Arc::new);
+            Some(Ok(guard))
         }
     });
     // `limit` bounds the number of handshakes.

@@ -67,15 +67,7 @@ async fn bootstrap(
     }
     match config.initial_state {
         InitialState::New => {
-            let is_own = |member: &&Member| match member.name.is_empty() {
-                true => member.peer_urls == config.advertise_peer,
-                false => member.name == config.name,
-            };
-            let own = initial_members
-                .iter()
-                .find(is_own)
-                .ok_or_else(|| StartError::NotInCluster(config.name.clone()))?
-                .id;
+            let (own, _) = founder_ids(config)?;
             Ok(Bootstrap {
                 identity: identity::open(runtime, &config.data_dir, cluster_id, own)?,
                 initial_members: Some(initial_members),
@@ -89,6 +81,18 @@ async fn bootstrap(
             })
         }
     }
+}
+
+/// The id of this member in a new cluster, and the ids of all its first members.
+pub fn founder_ids(config: &ServerConfig) -> Result<(u64, Vec<u64>), StartError> {
+    let members = initial_members(config);
+    let is_own = |member: &&Member| match member.name.is_empty() {
+        true => member.peer_urls == config.advertise_peer,
+        false => member.name == config.name,
+    };
+    let own = members.iter().find(is_own);
+    let own = own.ok_or_else(|| StartError::NotInCluster(config.name.clone()))?;
+    Ok((own.id, members.iter().map(|member| member.id).collect()))
 }
 
 /// The members in `initial_cluster`, which lists a member with several peer URLs once per URL. Here

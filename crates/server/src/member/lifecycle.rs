@@ -21,6 +21,7 @@ use super::{
 use crate::{
     MemberOptions,
     audit::{self, Audit},
+    auth,
     config::ServerConfig,
     connection, corruption, level,
     metrics::{MetricsObserver, ServerMetrics, peer_gauges},
@@ -32,6 +33,7 @@ use crate::{
 type StatusReader = Box<dyn Fn() -> Option<(pb::StatusResponse, Vec<pb::Member>)> + Send + Sync>;
 type GaugeReader =
     Box<dyn Fn(u64, Duration) -> BoxFuture<'static, Result<String, NetError>> + Send + Sync>;
+type StopHook = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 type Snapshot = BoxStream<'static, Result<pb::SnapshotResponse, Status>>;
 type SnapshotReader = Box<dyn Fn() -> BoxFuture<'static, Result<Snapshot, Status>> + Send + Sync>;
 
@@ -47,6 +49,7 @@ pub struct Member {
     /// All other tasks, which are aborted at the end.
     background: Vec<Task>,
     reason: watch::Receiver<Option<StopReason>>,
+    stop_hook: Option<StopHook>,
     /// Runs everything except the serving of clients. It is stopped last.
     consensus: ConsensusRuntime,
 }
@@ -145,6 +148,7 @@ impl Member {
             client_tasks,
             background,
             reason,
+            stop_hook: None,
             consensus,
         }
     }
@@ -266,6 +270,32 @@ impl Member {
         self.background.push(self.server.spawn("check-auth", check));
     }
 
+    /// The consensus part of the member.
+    #[doc(hidden)]
+    pub fn node(&self) -> &Node {
+        &self.server.node
+    }
+
+    /// Adds a function that writes further metrics, in Prometheus's format.
+    #[doc(hidden)]
+    pub fn add_metrics(&self, write: Box<dyn Fn(&mut String) + Send + Sync>) {
+        self.server.metrics.registry.add_writer(write);
+    }
+
+    /// Sets a task that [`Member::stop`] runs first, while the member still serves.
+    #[doc(hidden)]
+    pub fn before_stop(&mut self, task: StopHook) {
+        self.stop_hook = Some(task);
+    }
+
+    /// Enables authentication as soon as that is possible. Creates the user `root` unless it exists;
+    /// without a password, it needs a certificate.
+    #[doc(hidden)]
+    pub fn enable_auth(&mut self, root_password: Option<String>) {
+        let run = auth::enable_at_start(self.server.clone(), root_password);
+        self.background.push(self.server.spawn("enable-auth", run));
+    }
+
     /// Runs a task until the member stops.
     #[doc(hidden)]
     pub fn run_in_background(
@@ -283,6 +313,9 @@ impl Member {
 
     /// Stops cleanly: transfers leadership, waits for open requests, closes the log and the store.
     pub async fn stop(self) {
+        if let Some(hook) = &self.stop_hook {
+            hook().await;
+        }
         let Self {
             server,
             client_tasks,

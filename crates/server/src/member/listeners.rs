@@ -2,8 +2,8 @@
 
 use std::{io, net::SocketAddr, sync::Arc};
 
-use catena_raft::transport::Transport;
-use catena_runtime::{Runtime, Task};
+use catena_raft::{founding::Standing, transport::Transport};
+use catena_runtime::{BoxFuture, Runtime, Task};
 use catena_text::MemberUrl;
 use catena_tls::TlsContext;
 
@@ -93,6 +93,24 @@ async fn bind_all(
         ports.push(Port { listener, security });
     }
     Ok(ports)
+}
+
+/// Checks that all ports are free. The returned future answers on the peer ports for a member without an
+/// identity, and never completes.
+pub async fn listen_while_waiting(
+    config: &ServerConfig,
+    options: &MemberOptions,
+    standing: Standing,
+) -> Result<BoxFuture<'static, ()>, StartError> {
+    let ports = Listeners::bind(config, options).await?.peers;
+    let servers = ports
+        .into_iter()
+        .map(|port| connection::serve_while_waiting(port, standing));
+    let servers = Vec::from_iter(servers);
+    Ok(Box::pin(async {
+        catena_util::task::join_all(servers).await;
+        std::future::pending().await
+    }))
 }
 
 /// Serves the peer ports, and removes them from `listeners`.

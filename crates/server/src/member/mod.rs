@@ -31,8 +31,10 @@ mod temporary;
 
 pub(crate) use self::embedded_kv::EmbeddedKv;
 pub use self::{
+    bootstrap::founder_ids,
     core::MemberCore,
     error::{StartError, StopReason},
     lifecycle::Member,
+    listeners::listen_while_waiting,
     temporary::TemporaryMember,
 };

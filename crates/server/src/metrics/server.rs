@@ -21,7 +21,7 @@ use crate::{
 
 /// All metrics of a member.
 pub(crate) struct ServerMetrics {
-    pub(super) registry: Registry,
+    pub(crate) registry: Registry,
     pub(crate) rpc: RpcMetrics,
     pub(crate) leader_changes: IntCounter,
     pub(super) proposals_failed: IntCounter,

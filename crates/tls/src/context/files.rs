@@ -1,6 +1,9 @@
 //! [`Files`]: creates the configuration of each handshake from the current files.
 
-use std::{iter, sync::Arc};
+use std::{
+    iter,
+    sync::{Arc, OnceLock},
+};
 
 use parking_lot::Mutex;
 use tokio_rustls::rustls::{
@@ -11,9 +14,9 @@ use tokio_rustls::rustls::{
     sign::SingleCertAndKey,
 };
 
-use super::{Identity, PeerNames, TlsSettings, revocation::Revoked};
+use super::{Identity, PeerNames, Peers, TlsSettings, revocation::Revoked};
 use crate::{
-    FileError, Reloader, Trust, Unusable, read_identity,
+    FileError, Reloader, Summary, Trust, Unusable, read_identity,
     validity::Validity,
     verifier::{Check, Verifier},
 };
@@ -36,6 +39,7 @@ pub(super) struct Files {
     client_identity: Option<Reloader<Arc<SingleCertAndKey>, FileError>>,
     trust: Reloader<Trust, Unusable>,
     revoked: Option<Reloader<Revoked, FileError>>,
+    pub(super) peers: OnceLock<Arc<Peers>>,
 }
 
 impl Files {
@@ -56,6 +60,7 @@ impl Files {
             client_identity: settings.client_identity.clone().map(identity_reloader),
             trust,
             revoked,
+            peers: OnceLock::new(),
             settings: Arc::new(settings),
         }
     }
@@ -113,11 +118,16 @@ impl Files {
     fn verifier(&self, checks_issuer: bool) -> Result<Arc<Verifier>, Unusable> {
         let trust = checks_issuer.then(|| self.trust.load()).transpose()?;
         let revoked = load(self.revoked.as_ref())?.unwrap_or_default();
-        let settings = self.settings.clone();
+        let (settings, peers) = (self.settings.clone(), self.peers.get().cloned());
         let check: Check = Box::new(move |certificate, intermediates| {
             let intermediates = intermediates.iter().map(|certificate| &certificate[..]);
             let mut chain = iter::once(&certificate[..]).chain(intermediates);
             if chain.any(|certificate| revoked.contains(certificate)) {
+                return Err(CertificateError::Revoked.into());
+            }
+            if let Some(peers) = &peers
+                && Summary::of(certificate).is_none_or(|peer| peers.is_locked_out(&peer.key_id))
+            {
                 return Err(CertificateError::Revoked.into());
             }
             match settings.allows(&PeerNames::of(certificate)) {

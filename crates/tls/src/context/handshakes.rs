@@ -9,15 +9,19 @@ use tokio::{
 };
 use tokio_rustls::{
     LazyConfigAcceptor, TlsConnector,
-    rustls::{AlertDescription, Error, pki_types::ServerName, server::Acceptor},
+    rustls::{
+        AlertDescription, CommonState, Error,
+        pki_types::{CertificateDer, ServerName},
+        server::Acceptor,
+    },
 };
 
 use super::{
-    PeerNames, TlsSettings,
+    PeerNames, Peers, TlsSettings,
     files::{Files, NAME_NOT_ALLOWED},
     names::without_brackets,
 };
-use crate::{Unusable, handshake_failure};
+use crate::{Summary, Unusable, handshake_failure};
 
 /// A connection, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -130,14 +134,10 @@ impl TlsContext {
                 server_name: server_name.unwrap_or_default(),
                 ..Refusal::of_handshake(&error, PEER)
             })?;
-            let certificate = stream
-                .get_ref()
-                .1
-                .peer_certificates()
-                .and_then(<[_]>::first);
+            let certificate = peer_certificate(stream.get_ref().1);
             Ok(Accepted {
-                client: certificate.map(|certificate| PeerNames::of(certificate)),
-                stream: Box::new(stream),
+                client: certificate.as_deref().map(PeerNames::of),
+                stream: self.admit(certificate.as_deref(), Box::new(stream)),
             })
         })
     }
@@ -149,10 +149,28 @@ impl TlsContext {
             let name = name.map_err(Refusal::new)?;
             let connector = TlsConnector::from(self.read(Files::client_config).await?);
             match connector.connect(name, stream).await {
-                Ok(stream) => Ok(Box::new(stream) as Box<dyn Stream>),
+                Ok(stream) => {
+                    let certificate = peer_certificate(stream.get_ref().1);
+                    Ok(self.admit(certificate.as_deref(), Box::new(stream)))
+                }
                 Err(error) => Err(Refusal::of_handshake(&error, "the server")),
             }
         })
+    }
+
+    /// Applies the lock-outs in `peers` to all later handshakes, and records their certificates there.
+    #[doc(hidden)]
+    pub fn track(&self, peers: Arc<Peers>) {
+        self.files.peers.get_or_init(|| peers);
+    }
+
+    fn admit(&self, certificate: Option<&[u8]>, stream: Box<dyn Stream>) -> Box<dyn Stream> {
+        if let Some(peers) = self.files.peers.get()
+            && let Some(certificate) = certificate.and_then(Summary::of)
+        {
+            return peers.admit(certificate, stream);
+        }
+        stream
     }
 
     async fn read<T: Send + 'static>(
@@ -167,4 +185,8 @@ impl TlsContext {
         let config = read.await.map_err(Refusal::new)?;
         config.map(Arc::new).map_err(Refusal::new)
     }
+}
+
+fn peer_certificate(connection: &CommonState) -> Option<CertificateDer<'static>> {
+    connection.peer_certificates()?.first().cloned()
 }

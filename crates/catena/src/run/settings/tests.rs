@@ -235,7 +235,7 @@ fn store_auth_is_enabled_only_if_root_can_use_a_certificate() {
         assert!(error.contains(&format!("needs {missing}")), "{error}");
     }
     let complete = settings(&format!("{tls} --client-cert-auth")).unwrap();
-    assert_eq!(complete.own_port.unwrap().tls.cert, "a.pem");
+    assert!(complete.enables_store_auth);
 }
 
 #[test]

@@ -31,8 +31,8 @@ pub(crate) struct RunSettings {
     /// The services to run, in the order of their start.
     pub(crate) services: Vec<&'static dyn Module>,
     pub(crate) store: StoreSettings,
-    /// With `--enable-store-auth`, the client port of the embedded member.
-    pub(crate) own_port: Option<RemoteStore>,
+    /// `--enable-store-auth`.
+    pub(crate) enables_store_auth: bool,
     pub(crate) app: Settings,
     pub(crate) values: Values,
     pub(crate) log: LogConfig,
@@ -87,7 +87,11 @@ impl SettingValues {
             _ => bail!("expected at most one settings file, found {}", files.len()),
         }
         this.values.read_variables(variables, |name| {
-            [SUPERVISED_ENV, AUTH_VARIABLE].contains(&name)
+            [
+                SUPERVISED_ENV,
+                AUTH_VARIABLE,
+            ]
+            .contains(&name)
         });
         for (name, text) in variables {
             // An embedded member refuses the configuration file instead of ignoring it.
@@ -191,7 +195,7 @@ impl SettingValues {
         }
         Ok(RunSettings {
             services,
-            own_port: self.own_port(&store)?,
+            enables_store_auth: self.enables_store_auth(&store)?,
             store,
             app,
             values: self.values.clone(),
@@ -199,10 +203,10 @@ impl SettingValues {
         })
     }
 
-    /// How the member connects to itself for `--enable-store-auth`.
-    fn own_port(&self, store: &StoreSettings) -> Result<Option<RemoteStore>> {
+    /// `root` gets no password, so the member must take certificates.
+    fn enables_store_auth(&self, store: &StoreSettings) -> Result<bool> {
         if self.values.text(ENABLE_STORE_AUTH.name) != "true" {
-            return Ok(None);
+            return Ok(false);
         }
         let StoreSettings::Embedded(member) = store else {
             bail!("--enable-store-auth needs --registry embedded");
@@ -212,25 +216,24 @@ impl SettingValues {
             given.map_or("", |given| catena_text::trim(&given.text))
         };
         let mut urls = member.server.advertise_client.iter();
-        let url = urls.find(|url| url.starts_with("https://"));
-        let url = url.context("--enable-store-auth needs https in --advertise-client-urls")?;
-        // Otherwise, nobody could act as `root`.
+        ensure!(
+            urls.any(|url| url.starts_with("https://")),
+            "--enable-store-auth needs https in --advertise-client-urls"
+        );
+        ensure!(
+            text("root-password-file").is_empty(),
+            "--root-password-file enables authentication too: remove --enable-store-auth"
+        );
         ensure!(
             catena_text::boolean(text("client-cert-auth")).is_ok_and(|is_set| is_set),
             "--enable-store-auth needs --client-cert-auth"
         );
-        let [cacert, cert, key] = ["trusted-ca-file", "cert-file", "key-file"].map(text);
+        let [cacert, cert] = ["trusted-ca-file", "cert-file"].map(text);
         ensure!(
             !cacert.is_empty() && !cert.is_empty(),
             "--enable-store-auth needs --trusted-ca-file and --cert-file"
         );
-        let files = TlsFiles {
-            cacert: cacert.to_owned(),
-            cert: cert.to_owned(),
-            key: key.to_owned(),
-            ..TlsFiles::default()
-        };
-        RemoteStore::new(url, files).map(Some)
+        Ok(true)
     }
 
     fn services(&self) -> Result<Vec<&'static dyn Module>> {

@@ -53,7 +53,8 @@ impl Failures {
         self.checks.get(key).is_some_and(|check| match check.state {
             State::Failure => true,
             State::Unknown => key.0 == AlertKind::Quorum,
-            State::Ok | State::Warning => false,
+            State::Warning => check.alerts_as_warning,
+            State::Ok => false,
         })
     }
 

@@ -5,8 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::config::flags::*;
 
 /// Flags that only Catena has.
-const OWN: [&str; 6] = [
+const OWN: [&str; 11] = [
     "auto-defrag",
+    "auto-heal",
+    "auto-heal-marker",
+    "renewals-file",
+    "root-password-file",
+    "stateful-set",
     "storage-engine",
     "audit-log-dir",
     "audit-log-max-bytes",

@@ -88,7 +88,10 @@ impl Security {
         opened.unwrap_or_else(late).inspect_err(log).ok()
     }
 
-    async fn handshake(&self, stream: Box<dyn Stream>) -> Result<Opened, Refusal> {
+    pub(in crate::connection) async fn handshake(
+        &self,
+        stream: Box<dyn Stream>,
+    ) -> Result<Opened, Refusal> {
         let (tls, stream) = match self {
             Self::Plain => return Ok(Opened::plain(stream)),
             Self::Tls(tls) => (tls, stream),

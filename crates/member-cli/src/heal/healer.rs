@@ -1,0 +1,283 @@
+//! [`Healer`]: the steps of healing before, during and after the run of a member.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::{Context, Result};
+use catena_api::etcd::etcdserverpb as pb;
+use catena_client::cadence;
+use catena_raft::{Node, Place, PlaceRequest, founding, id, identity::Identity, transport};
+use catena_runtime::{Runtime, SystemDisk};
+use catena_server::{InitialState, Member, MemberOptions, Remedy, ServerConfig, StopReason};
+use catena_telemetry::metrics::write_samples;
+use tracing::{error, warn};
+
+use super::{
+    Marker,
+    directory::{self, Contents, Damage, Directory},
+    marker::Founding,
+    wait::{Admission, Applicant},
+};
+use crate::{
+    config::{ServerSettings, TlsFlags},
+    shutdown,
+};
+
+/// Timeout for each other member to list the members.
+pub(super) const DISCOVER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often a running member looks at its alarms and at the list of members.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause after the marker could not be written.
+const MARKER_RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// Heals one member.
+#[derive(Clone, Debug)]
+pub struct Healer {
+    pub(super) config: ServerConfig,
+    pub(super) directory: Directory,
+    pub(super) marker: Marker,
+    tls: TlsFlags,
+}
+
+impl Healer {
+    /// `None` without `--auto-heal`.
+    pub fn of(settings: &ServerSettings) -> Option<Self> {
+        let path = settings.server.data_dir.clone();
+        let wal_dir = settings.options.recovery.wal_dir.clone();
+        Some(Self {
+            marker: settings.marker.clone()?,
+            directory: Directory {
+                wal_dir: wal_dir.filter(|dir| !dir.starts_with(path.join("member"))),
+                path,
+            },
+            config: settings.server.clone(),
+            tls: settings.tls.clone(),
+        })
+    }
+
+    /// Completes when the data directory has an identity with which the member may start.
+    pub(crate) async fn prepare(&self, options: &MemberOptions) -> Result<()> {
+        self.marker.check()?;
+        match self.directory.inspect()? {
+            Contents::Present => Ok(()),
+            Contents::Empty => self.obtain_identity(options, None).await,
+            Contents::Damaged(damage) => {
+                let obtained = self.obtain_identity(options, Some(&damage)).await;
+                obtained.with_context(|| format!("{}; the member cannot heal", damage.cause))
+            }
+        }
+    }
+
+    async fn obtain_identity(
+        &self,
+        options: &MemberOptions,
+        damage: Option<&Damage>,
+    ) -> Result<()> {
+        self.directory.check_fitness()?;
+        let _lock = directory::lock(&self.directory.path)?;
+        let founding = self.read_marker().await?;
+        let may_found = damage.is_none() && self.config.initial_state == InitialState::New;
+        let applicant = Applicant {
+            healer: self,
+            tls: &options.tls.peer,
+            has_marker: founding.is_some(),
+            others: self.other_urls(founding),
+            founder: may_found.then(|| self.as_founder()).transpose()?,
+            is_empty: damage.is_none(),
+            request: PlaceRequest {
+                peer_urls: self.config.advertise_peer.clone(),
+                new_id: Runtime::system().random.next_u64(),
+                old_ids: damage.and_then(|damage| damage.ids),
+            },
+        };
+        let answering =
+            catena_server::listen_while_waiting(&self.config, options, applicant.standing())
+                .await?;
+        let admission = tokio::select! {
+            admission = applicant.wait() => admission?,
+            () = answering => unreachable!("it never completes"),
+        };
+        match admission {
+            Admission::Founder(own, others) => {
+                founding::settle(&SystemDisk, &self.directory.path, &own, &others)?;
+                let token = self.config.token.clone();
+                self.marker
+                    .write(&Founding {
+                        token,
+                        peer_urls: Vec::new(),
+                    })
+                    .await
+            }
+            Admission::Granted(place) => self.take_place(place, damage),
+            Admission::DataAppeared => Ok(()),
+        }
+    }
+
+    async fn read_marker(&self) -> Result<Option<Founding>> {
+        let is_joining = self.config.initial_state == InitialState::Existing;
+        let founding = self.marker.read().await?;
+        Ok(founding.filter(|founding| is_joining || founding.token == self.config.token))
+    }
+
+    fn other_urls(&self, founding: Option<Founding>) -> Vec<String> {
+        let initial = self
+            .config
+            .initial_cluster
+            .iter()
+            .filter(|(name, _)| *name != self.config.name);
+        let mut urls = BTreeSet::from_iter(initial.map(|(_, url)| url.clone()));
+        urls.extend(founding.unwrap_or_default().peer_urls);
+        urls.retain(|url| !self.config.advertise_peer.contains(url));
+        urls.into_iter().collect()
+    }
+
+    fn as_founder(&self) -> Result<(Identity, Vec<u64>)> {
+        let (member_id, founders) = catena_server::founder_ids(&self.config)?;
+        let incarnation = founding::draw_incarnation(&Runtime::system(), &self.directory.path)?;
+        Ok((
+            Identity {
+                cluster_id: id::cluster_id(&founders),
+                member_id,
+                incarnation,
+            },
+            founders,
+        ))
+    }
+
+    fn take_place(&self, place: Place, damage: Option<&Damage>) -> Result<()> {
+        let Place {
+            cluster_id,
+            member_id,
+            is_replacement,
+        } = place;
+        let has_healed = is_replacement || damage.is_some();
+        if has_healed {
+            self.directory.record_replacement()?;
+        }
+        let old_files = damage.map(|_| self.directory.move_aside()).transpose();
+        let old_files = old_files
+            .context("cannot move the old files aside")?
+            .unwrap_or_default();
+        let own = Identity {
+            cluster_id,
+            member_id,
+            incarnation: Runtime::system().random.next_u64(),
+        };
+        founding::settle(&SystemDisk, &self.directory.path, &own, &Default::default())?;
+        if has_healed {
+            warn!(
+                cause = damage.map_or("the data directory was empty", |damage| &damage.cause),
+                new_member_id = format!("{member_id:x}"),
+                ?old_files,
+                "this member has replaced itself, and gets its data from the others"
+            );
+        }
+        Ok(())
+    }
+
+    /// Starts the tasks of a running member.
+    pub(crate) fn attach(&self, member: &mut Member) {
+        let healed = self.directory.recent_replacements().pop();
+        member.add_metrics(Box::new(move |text| {
+            write_samples(
+                text,
+                "catena_server_healed_timestamp_seconds",
+                "When the member has replaced its lost or damaged data, in seconds since 1970.",
+                healed.map(|time| ([], time)),
+            );
+        }));
+        let node = member.node().clone();
+        member.run_in_background("own-alarm", Box::pin(stop_when_corrupt(node.clone())));
+        member.run_in_background("marker", Box::pin(self.clone().keep_marker(node)));
+        if let Marker::ConfigMap(set) = &self.marker {
+            set.attach(member);
+        }
+    }
+
+    async fn keep_marker(self, node: Node) {
+        let mut written = None;
+        loop {
+            let members = node.reader().members();
+            let founding = Founding {
+                token: self.config.token.clone(),
+                peer_urls: members
+                    .present
+                    .values()
+                    .flat_map(|member| member.peer_urls.clone())
+                    .collect(),
+            };
+            // A member that catches up passes through old lists, which lack itself.
+            if members.present.contains_key(&node.member_id())
+                && written.as_ref() != Some(&founding)
+            {
+                match self.marker.write(&founding).await {
+                    Ok(()) => written = Some(founding),
+                    Err(error) => {
+                        warn!(
+                            error = format!("{error:#}"),
+                            "cannot record that the cluster exists"
+                        );
+                        cadence::pause(MARKER_RETRY_PAUSE).await;
+                    }
+                }
+            }
+            cadence::pause(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Starts the process again if the member has stopped for a reason that healing removes.
+    pub async fn restart_if_curable(&self, reason: &StopReason) {
+        let cause = match reason {
+            StopReason::Failed {
+                why,
+                remedy: Remedy::Replace,
+            } => why,
+            StopReason::Removed if self.was_replaced().await => {
+                "the id in the data directory was replaced"
+            }
+            StopReason::Failed { .. } | StopReason::Removed | StopReason::Asked => return,
+        };
+        warn!(
+            cause,
+            "the data of this member cannot be used; starting again to heal"
+        );
+        let error = match self.directory.note_damage(cause) {
+            Ok(()) => shutdown::restart().into(),
+            Err(error) => error,
+        };
+        error!(error = format!("{error:#}"), "cannot start again");
+    }
+
+    /// Whether the cluster has another id for the URLs of this member, or is about to add one.
+    async fn was_replaced(&self) -> bool {
+        if matches!(self.marker, Marker::ConfigMap(_)) {
+            return true;
+        }
+        let Ok(Some(old)) = catena_raft::identity::read(&SystemDisk, &self.directory.path) else {
+            return false;
+        };
+        let (others, own) = (
+            self.other_urls(self.read_marker().await.unwrap_or_default()),
+            &self.config.advertise_peer,
+        );
+        let cluster =
+            transport::discover(&others, own, &self.tls.peer_client(), DISCOVER_TIMEOUT).await;
+        cluster.is_ok_and(|cluster| {
+            cluster
+                .member_at(own)
+                .is_some_and(|new| new.id != old.member_id)
+        })
+    }
+}
+
+async fn stop_when_corrupt(node: Node) {
+    let alarm = pb::AlarmMember {
+        member_id: node.member_id(),
+        alarm: pb::AlarmType::Corrupt.into(),
+    };
+    while !node.reader().alarms().contains(&alarm) {
+        cadence::pause(CHECK_INTERVAL).await;
+    }
+    node.stop_as_damaged("the data differs from that of the other members".to_owned());
+}

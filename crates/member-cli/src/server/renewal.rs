@@ -1,0 +1,63 @@
+//! `--renewals-file`: connects a member with [`catena_renewal`].
+
+use std::{path::Path, sync::Arc};
+
+use anyhow::{Context, Result, ensure};
+use catena_renewal::{Keeper, now};
+use catena_server::{Member, MemberTls};
+use catena_telemetry::metrics::write_samples;
+use catena_tls::{Peers, Summary};
+
+/// How long after the end of its certificate a client is still reported.
+const EXPIRED_SECS_MAX: i64 = 7 * 24 * 60 * 60;
+
+pub(super) struct Renewal {
+    keeper: Keeper,
+    peers: Arc<Peers>,
+    /// The common name of members, which report their own certificates.
+    own_name: String,
+}
+
+impl Renewal {
+    /// Applies the lock-outs, so it comes before the member listens.
+    pub(super) fn open(file: &Path, tls: &MemberTls) -> Result<Self> {
+        let settings = tls.peer.settings().clone();
+        let files = settings.identity.zip(settings.authorities);
+        let (identity, authority) =
+            files.context("--renewals-file needs --peer-cert-file and --peer-trusted-ca-file")?;
+        let own = Summary::read(&identity.certificate)?;
+        let (path, peers) = (identity.certificate.clone(), Arc::<Peers>::default());
+        let keeper = Keeper::open(file, identity, authority, peers.clone())?;
+        ensure!(
+            own.validity.end > now(),
+            "{} has expired, so the others refuse this machine: check its clock, or run `catena cluster renew`, and copy the new file here",
+            path.display()
+        );
+        tls.client.track(peers.clone());
+        tls.peer.track(peers.clone());
+        Ok(Self {
+            keeper,
+            peers,
+            own_name: own.names.common_name,
+        })
+    }
+
+    pub(super) fn attach(self, member: &mut Member) {
+        let Self {
+            keeper,
+            peers,
+            own_name,
+        } = self;
+        member.run_in_background("renewal", Box::pin(keeper.run(member.kv())));
+        member.add_metrics(Box::new(move |text| {
+            let seen = peers.expiries(now() - EXPIRED_SECS_MAX);
+            let clients = seen.iter().filter(|(name, _)| *name != own_name);
+            write_samples(
+                text,
+                "catena_server_client_certificate_expiry_timestamp_seconds",
+                "When the last certificate that a client has presented expires, in seconds since 1970.",
+                clients.map(|(name, end)| ([("client", name.as_str())], end.cast_unsigned())),
+            );
+        }));
+    }
+}
