@@ -1,4 +1,4 @@
-//! `catena backup`, `catena backup ls` and `catena backup verify`.
+//! `catena backup`, and its subcommands `upload`, `ls`, `verify` and `fetch`.
 
 use std::{
     collections::BTreeMap,
@@ -19,6 +19,7 @@ use catena_collector::health::backups::{Backups, Instance};
 use catena_member_cli::remote_store::{RemoteStore, TlsFiles};
 use catena_terminal::{humanized, print, print_to_stderr};
 use catena_text::{printable, trim};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{Instant, sleep},
@@ -26,11 +27,13 @@ use tokio::{
 
 use crate::{
     archive::{self, Manifest},
+    bucket::{self, Bucket, Destination},
     contents,
     databases::Databases,
     directory::{self, file_name, work_folder},
     save::{Snapshots, Sources},
-    service::{Client, EXPORTS},
+    service::{Client, EXPORTS, full_store},
+    source::{BucketOption, IN_BUCKET, Source},
 };
 
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
@@ -64,6 +67,10 @@ pub struct Connection {
     #[arg(long, env = "CATENA_KEY", value_name = "FILE")]
     key: Option<String>,
 
+    /// File with the password of the user root, for a store that takes passwords
+    #[arg(long, value_name = "FILE")]
+    root_password_file: Option<PathBuf>,
+
     /// Namespace in the store
     #[arg(long, env = "CATENA_NAMESPACE", value_name = "NAME", default_value = DEFAULT_NAMESPACE)]
     namespace: String,
@@ -73,28 +80,98 @@ pub struct Connection {
     services_ca: Option<String>,
 }
 
+/// Variables without a value count as not set.
+fn given_or<'a>(text: Option<&'a str>, default: &'a str) -> &'a str {
+    text.map(trim)
+        .filter(|text| !text.is_empty())
+        .unwrap_or(default)
+}
+
 impl Connection {
-    /// Variables without a value count as not set.
-    fn open(&self) -> Result<(App, Remote)> {
-        let given = |text: &Option<String>| trim(text.as_deref().unwrap_or_default()).to_owned();
-        let or = |text, default| {
-            Some(trim(text))
-                .filter(|it| !it.is_empty())
-                .unwrap_or(default)
-        };
+    pub(crate) fn namespace(&self) -> &str {
+        given_or(Some(&self.namespace), DEFAULT_NAMESPACE)
+    }
+
+    pub(crate) fn store(&self) -> Result<RemoteStore> {
+        let [cacert, cert, key] = [&self.cacert, &self.cert, &self.key]
+            .map(|path| given_or(path.as_deref(), "").to_owned());
         let tls = TlsFiles {
-            cacert: given(&self.cacert),
-            cert: given(&self.cert),
-            key: given(&self.key),
+            cacert,
+            cert,
+            key,
             ..TlsFiles::default()
         };
-        let store = RemoteStore::new(or(&self.endpoints, DEFAULT_ENDPOINT), tls)?.connect()?;
-        let namespace = or(&self.namespace, DEFAULT_NAMESPACE);
-        parse::namespace(namespace).map_err(anyhow::Error::msg)?;
-        let settings = Settings::new("catena").namespace(namespace);
-        let settings = settings.services_ca(given(&self.services_ca).as_str());
+        let mut store = RemoteStore::new(given_or(Some(&self.endpoints), DEFAULT_ENDPOINT), tls)?;
+        if let Some(path) = &self.root_password_file {
+            let password =
+                catena_text::read_file(path).context("cannot read --root-password-file")?;
+            let password =
+                utf8_percent_encode(password.trim_end_matches(['\r', '\n']), NON_ALPHANUMERIC);
+            for endpoint in &mut store.endpoints {
+                *endpoint = catena_text::without_user(endpoint).replacen(
+                    "://",
+                    &format!("://root:{password}@"),
+                    1,
+                );
+            }
+        }
+        Ok(store)
+    }
+
+    fn open(&self) -> Result<(App, Remote)> {
+        let store = self.store()?.connect()?;
+        parse::namespace(self.namespace()).map_err(anyhow::Error::msg)?;
+        let settings = Settings::new("catena").namespace(self.namespace());
+        let settings = settings.services_ca(given_or(self.services_ca.as_deref(), ""));
         Ok((App::with_store(Arc::new(store.clone()), settings)?, store))
     }
+}
+
+/// Arguments of `catena backup upload`.
+#[derive(clap::Args, Debug)]
+pub struct UploadOptions {
+    #[command(flatten)]
+    bucket: BucketOption,
+
+    /// Public keys of age, separated by commas; none uploads the backup unencrypted
+    #[arg(long, value_name = "KEYS")]
+    encrypt_to: String,
+
+    /// How many complete backups of this store stay in the bucket [default: all]
+    #[arg(long, value_name = "NUMBER")]
+    keep: Option<std::num::NonZeroUsize>,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Saves a backup of a running system in a bucket. The exit code is 1 if it is incomplete.
+#[tokio::main(flavor = "current_thread")]
+pub async fn upload(options: &UploadOptions, modules: &[&'static dyn Module]) -> Result<ExitCode> {
+    let destination = Destination {
+        bucket: options
+            .bucket
+            .open()?
+            .context("name the bucket in --bucket")?,
+        recipients: match trim(&options.encrypt_to) {
+            "none" => String::new(),
+            keys => {
+                bucket::check_recipients(keys).map_err(|error| anyhow!("--encrypt-to: {error}"))?
+            }
+        },
+        keep: options.keep.map_or(usize::MAX, usize::from),
+    };
+    let work = work_folder(&std::env::temp_dir())?;
+    until_interrupted(async {
+        let (app, store) = options.connection.open()?;
+        // The secret names the folder in the bucket, so already the first backup must have it.
+        crate::service::key(&app).value().await?;
+        let (manifest, path) = save_in(work.path(), &app, store, modules).await?;
+        let file = file_name(manifest.created_ms, manifest.missing.is_empty());
+        let name = destination.store(&app, &path, &file, work.path()).await?;
+        Ok(report(Path::new(&format!("{IN_BUCKET}{name}")), &manifest))
+    })
+    .await
 }
 
 /// Saves a backup of a running system. The exit code is 1 if it is incomplete.
@@ -108,7 +185,9 @@ pub async fn save_to(
 }
 
 /// Lets a command delete its temporary files after Ctrl-C or SIGTERM.
-async fn until_interrupted(command: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
+pub(crate) async fn until_interrupted(
+    command: impl Future<Output = Result<ExitCode>>,
+) -> Result<ExitCode> {
     let mut termination = signal(SignalKind::terminate())?;
     tokio::select! {
         result = Box::pin(command) => result,
@@ -141,22 +220,7 @@ async fn save(
     };
     let work = work_folder(&Path::new(".").join(dir))?;
     let (app, store) = connection.open()?;
-    let databases = Databases::read(&app, modules).await.context(NO_STORE)?;
-    let (manifest, saved) = match export(&app, &databases, work.path(), modules).await? {
-        Some(exported) => exported,
-        None => {
-            print_to_stderr("saving and verifying a snapshot of the store");
-            let sources = Sources {
-                store: &Snapshots::Remote(Box::new(store)),
-                databases: &databases,
-                modules,
-                configured: &[],
-                fetched: &[],
-                make_room: &|_| Ok(()),
-            };
-            sources.save(work.path()).await?
-        }
-    };
+    let (manifest, saved) = save_in(work.path(), &app, store, modules).await?;
     let path = match name {
         Some(name) => dir.join(name),
         None => unused_name(dir, &manifest),
@@ -168,6 +232,29 @@ async fn save(
     );
     directory::publish(&saved, &path)?;
     Ok(report(&path, &manifest))
+}
+
+/// Creates a verified backup in the folder `work`.
+async fn save_in(
+    work: &Path,
+    app: &App,
+    store: Remote,
+    modules: &[&'static dyn Module],
+) -> Result<(Manifest, PathBuf)> {
+    let databases = Databases::read(app, modules).await.context(NO_STORE)?;
+    if let Some(exported) = export(app, &databases, work, modules).await? {
+        return Ok(exported);
+    }
+    print_to_stderr("saving and verifying a snapshot of the store");
+    let sources = Sources {
+        store: &Snapshots::Remote(Box::new(store)),
+        databases: &databases,
+        modules,
+        configured: &[],
+        fetched: &[],
+        make_room: &|_| Ok(()),
+    };
+    sources.save(work).await
 }
 
 /// A path with the time of the backup, or with a later second if that one is taken.
@@ -244,8 +331,7 @@ async fn export(
 async fn candidates(app: &App, databases: &Databases) -> Result<Vec<Instance>> {
     let deadline = Instant::now() + SERVICE_WAIT;
     loop {
-        let reports = Backups::new(app).read().await.context(NO_STORE)?;
-        let mut all = Vec::from_iter(reports.instances.into_values());
+        let mut all = full_store::instances(app).await.context(NO_STORE)?;
         all.retain(|it| !it.databases.is_empty());
         all.sort_by_key(|it| std::cmp::Reverse(it.databases.len()));
         if databases.are_among(all.iter().flat_map(|it| &it.databases)) || Instant::now() > deadline
@@ -263,15 +349,10 @@ pub(crate) async fn unpack_and_check(
     modules: &[&'static dyn Module],
 ) -> Result<Manifest> {
     print_to_stderr("verifying the backup");
-    let check = async {
-        let mut manifest = archive::unpack(file, Some(work)).await?;
-        archive::check_contents(&manifest.files, work).await?;
-        contents::check_buckets(&mut manifest, work, modules).await?;
-        anyhow::Ok(manifest)
-    };
-    check
-        .await
-        .with_context(|| format!("cannot verify {}", file.display()))
+    let mut manifest = archive::unpack(file, Some(work)).await?;
+    archive::check_contents(&manifest.files, work).await?;
+    contents::check_buckets(&mut manifest, work, modules).await?;
+    Ok(manifest)
 }
 
 fn report(path: &Path, manifest: &Manifest) -> ExitCode {
@@ -288,27 +369,77 @@ fn report(path: &Path, manifest: &Manifest) -> ExitCode {
         return ExitCode::SUCCESS;
     };
     print_to_stderr(format_args!(
-        "catena: INCOMPLETE: {lack}: their machine must run, with a service `backup` whose settings name the files in use; it cannot start while the store has the alarm NOSPACE"
+        "catena: INCOMPLETE: {lack}: their machine must run, with a service `backup` whose settings name the files in use"
     ));
     ExitCode::FAILURE
 }
 
-/// Checks a file. The exit code is 1 if it is damaged or incomplete.
+/// Checks a backup. The exit code is 1 if it is damaged or incomplete.
 #[tokio::main(flavor = "current_thread")]
-pub async fn verify(file: &Path, modules: &[&'static dyn Module]) -> Result<ExitCode> {
+pub async fn verify(
+    backup: &Path,
+    source: &Source,
+    modules: &[&'static dyn Module],
+) -> Result<ExitCode> {
     let work = work_folder(&std::env::temp_dir())?;
-    let verify = async {
-        Ok(report(
-            file,
-            &unpack_and_check(file, work.path(), modules).await?,
-        ))
-    };
-    until_interrupted(verify).await
+    until_interrupted(async {
+        let (manifest, _) = source.unpack(backup, work.path(), modules).await?;
+        Ok(report(backup, &manifest))
+    })
+    .await
 }
 
-/// Prints the scheduled backups of the running machines.
+/// Writes a backup to a new, unencrypted file, and checks it.
 #[tokio::main(flavor = "current_thread")]
-pub async fn list(connection: &Connection) -> Result<ExitCode> {
+pub async fn fetch(
+    backup: &Path,
+    file: &Path,
+    source: &Source,
+    modules: &[&'static dyn Module],
+) -> Result<ExitCode> {
+    ensure!(
+        !file.exists(),
+        "{} exists: name another file",
+        file.display()
+    );
+    let work = work_folder(&Path::new(".").join(file.with_file_name("")))?;
+    until_interrupted(async {
+        let (manifest, plain) = source.unpack(backup, work.path(), modules).await?;
+        ensure!(
+            plain != backup,
+            "{} is an unencrypted file already",
+            backup.display()
+        );
+        std::fs::File::open(&plain)?.sync_all()?;
+        directory::publish(&plain, file)?;
+        Ok(report(file, &manifest))
+    })
+    .await
+}
+
+/// Prints the backups in the bucket if there is one, and otherwise those of the running machines.
+#[tokio::main(flavor = "current_thread")]
+pub async fn list(connection: &Connection, bucket: Option<&BucketOption>) -> Result<ExitCode> {
+    match bucket.map(BucketOption::open).transpose()?.flatten() {
+        Some(bucket) => list_bucket(&bucket).await,
+        None => list_machines(connection).await,
+    }
+}
+
+async fn list_bucket(bucket: &Bucket) -> Result<ExitCode> {
+    let mut rows = vec![["BACKUP", "SIZE"].map(str::to_owned)];
+    let objects = bucket.list().await?.into_iter();
+    rows.extend(objects.map(|object| {
+        [
+            format!("{IN_BUCKET}{}", object.name),
+            humanized(object.bytes),
+        ]
+    }));
+    print(table(&rows).trim_end());
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn list_machines(connection: &Connection) -> Result<ExitCode> {
     let (app, _) = connection.open()?;
     let reports = Backups::new(&app).read().await.context(NO_STORE)?;
     let files = BTreeMap::from_iter(reports.instances.values().flat_map(|it| &it.files));

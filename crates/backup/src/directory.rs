@@ -134,6 +134,12 @@ impl Directory {
         files.collect()
     }
 
+    /// The name and the size of the newest backup that is not from the future.
+    pub(crate) fn newest(&self) -> Option<(String, u64)> {
+        let soon = file_name(now_ms() + CLOCK_SKEW_MS, true);
+        self.list().into_iter().rfind(|(name, _)| *name <= soon)
+    }
+
     /// Applies the retention. `last` is kept even if a wrong clock has given others later names.
     pub(crate) fn prune(&self, keep: usize, last: &str) -> Result<()> {
         let files = self.list();

@@ -12,24 +12,31 @@
 //! | `save` | creates a backup |
 //! | `directory` | the backups of a machine, their retention, and the free space |
 //! | `service` | the built-in service: its schedule, its routes and their client |
-//! | `command`, `restore` | `catena backup` |
+//! | `bucket` | encrypted copies in a bucket with the API of S3 |
+//! | `source` | reads a backup from a file or from the bucket |
+//! | `command`, `restore`, `recover` | `catena backup` |
 
 mod archive;
+pub mod bucket;
 mod command;
 mod contents;
 mod databases;
 mod directory;
+mod recover;
 mod restore;
 mod save;
 mod service;
+mod source;
 mod sqlite;
 
 use catena_util::task::spawn_blocking;
 
-pub use command::{Connection, list, save_to, verify};
-pub use restore::{Machine, RestoreOptions, restore};
+pub use command::{Connection, UploadOptions, fetch, list, save_to, upload, verify};
+pub use recover::{RecoverOptions, recover};
+pub use restore::{Machine, RestoreOptions, restore, restore_pod};
 pub use save::Snapshots;
 pub use service::BackupModule;
+pub use source::{BUCKET_VARIABLE, BucketOption, IDENTITY_VARIABLE, Source};
 
 /// Runs work that blocks on another thread.
 async fn blocking<T: Send + 'static>(

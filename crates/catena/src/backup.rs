@@ -2,11 +2,14 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use anyhow::{Result, ensure};
-use catena_backup::{Connection, Machine, RestoreOptions};
+use anyhow::{Result, bail, ensure};
+use catena_backup::{
+    BucketOption, Connection, Machine, RecoverOptions, RestoreOptions, Source, UploadOptions,
+};
 
 use crate::{
     cluster::{INSTALLED_AT, STATE_DIR},
+    config::{self, Action},
     modules,
     run::{self, RunOptions, settings::StoreSettings},
 };
@@ -27,13 +30,46 @@ pub(crate) struct Options {
 
 #[derive(clap::Subcommand, Debug)]
 enum Command {
-    /// List the scheduled backups, and the machines that have each
+    /// List the backups in the bucket; without a bucket, the scheduled backups and their machines
     #[command(alias = "list")]
-    Ls(Connection),
+    Ls {
+        /// List the backups on the machines, even if there is a bucket
+        #[arg(long)]
+        machines: bool,
+        #[command(flatten)]
+        bucket: BucketOption,
+        #[command(flatten)]
+        connection: Connection,
+    },
     /// Check a backup, and show its contents; exits with code 1 if it is damaged or incomplete
     Verify {
-        /// The backup
+        /// The backup: a file, bucket:NAME or bucket:latest
         file: PathBuf,
+        #[command(flatten)]
+        source: Source,
+    },
+    /// Save a backup of a running system in a bucket
+    Upload(UploadOptions),
+    /// Download a backup from the bucket, decrypt it, and check it
+    Fetch {
+        /// The backup: bucket:NAME, bucket:latest or an encrypted file
+        backup: PathBuf,
+        /// The new file
+        file: PathBuf,
+        #[command(flatten)]
+        source: Source,
+    },
+    /// Copy the keys with a prefix, or one document, from a backup into the running store
+    ///
+    /// Without --apply, it only shows what would change. All other keys stay as they are.
+    Recover(RecoverOptions),
+    /// In Kubernetes, restore this pod if the ConfigMap of its store asks for that; for init containers
+    RestorePod {
+        #[command(flatten)]
+        source: Source,
+        /// The flags of `catena server` in this pod
+        #[arg(last = true, required = true)]
+        flags: Vec<String>,
     },
     /// Replace the data of this machine by that of a backup
     ///
@@ -53,8 +89,25 @@ pub(crate) fn main(options: &Options) -> Result<ExitCode> {
         None => {
             catena_backup::save_to(options.file.as_deref(), &options.connection, modules::all())
         }
-        Some(Command::Ls(connection)) => catena_backup::list(connection),
-        Some(Command::Verify { file }) => catena_backup::verify(file, modules::all()),
+        Some(Command::Ls {
+            machines,
+            bucket,
+            connection,
+        }) => catena_backup::list(connection, (!machines).then_some(bucket)),
+        Some(Command::Verify { file, source }) => {
+            catena_backup::verify(file, source, modules::all())
+        }
+        Some(Command::Upload(options)) => catena_backup::upload(options, modules::all()),
+        Some(Command::Fetch {
+            backup,
+            file,
+            source,
+        }) => catena_backup::fetch(backup, file, source, modules::all()),
+        Some(Command::Recover(options)) => catena_backup::recover(options, modules::all()),
+        Some(Command::RestorePod { source, flags }) => match config::read_settings(flags)? {
+            Action::Run(member) => catena_backup::restore_pod(source, *member),
+            Action::Help | Action::Version => bail!("expected the flags of a member"),
+        },
         Some(Command::Restore { options, run }) => {
             let settings = run::read_values(run)?.settings()?;
             let is_installed = std::env::current_dir()?.ends_with(&INSTALLED_AT[1..]);

@@ -273,7 +273,7 @@ async fn lost_machine_of_the_orders_fails_the_backup_until_it_is_restored(
 async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
     let flags = "--backup-interval=1s --quota-backend-bytes=2000000";
     let [machine] = machines(chain, ["127.0.0.1"], flags);
-    let _running = machine.start()?;
+    let running = machine.start()?;
     chain.wait_until_ready().await?;
     machine.wait_for("backup ls", ".tar.gz").await?;
     let value = "v".repeat(100_000);
@@ -286,8 +286,28 @@ async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
         }
     }
     machine.wait_for("etcdctl alarm list", "NOSPACE").await?;
-    // Scheduled backups become due meanwhile, and the store refuses their lock.
-    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
-    let save = format!("backup {}", chain.path(""));
-    machine.wait_for(&save, "orders.db").await.map(drop)
+    let both_kinds_are_saved = async || {
+        for _ in 0..2 {
+            let last = machine.backups().pop();
+            poll("a further backup", async || {
+                (machine.backups().pop() > last).then_some(())
+            })
+            .await?;
+        }
+        machine
+            .wait_for(&format!("backup {}", chain.path("")), "orders.db")
+            .await
+    };
+    both_kinds_are_saved().await?;
+    // After a restart, the service gets no lease.
+    running.terminate().await?;
+    let _running = machine.start()?;
+    machine
+        .wait_for("etcdctl lease list", "found 0 leases")
+        .await?;
+    both_kinds_are_saved().await?;
+    machine
+        .wait_for("etcdctl alarm list", "NOSPACE")
+        .await
+        .map(drop)
 }

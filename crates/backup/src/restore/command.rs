@@ -27,9 +27,9 @@ use tempfile::TempDir;
 use super::plan::{Backup, Plan};
 use crate::{
     archive::{Manifest, STORE_FILE},
-    command::unpack_and_check,
     databases::{self, Configured, Databases},
     directory::{self, work_folder},
+    source::Source,
     sqlite,
 };
 
@@ -46,9 +46,12 @@ const OF_MACHINES: [&str; 4] = ["services/", "backups/", "collectors/", "alerts/
 /// Arguments of `catena backup restore`, apart from those of `catena run`.
 #[derive(clap::Args, Debug)]
 pub struct RestoreOptions {
-    /// The backup; use the same one on all machines
+    /// The backup: a file, or bucket:NAME; use the same one on all machines
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
+
+    #[command(flatten)]
+    source: Source,
 
     /// Restore only the SQLite files, while the store lives on
     #[arg(long)]
@@ -108,7 +111,14 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
     };
     directory::remove_work_folders(&dir);
     let work = work_folder(&dir)?;
-    let manifest = unpack_and_check(&options.backup, work.path(), machine.services).await?;
+    let mut source = options.source.clone();
+    source
+        .bucket
+        .url
+        .get_or_insert_with(|| machine.values.text("backup.bucket").to_owned());
+    let (manifest, _) = source
+        .unpack(&options.backup, work.path(), machine.services)
+        .await?;
     print(&format!("{} was {manifest}", options.backup.display()));
     let namespace = machine.values.text("namespace");
     let prefix = Databases::prefix(namespace);
@@ -116,7 +126,7 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
     let backup = Backup {
         manifest: &manifest,
         dir: work.path(),
-        databases: Databases::of_keys(keys, &prefix, machine.services),
+        databases: Databases::of_keys(Vec::from_iter(keys.into_keys()), &prefix, machine.services),
         namespace,
         restores_store: member.is_some(),
     };
@@ -128,22 +138,33 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
     let recovery =
         member.map(|it| Recovery::new(it, &token(&manifest), manifest.revision, options.attempt));
     if let Some(recovery) = recovery.transpose()? {
-        let (id, snapshot) = (recovery.cluster_id(), work.path().join(STORE_FILE));
-        print_to_stderr("restoring the member");
-        let old = recovery.run(&snapshot, is_discarded, member_lock).await;
-        let old =
-            old.with_context(|| format!("cannot restore the member in {}", first.display()))?;
-        print(&format!(
-            "restored the member in {}; the cluster's id is {id:x}, which must be the same on all machines",
-            first.display()
-        ));
-        old.iter().for_each(|it| print_old(it));
+        restore_member(recovery, first, work.path(), member_lock).await?;
     }
     replace_files(&plan, &staged)?;
     for warning in manifest.lack().iter().chain(&plan.warnings) {
         print_to_stderr(format_args!("warning: {warning}"));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// `work` has the unpacked backup.
+pub(super) async fn restore_member(
+    recovery: Recovery,
+    data_dir: &Path,
+    work: &Path,
+    lock: Option<File>,
+) -> Result<()> {
+    let (id, data_dir) = (recovery.cluster_id(), data_dir.display());
+    print_to_stderr("restoring the member");
+    let old = recovery
+        .run(&work.join(STORE_FILE), is_discarded, lock)
+        .await;
+    let old = old.with_context(|| format!("cannot restore the member in {data_dir}"))?;
+    print(&format!(
+        "restored the member in {data_dir}; the cluster's id is {id:x}, which must be the same on all machines"
+    ));
+    old.iter().for_each(|path| print_old(path));
+    Ok(())
 }
 
 /// Gives all names of a file the same path, also if the file or its folder does not exist yet.
@@ -156,7 +177,7 @@ fn resolve(path: &Path) -> PathBuf {
 }
 
 /// Tells this backup from all others, so the restored cluster has an id of its own.
-fn token(manifest: &Manifest) -> String {
+pub(super) fn token(manifest: &Manifest) -> String {
     let store = manifest.files.first().map_or("", |it| &it.sha256);
     format!("{store}-{}", manifest.created_ms)
 }
@@ -186,7 +207,7 @@ fn lock(path: &Path) -> Result<Option<File>> {
     Ok(Some(file))
 }
 
-fn create_dir(dir: &Path) -> Result<PathBuf> {
+pub(super) fn create_dir(dir: &Path) -> Result<PathBuf> {
     let dir = std::path::absolute(dir)?;
     create_with_owner_of_parent(&dir)
         .with_context(|| format!("cannot create {}", dir.display()))?;

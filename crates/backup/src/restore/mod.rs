@@ -2,5 +2,7 @@
 
 mod command;
 mod plan;
+mod pod;
 
 pub use command::{Machine, RestoreOptions, restore};
+pub use pod::restore_pod;

@@ -47,7 +47,13 @@ impl Client {
             .await?;
         let endpoints = registered.instances.iter().flat_map(|it| &it.endpoints);
         let urls = Vec::from_iter(endpoints.map(url_of));
-        ensure!(urls.iter().any(|it| it == url), "it is not registered");
+        if !urls.iter().any(|known| known == url) {
+            let remembered = super::full_store::remembered(app).await?;
+            ensure!(
+                remembered.iter().any(|known| known.url == url),
+                "it is not registered"
+            );
+        }
         let tls = app.channel_options().tls.unwrap_or_default();
         let identity = tls
             .identity

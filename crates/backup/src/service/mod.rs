@@ -2,11 +2,15 @@
 //! [`catena_collector::health::backups`], and fetch files from each other over HTTP.
 
 mod client;
+mod failures;
+pub(crate) mod full_store;
 mod module;
 mod peers;
 mod routes;
 mod schedule;
+mod uploads;
 
 pub(crate) use client::Client;
 pub use module::BackupModule;
+pub(crate) use module::key;
 pub(crate) use routes::EXPORTS;

@@ -13,15 +13,16 @@ use catena_app::{
 use catena_collector::health::backups::SERVICE;
 use tempfile::TempDir;
 
-use super::{peers, routes, schedule::Scheduler};
+use super::{peers, routes, schedule::Scheduler, uploads::Uploads};
 use crate::{
     archive::Manifest,
+    bucket::{self, Address, Bucket, Destination},
     databases::{self, Configured, Databases},
     directory::Directory,
     save::{Snapshots, Sources},
 };
 
-const KEY_ROOT: &str = "backup";
+pub(super) const KEY_ROOT: &str = "backup";
 
 /// The header with the key that all routes require.
 pub(super) const KEY_HEADER: &str = "catena-backup-key";
@@ -39,6 +40,53 @@ const KEEP: TypedKey<usize> = Key::new("keep", "NUMBER", "How many complete back
 #[rustfmt::skip]
 const RESERVE: TypedKey<u64> = Key::new("reserve", "BYTES", "Space that backups leave free on their disk").default("2147483648")
     .parse(|text| parse::bytes(text, 0..=1 << 50)).typed();
+#[rustfmt::skip]
+const BUCKET: TypedKey<String> = Key::new("bucket", "URL", "Bucket that also gets the scheduled backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL")
+    .parse(bucket_url).redact(Address::redact).typed();
+#[rustfmt::skip]
+const BUCKET_KEEP: TypedKey<usize> = Key::new("bucket-keep", "NUMBER", "How many complete backups stay in the bucket; 0 deletes none").default("168")
+    .parse(|text| parse::number(text, "a number of backups", 0..=100_000)).typed();
+#[rustfmt::skip]
+const ENCRYPT_TO: TypedKey<String> = Key::new("encrypt-to", "KEYS", "Public keys of age to which the backups in the bucket are encrypted, separated by commas")
+    .parse(recipients).redact(without_private_key).typed();
+
+fn bucket_url(text: &str) -> Result<String, String> {
+    match text {
+        "" => Ok(String::new()),
+        _ => text.parse::<Address>().map(|_| text.to_owned()),
+    }
+}
+
+fn recipients(text: &str) -> Result<String, String> {
+    match text {
+        "" => Ok(String::new()),
+        _ => bucket::check_recipients(text),
+    }
+}
+
+/// The private key of a pair is easily pasted instead of the public key.
+fn without_private_key(text: &str) -> String {
+    match text.to_ascii_uppercase().contains("AGE-SECRET-KEY") {
+        true => "***".to_owned(),
+        false => text.to_owned(),
+    }
+}
+
+fn destination(settings: &ModuleSettings) -> anyhow::Result<Option<Destination>> {
+    let (url, recipients) = (settings.get(&BUCKET), settings.get(&ENCRYPT_TO));
+    if url.is_empty() {
+        return Ok(None);
+    }
+    let keep = match settings.get(&BUCKET_KEEP) {
+        0 => usize::MAX,
+        keep => keep,
+    };
+    Ok(Some(Destination {
+        bucket: Bucket::open(&url)?,
+        recipients,
+        keep,
+    }))
+}
 
 fn interval(text: &str) -> Result<String, String> {
     match text {
@@ -48,7 +96,7 @@ fn interval(text: &str) -> Result<String, String> {
 }
 
 /// The secret that administrators and backup services read in the store. Tokens do not replace it.
-pub(super) fn key(app: &App) -> SharedKey {
+pub(crate) fn key(app: &App) -> SharedKey {
     let name = format!("/{KEY_ROOT}/v1/{}/key", app.namespace());
     SharedKey::new(app, name, KEY_HEADER, "the backup service")
 }
@@ -133,13 +181,36 @@ impl Module for BackupModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        vec![DIR.key, INTERVAL.key, KEEP.key, RESERVE.key]
+        vec![
+            DIR.key,
+            INTERVAL.key,
+            KEEP.key,
+            RESERVE.key,
+            BUCKET.key,
+            BUCKET_KEEP.key,
+            ENCRYPT_TO.key,
+        ]
+    }
+
+    fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
+        let has_bucket = !settings.get(&BUCKET).is_empty();
+        if has_bucket && settings.get(&INTERVAL) == OFF {
+            return Err(
+                "--backup-bucket gets only scheduled backups, but --backup-interval is off"
+                    .to_owned(),
+            );
+        }
+        if !has_bucket && !settings.get(&ENCRYPT_TO).is_empty() {
+            return Err("--backup-encrypt-to needs --backup-bucket: the backups on the machines are not encrypted".to_owned());
+        }
+        Ok(())
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let (app, settings) = (context.app(), &context.settings);
         let unusable = |cause: String| StartError::Setting(format!("cannot save backups: {cause}"));
         let path = std::path::absolute(settings.get(&DIR));
+        let destination = destination(settings).map_err(|error| unusable(format!("{error:#}")))?;
         let saver = Arc::new(Saver {
             app: app.clone(),
             directory: Directory {
@@ -162,7 +233,8 @@ impl Module for BackupModule {
             .without_traces();
         let running = context.serve(service).await?;
         let interval: Option<Duration> = catena_text::duration(&settings.get(&INTERVAL)).ok();
-        let scheduler = Scheduler::new(saver, interval, settings.get(&KEEP));
+        let uploads = Uploads::new(destination, interval.unwrap_or_default());
+        let scheduler = Scheduler::new(saver, interval, settings.get(&KEEP), uploads);
         context.spawn(scheduler.run(running.id().to_owned()));
         Ok(running)
     }

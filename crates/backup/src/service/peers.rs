@@ -3,9 +3,9 @@
 use std::{fs, path::Path};
 
 use anyhow::{Result, anyhow};
-use catena_collector::health::backups::{Backups, Instance};
+use catena_collector::health::backups::Instance;
 
-use super::{Client, module::Saver, routes::OWN_EXPORTS};
+use super::{Client, full_store, module::Saver, routes::OWN_EXPORTS};
 use crate::{
     archive::{self, Manifest},
     databases::Databases,
@@ -24,12 +24,7 @@ pub(super) async fn fetch_lacking(
     if lacking.is_empty() {
         return Ok(fetched);
     }
-    for peer in Backups::new(&saver.app)
-        .read()
-        .await?
-        .instances
-        .into_values()
-    {
+    for peer in full_store::instances(&saver.app).await? {
         if !peer
             .databases
             .iter()

@@ -3,7 +3,7 @@
 //! Of the running instances, those with the most databases may save, one at a time. If no instance has a
 //! database, the backup is incomplete: it counts as failed, and the next complete one stays due.
 //!
-//! Saving, the link, the retention and the copy of each file are separate steps. Each runs even if others fail.
+//! Saving, the link, the retention, the upload and the copy of each file are separate steps. Each runs even if others fail.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +31,10 @@ use tokio::time::sleep;
 use super::{
     Client,
     client::url_of,
+    failures::Failures,
+    full_store,
     module::{Saver, Scope, key},
+    uploads::Uploads,
 };
 use crate::{
     archive,
@@ -52,31 +55,8 @@ const START_DELAY: Duration = Duration::from_secs(4);
 /// How long a backup waits for a missing database, whose machine may be restarting.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// The pauses after failures double between these limits.
-const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
-
 /// The failed copies before an alert. The other machine may just have stopped, and its key lasts for some seconds.
 const COPY_ATTEMPTS: u32 = 3;
-
-/// The failures in a row of one kind of work.
-#[derive(Default)]
-struct Failures {
-    count: u32,
-    retry_at: Option<Instant>,
-}
-
-impl Failures {
-    fn must_wait(&self) -> bool {
-        self.retry_at.is_some_and(|at| Instant::now() < at)
-    }
-
-    fn add(&mut self) {
-        let pause = RETRY_PAUSE_MIN * (1 << self.count.min(10));
-        self.retry_at = Some(Instant::now() + pause.min(RETRY_PAUSE_MAX));
-        self.count += 1;
-    }
-}
 
 pub(super) struct Scheduler {
     saver: Arc<Saver>,
@@ -94,11 +74,19 @@ pub(super) struct Scheduler {
     copies: BTreeMap<String, (Failures, String)>,
     /// The failed attempts since `copies` was last empty.
     failed_copies: u32,
+    uploads: Uploads,
+    /// When the store is next asked whether it is full.
+    next_fullness_check: Instant,
 }
 
 impl Scheduler {
     /// Without an `interval`, the instance neither saves nor copies.
-    pub(super) fn new(saver: Arc<Saver>, interval: Option<Duration>, keep: usize) -> Self {
+    pub(super) fn new(
+        saver: Arc<Saver>,
+        interval: Option<Duration>,
+        keep: usize,
+        uploads: Uploads,
+    ) -> Self {
         Self {
             keys: Backups::new(&saver.app),
             own: Instance {
@@ -114,6 +102,8 @@ impl Scheduler {
             complaints: Failures::default(),
             copies: BTreeMap::new(),
             failed_copies: 0,
+            uploads,
+            next_fullness_check: Instant::now() + START_DELAY,
         }
     }
 
@@ -124,6 +114,7 @@ impl Scheduler {
             if let Err(error) = Box::pin(self.run_session(&instance)).await {
                 tracing::debug!(%error, "the backup service cannot use the store");
             }
+            self.save_if_store_is_full().await;
             sleep(ROUND_PAUSE / 4).await;
         }
     }
@@ -147,12 +138,14 @@ impl Scheduler {
         let mut published = None;
         let error = loop {
             // A full store would refuse a new session, and `catena backup` needs the key of this one.
-            if let Err(error) = self.round(session.lease(), &mut published).await
-                && !error
+            if let Err(error) = self.round(session.lease(), &mut published).await {
+                if !error
                     .downcast_ref()
-                    .is_some_and(|it: &Error| it.is(NO_SPACE))
-            {
-                break error;
+                    .is_some_and(|error: &Error| error.is(NO_SPACE))
+                {
+                    break error;
+                }
+                self.save_if_store_is_full().await;
             }
             tokio::select! {
                 () = cadence::pause(ROUND_PAUSE) => {}
@@ -161,6 +154,39 @@ impl Scheduler {
         };
         let _expires_otherwise = session.close().await;
         Err(error)
+    }
+
+    /// Instances cannot coordinate through a full store, so each then follows the schedule alone.
+    async fn save_if_store_is_full(&mut self) {
+        let Some(interval_ms) = self.own.interval_ms else {
+            return;
+        };
+        let earlier = file_name(now_ms() - interval_ms, true);
+        let is_due = self
+            .saver
+            .directory
+            .newest()
+            .is_none_or(|(name, _)| name < earlier);
+        if is_due && Instant::now() >= self.next_fullness_check && !self.saves.must_wait() {
+            self.next_fullness_check = Instant::now() + START_DELAY;
+            if full_store::is_full(&self.saver.app).await
+                && let Err(error) = Box::pin(self.save_alone()).await
+            {
+                tracing::error!("cannot save a backup: {error:#}");
+                self.saves.add();
+            }
+        }
+        self.uploads.run(&self.saver).await;
+    }
+
+    async fn save_alone(&mut self) -> Result<()> {
+        let (_, file) = self.save_file().await?;
+        tracing::info!(file, "saved a backup of a full store");
+        self.saves = Failures::default();
+        if is_complete(&file) {
+            self.saver.directory.link_latest(&file)?;
+        }
+        self.saver.directory.prune(self.keep, &file)
     }
 
     /// The id in the keys. Unlike a port, it stays the same after a restart.
@@ -208,6 +234,13 @@ impl Scheduler {
         let is_here = |service: &&String| databases.find(service, &self.saver.configured).is_some();
         self.own.databases = databases.required.keys().filter(is_here).cloned().collect();
         self.own.files = self.saver.directory.list();
+        if !self.own.databases.is_empty()
+            && published
+                .as_ref()
+                .is_none_or(|old| old.databases != self.own.databases)
+        {
+            full_store::remember(&self.saver.app, &self.id(), &self.own).await?;
+        }
         if published.as_ref() != Some(&self.own) {
             self.put(&format!("{INSTANCES}{}", self.id()), &self.own, lease)
                 .await?;
@@ -320,13 +353,14 @@ impl Scheduler {
     }
 
     /// An incomplete backup must not take the room of complete ones.
-    async fn save_file(&self) -> Result<(archive::Manifest, String)> {
+    async fn save_file(&mut self) -> Result<(archive::Manifest, String)> {
         let (manifest, path, _work) = self
             .saver
             .save(Scope::System, self.lacks_since.is_none())
             .await?;
         let name = file_name(manifest.created_ms, manifest.missing.is_empty());
         directory::publish(&path, &self.saver.directory.path.join(&name))?;
+        self.uploads.note_own_backup();
         Ok((manifest, name))
     }
 
@@ -334,8 +368,13 @@ impl Scheduler {
     async fn maintain(&mut self, reports: &Reports) -> Result<()> {
         let directory = &self.saver.directory;
         let last = reports.schedule.as_ref().map_or("", |it| &it.file);
+        // A full store does not learn of later backups.
+        let newest = directory
+            .newest()
+            .map(|(name, _)| name)
+            .filter(|name| is_complete(name));
         let results = [
-            directory.link_latest(last),
+            directory.link_latest(last.max(newest.as_deref().unwrap_or_default())),
             directory.prune(self.keep, last),
         ];
         let mut errors = Vec::from_iter(
@@ -354,6 +393,8 @@ impl Scheduler {
             .next_back()
             .filter(|_| self.failed_copies >= COPY_ATTEMPTS);
         errors.extend(lasting.map(|(_, text)| text.clone()));
+        self.uploads.run(&self.saver).await;
+        errors.extend(self.uploads.error.clone());
         let (key, known) = (
             format!("{PROBLEMS}{}", self.id()),
             reports.problems.get(&self.id()),

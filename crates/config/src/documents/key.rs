@@ -134,6 +134,12 @@ impl DocumentName {
         &self.doc
     }
 
+    /// The keys of the content and of the metadata.
+    #[doc(hidden)]
+    pub fn keys(&self) -> [String; 2] {
+        [self.key(KeyKind::Document), self.key(KeyKind::Meta)]
+    }
+
     /// The document's key of this kind. Only for kinds with one key for each document.
     pub(crate) fn key(&self, kind: KeyKind) -> String {
         format!("{}{}", self.app.prefix(kind), self.doc)

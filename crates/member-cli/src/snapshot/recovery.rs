@@ -3,6 +3,7 @@
 //! The new data is complete before it takes the place of the old data, which is never deleted.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File, TryLockError},
     io::{self, ErrorKind},
     os::unix::fs::{MetadataExt, lchown},
@@ -10,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use catena_api::KeyValue;
 use catena_raft::{
     restore::{Restore, restore},
     wal_dir,
@@ -22,6 +24,7 @@ use super::{Discard, filter, open_file, restore::new_member};
 use crate::{
     config::ServerSettings,
     rebuild::{LOCK, create_with_owner_of_parent, move_log_aside, unused_path},
+    server::open_ports::OpenPorts,
 };
 
 /// How much each attempt raises the revision: more than a week of 1,000 writes per second.
@@ -43,7 +46,7 @@ pub fn verify(snapshot: &Path) -> Result<(i64, u64)> {
 }
 
 /// The keys with this prefix in a snapshot file.
-pub fn keys(snapshot: &Path, prefix: &[u8]) -> Result<Vec<Vec<u8>>> {
+pub fn keys(snapshot: &Path, prefix: &[u8]) -> Result<BTreeMap<Vec<u8>, KeyValue>> {
     filter::present_keys(&open(snapshot)?, prefix)
 }
 
@@ -53,6 +56,9 @@ fn open(snapshot: &Path) -> Result<Reader> {
 
 /// Fails if the member runs. Otherwise it cannot start with its data until the lock is dropped.
 pub fn lock_member(member: &ServerSettings) -> Result<Option<File>> {
+    if member.server.data_dir.exists() {
+        crate::heal::lock(&member.server.data_dir)?;
+    }
     let dir = member.options.recovery.wal_dir.clone();
     let dir = dir.unwrap_or_else(|| member.server.data_dir.join("member/wal"));
     let path = dir.join(LOCK);
@@ -73,6 +79,8 @@ pub struct Recovery {
     target: Restore,
     data_dir: PathBuf,
     first_revision: i64,
+    /// Whether the member is alone, serves only this machine, and takes no certificates of clients.
+    is_trial: bool,
 }
 
 impl Recovery {
@@ -86,10 +94,7 @@ impl Recovery {
         let first_revision = revision.saturating_add(revision_bump);
         let text = fs::read_to_string(config.data_dir.join(FIRST_REVISION));
         if let Some(earlier) = text.ok().and_then(|it| it.trim().parse::<i64>().ok()) {
-            let distance = earlier
-                .saturating_sub(revision)
-                .saturating_add(REVISION_BUMP / 2);
-            let needed = distance / REVISION_BUMP + 1;
+            let needed = Self::attempt_after(earlier, revision);
             ensure!(
                 i64::from(attempt) >= needed || config.data_dir.join(NOT_STARTED).exists(),
                 "this member has run since an earlier restore, so clients may know the revisions \
@@ -103,9 +108,25 @@ impl Recovery {
                 revision_bump,
                 ..target.map_err(|error| anyhow!(error))?
             },
+            is_trial: config.initial_cluster.len() == 1
+                && !member.tls.verifies_clients()
+                && OpenPorts::of(member).clients.is_none(),
             data_dir: config.data_dir,
             first_revision,
         })
+    }
+
+    /// The first attempt that raises `revision` above those of a cluster that has begun at `earlier`.
+    pub fn attempt_after(earlier: i64, revision: i64) -> i64 {
+        let distance = earlier
+            .saturating_sub(revision)
+            .saturating_add(REVISION_BUMP / 2);
+        (distance / REVISION_BUMP + 1).max(1)
+    }
+
+    /// The revision at which the new cluster begins.
+    pub fn first_revision(&self) -> i64 {
+        self.first_revision
     }
 
     /// The id of the new cluster.
@@ -128,7 +149,15 @@ impl Recovery {
         }
         create_with_owner_of_parent(&std::path::absolute(&staging)?)?;
         let filtered = staging.join("snapshot.db");
-        filter::write(open(snapshot)?, discard, &filtered)?;
+        let source = open(snapshot)?;
+        let disables_auth = self.is_trial && filter::needs_certificates(&source)?;
+        if disables_auth {
+            crate::print_to_stderr(
+                "warning: authentication is off in this copy, because root has no password and the member takes no certificates; \
+                 every user of this machine can read it",
+            );
+        }
+        filter::write(source, discard, disables_auth, &filtered)?;
         let mut old = Vec::new();
         if let Some(log_dir) = &log_dir {
             create_with_owner_of_parent(&std::path::absolute(log_dir)?)?;

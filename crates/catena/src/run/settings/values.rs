@@ -90,6 +90,8 @@ impl SettingValues {
             [
                 SUPERVISED_ENV,
                 AUTH_VARIABLE,
+                catena_backup::BUCKET_VARIABLE,
+                catena_backup::IDENTITY_VARIABLE,
             ]
             .contains(&name)
         });

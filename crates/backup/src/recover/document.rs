@@ -1,0 +1,78 @@
+//! Recovers one configuration document. It is published as a new version, so it passes the usual checks,
+//! and its history stays.
+
+use std::{path::Path, sync::Arc};
+
+use anyhow::{Context, Result};
+use catena_app::module::{Module, config_center, main_name};
+use catena_client::{Kv, request};
+use catena_member_cli::snapshot;
+use catena_registry::config::{Change, DocumentName, ExpectedVersion, Meta};
+use catena_terminal::print;
+use similar::TextDiff;
+
+use super::{RecoverOptions, command::NOT_APPLIED};
+
+pub(super) async fn recover(
+    options: &RecoverOptions,
+    snapshot: &Path,
+    given: &str,
+    origin: &str,
+    modules: &[&'static dyn Module],
+) -> Result<()> {
+    let (app, doc) = given
+        .split_once('/')
+        .context("--document takes APP/NAME, such as gateway/routes.yaml")?;
+    let name = DocumentName::new(
+        options.connection.namespace(),
+        main_name(modules, app).unwrap_or(app),
+        doc,
+    )?;
+    let [content_key, meta_key] = name.keys();
+    let saved = |key: &str| {
+        anyhow::Ok(
+            snapshot::keys(snapshot, key.as_bytes())?
+                .get(key.as_bytes())
+                .map(|pair| pair.value()),
+        )
+    };
+    let content =
+        saved(&content_key)?.with_context(|| format!("the backup has no document {name}"))?;
+    if options.show {
+        return catena_ctl::print_content(&content);
+    }
+    let address = options.connection.store()?;
+    let store = address.connect()?;
+    let present = store
+        .range(request::get(content_key))
+        .await
+        .context("cannot read the store")?;
+    let present = present.kvs.first().map(|pair| pair.value());
+    if present.as_ref() == Some(&content) {
+        print("there is nothing to change");
+        return Ok(());
+    }
+    let [old, new] = [&present.unwrap_or_default(), &content]
+        .map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    let difference = TextDiff::from_lines(&old, &new)
+        .unified_diff()
+        .header("the store", origin)
+        .to_string();
+    catena_ctl::print_content(difference.as_bytes())?;
+    if !options.apply {
+        print(NOT_APPLIED);
+        return Ok(());
+    }
+    let meta: Option<Meta> = saved(&meta_key)?.and_then(|json| serde_json::from_slice(&json).ok());
+    let change = Change {
+        content,
+        format: meta.map(|meta| meta.format),
+        author: std::env::var("USER").unwrap_or_default(),
+        comment: format!("from {origin}"),
+    };
+    let author = catena_ctl::verified_author(&store, &address.tls).await?;
+    let center = config_center(Arc::new(store), modules, None).acting_as(author);
+    let published = center.publish(&name, change, ExpectedVersion::Any).await?;
+    print(&format!("{name}: version {}", published.version));
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! `catena backup recover`: copies some keys, or one document, from a backup into a running store.
+
+mod command;
+mod document;
+mod keys;
+
+pub use command::{RecoverOptions, recover};
