@@ -1,10 +1,11 @@
 //! The whole system as real processes: a store, a gateway and the built-in services.
 //!
-//! The name of each test begins with its subject: [`cluster`], [`backup`], [`orders`], [`observe`],
+//! The name of each test begins with its subject: [`cluster`], [`backup`], [`chart`], [`orders`], [`observe`],
 //! [`console`], [`mesh`], [`regions`], [`scaling`], [`site`] or [`own_services`]. `tests/run system mesh::` runs one
 //! subject. The subjects share one program, so that the tests of one run while those of another wait.
 
 mod backup;
+mod chart;
 mod cluster;
 mod console;
 mod fixture;
@@ -87,6 +88,7 @@ fn main() -> ExitCode {
     }
     let mut suite = Suite::from_args();
     cluster::add(&mut suite);
+    chart::add(&mut suite);
     regions::add(&mut suite);
     own_services::add(&mut suite);
     orders::servers::add(&mut suite);

@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context, Result};
 use catena_member_cli::files::{PRIVATE, write_file};
 use catena_tls::{
+    Summary,
     issue::{self, KeyPair, Subject, Usage, Validity},
     read_key, read_roots,
 };
@@ -112,6 +113,24 @@ impl Authority {
     /// Returns a new certificate for the key in `folder`, in PEM format.
     pub fn certify(&self, holder: &Holder, folder: &Path, days: u32) -> Result<String> {
         let key = read_key_pair(&folder.join(holder.key_file()))?;
+        let certificate = self.sign(holder, &key, validity(days))?;
+        // A program also has the certificate of a client, which is checked.
+        if !matches!(holder, Holder::Server(_)) {
+            self.verifier
+                .verify_client_cert(&certificate.der[..].into(), &[], UnixTime::now())
+                .with_context(|| {
+                    format!("{CA_KEY} and {CA} are not the authority of one cluster")
+                })?;
+        }
+        Ok(catena_renewal::pem(&certificate))
+    }
+
+    pub(crate) fn sign(
+        &self,
+        holder: &Holder,
+        key: &KeyPair,
+        validity: Validity,
+    ) -> Result<Summary> {
         let (common_name, hosts, usages): (&str, _, &[_]) = match holder {
             Holder::Member(host) => (
                 MEMBER_NAME,
@@ -126,25 +145,13 @@ impl Authority {
             hosts,
             spiffe_id: None,
             usages,
-            validity: validity(days),
+            validity,
         };
-        let certificate = self.issuer.sign(subject, &key)?;
-        // A program also has the certificate of a client, which is checked.
-        if usages
-            .iter()
-            .any(|usage| matches!(usage, Usage::ClientAuth))
-        {
-            self.verifier
-                .verify_client_cert(certificate.der(), &[], UnixTime::now())
-                .with_context(|| {
-                    format!("{CA_KEY} and {CA} are not the authority of one cluster")
-                })?;
-        }
-        Ok(certificate.pem())
+        Summary::of(self.issuer.sign(subject, key)?.der()).context("cannot read a new certificate")
     }
 }
 
-fn read_key_pair(path: &Path) -> Result<KeyPair> {
+pub(crate) fn read_key_pair(path: &Path) -> Result<KeyPair> {
     KeyPair::try_from(&read_key(path)?)
         .with_context(|| format!("cannot use the key in {}", path.display()))
 }

@@ -3,17 +3,22 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Result, bail, ensure};
-use catena_member_cli::server::shell_quoted;
+use catena_member_cli::{
+    files::{PRIVATE, write_file},
+    server::shell_quoted,
+};
 
 use super::{
     authority::VALIDITY_DAYS,
     description::{Description, Orders},
-    directory::{ADMIN, Directory, ENV_FILE},
+    directory::{ADMIN, BACKUP_KEY, Directory, ENV_FILE},
     host::Host,
-    instructions, kubernetes,
+    instructions,
+    keys::{self, Owner},
+    kubernetes,
     machine::INSTALLED_AT,
     machines,
-    plan::{Plan, check_by_program},
+    plan::{Folder, Plan, check_by_program},
     program::Program,
     settings::Settings,
 };
@@ -97,6 +102,20 @@ pub enum ClusterCommand {
         #[command(flatten)]
         options: Options,
     },
+    /// Make the store refuse the key of a machine, a program or a client for good, and end its renewals
+    LockOut {
+        #[command(flatten)]
+        owner: Owner,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Give a machine, a program, a client or root a new key, and lock the old key out
+    Rekey {
+        #[command(flatten)]
+        owner: Owner,
+        #[command(flatten)]
+        options: Options,
+    },
     /// Write manifests for Kubernetes: the store, services, disruption budgets and autoscalers
     Kubernetes(kubernetes::Options),
 }
@@ -122,10 +141,17 @@ pub struct System {
     /// Serve clients of Nacos on ports 8848 and 9848
     #[arg(long)]
     nacos: bool,
+    /// Bucket that gets encrypted backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL
+    #[arg(long, value_name = "URL")]
+    backup_bucket: Option<String>,
+    /// Lifetime of the certificates of machines and programs, which renew themselves, such as 90d [default: --days]
+    #[arg(long, value_name = "TIME")]
+    certificate_lifetime: Option<String>,
 }
 
 impl System {
-    fn description(&self) -> Result<Description> {
+    /// `recipient` is the public key for backups.
+    fn description(&self, days: u32, recipient: Option<&str>) -> Result<Description> {
         let orders = match (&self.database, &self.orders_on) {
             (Some(url), _) => Orders::Database(url.clone()),
             (None, Some(host)) => Orders::On(host.parse()?),
@@ -142,7 +168,19 @@ impl System {
         if self.nacos {
             settings.set("nacos", true);
         }
-        Description::new(&hosts(&self.hosts)?, &orders, &settings, &[])
+        if let (Some(url), Some(recipient)) = (&self.backup_bucket, recipient) {
+            ensure!(
+                !catena_text::trim(url).is_empty(),
+                "--backup-bucket is empty"
+            );
+            settings.set("backup.bucket", url.as_str());
+            settings.set("backup.encrypt-to", recipient);
+        }
+        let lifetime = self
+            .certificate_lifetime
+            .clone()
+            .unwrap_or_else(|| format!("{days}d"));
+        Description::new(&hosts(&self.hosts)?, &orders, &settings, &[])?.unattended(&lifetime)
     }
 }
 
@@ -160,7 +198,7 @@ pub struct Options {
 /// Runs `catena cluster`.
 pub fn main(command: &ClusterCommand) -> Result<ExitCode> {
     let report = match command {
-        ClusterCommand::Init { system, options } => init(&system.description()?, options),
+        ClusterCommand::Init { system, options } => init(system, options),
         ClusterCommand::Update { force, options } => update(*force, options),
         ClusterCommand::Add { host, options } => machines::add(&host.parse()?, options),
         ClusterCommand::Remove { host, options } => machines::remove(&host.parse()?, options),
@@ -179,6 +217,8 @@ pub fn main(command: &ClusterCommand) -> Result<ExitCode> {
         ClusterCommand::Program { program, options } => add_program(program, options),
         ClusterCommand::Client { name, options } => client(name, options),
         ClusterCommand::Renew { options } => renew(options),
+        ClusterCommand::LockOut { owner, options } => keys::lock_out(owner, false, options),
+        ClusterCommand::Rekey { owner, options } => keys::lock_out(owner, true, options),
         ClusterCommand::Kubernetes(options) => kubernetes::write(options),
     };
     crate::print(&report?);
@@ -189,12 +229,21 @@ fn hosts(texts: &[String]) -> Result<Vec<Host>> {
     texts.iter().map(|host| host.parse()).collect()
 }
 
-fn init(description: &Description, Options { dir, days }: &Options) -> Result<String> {
+fn init(system: &System, Options { dir, days }: &Options) -> Result<String> {
+    let keys = system
+        .backup_bucket
+        .is_some()
+        .then(catena_backup::bucket::generate_identity);
+    let (identity, recipient) = keys.transpose()?.unzip();
+    let description = &system.description(*days, recipient.as_deref())?;
     let directory = Directory::create(dir, description, *days, check_by_program)?;
     let plan = Plan::new(&directory, description.clone(), directory.token()?)?;
     let admin = dir.join(ADMIN);
+    if let Some(identity) = identity {
+        write_file(&admin, BACKUP_KEY, &identity, PRIVATE)?;
+    }
     Ok(format!(
-        "created {}, with certificates for {days} days\n\n{}\n\n{}\n\n\
+        "created {}; the certificates of its machines renew themselves\n\n{}\n\n{}\n\n\
          Do not copy {}: it has the authority's key. To use the cluster as its administrator:\n  \
          . {}\n  catena status",
         dir.display(),
@@ -228,10 +277,20 @@ fn update(force: bool, Options { dir, days }: &Options) -> Result<String> {
     if !force {
         plan.check_orders_stay()?;
     }
-    Ok(match &plan.write(*days)?[..] {
-        [] => "no folder has changed".to_owned(),
-        changed => instructions::restart(changed),
-    })
+    // The machines need the future certificates of a new program.
+    let has_new_keys = plan.description.renewal_lifetime.is_some()
+        && plan.folders.iter().any(|folder| !folder.path.exists());
+    let changed = plan.write(*days)?;
+    let must_be_copied = |folder: &&Folder| {
+        (has_new_keys && folder.is_machine())
+            || changed.iter().any(|other| other.path == folder.path)
+    };
+    Ok(
+        match &Vec::from_iter(plan.folders.iter().filter(must_be_copied))[..] {
+            [] => "no folder has changed".to_owned(),
+            changed => instructions::restart(changed),
+        },
+    )
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -250,7 +309,7 @@ async fn add_program(program: &Program, Options { dir, days }: &Options) -> Resu
         .retain(|it| !it.is_machine() && it.path.ends_with(&folder));
     let store = directory.store(&plan.description.hosts)?.connect()?;
     catena_ctl::grant_to_certificate(&store, plan.description.namespace(), &program.name).await?;
-    plan.write(*days)?;
+    plan.write_and_announce(*days).await?;
     let warning = match program.uses_tls() {
         true => "",
         false => {

@@ -18,6 +18,8 @@ use super::{
 
 pub(crate) const DESCRIPTION_FILE: &str = "cluster.toml";
 
+const DAY_SECS: i64 = 24 * 60 * 60;
+
 const FORCE_NEW_CLUSTER: &str = "member.force-new-cluster";
 
 /// Where the order chain keeps its data.
@@ -38,6 +40,9 @@ pub(crate) struct Description {
     pub(crate) hosts: Vec<Host>,
     pub(crate) orders: Orders,
     pub(crate) hides_unused_services: bool,
+    pub(crate) heals: bool,
+    /// The lifetime of renewed certificates, in seconds; `None` without `auto-renew`.
+    pub(crate) renewal_lifetime: Option<i64>,
     pub(crate) programs: Vec<Program>,
     settings: Settings,
     machines: Vec<(Host, Settings)>,
@@ -53,6 +58,11 @@ struct File {
     orders_on: Option<Spanned<String>>,
     #[serde(default)]
     hide_unused_services: bool,
+    #[serde(default)]
+    auto_heal: bool,
+    #[serde(default)]
+    auto_renew: bool,
+    certificate_lifetime: Option<String>,
     #[serde(default)]
     settings: Settings,
     #[serde(default)]
@@ -98,6 +108,17 @@ hide-unused-services = true
         ))
     }
 
+    /// A new description whose members heal, and whose certificates are renewed with this lifetime.
+    pub(crate) fn unattended(&self, lifetime: &str) -> Result<Self> {
+        let next = "# The keys of catena.toml";
+        let keys = format!(
+            "# A member that has lost its data gets it from the others.\nauto-heal = true\n\n\
+             # Machines and programs get a new certificate after half of this lifetime.\nauto-renew = true\ncertificate-lifetime = {}\n\n{next}",
+            quoted(lifetime)
+        );
+        Self::parse(self.text.replacen(next, &keys, 1))
+    }
+
     pub(crate) fn parse(text: String) -> Result<Self> {
         let file: File = from_toml(&text)?;
         let hosts = file.hosts.get_ref().0.iter().map(|host| host.parse());
@@ -137,6 +158,11 @@ hide-unused-services = true
             settings: file.settings,
             programs: file.programs,
             hides_unused_services: file.hide_unused_services,
+            heals: file.auto_heal,
+            renewal_lifetime: renewal_lifetime(
+                file.auto_renew,
+                file.certificate_lifetime.as_deref(),
+            )?,
             orders,
             hosts,
             text,
@@ -185,10 +211,35 @@ hide-unused-services = true
         own.fold(self.settings.clone(), |all, (_, own)| all.with(own))
     }
 
+    /// The URL of the bucket for backups.
+    pub(crate) fn bucket(&self) -> Option<&str> {
+        self.settings.text("backup.bucket")
+    }
+
     /// The namespace of the services in the store.
     pub(crate) fn namespace(&self) -> &str {
         self.settings.text("namespace").unwrap_or("default")
     }
+}
+
+fn renewal_lifetime(is_on: bool, text: Option<&str>) -> Result<Option<i64>> {
+    ensure!(
+        is_on || text.is_none(),
+        "certificate-lifetime needs auto-renew = true"
+    );
+    let text = catena_text::trim(text.unwrap_or("365d"));
+    let secs = match text.strip_suffix(['d', 'D']) {
+        Some(days) => days
+            .parse::<u32>()
+            .ok()
+            .map(|days| i64::from(days) * DAY_SECS),
+        None => catena_text::duration(text)
+            .ok()
+            .map(|time| time.as_secs().cast_signed()),
+    };
+    let secs = secs.filter(|secs| (60..=3650 * DAY_SECS).contains(secs));
+    let secs = secs.context("certificate-lifetime must be from 1m to 3650d, such as 90d")?;
+    Ok(is_on.then_some(secs))
 }
 
 fn machine_table(host: &Host) -> String {

@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use catena_app::auth::AuthSettings;
+use catena_backup::{BUCKET_VARIABLE, IDENTITY_VARIABLE};
 use catena_member_cli::{
     files::{PRIVATE, write_file},
     remote_store::{RemoteStore, TlsFiles},
@@ -22,12 +23,13 @@ use super::{
     host::Host,
     machine::{AUTH_FILE, CLIENT_PORT},
     plan::{Check, Plan},
+    renewals,
 };
 use catena_ctl::AUTH_VARIABLE;
 
 pub(crate) const ADMIN: &str = "admin";
 const MACHINES: &str = "machines";
-const CLIENTS: &str = "clients";
+pub(crate) const CLIENTS: &str = "clients";
 pub(crate) const PROGRAMS: &str = "programs";
 
 /// The file with the administrator's variables.
@@ -37,13 +39,22 @@ pub(crate) const ENV_FILE: &str = "env";
 /// a machine without data can join the cluster, but not found another one.
 const TOKEN_FILE: &str = "initial-cluster-token";
 
+/// The private key for the backups in the bucket.
+pub(crate) const BACKUP_KEY: &str = "backup.key";
+
+/// A copy of the description, with which `admin` alone can bring the cluster back.
+const DESCRIPTION_COPY: &str = "cluster.toml.copy";
+
 /// The limit of a common name (RFC 5280).
 const CLIENT_NAME_BYTES_MAX: usize = 64;
+
+/// The subject of a certificate, and the folder with its files.
+pub(crate) type Keyholder = (Holder, PathBuf);
 
 /// The directory of a cluster. Only one process has it open at a time.
 pub(crate) struct Directory {
     pub(crate) path: PathBuf,
-    authority: Authority,
+    pub(crate) authority: Authority,
     _lock: File,
 }
 
@@ -94,6 +105,11 @@ impl Directory {
     pub(crate) fn description(&self) -> Result<Description> {
         let path = self.path.join(DESCRIPTION_FILE);
         let context = || format!("cannot use {}", path.display());
+        if path.symlink_metadata().is_err()
+            && let Ok(copy) = self.read(DESCRIPTION_COPY)
+        {
+            write_file(&self.path, DESCRIPTION_FILE, &copy, PRIVATE)?;
+        }
         if path.symlink_metadata().is_err() {
             let (description, token) = adopt(self)
                 .with_context(|| format!("cannot derive the missing {}", path.display()))?;
@@ -126,6 +142,7 @@ impl Directory {
         if old.ok().as_ref() != Some(&description.text) {
             write_file(&self.path, DESCRIPTION_FILE, &description.text, PRIVATE)?;
         }
+        write_file(&admin, DESCRIPTION_COPY, &description.text, PRIVATE)?;
         self.write_variables(description)
     }
 
@@ -143,7 +160,13 @@ impl Directory {
             let namespace = shell_quoted(description.namespace());
             text.push_str(&format!("export CATENA_NAMESPACE={namespace}\n"));
         }
-        replace_file(&admin, ENV_FILE, &text)
+        if let Some(url) = description.bucket() {
+            let (url, key) = (shell_quoted(url), shell_quoted(admin.join(BACKUP_KEY)));
+            text.push_str(&format!(
+                "export {BUCKET_VARIABLE}={url} {IDENTITY_VARIABLE}={key}\n"
+            ));
+        }
+        write_file(&admin, ENV_FILE, &text, PRIVATE)
     }
 
     pub(crate) fn machine_folder(&self, host: &Host) -> PathBuf {
@@ -160,11 +183,12 @@ impl Directory {
         entries(parent, Path::is_dir)?.iter().map(parse).collect()
     }
 
-    /// Moves the folder of a machine, if it has one, to `removed`. It is not deleted, because a
-    /// machine that runs in its folder has its data there.
+    /// Moves the folder of a machine, if it has one, to `removed`, and locks its key out. The folder is
+    /// not deleted, because a machine that runs in its folder has its data there.
     pub(crate) fn retire(&self, host: &Host) -> Result<()> {
         let (folder, parent) = (self.machine_folder(host), self.path.join("removed"));
         if folder.exists() {
+            renewals::lock_out(self, &[(Holder::Member(host.to_string()), folder.clone())])?;
             let name = format!("{}-{}", host.member_name(), catena_util::now_ms());
             let moved = fs::create_dir_all(&parent);
             let moved = moved.and_then(|()| fs::rename(&folder, parent.join(name)));
@@ -195,14 +219,32 @@ impl Directory {
         Ok(path)
     }
 
+    /// The machines that have folders.
+    pub(crate) fn machines(&self) -> Result<Vec<Keyholder>> {
+        let hosts = self.hosts_with_folders()?.into_iter();
+        Ok(hosts
+            .map(|host| (Holder::Member(host.to_string()), self.machine_folder(&host)))
+            .collect())
+    }
+
+    /// The clients and the servers of the programs that have folders.
+    pub(crate) fn programs(&self, description: &Description) -> Result<Vec<Keyholder>> {
+        let mut holders = Vec::new();
+        for program in &description.programs {
+            let folder = self.path.join(PROGRAMS).join(program.folder()?);
+            let own = program.holders(description.namespace())?.into_iter();
+            holders.extend(own.map(|holder| (holder, folder.clone())));
+        }
+        holders.retain(|(_, folder)| folder.exists());
+        Ok(holders)
+    }
+
     /// Replaces all certificates, and returns their paths. If a key cannot be used, nothing changes.
     ///
     /// The keys stay the same. So a machine needs only one new file, which is not a secret.
     pub(crate) fn renew(&self, days: u32) -> Result<Vec<PathBuf>> {
         let mut holders = vec![(root(), self.path.join(ADMIN))];
-        for host in self.hosts_with_folders()? {
-            holders.push((Holder::Member(host.to_string()), self.machine_folder(&host)));
-        }
+        holders.extend(self.machines()?);
         for name in entries(&self.path.join(CLIENTS), Path::is_dir)? {
             check_client_name(&name)?;
             holders.push((
@@ -211,13 +253,12 @@ impl Directory {
             ));
         }
         if self.path.join(PROGRAMS).exists() {
-            let description = self.description()?;
-            for program in &description.programs {
-                let folder = self.path.join(PROGRAMS).join(program.folder()?);
-                let own = program.holders(description.namespace())?.into_iter();
-                holders.extend(own.map(|holder| (holder, folder.clone())));
-            }
+            holders.extend(self.programs(&self.description()?)?);
         }
+        let locked_out = renewals::read(self)?.locked_out().clone();
+        holders.retain(|holder| {
+            !renewals::certificate(holder).is_ok_and(|own| locked_out.contains(&own.key_id))
+        });
         let mut certificates = Vec::new();
         for (holder, folder) in &holders {
             certificates.push(self.authority.certify(holder, folder, days)?);
@@ -243,7 +284,7 @@ impl Directory {
     }
 }
 
-fn root() -> Holder {
+pub(crate) fn root() -> Holder {
     Holder::Client(ROOT.to_owned())
 }
 
@@ -252,7 +293,7 @@ pub(crate) fn endpoints(hosts: &[Host]) -> String {
     urls.join(",")
 }
 
-fn check_client_name(name: &str) -> Result<()> {
+pub(crate) fn check_client_name(name: &str) -> Result<()> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-~".contains(c);
     ensure!(
         name.starts_with(|c: char| c.is_ascii_alphanumeric())

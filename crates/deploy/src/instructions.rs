@@ -95,5 +95,8 @@ pub(crate) fn risks(description: &Description) -> String {
     if !settings.any(|it| receivers.iter().any(|name| it.get(name).is_some())) {
         lines.push("Alerts reach nobody without --webhook or --alertmanager; `catena status` and the console show them.".to_owned());
     }
+    if description.bucket().is_none() {
+        lines.push("All backups are on these machines. With --backup-bucket, they survive the loss of all.".to_owned());
+    }
     lines.join("\n")
 }

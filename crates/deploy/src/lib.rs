@@ -22,12 +22,14 @@ mod files;
 mod generated;
 mod host;
 mod instructions;
+mod keys;
 mod kubernetes;
 mod machine;
 mod machines;
 mod members;
 mod plan;
 mod program;
+mod renewals;
 mod settings;
 #[cfg(test)]
 mod tests;

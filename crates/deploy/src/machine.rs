@@ -7,6 +7,7 @@ use super::{
     authority::{CA, Holder, MEMBER_NAME},
     description::{Description, Orders},
     host::Host,
+    renewals::RENEWALS_FILE,
     settings::{Settings, port_of},
 };
 use crate::modules;
@@ -79,6 +80,13 @@ pub(crate) fn settings(
     all.set("tls-cert", holder.certificate_file());
     all.set("tls-key", holder.key_file());
     all.set("services-ca", CA);
+    if description.heals {
+        all.set("member.auto-heal", true);
+        all.set("member.auto-heal-marker", ".state/founded");
+    }
+    if description.renewal_lifetime.is_some() {
+        all.set("member.renewals-file", RENEWALS_FILE);
+    }
 
     let services = services(description, host, overrides)?;
     let port = |service: &str| {

@@ -39,7 +39,7 @@ pub(crate) async fn add(host: &Host, Options { dir, days }: &Options) -> Result<
     plan.check_orders_stay()?;
     plan.check_settings(check_by_program)?;
     members::add(&directory.store(&without(&hosts, host))?, host).await?;
-    let steps = steps(&plan.write(*days)?, Some(host));
+    let steps = steps(&plan.write_and_announce(*days).await?, Some(host));
     Ok(format!(
         "added {host} to the cluster; it counts towards the quorum when it has started and caught up\n\n{steps}"
     ))
@@ -63,7 +63,7 @@ pub(crate) async fn remove(host: &Host, Options { dir, days }: &Options) -> Resu
         "removed {host} from the cluster\n\nIf the machine still exists, run there:\n  \
          systemctl disable --now catena-member && rm -r /etc/catena-member\n\
          Its data and its backups are in {STATE_DIR}.\n\n{}",
-        steps(&plan.write(*days)?, None)
+        steps(&plan.write_and_announce(*days).await?, None)
     ))
 }
 
@@ -91,7 +91,7 @@ pub(crate) async fn replace(old: &Host, new: &Host, options: &Options) -> Result
     let added = members::add(&store, new).await;
     added.with_context(|| format!("{old} is removed; to continue, run the command again"))?;
     directory.retire(old)?;
-    let changed = plan.write(options.days)?;
+    let changed = plan.write_and_announce(options.days).await?;
     let mut report = match old == new {
         true => format!(
             "{old} will rejoin with an empty store\n\n\

@@ -12,11 +12,12 @@ use anyhow::{Context, Result, ensure};
 use super::{
     authority::{CA, Holder},
     description::{DESCRIPTION_FILE, Description, from_toml},
-    directory::{ADMIN, Directory, PROGRAMS, endpoints},
+    directory::{ADMIN, Directory, Keyholder, PROGRAMS, endpoints},
     files::{create_folder, entries, replace_file},
     generated::{self, Files},
     host::Host,
     machine::{self, AUTH_FILE, SETTINGS_FILE, UNIT, UNIT_FILE},
+    renewals::{self, RENEWALS_FILE},
     settings::Settings,
 };
 
@@ -38,6 +39,13 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
+    pub(crate) fn keyholders(&self) -> Vec<Keyholder> {
+        self.holders
+            .iter()
+            .map(|holder| (holder.clone(), self.path.clone()))
+            .collect()
+    }
+
     pub(crate) fn is_machine(&self) -> bool {
         self.files.contains_key(SETTINGS_FILE)
     }
@@ -106,7 +114,11 @@ impl<'a> Plan<'a> {
                 host: program.host()?,
                 unit: program.system_name(),
                 holders: program.holders(namespace)?,
-                files: program.files(&endpoints, namespace)?,
+                files: program.files(
+                    &endpoints,
+                    namespace,
+                    description.renewal_lifetime.is_some(),
+                )?,
             });
         }
         Ok(Self {
@@ -210,6 +222,16 @@ impl<'a> Plan<'a> {
             }
             changed.push(folder);
         }
+        renewals::write(self.directory, &self.description)?;
+        Ok(changed)
+    }
+
+    /// Like [`write`](Self::write), and tells the running machines about new and retired keys.
+    pub(crate) async fn write_and_announce(&self, days: u32) -> Result<Vec<&Folder>> {
+        let new = self.folders.iter().filter(|folder| !folder.path.exists());
+        let new = Vec::from_iter(new.flat_map(Folder::keyholders));
+        let changed = self.write(days)?;
+        renewals::announce(self.directory, &self.description, &new).await;
         Ok(changed)
     }
 
@@ -231,6 +253,7 @@ fn shared_files(directory: &Directory) -> Result<Files> {
     let own = [
         SETTINGS_FILE,
         CA,
+        RENEWALS_FILE,
         member.certificate_file(),
         member.key_file(),
     ];

@@ -110,7 +110,7 @@ impl Program {
     }
 
     /// Its variables and its unit.
-    pub(crate) fn files(&self, endpoints: &str, namespace: &str) -> Result<Files> {
+    pub(crate) fn files(&self, endpoints: &str, namespace: &str, renews: bool) -> Result<Files> {
         let (name, system) = (&self.name, self.system_name());
         let [client, server] = [Holder::Client(String::new()), Holder::Server(String::new())];
         let paths = [
@@ -131,6 +131,12 @@ impl Program {
         );
         let mut words = vec![name.clone(), format!("--url={}", self.endpoint()?)];
         words.extend(self.health.iter().map(|check| format!("--health={check}")));
+        if renews {
+            words.extend(
+                [client, server]
+                    .map(|holder| format!("--renew=/etc/{system}/{}", holder.certificate_file())),
+            );
+        }
         words.push("--".to_owned());
         words.extend(self.command.iter().cloned());
         let words = Vec::from_iter(words.iter().map(|word| unit_word(word))).join(" ");

@@ -7,10 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use catena_renewal::{Renewals, is_renewal_of, now};
+
 use super::{
     description::{Description, Orders},
     directory::Directory,
     host::Host,
+    renewals,
     settings::Settings,
 };
 
@@ -153,4 +156,38 @@ fn renewal_with_an_unusable_key_changes_nothing() {
         assert!(error.contains(cause), "{error}");
     }
     assert_eq!(files(dir.path()), before);
+}
+
+/// M9.
+#[test]
+fn only_other_machines_can_renew_a_certificate_and_for_thirty_years() {
+    const DAY: i64 = 24 * 60 * 60;
+    let dir = tempfile::tempdir().unwrap();
+    let hosts = ["a", "b"].map(|host| host.parse().unwrap());
+    let description = Description::new(&hosts, &Orders::None, &Settings::default(), &[]).unwrap();
+    let directory = Directory::create(
+        &dir.path().join("new"),
+        &description.unattended("365d").unwrap(),
+        365,
+        |_| Ok(()),
+    )
+    .unwrap();
+    let machines = directory.machines().unwrap();
+    let [own, mut other] =
+        [0, 1].map(|index| Renewals::read(&machines[index].1.join("renewals")).unwrap());
+    let mut held = renewals::certificate(&machines[0]).unwrap();
+    for time in (0..30 * 365).map(|day| now() + day * DAY) {
+        assert!(own.due(time).all(|due| due.key_id != held.key_id));
+        if let Some(due) = other.due(time).find(|due| is_renewal_of(due, &held, time)) {
+            held = due.clone();
+        }
+        assert!(
+            held.validity.start <= time - DAY
+                && (181..=365).contains(&((held.validity.end - time) / DAY))
+        );
+    }
+    let restored = other.clone();
+    other.lock_out(held.key_id);
+    other.merge(restored);
+    assert_eq!(other.due(now()).count(), 0);
 }

@@ -7,7 +7,7 @@ use framework::ToolOutput;
 
 use super::{
     faults::AS_REPORTS,
-    site::{CURL, Site, blocks},
+    site::{CURL, Site, blocks, blocks_of},
 };
 
 /// The ports of the machine 10.0.0.3, which has the orders.
@@ -15,7 +15,9 @@ const PORTS: [u16; 12] = [
     2379, 2380, 2390, 2391, 2392, 2393, 2394, 4318, 8080, 9000, 50051, 50061,
 ];
 
-const WITH_TOKEN: &str =
+const CERTIFICATES_PAGE: &str = include_str!("../../../docs/certificates.md");
+
+pub(super) const WITH_TOKEN: &str =
     r#"-H "authorization: Bearer $(catena ctl auth token test --scope admin)""#;
 
 pub(super) async fn check(site: &Site) -> Result<()> {
@@ -27,7 +29,57 @@ pub(super) async fn check(site: &Site) -> Result<()> {
     super::audit::check(site).await?;
     program_is_called_only_through_gateways(site).await?;
     renewed_certificate_is_served(site).await?;
+    keys_are_replaced(site).await?;
     machine_joins_and_leaves(site).await
+}
+
+/// M9.
+async fn keys_are_replaced(site: &Site) -> Result<()> {
+    site.succeeds("cp -r catena-cluster stolen").await?;
+    site.succeeds(&format!(
+        "({AS_REPORTS} watch /reports/open --rev 1) >watched 2>&1 &"
+    ))
+    .await?;
+    site.prints("cat watched", "yes").await?;
+    for owner in ["client reports", "root", "machine 10.0.0.2", "program shop"] {
+        let is_everywhere = |out: &ToolOutput| out.code == 0 && !out.stdout.contains("NOT YET");
+        let steps = site
+            .repeat(&format!("catena cluster rekey {owner}"), is_everywhere)
+            .await?;
+        if owner.starts_with("machine") {
+            site.prints(
+                "catena cluster lock-out machine 10.0.0.1",
+                "no answer from 10.0.0.2",
+            )
+            .await?;
+        }
+        if let Some((_, commands)) = steps.split_once("other:\n") {
+            site.succeeds(commands).await?;
+        }
+    }
+    site.succeeds(&format!("{AS_REPORTS} put /reports/open hidden"))
+        .await?;
+    for (files, port) in [
+        ("admin/client", 2379),
+        ("clients/reports/client", 2379),
+        ("programs/shop/10.0.0.2/client", 2379),
+        ("machines/10.0.0.2/member", 2380),
+    ] {
+        let call = format!(
+            "{CURL} --cert stolen/{files}.pem --key stolen/{files}.key https://10.0.0.3:{port}/version"
+        );
+        site.repeat(&call, is_refused_by_tls).await?;
+    }
+    site.prints(
+        &format!("{CURL} {WITH_TOKEN} https://10.0.0.2:8080/shop"),
+        "open",
+    )
+    .await?;
+    ensure!(
+        !site.succeeds("cat watched").await?.contains("hidden"),
+        "an open connection has outlived its lock-out"
+    );
+    Ok(())
 }
 
 /// Whether curl has connected, and has failed in or right after the handshake.
@@ -96,7 +148,7 @@ async fn rights_are_limited(site: &Site) -> Result<()> {
     Ok(())
 }
 
-async fn program_is_called_only_through_gateways(site: &Site) -> Result<()> {
+pub(super) async fn program_is_called_only_through_gateways(site: &Site) -> Result<()> {
     fs::create_dir(site.path("10.0.0.2/opt"))?;
     fs::write(
         site.path("10.0.0.2/opt/shop.py"),
@@ -127,7 +179,8 @@ async fn program_is_called_only_through_gateways(site: &Site) -> Result<()> {
 async fn renewed_certificate_is_served(site: &Site) -> Result<()> {
     let file = site.path("10.0.0.3/etc/catena-member/member.pem");
     let old = fs::read_to_string(&file)?;
-    site.follow("Renewing the certificates").await?;
+    site.run_block(blocks_of(CERTIFICATES_PAGE, "Renewing by hand")?[0])
+        .await?;
     let new = fs::read_to_string(&file)?;
     ensure!(new != old, "the certificate is the same");
     let own = "10.0.0.1/etc/catena-member/member";

@@ -7,6 +7,7 @@ mod faults;
 mod guards;
 mod own_site;
 mod site;
+mod unattended;
 
 use std::{env, thread, time::Duration};
 
@@ -19,6 +20,10 @@ use crate::TIME_LIMIT;
 pub(crate) fn add(suite: &mut Suite) {
     let mut add =
         |name: &str, test: fn() -> Result<()>| suite.add(format!("cluster::{name}"), test);
+    add("looks_after_itself", || {
+        framework::programs::seaweedfs()?;
+        run_without_cluster(Orders::Sqlite, unattended::check)
+    });
     add("survives_its_faults_with_sqlite", || {
         run(Orders::Sqlite, faults::survive)
     });

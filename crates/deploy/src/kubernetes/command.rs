@@ -126,8 +126,9 @@ pub(crate) fn write(options: &Options) -> Result<String> {
     let replicas = format!("  replicas: {}", options.members);
     ensure!(
         catena_text::read_file(dir.join(STORE_FILE))
-            .map_or(true, |text| text.lines().any(|line| line == replicas)),
-        "the store in {} has another number of members, which cannot change: give the same --members, or use another --dir",
+            .map_or(true, |text| text.contains("--stateful-set=")
+                || text.lines().any(|line| line == replicas)),
+        "the store in {} is of a release whose number of members cannot change: first upgrade it with the same --members",
         dir.display()
     );
     let secrets = keep_secrets(dir, namespace)?;

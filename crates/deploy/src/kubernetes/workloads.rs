@@ -1,6 +1,7 @@
 //! The store and the services: their pods, addresses, disruption budgets and network policies.
 
 use catena_app::module::{Module, Placement};
+use catena_backup::BUCKET_VARIABLE;
 use catena_scaler::{Metric, Policies};
 use serde_json::json;
 
@@ -8,6 +9,9 @@ use serde_json::json;
 pub(super) const PORT: u16 = 8080;
 
 const STORE: &str = "catena-store";
+
+/// The optional Secret with the settings of the bucket.
+const BACKUPS: &str = "catena-backups";
 
 const PROGRAM: &str = "/usr/local/bin/catena";
 
@@ -44,6 +48,10 @@ struct Workload<'a> {
     variables: Vec<String>,
     volumes: Vec<(&'a str, String)>,
     init: Option<String>,
+    /// A volume that only the init container mounts.
+    init_volume: Option<String>,
+    /// Whether it uses the service account with its name.
+    has_account: bool,
     annotations: String,
     lifecycle: &'a str,
     /// Whether its Service also has the pods that are not ready.
@@ -98,10 +106,8 @@ impl Cluster<'_> {
                 "--initial-advertise-peer-urls={}",
                 self.member_url("$(POD)", 2380)
             ),
-            format!(
-                "--initial-cluster={}",
-                self.each_member(|pod| format!("{pod}={}", self.member_url(pod, 2380)))
-            ),
+            "--auto-heal".to_owned(),
+            format!("--stateful-set={STORE}"),
             format!("--initial-cluster-token={STORE}.{}", self.namespace),
             "--auto-compaction-retention=1h".to_owned(),
             "--auto-defrag".to_owned(),
@@ -110,6 +116,11 @@ impl Cluster<'_> {
             name: STORE,
             replicas: Some(self.members.into()),
             storage: Some("8Gi"),
+            init: Some(self.restore_container(&args[1..])),
+            init_volume: Some(format!(
+                "{{name: backups, secret: {{secretName: {BACKUPS}, optional: true}}}}"
+            )),
+            has_account: true,
             args,
             ports: &[2379, 2380],
             health: ("/livez", "HTTP"),
@@ -117,6 +128,9 @@ impl Cluster<'_> {
             ..Workload::default()
         });
         let namespace = self.namespace;
+        let account = include_str!("../../../../cluster/chart/templates/account.yaml")
+            .replace("{{ .Release.Name }}", STORE)
+            .replace("{{ .Release.Namespace }}", namespace);
         format!(
             "# The store has no passwords, so only pods of this namespace may reach it.
 apiVersion: networking.k8s.io/v1
@@ -127,7 +141,29 @@ spec:
     matchLabels: {{app.kubernetes.io/name: {STORE}}}
   ingress:
     - from: [podSelector: {{}}]
-{store}"
+{account}{store}"
+        )
+    }
+
+    fn restore_container(&self, flags: &[String]) -> String {
+        let command = [
+            PROGRAM,
+            "backup",
+            "restore-pod",
+            "--identity=/etc/catena/backups/identity",
+            "--",
+        ];
+        let (image, command, flags) = (json!(self.image), json!(command), json!(flags));
+        format!(
+            "name: restore
+          image: {image}
+          command: {command}
+          args: {flags}
+          env:
+            - {{name: POD, valueFrom: {{fieldRef: {{fieldPath: metadata.name}}}}}}
+            - {{name: {BUCKET_VARIABLE}, valueFrom: {{secretKeyRef: {{name: {BACKUPS}, key: backup-bucket, optional: true}}}}}}
+          volumeMounts: [{{name: data, mountPath: /data}}, {{name: backups, mountPath: /etc/catena/backups}}]
+          {CONTAINER_SECURITY}"
         )
     }
 
@@ -205,6 +241,10 @@ data:
             "backup" => {
                 add(&["--backup-dir=/data/backups"]);
                 (workload.replicas, workload.storage) = (Some(2), Some("16Gi"));
+                let settings = ["backup-bucket", "backup-bucket-keep", "backup-encrypt-to"];
+                workload
+                    .variables
+                    .extend(settings.map(|key| from_secret(BACKUPS, key, true)));
             }
             "scaler" => {
                 add(&[
@@ -404,8 +444,14 @@ spec:
         let mounts = list(12, &mut mounts.chain(data));
         let volumes = list(
             8,
-            &mut volumes().map(|(name, source)| format!("{{name: {name}, {source}}}")),
+            &mut volumes()
+                .map(|(name, source)| format!("{{name: {name}, {source}}}"))
+                .chain(workload.init_volume.clone()),
         );
+        let account = match workload.has_account {
+            true => format!("serviceAccountName: {}", workload.name),
+            false => "automountServiceAccountToken: false".to_owned(),
+        };
         let lifecycle = workload.lifecycle;
         let init = list(8, &mut workload.init.iter().cloned());
         let ((live, scheme), port) = (workload.health, workload.ports[0]);
@@ -421,7 +467,7 @@ spec:
         format!(
             "      # The variables for Services would begin with CATENA_, as settings do.
       enableServiceLinks: false
-      automountServiceAccountToken: false
+      {account}
       terminationGracePeriodSeconds: 60
       securityContext: {{runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {{type: RuntimeDefault}}}}
       topologySpreadConstraints:

@@ -1,0 +1,42 @@
+//! Kubernetes, its clients and a server with the API of S3, from conda-forge.
+
+use std::{path::PathBuf, process::Command};
+
+use super::{MissingProgram, install_once, run_install_command};
+
+/// The version that [`kubernetes`] installs.
+pub const KUBERNETES_VERSION: &str = "1.34.3";
+
+/// The folder with kube-apiserver, kube-controller-manager and kubeadm.
+pub fn kubernetes() -> Result<PathBuf, MissingProgram> {
+    install(
+        "kubernetes",
+        &format!("kubernetes-server={KUBERNETES_VERSION}"),
+    )
+}
+
+/// The folder with helm and kubectl.
+pub fn helm() -> Result<PathBuf, MissingProgram> {
+    install(
+        "helm",
+        &format!("kubernetes-helm=4.2.0 kubernetes-client={KUBERNETES_VERSION}"),
+    )
+}
+
+/// The folder with `weed`.
+pub fn seaweedfs() -> Result<PathBuf, MissingProgram> {
+    install("seaweedfs", "seaweedfs=4.18")
+}
+
+fn install(name: &'static str, packages: &str) -> Result<PathBuf, MissingProgram> {
+    let installed = install_once(name, packages.as_bytes(), |dir| {
+        let mut micromamba = Command::new("micromamba");
+        micromamba
+            .args(["create", "--yes", "--channel", "conda-forge", "--prefix"])
+            .arg(dir.join("env"))
+            .args(packages.split(' '));
+        run_install_command(micromamba, "micromamba")
+    });
+    let dir = installed.map_err(|error| MissingProgram::new(name, error))?;
+    Ok(dir.join("env/bin"))
+}

@@ -1,0 +1,206 @@
+//! A cluster under load renews its certificates, heals and reclaims space by itself. It then comes back
+//! from the bucket and `admin/`.
+
+use anyhow::{Result, ensure};
+use framework::{ToolOutput, programs, root};
+
+use super::{
+    guards::{WITH_TOKEN, program_is_called_only_through_gateways},
+    site::{CURL, Site, blocks},
+};
+use crate::network::CLIENT;
+
+const SETTINGS: &str = "interval = '20s'\nbucket-keep = 2\nreserve = 0\n[settings.member]\nquota-backend-bytes = 16777216";
+
+/// Writes keys until the file `stop` exists, and lists those that were acknowledged.
+const LOAD: &str = "(n=0; until [ -e stop ]; do n=$((n + 1)); catena etcdctl put /load/$n x && echo /load/$n >>acknowledged; sleep 0.3; done; \
+    touch stopped) >/dev/null 2>&1 &";
+
+const AS_THIEF: &str =
+    "ETCDCTL_CERT=stolen/client.pem ETCDCTL_KEY=stolen/client.key catena etcdctl endpoint status";
+
+/// M8, M9.
+pub(super) async fn check(site: &Site) -> Result<()> {
+    create(site).await?;
+    site.succeeds(LOAD).await?;
+    program_is_called_only_through_gateways(site).await?;
+    site.succeeds(
+        "catena cluster client reports --days 1 && cp -r catena-cluster/clients/reports stolen",
+    )
+    .await?;
+    site.succeeds("catena etcdctl user add reports --no-password")
+        .await?;
+    site.succeeds(&format!(
+        "catena etcdctl user grant-role reports root; {AS_THIEF}"
+    ))
+    .await?;
+    site.notified("firing", &["client reports"]).await?;
+    for host in ["10.0.0.1", "10.0.0.2", "10.0.0.3"] {
+        site.succeeds(&format!("ssh root@{host} 'systemctl kill catena-member; rm -r /var/lib/catena-member; systemctl enable catena-member'")).await?;
+        site.notified("firing", &[&format!("{host} data"), "has replaced itself"])
+            .await?;
+        site.succeeds("catena etcdctl endpoint health").await?;
+    }
+    // Half as much again as the quota.
+    for _ in 0..60 {
+        site.succeeds(
+            "head -c 400000 /dev/zero | tr '\\0' x | catena etcdctl put churn; sleep 0.2",
+        )
+        .await?;
+    }
+    failed_upload_alerts_and_deletes_nothing(site).await?;
+    site.succeeds("for log in *.catena-member.log; do test $(grep -c 'renewed a certificate' $log) -ge 3; done").await?;
+    site.succeeds("test $(grep -c 'will restart' 10.0.0.2.catena-shop.log) -ge 3")
+        .await?;
+    site.prints(
+        &format!("{CURL} {WITH_TOKEN} https://10.0.0.1:8080/shop"),
+        "open",
+    )
+    .await?;
+    site.succeeds("touch stop; test -e stopped").await?;
+    no_write_is_lost(site).await?;
+    parts_are_recovered(site).await?;
+    comes_back_from_the_bucket(site).await
+}
+
+async fn create(site: &Site) -> Result<()> {
+    let (weed, script) = (
+        programs::seaweedfs()?,
+        root().join("tests/system/cluster/start-s3"),
+    );
+    site.run(&format!(
+        "PATH={}:$PATH {} {CLIENT} s3",
+        weed.display(),
+        script.display()
+    ))?
+    .ok()?;
+    let flags = format!(
+        "--certificate-lifetime 2m --backup-bucket 's3://key:se/cret@backups/shop?endpoint=http://{CLIENT}:8333'"
+    );
+    let commands = blocks("Creating the cluster")?[0].replace("--orders-on 10.0.0.3", &flags);
+    let (init, start) = commands.split_once('\n').unwrap_or_default();
+    site.succeeds(init).await?;
+    let path = site.path("catena-cluster/cluster.toml");
+    let text = std::fs::read_to_string(&path)?;
+    std::fs::write(
+        path,
+        text.replace(
+            "[settings.collector]",
+            &format!("{SETTINGS}\n[settings.collector]"),
+        ),
+    )?;
+    site.run("catena cluster update")?.ok()?;
+    site.run_block(start).await?;
+    site.prints("catena etcdctl auth status", "Status: true")
+        .await
+        .map(drop)
+}
+
+async fn failed_upload_alerts_and_deletes_nothing(site: &Site) -> Result<()> {
+    let has_two = |out: &ToolOutput| out.stdout.matches(".tar.gz.age").count() == 2;
+    site.repeat("catena backup ls", has_two).await?;
+    let rule = "INPUT -i eth0 -p tcp --dport 8333 -j REJECT --reject-with tcp-reset";
+    site.succeeds(&format!("iptables -w -I {rule}")).await?;
+    site.notified("firing", &["\"backup\"", "s3://backups/shop/"])
+        .await?;
+    ensure!(
+        site.succeeds("catena backup ls")
+            .await?
+            .matches(".age")
+            .count()
+            >= 2
+    );
+    site.prints("catena backup verify bucket:latest", "is verified")
+        .await?;
+    site.prints(
+        "catena backup verify bucket:latest --identity=",
+        "is encrypted",
+    )
+    .await?;
+    site.prints(
+        &format!(
+            "{}/tests/system/cluster/curl-s3 {CLIENT}:8333/backups/shop/README",
+            root().display()
+        ),
+        "not a backup",
+    )
+    .await?;
+    ensure!(
+        site.run("grep se/cret *.log")?.code == 1,
+        "a log has the secret"
+    );
+    site.succeeds(&format!("iptables -w -D {rule}"))
+        .await
+        .map(drop)
+}
+
+async fn no_write_is_lost(site: &Site) -> Result<()> {
+    let stored = site
+        .succeeds("catena etcdctl get /load/ --prefix --keys-only")
+        .await?;
+    let acknowledged = site.succeeds("cat acknowledged").await?;
+    let lost = Vec::from_iter(
+        acknowledged
+            .lines()
+            .filter(|key| stored.lines().all(|other| other != *key)),
+    );
+    ensure!(lost.is_empty(), "{lost:?}");
+    Ok(())
+}
+
+async fn parts_are_recovered(site: &Site) -> Result<()> {
+    site.succeeds("catena etcdctl put /load/end x").await?;
+    site.succeeds("catena backup recover bucket:latest --prefix /load/end --show")
+        .await?;
+    site.succeeds("catena backup fetch bucket:latest part.tar.gz")
+        .await?;
+    site.succeeds("catena etcdctl del /load/ --prefix; catena etcdctl put /load/new y; catena etcdctl put churn y").await?;
+    let recover = "catena backup recover part.tar.gz";
+    for flags in ["", "--apply"] {
+        site.prints(
+            &format!("{recover} --prefix /load/ {flags}"),
+            "create  /load/end",
+        )
+        .await?;
+    }
+    no_write_is_lost(site).await?;
+    site.prints(
+        "catena etcdctl get /load/new; catena etcdctl get churn",
+        "y\nchurn\ny\n",
+    )
+    .await?;
+    site.succeeds("catena ctl config rm gateway shop.yaml")
+        .await?;
+    site.prints(
+        &format!("{recover} --document gateway/shop.yaml --apply"),
+        "+gateway:",
+    )
+    .await?;
+    site.prints(
+        "catena ctl config history gateway shop.yaml",
+        "from the backup of",
+    )
+    .await
+    .map(drop)
+}
+
+async fn comes_back_from_the_bucket(site: &Site) -> Result<()> {
+    site.succeeds("catena etcdctl put last x").await?;
+    site.succeeds("catena backup recover bucket:latest --prefix last --show")
+        .await?;
+    // The backup is older than this lock-out.
+    site.succeeds("iptables -w -I INPUT -i eth0 -p tcp --dport 8333 -j REJECT; catena cluster lock-out client reports").await?;
+    site.succeeds("ssh root@10.0.0.2 systemctl disable catena-shop")
+        .await?;
+    site.succeeds(
+        "for n in 1 2 3; do ssh root@10.0.0.$n systemctl kill catena-member; rm -r 10.0.0.$n; done",
+    )
+    .await?;
+    site.succeeds("cd catena-cluster; rm -r cluster.toml machines programs clients")
+        .await?;
+    site.run_block(blocks("Restoring a backup")?[1]).await?;
+    site.follow("Restoring a backup").await?;
+    no_write_is_lost(site).await?;
+    site.succeeds("catena etcdctl endpoint status").await?;
+    site.run(AS_THIEF)?.err().map(drop)
+}
