@@ -2,9 +2,10 @@
 image: ""
 imagePullSecrets: []
 
-# The number of members. It can change at any time; 0 stops the store, and keeps its members.
+# The number of members. It can change while the store runs. 0 stops the store, and keeps its members.
 replicas: 3
 
+# Kubernetes cannot change these later. To enlarge a volume, edit its PersistentVolumeClaim.
 storage:
   size: 8Gi
   # Empty for the default class.

@@ -308,7 +308,11 @@ fn directory_of_0_4_0_keeps_its_settings_and_keys() {
 #[test]
 fn directory_of_0_3_0_keeps_its_settings() {
     let (cluster, _) = Cluster::init("");
-    for file in ["cluster.toml", "admin/initial-cluster-token"] {
+    for file in [
+        "cluster.toml",
+        "admin/cluster.toml.copy",
+        "admin/initial-cluster-token",
+    ] {
         fs::remove_file(cluster.path(file)).unwrap();
     }
     fs::remove_dir_all(cluster.path("machines/db.example")).unwrap();

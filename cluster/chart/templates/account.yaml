@@ -1,8 +1,8 @@
 ---
-# The members note in its annotations that their cluster exists, and find requests for a restore there.
+# The members note in its annotations that their cluster exists, and find requests for a restore there. It lasts as long as the volumes.
 apiVersion: v1
 kind: ConfigMap
-metadata: {name: '{{ .Release.Name }}', namespace: '{{ .Release.Namespace }}'}
+metadata: {name: '{{ .Release.Name }}', namespace: '{{ .Release.Namespace }}', annotations: {helm.sh/resource-policy: keep}}
 ---
 apiVersion: v1
 kind: ServiceAccount

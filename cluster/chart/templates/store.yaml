@@ -5,6 +5,9 @@
 {{- if ne (contains "--listen-peer-urls=https:" (toJson .spec)) $.Values.tls.enabled }}
 {{- fail "tls.enabled cannot change, because the members know each other by their URLs: restore a backup in a new release" }}
 {{- end }}
+{{- if and (contains "--root-password-file" (toJson .spec)) (not $.Values.auth.enabled) }}
+{{- fail "auth.enabled cannot be turned off: authentication would stay on in the store, and the backups would lose their password" }}
+{{- end }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet

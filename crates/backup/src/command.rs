@@ -45,7 +45,7 @@ const SERVICE_WAIT: Duration = Duration::from_secs(6);
 /// The pause between two lines about the progress.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(2);
 
-const NO_STORE: &str = "cannot read the store, which needs a quorum; the scheduled backups are in --backup-dir on each machine";
+const NO_STORE: &str = "cannot read the store, which needs a quorum and the credentials of root; the scheduled backups are in --backup-dir on each machine";
 
 /// How a command reaches the store and the backup services.
 #[derive(clap::Args, Debug)]
@@ -164,8 +164,6 @@ pub async fn upload(options: &UploadOptions, modules: &[&'static dyn Module]) ->
     let work = work_folder(&std::env::temp_dir())?;
     until_interrupted(async {
         let (app, store) = options.connection.open()?;
-        // The secret names the folder in the bucket, so already the first backup must have it.
-        crate::service::key(&app).value().await?;
         let (manifest, path) = save_in(work.path(), &app, store, modules).await?;
         let file = file_name(manifest.created_ms, manifest.missing.is_empty());
         let name = destination.store(&app, &path, &file, work.path()).await?;

@@ -299,9 +299,13 @@ async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
             .await
     };
     both_kinds_are_saved().await?;
-    // After a restart, the service gets no lease.
+    // After a restart, the service gets no lease. With this quota, the member cannot clear its alarm.
     running.terminate().await?;
-    let _running = machine.start()?;
+    let mut smaller = machine.clone();
+    smaller
+        .args
+        .push("--quota-backend-bytes=1000000".to_owned());
+    let _running = smaller.start()?;
     machine
         .wait_for("etcdctl lease list", "found 0 leases")
         .await?;

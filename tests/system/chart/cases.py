@@ -34,9 +34,9 @@ def heal_and_scale(name, counts):
         wait_for_members(name, count)
 
 
-def restore(name, backup):
+def restore(name, backup, count=3):
     shell(f"kubectl annotate --overwrite configmap {name} catena/restore={backup} && kubectl delete pod -l app.kubernetes.io/name={name}")
-    wait_for_members(name, 3)
+    wait_for_members(name, count)
     assert "catena/restore" not in shell(f"kubectl get configmap {name} -o yaml")
     return json.loads(eventually("catena etcdctl get kept -w json"))["header"]["revision"]
 
@@ -81,8 +81,22 @@ def manifests_share_the_design_of_the_chart():
     heal_and_scale("catena-store", [5, 1, 3])
     eventually("rm -f b.tar.gz; catena backup b.tar.gz")
     eventually("catena etcdctl del kept")
-    shell("for volume in volumes/*/store; do install -m 644 b.tar.gz $volume/..; done")
-    restore("catena-store", "/data/b.tar.gz")
+    # A restore that only one pod can read changes nothing.
+    shell("""install -m 644 b.tar.gz volumes/$(kubectl get pvc data-catena-store-0 -o jsonpath='{.metadata.uid}')
+        kubectl annotate configmap catena-store catena/restore=/data/b.tar.gz; kubectl delete pod --all""")
+    eventually("grep 'waiting until all pods' catena-store-0.log")
+    shell("kubectl annotate configmap catena-store catena/restore-")
+    assert eventually("catena etcdctl get kept") == ""
+    # The other two volumes are a quorum of the old cluster.
+    shell("kubectl scale statefulset catena-store --replicas=0; kubectl delete pod --all --ignore-not-found")
+    shell("kubectl scale statefulset catena-store --replicas=1")
+    restore("catena-store", "/data/b.tar.gz", 1)
+    shell("kubectl scale statefulset catena-store --replicas=3")
+    wait_for_members("catena-store", 3)
+
+    lose_volumes("catena-store", [0, 1])
+    shell("kubectl annotate configmap catena-store catena/force-new-cluster=catena-store-2; kubectl delete pod catena-store-2")
+    wait_for_members("catena-store", 3)
 
 
 def design(file):

@@ -35,9 +35,10 @@ pub(super) async fn check(site: &Site) -> Result<()> {
 
 /// M9.
 async fn keys_are_replaced(site: &Site) -> Result<()> {
+    let as_thief = AS_REPORTS.replace("catena-cluster", "stolen");
     site.succeeds("cp -r catena-cluster stolen").await?;
     site.succeeds(&format!(
-        "({AS_REPORTS} watch /reports/open --rev 1) >watched 2>&1 &"
+        "({as_thief} watch /reports/open --rev 1) >watched 2>&1 &"
     ))
     .await?;
     site.prints("cat watched", "yes").await?;

@@ -19,6 +19,9 @@ pub(crate) const LATEST: &str = "latest";
 
 const ENCRYPTED: &str = ".age";
 
+/// With more, the cause is not a single object, and further attempts would only delay the next backup.
+const FAILED_DELETIONS_MAX: usize = 20;
+
 const STORE_ID_BYTES: usize = 4;
 
 /// A backup in a bucket.
@@ -80,7 +83,7 @@ impl Bucket {
         let stores = BTreeSet::from_iter(all.iter().map(|object| &object.store)).len();
         ensure!(
             name != LATEST || stores <= 1,
-            "{address} has backups of {stores} stores: choose a name from `catena backup ls`"
+            "{address} has backups of {stores} stores, as after a restore: choose a name from `catena backup ls`"
         );
         let found = all
             .iter()
@@ -110,8 +113,7 @@ impl Destination {
         file: &str,
         work: &Path,
     ) -> Result<String> {
-        let secret = service::key(app).value().await?;
-        let store = hex(&digest(&SHA256, &secret).as_ref()[..STORE_ID_BYTES]);
+        let store = store_id(app).await?;
         let name = format!(
             "{store}/{file}{}",
             if self.recipients.is_empty() {
@@ -124,25 +126,40 @@ impl Destination {
         let mut objects = self.bucket.list().await?;
         if objects.iter().all(|object| object.name != name) {
             let uploaded = self.upload(&name, path, work).await;
-            uploaded.with_context(|| format!("cannot upload {file} to {address}"))?;
-            objects = self.bucket.list().await?;
-            ensure!(
-                objects.iter().any(|object| object.name == name),
-                "{address} does not list {name} after its upload"
-            );
+            // Only the answer to the last request may have been lost.
+            let listed = self.bucket.list().await;
+            if !listed.iter().flatten().any(|object| object.name == name) {
+                uploaded.with_context(|| format!("cannot upload {file} to {address}"))?;
+                return listed.and(Err(anyhow!(
+                    "{address} does not list {name} after its upload"
+                )));
+            }
+            objects = listed?;
             tracing::info!(bucket = %address, name, "uploaded a backup");
         }
         objects.retain(|object| object.store == store);
         let kept = retained(objects.iter().map(|object| &object.file), self.keep);
+        // An object that cannot be deleted must not keep the others.
+        let mut failures = Vec::new();
         for old in &objects {
-            if !kept.contains(&old.file) && old.name != name {
+            if !kept.contains(&old.file)
+                && old.name != name
+                && failures.len() < FAILED_DELETIONS_MAX
+            {
                 let deleted = self.bucket.client.delete(&old.name).await;
-                deleted.with_context(|| {
-                    format!("cannot delete the old backup {address}{}", old.name)
-                })?;
+                failures.extend(
+                    deleted
+                        .with_context(|| {
+                            format!(
+                                "{name} is uploaded, but cannot delete {address}{}",
+                                old.name
+                            )
+                        })
+                        .err(),
+                );
             }
         }
-        Ok(name)
+        failures.pop().map_or(Ok(name), Err)
     }
 
     async fn upload(&self, name: &str, path: &Path, work: &Path) -> Result<()> {
@@ -156,4 +173,17 @@ impl Destination {
         }
         self.bucket.client.upload(name, &path).await
     }
+}
+
+async fn store_id(app: &App) -> Result<String> {
+    let secret = service::key(app).value().await?;
+    let header = app
+        .kv()
+        .range(catena_client::request::get("\0"))
+        .await?
+        .header;
+    let cluster_id = header.unwrap_or_default().cluster_id.to_be_bytes();
+    Ok(hex(
+        &digest(&SHA256, &[&secret[..], &cluster_id].concat()).as_ref()[..STORE_ID_BYTES]
+    ))
 }

@@ -1,8 +1,8 @@
 //! Backups in a bucket with the API of S3, encrypted with [age](https://age-encryption.org).
 //!
-//! An object is named `PREFIX/STORE/catena-TIME.tar.gz.age`. `STORE` follows from a secret in the store,
-//! and so survives a restore. The retention of a store deletes only its own objects: an empty cluster
-//! with the same settings cannot push out the backups that somebody is about to restore.
+//! An object is named `PREFIX/STORE/catena-TIME.tar.gz.age`. The retention of a store deletes only its own
+//! objects. `STORE` follows from the cluster's id, which a restored copy does not share, and from a secret
+//! in the store, which an empty cluster with the same settings does not share.
 
 mod address;
 mod backups;

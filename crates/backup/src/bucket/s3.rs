@@ -31,7 +31,7 @@ const PARTS_MAX: u16 = 10_000;
 const PART_TIMEOUT: Duration = Duration::from_secs(300);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// S3 expects its clients to retry after a status from 500, and after a closed connection.
+/// Every failure is retried, because servers report transient ones with many statuses, including 400.
 const ATTEMPTS: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -176,9 +176,9 @@ impl Client {
             );
             (signed(&action), action.body())
         };
-        // This request can fail with status 200.
-        let response = self.send(request, body.into(), PART_TIMEOUT).await?;
-        refusal(response.body()).map_or(Ok(()), |cause| Err(anyhow!(cause)))
+        self.send(request, body.into(), PART_TIMEOUT)
+            .await
+            .map(drop)
     }
 
     /// Copies an object of this size to a new file.
@@ -228,26 +228,29 @@ impl Client {
         let request = request
             .header(header::CONTENT_LENGTH, body.len())
             .body(body)?;
-        let mut attempt = 1;
-        let response = loop {
-            let answer = timeout(limit, self.web.send(request.clone()))
-                .await
-                .context("no answer")?;
-            if attempt == ATTEMPTS
-                || answer
-                    .as_ref()
-                    .is_ok_and(|response| !response.status().is_server_error())
-            {
-                break answer.map_err(anyhow::Error::msg)?;
+        for attempt in 1..ATTEMPTS {
+            match self.send_once(request.clone(), limit).await {
+                Err(_) => sleep(RETRY_PAUSE * attempt).await,
+                response => return response,
             }
-            sleep(RETRY_PAUSE * attempt).await;
-            attempt += 1;
-        };
+        }
+        self.send_once(request, limit).await
+    }
+
+    async fn send_once(&self, request: Request<Bytes>, limit: Duration) -> Result<Response<Bytes>> {
+        // The completion of an upload can fail with status 200.
+        let is_post = request.method() == http::Method::POST;
+        let answer = timeout(limit, self.web.send(request))
+            .await
+            .context("no answer")?;
+        let response = answer.map_err(anyhow::Error::msg)?;
         let status = response.status();
-        ensure!(
-            status.is_success(),
-            refusal(response.body()).unwrap_or_else(|| format!("the answer is {status}"))
-        );
+        if (is_post || !status.is_success())
+            && let Some(cause) = refusal(response.body())
+        {
+            return Err(anyhow!(cause));
+        }
+        ensure!(status.is_success(), "the answer is {status}");
         Ok(response)
     }
 }

@@ -3,16 +3,19 @@
 //! | annotation of the ConfigMap | meaning |
 //! |---|---|
 //! | `catena/restore` | the backup that an operator has asked for |
-//! | `catena/restored-POD` | the backup that this pod has restored, and its first revision |
+//! | `catena/restore-POD` | that backup, followed by `verified`, or later by the first revision of the restored member |
 //! | `catena/first-revision` | the revision at which the last restored cluster has begun |
 //!
-//! The last pod deletes the request. So a pod that later loses its volume heals, and does not go back.
+//! No pod changes its data before all have verified the backup. The last pod deletes the request, so a pod
+//! that later loses its volume heals, and does not go back.
 
-use std::{collections::BTreeMap, path::Path, process::ExitCode};
+use std::{collections::BTreeMap, path::Path, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use catena_member_cli::{
     config::ServerSettings,
+    heal::retire_cluster,
+    kubernetes::StatefulSet,
     snapshot::{Recovery, lock_member},
 };
 use catena_terminal::{print, print_to_stderr};
@@ -21,15 +24,19 @@ use serde_json::json;
 use super::command::{create_dir, restore_member, token};
 use crate::{
     bucket::LATEST,
+    command::until_interrupted,
     directory::{remove_work_folders, work_folder},
     source::{IN_BUCKET, Source},
 };
 
 const REQUEST: &str = "catena/restore";
 const FIRST_REVISION: &str = "catena/first-revision";
+const VERIFIED: &str = "verified";
 
-fn restored_by(pod: &str) -> String {
-    format!("catena/restored-{pod}")
+const POLL_PAUSE: Duration = Duration::from_secs(1);
+
+fn progress_of(pod: &str) -> String {
+    format!("{REQUEST}-{pod}")
 }
 
 /// Restores the member, if that was requested and has not happened yet.
@@ -40,13 +47,17 @@ pub async fn restore_pod(source: &Source, mut member: ServerSettings) -> Result<
         .cloned()
         .context("the member needs --stateful-set")?;
     // The store must be able to start while the API server is down.
-    let mut notes = set.annotations().await.unwrap_or_else(|error| {
+    let notes = set.annotations().await.unwrap_or_else(|error| {
         print_to_stderr(format_args!(
             "warning: cannot find out whether a restore is requested: {error:#}"
         ));
         BTreeMap::new()
     });
     let Some(backup) = notes.get(REQUEST).cloned() else {
+        let cancelled = progress_of(&member.server.name);
+        if notes.contains_key(&cancelled) {
+            set.annotate(json!({ cancelled: null })).await?;
+        }
         return Ok(ExitCode::SUCCESS);
     };
     ensure!(
@@ -54,66 +65,119 @@ pub async fn restore_pod(source: &Source, mut member: ServerSettings) -> Result<
         "all pods must restore the same backup: set {REQUEST} to a name from `catena backup ls`"
     );
     member.server.initial_cluster = set.initial_cluster().await?;
-    let own = restored_by(&member.server.name);
-    if restored_revision(&notes, &own, &backup).is_none() {
-        let earlier = notes.get(FIRST_REVISION).and_then(|text| text.parse().ok());
-        let first_revision = restore(source, &backup, &member, earlier).await?;
-        notes = set
-            .annotate(json!({ &own: format!("{backup} {first_revision}") }))
-            .await?;
-    }
-    let pods = Vec::from_iter(
-        member
+    let mut pod = Pod {
+        set,
+        member,
+        backup,
+        notes,
+    };
+    until_interrupted(async {
+        if !pod.has_restored(&pod.member.server.name) {
+            pod.restore(source).await?;
+        }
+        pod.finish().await.map(|()| ExitCode::SUCCESS)
+    })
+    .await
+}
+
+struct Pod {
+    set: StatefulSet,
+    member: ServerSettings,
+    backup: String,
+    /// The annotations, as they were last read.
+    notes: BTreeMap<String, String>,
+}
+
+impl Pod {
+    fn all(&self) -> impl Iterator<Item = &str> {
+        self.member
             .server
             .initial_cluster
             .iter()
-            .map(|(pod, _)| restored_by(pod)),
-    );
-    if pods
-        .iter()
-        .all(|pod| restored_revision(&notes, pod, &backup).is_some())
-    {
-        let mut changes = BTreeMap::from([
-            (REQUEST, None),
-            (FIRST_REVISION, restored_revision(&notes, &own, &backup)),
-        ]);
-        changes.extend(pods.iter().map(|pod| (pod.as_str(), None)));
-        set.annotate(json!(changes)).await?;
+            .map(|(pod, _)| pod.as_str())
     }
-    Ok(ExitCode::SUCCESS)
-}
 
-/// The first revision in the annotation `name`, if that is about this backup.
-fn restored_revision<'a>(
-    notes: &'a BTreeMap<String, String>,
-    name: &str,
-    backup: &str,
-) -> Option<&'a str> {
-    notes.get(name)?.strip_prefix(backup)?.strip_prefix(' ')
-}
+    /// How far a pod has come with this backup.
+    fn progress(&self, pod: &str) -> Option<&str> {
+        self.notes
+            .get(&progress_of(pod))?
+            .strip_prefix(&self.backup)?
+            .strip_prefix(' ')
+    }
 
-/// Returns the first revision of the new cluster. `earlier` is that of the last restore.
-async fn restore(
-    source: &Source,
-    backup: &str,
-    member: &ServerSettings,
-    earlier: Option<i64>,
-) -> Result<i64> {
-    let (lock, dir) = (lock_member(member)?, create_dir(&member.server.data_dir)?);
-    remove_work_folders(&dir);
-    let work = work_folder(&dir)?;
-    let (manifest, _) = source.unpack(Path::new(backup), work.path(), &[]).await?;
-    print(&format!("{backup} was {manifest}"));
-    let attempt = earlier.map_or(1, |earlier| {
-        Recovery::attempt_after(earlier, manifest.revision)
-    });
-    let recovery = Recovery::new(
-        member,
-        &token(&manifest),
-        manifest.revision,
-        attempt.try_into()?,
-    )?;
-    let first_revision = recovery.first_revision();
-    restore_member(recovery, &dir, work.path(), lock).await?;
-    Ok(first_revision)
+    fn has_restored(&self, pod: &str) -> bool {
+        self.progress(pod)
+            .is_some_and(|progress| progress != VERIFIED)
+    }
+
+    async fn report(&mut self, progress: &str) -> Result<()> {
+        let (name, text) = (
+            progress_of(&self.member.server.name),
+            format!("{} {progress}", self.backup),
+        );
+        self.notes = self.set.annotate(json!({ name: text })).await?;
+        Ok(())
+    }
+
+    async fn restore(&mut self, source: &Source) -> Result<()> {
+        let (lock, dir) = (
+            lock_member(&self.member)?,
+            create_dir(&self.member.server.data_dir)?,
+        );
+        remove_work_folders(&dir);
+        let work = work_folder(&dir)?;
+        let (manifest, _) = source
+            .unpack(Path::new(&self.backup), work.path(), &[])
+            .await?;
+        print(&format!("{} was {manifest}", self.backup));
+        let earlier = self
+            .notes
+            .get(FIRST_REVISION)
+            .and_then(|text| text.parse().ok());
+        let attempt = earlier.map_or(1, |earlier| {
+            Recovery::attempt_after(earlier, manifest.revision)
+        });
+        let recovery = Recovery::new(
+            &self.member,
+            &token(&manifest),
+            manifest.revision,
+            attempt.try_into()?,
+        )?;
+        self.report(VERIFIED).await?;
+        self.wait_for_others().await?;
+        retire_cluster(&self.set, recovery.cluster_id()).await?;
+        let first_revision = recovery.first_revision();
+        restore_member(recovery, &dir, work.path(), lock).await?;
+        self.report(&first_revision.to_string()).await
+    }
+
+    /// After a failure, Kubernetes starts the container again, which then sees the new state.
+    async fn wait_for_others(&mut self) -> Result<()> {
+        print("waiting until all pods have verified the backup");
+        loop {
+            ensure!(
+                self.notes.get(REQUEST) == Some(&self.backup),
+                "the request has changed"
+            );
+            ensure!(
+                self.set.initial_cluster().await? == self.member.server.initial_cluster,
+                "the number of replicas has changed"
+            );
+            if self.all().all(|pod| self.progress(pod).is_some()) {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_PAUSE).await;
+            self.notes = self.set.annotations().await?;
+        }
+    }
+
+    async fn finish(&self) -> Result<()> {
+        if self.all().all(|pod| self.has_restored(pod)) {
+            let ended = self.notes.keys().filter(|name| name.starts_with(REQUEST));
+            let mut changes = BTreeMap::from_iter(ended.map(|name| (name.as_str(), None)));
+            changes.insert(FIRST_REVISION, self.progress(&self.member.server.name));
+            self.set.annotate(json!(changes)).await?;
+        }
+        Ok(())
+    }
 }

@@ -5,7 +5,11 @@ use std::{collections::BTreeSet, time::Duration};
 use anyhow::{Context, Result};
 use catena_api::etcd::etcdserverpb as pb;
 use catena_client::cadence;
-use catena_raft::{Node, Place, PlaceRequest, founding, id, identity::Identity, transport};
+use catena_raft::{
+    Node, Place, PlaceRequest, founding, id,
+    identity::{self, Identity},
+    transport,
+};
 use catena_runtime::{Runtime, SystemDisk};
 use catena_server::{InitialState, Member, MemberOptions, Remedy, ServerConfig, StopReason};
 use catena_telemetry::metrics::write_samples;
@@ -59,7 +63,14 @@ impl Healer {
     /// Completes when the data directory has an identity with which the member may start.
     pub(crate) async fn prepare(&self, options: &MemberOptions) -> Result<()> {
         self.marker.check()?;
-        match self.directory.inspect()? {
+        let mut contents = self.directory.inspect()?;
+        if let Ok(Some(own)) = identity::read(&SystemDisk, &self.directory.path)
+            && self.marker.is_retired(own.cluster_id).await
+        {
+            let cause = "the data is from before a restore".to_owned();
+            contents = Contents::Damaged(Damage { cause, ids: None });
+        }
+        match contents {
             Contents::Present => Ok(()),
             Contents::Empty => self.obtain_identity(options, None).await,
             Contents::Damaged(damage) => {
@@ -101,12 +112,8 @@ impl Healer {
         match admission {
             Admission::Founder(own, others) => {
                 founding::settle(&SystemDisk, &self.directory.path, &own, &others)?;
-                let token = self.config.token.clone();
                 self.marker
-                    .write(&Founding {
-                        token,
-                        peer_urls: Vec::new(),
-                    })
+                    .record_founding(&self.config.token, own.cluster_id)
                     .await
             }
             Admission::Granted(place) => self.take_place(place, damage),
@@ -201,6 +208,7 @@ impl Healer {
             let members = node.reader().members();
             let founding = Founding {
                 token: self.config.token.clone(),
+                cluster_id: node.cluster_id(),
                 peer_urls: members
                     .present
                     .values()
@@ -254,7 +262,7 @@ impl Healer {
         if matches!(self.marker, Marker::ConfigMap(_)) {
             return true;
         }
-        let Ok(Some(old)) = catena_raft::identity::read(&SystemDisk, &self.directory.path) else {
+        let Ok(Some(old)) = identity::read(&SystemDisk, &self.directory.path) else {
             return false;
         };
         let (others, own) = (

@@ -16,6 +16,22 @@ use crate::{kubernetes::StatefulSet, server::shell_quoted};
 
 const ANNOTATION: &str = "catena/founded";
 
+/// The annotation for a cluster that a restore has replaced.
+fn retirement(cluster_id: u64) -> String {
+    format!("catena/retired-{cluster_id:x}")
+}
+
+/// Records that a restored cluster replaces the present one. Volumes that no pod uses now keep their
+/// data, and must not bring the old cluster back when the set grows.
+pub async fn retire_cluster(set: &StatefulSet, successor: u64) -> Result<()> {
+    let present = Marker::ConfigMap(set.clone()).read().await?;
+    let mut changes = json!({ retirement(successor): null });
+    if let Some(old) = present.filter(|old| old.cluster_id != successor) {
+        changes[retirement(old.cluster_id)] = "true".into();
+    }
+    set.annotate(changes).await.map(drop)
+}
+
 /// Where the record is.
 #[derive(Clone, Debug)]
 pub(crate) enum Marker {
@@ -29,6 +45,7 @@ pub(crate) enum Marker {
 pub(super) struct Founding {
     /// `--initial-cluster-token`. Another token asks for another cluster.
     pub(super) token: String,
+    pub(super) cluster_id: u64,
     /// The peer URLs of the present members, which `--initial-cluster` may no longer list.
     pub(super) peer_urls: Vec<String>,
 }
@@ -69,6 +86,30 @@ impl Marker {
                     .with_context(|| format!("cannot write {self}"))
             }
             Self::ConfigMap(set) => set.annotate(json!({ ANNOTATION: text })).await.map(drop),
+        }
+    }
+
+    /// A cluster that is founded anew can have the id of a retired one.
+    pub(super) async fn record_founding(&self, token: &str, cluster_id: u64) -> Result<()> {
+        if let Self::ConfigMap(set) = self {
+            retire_cluster(set, cluster_id).await?;
+        }
+        self.write(&Founding {
+            token: token.to_owned(),
+            cluster_id,
+            peer_urls: Vec::new(),
+        })
+        .await
+    }
+
+    /// False if that cannot be found out, so that members start while the API server is down.
+    pub(super) async fn is_retired(&self, cluster_id: u64) -> bool {
+        match self {
+            Self::File(_) => false,
+            Self::ConfigMap(set) => set
+                .annotations()
+                .await
+                .is_ok_and(|notes| notes.contains_key(&retirement(cluster_id))),
         }
     }
 

@@ -19,3 +19,4 @@ mod wait;
 pub(crate) use directory::{HISTORY, lock};
 pub use healer::Healer;
 pub(crate) use marker::Marker;
+pub use marker::retire_cluster;

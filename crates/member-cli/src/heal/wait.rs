@@ -185,6 +185,9 @@ impl Applicant<'_> {
                     "a cluster is founded only when all its first members run and have no data";
                 return Ok((reason.to_owned(), "start the other members".to_owned()));
             }
+            PlaceError::NoQuorum if matches!(marker, Marker::ConfigMap(_)) => format!(
+                "start the pods that have data. If a majority has lost its volumes, restore a backup, or continue with one pod (docs/helm.md){start_anew}"
+            ),
             PlaceError::NoQuorum => format!(
                 "start the members that have data. If a majority has lost its data, restore a backup, or start one member that has data \
                  with --force-new-cluster, and add the others again (docs/recovery.md){start_anew}"

@@ -2,11 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use catena_raft::identity;
+use catena_runtime::SystemDisk;
 use catena_server::ServerConfig;
 use serde_json::{Value, json};
 
 use super::api;
+use crate::config::ServerSettings;
+
+/// The annotation that gives one pod `--force-new-cluster` for its next start.
+const FORCE_NEW_CLUSTER: &str = "catena/force-new-cluster";
 
 /// Further pods do not become members.
 pub(super) const REPLICAS_MAX: u64 = 9;
@@ -72,6 +78,34 @@ impl StatefulSet {
         Ok((0..self.replicas().await?)
             .map(|ordinal| self.pod(ordinal))
             .collect())
+    }
+
+    /// Fills in the settings that come from the API. A member with data can do without them.
+    pub(crate) async fn complete(&self, settings: &mut ServerSettings) -> Result<()> {
+        let has_data = matches!(
+            identity::read(&SystemDisk, &settings.server.data_dir),
+            Ok(Some(_))
+        );
+        let (pods, notes) = match tokio::try_join!(self.initial_cluster(), self.annotations()) {
+            Err(error) if has_data => {
+                tracing::warn!(
+                    error = format!("{error:#}"),
+                    "starting with the members in the data directory"
+                );
+                return Ok(());
+            }
+            answers => answers?,
+        };
+        settings.server.initial_cluster = pods;
+        if notes.get(FORCE_NEW_CLUSTER) == Some(&settings.server.name) {
+            ensure!(
+                has_data,
+                "the annotation {FORCE_NEW_CLUSTER} names this pod, which has no data"
+            );
+            self.annotate(json!({ FORCE_NEW_CLUSTER: null })).await?;
+            settings.options.recovery.force_new_cluster = true;
+        }
+        Ok(())
     }
 
     /// The annotations of the ConfigMap. Unlike its data, they survive `kubectl apply` and `helm upgrade`.

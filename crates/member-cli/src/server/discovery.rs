@@ -43,18 +43,10 @@ struct Peers {
 /// If discovery is configured, sets the initial cluster and this member's peer URL from DNS.
 pub async fn discover_members(settings: &mut ServerSettings) -> Result<(), String> {
     if let Some(set) = settings.stateful_set().cloned() {
-        let identity = identity::read(Runtime::system().disk.as_ref(), &settings.server.data_dir);
-        match set
-            .initial_cluster()
+        return set
+            .complete(settings)
             .await
-            .map_err(|error| format!("{error:#}"))
-        {
-            Ok(pods) => settings.server.initial_cluster = pods,
-            Err(error) if matches!(identity, Ok(Some(_))) => {
-                tracing::warn!(error, "starting with the members in the data directory")
-            }
-            Err(error) => return Err(error),
-        }
+            .map_err(|error| format!("{error:#}"));
     }
     let Some(discovery) = settings.discovery.clone() else {
         return Ok(());
