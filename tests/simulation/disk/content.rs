@@ -114,9 +114,13 @@ impl FileContent {
             }
             Crash::Reordered => {
                 let pending = self.pending.drain(..).flat_map(Change::sectors);
-                let pending: Vec<_> = pending.map(|change| (change, rng.once_in(2))).collect();
-                // A later sector is kept and an earlier one is not.
-                if pending.windows(2).any(|two| !two[0].1 && two[1].1) {
+                let mut pending: Vec<_> = pending.map(|change| (change, rng.once_in(2))).collect();
+                // A later sector is always kept without an earlier one: `Power` covers the other cases.
+                let is_in_order = pending.is_sorted_by_key(|(_, kept)| !kept);
+                if let [first, .., last] = &mut pending[..] {
+                    if is_in_order {
+                        (first.1, last.1) = (false, true);
+                    }
                     count_event(Event::SectorsReordered);
                 }
                 let kept = pending.into_iter().filter(|(_, kept)| *kept);
