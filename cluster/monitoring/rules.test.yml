@@ -36,6 +36,11 @@ tests:
       - {series: 'catena_disk_size_bytes{job="good"}', values: 1000+0x70}
       - {series: 'catena_queue_lag{job="good"}', values: 900-10x70}
       - {series: 'catena_certificate_expiry_timestamp_seconds{job="good"}', values: 9000000+0x70}
+      - {series: 'catena_server_client_certificate_expiry_timestamp_seconds{job="good", client="a", instance="1"}', values: 9000+0x70}
+      - {series: 'catena_server_client_certificate_expiry_timestamp_seconds{job="good", client="a", instance="2"}', values: 9000000+0x70}
+      - {series: 'catena_server_client_certificate_expiry_timestamp_seconds{job="bad", client="a"}', values: 9000+0x70}
+      - {series: 'catena_server_healed_timestamp_seconds{job="good"}', values: 1+0x70}
+      - {series: 'catena_server_healed_timestamp_seconds{job="bad"}', values: 3000+0x70}
       - {series: 'catena_acme_overdue{job="good"}', values: 0+0x70}
       - {series: 'catena_acme_overdue{job="bad"}', values: 1+0x70}
       - {series: 'catena_server_defrag_failing{job="good"}', values: 0+0x70}
@@ -81,6 +86,16 @@ tests:
         exp_alerts:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations: {summary: A consumer falls behind}
+      - alertname: CatenaClientCertificate
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, client: a, severity: warning}
+            exp_annotations: {summary: The certificate of a client of the store expires within 14 days}
+      - alertname: CatenaHealed
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: "A member has replaced its lost or damaged data: check its disk"}
       - alertname: CatenaAcme
         eval_time: 70m
         exp_alerts:

@@ -81,6 +81,16 @@ groups:
           catena_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations: {summary: "A certificate expires within 14 days"}
+      - alert: CatenaClientCertificate
+        expr: >-
+          max by (job, client) (catena_server_client_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations: {summary: "The certificate of a client of the store expires within 14 days"}
+      - alert: CatenaHealed
+        expr: >-
+          time() - catena_server_healed_timestamp_seconds < 3600
+        labels: {severity: warning}
+        annotations: {summary: "A member has replaced its lost or damaged data: check its disk"}
       - alert: CatenaAcme
         expr: >-
           catena_acme_overdue == 1
