@@ -383,3 +383,36 @@ fn units_pass_the_checks_of_systemd() {
         );
     }
 }
+
+#[test]
+fn move_locks_out_the_machines_whose_folders_are_lost() {
+    let (cluster, _) = Cluster::init("");
+    cluster.succeed("client reports");
+    let issued = cluster.read("admin/issued-keys");
+    for lost in ["machines", "clients"] {
+        fs::remove_dir_all(cluster.path(lost)).unwrap();
+    }
+    cluster.refuses("rekey client reports", "is lost");
+    cluster.refuses("lock-out client report", "not a folder of this cluster");
+    cluster.succeed("move --hosts 10.0.0.1,10.0.0.8,10.0.0.9");
+    let renewals = cluster.read("machines/10.0.0.8/renewals");
+    let keys = issued.lines().map(|line| line.split_once(' ').unwrap());
+    let locked_out = keys.filter(|(key_id, _)| renewals.contains(&format!("locked-out {key_id}")));
+    assert_eq!(
+        Vec::from_iter(locked_out.map(|(_, folder)| folder)),
+        [
+            "machines/10.0.0.1",
+            "machines/10.0.0.2",
+            "machines/db.example"
+        ]
+    );
+}
+
+#[test]
+fn renewal_by_hand_keeps_to_the_lifetime() {
+    let (cluster, _) = Cluster::init(" --certificate-lifetime 90d");
+    cluster.succeed("renew");
+    let end = |file| catena_tls::expiry(&cluster.path(file)).unwrap();
+    let days = (end("admin/client.pem") - end("machines/10.0.0.1/member.pem")) / 86_400;
+    assert!(days >= 274, "{days}");
+}

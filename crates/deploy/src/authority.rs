@@ -39,7 +39,7 @@ pub const ROOT: &str = "root";
 pub const VALIDITY_DAYS: u32 = 365;
 
 /// The authority outlasts the cluster, because replacing it takes three rounds over all machines.
-const AUTHORITY_DAYS: u32 = 30 * 365;
+pub(crate) const AUTHORITY_DAYS: u32 = 30 * 365;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 

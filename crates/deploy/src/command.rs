@@ -10,7 +10,7 @@ use catena_member_cli::{
 
 use super::{
     authority::VALIDITY_DAYS,
-    description::{Description, Orders},
+    description::{DESCRIPTION_FILE, Description, Orders},
     directory::{ADMIN, BACKUP_KEY, Directory, ENV_FILE},
     host::Host,
     instructions,
@@ -20,6 +20,7 @@ use super::{
     machines,
     plan::{Folder, Plan, check_by_program},
     program::Program,
+    renewals,
     settings::Settings,
 };
 
@@ -144,7 +145,7 @@ pub struct System {
     /// Bucket that gets encrypted backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL
     #[arg(long, value_name = "URL")]
     backup_bucket: Option<String>,
-    /// Lifetime of the certificates of machines and programs, which renew themselves, such as 90d [default: --days]
+    /// Lifetime of the certificates of machines and programs, which renew themselves, such as 90d [default: as many days as --days]
     #[arg(long, value_name = "TIME")]
     certificate_lifetime: Option<String>,
 }
@@ -339,10 +340,21 @@ fn client(name: &str, Options { dir, days }: &Options) -> Result<String> {
 }
 
 fn renew(Options { dir, days }: &Options) -> Result<String> {
-    let paths = Directory::open(dir)?.renew(*days)?;
+    let directory = Directory::open(dir)?;
+    // A directory of release 0.3.0 has no description, and needs none here.
+    let description = dir
+        .join(DESCRIPTION_FILE)
+        .exists()
+        .then(|| directory.description())
+        .transpose()?;
+    let (paths, mut limit) = (directory.renew(*days)?, "");
+    if let Some(description) = description.filter(|it| it.renewal_lifetime.is_some()) {
+        renewals::write(&directory, &description)?;
+        limit = ", but machines and programs at most for their certificate-lifetime";
+    }
     let lines = paths.iter().map(|path| format!("  {}\n", path.display()));
     Ok(format!(
-        "renewed for {days} days:\n{}\n\
+        "renewed for {days} days{limit}:\n{}\n\
          Copy the file of each machine to {INSTALLED_AT} on that machine, and the files of each program \
          and client to them. The machines need no restart; restart programs that read the files only once.",
         lines.collect::<Vec<_>>().concat()

@@ -21,6 +21,7 @@ use super::{
     files::{client_variables, create_folder, entries, replace_file},
     generated,
     host::Host,
+    issued_keys,
     machine::{AUTH_FILE, CLIENT_PORT},
     plan::{Check, Plan},
     renewals,
@@ -187,8 +188,9 @@ impl Directory {
     /// not deleted, because a machine that runs in its folder has its data there.
     pub(crate) fn retire(&self, host: &Host) -> Result<()> {
         let (folder, parent) = (self.machine_folder(host), self.path.join("removed"));
+        issued_keys::record(self, &[self.machine(host)])?;
+        renewals::lock_out(self, |other| other == folder)?;
         if folder.exists() {
-            renewals::lock_out(self, &[(Holder::Member(host.to_string()), folder.clone())])?;
             let name = format!("{}-{}", host.member_name(), catena_util::now_ms());
             let moved = fs::create_dir_all(&parent);
             let moved = moved.and_then(|()| fs::rename(&folder, parent.join(name)));
@@ -216,15 +218,31 @@ impl Directory {
         let path = self.path.join(CLIENTS).join(name);
         let holder = Holder::Client(name.to_owned());
         create_folder(&path, &|folder| self.issue(&holder, folder, days))?;
+        issued_keys::record(self, &[(holder, path.clone())])?;
         Ok(path)
+    }
+
+    /// The clients that have folders, and `root`.
+    pub(crate) fn clients(&self) -> Result<Vec<Keyholder>> {
+        let mut holders = vec![(root(), self.path.join(ADMIN))];
+        for name in entries(&self.path.join(CLIENTS), Path::is_dir)? {
+            check_client_name(&name)?;
+            holders.push((
+                Holder::Client(name.clone()),
+                self.path.join(CLIENTS).join(name),
+            ));
+        }
+        Ok(holders)
+    }
+
+    pub(crate) fn machine(&self, host: &Host) -> Keyholder {
+        (Holder::Member(host.to_string()), self.machine_folder(host))
     }
 
     /// The machines that have folders.
     pub(crate) fn machines(&self) -> Result<Vec<Keyholder>> {
         let hosts = self.hosts_with_folders()?.into_iter();
-        Ok(hosts
-            .map(|host| (Holder::Member(host.to_string()), self.machine_folder(&host)))
-            .collect())
+        Ok(hosts.map(|host| self.machine(&host)).collect())
     }
 
     /// The clients and the servers of the programs that have folders.
@@ -243,15 +261,7 @@ impl Directory {
     ///
     /// The keys stay the same. So a machine needs only one new file, which is not a secret.
     pub(crate) fn renew(&self, days: u32) -> Result<Vec<PathBuf>> {
-        let mut holders = vec![(root(), self.path.join(ADMIN))];
-        holders.extend(self.machines()?);
-        for name in entries(&self.path.join(CLIENTS), Path::is_dir)? {
-            check_client_name(&name)?;
-            holders.push((
-                Holder::Client(name.clone()),
-                self.path.join(CLIENTS).join(name),
-            ));
-        }
+        let mut holders = [self.clients()?, self.machines()?].concat();
         if self.path.join(PROGRAMS).exists() {
             holders.extend(self.programs(&self.description()?)?);
         }

@@ -1,14 +1,15 @@
 //! The commands `lock-out` and `rekey`.
 
-use anyhow::{Context, Result, bail, ensure};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use super::{
-    authority::Holder,
     command::Options,
     description::{DESCRIPTION_FILE, Description},
-    directory::{ADMIN, CLIENTS, Directory, Keyholder, PROGRAMS, check_client_name, root},
+    directory::{ADMIN, CLIENTS, Directory, Keyholder, PROGRAMS, check_client_name},
     host::Host,
-    instructions,
+    instructions, issued_keys,
     plan::Plan,
     renewals::{self, COPY_BY_HAND},
 };
@@ -35,11 +36,19 @@ pub struct Owner {
 }
 
 impl Owner {
-    fn holders(&self, directory: &Directory, description: &Description) -> Result<Vec<Keyholder>> {
+    /// The owner's folder, which may be lost, and the holders that are in it now.
+    fn find(
+        &self,
+        directory: &Directory,
+        description: &Description,
+    ) -> Result<(PathBuf, Vec<Keyholder>)> {
         let name = self.name.as_deref().unwrap_or_default();
         let (mut holders, folder) = match self.kind {
-            Kind::Root if name.is_empty() => return Ok(vec![(root(), directory.path.join(ADMIN))]),
+            Kind::Root if name.is_empty() => (directory.clients()?, directory.path.join(ADMIN)),
             Kind::Root => bail!("root takes no name"),
+            _ if !name.starts_with(|first: char| !"./".contains(first)) => {
+                bail!("invalid name {name:?}")
+            }
             Kind::Machine => (
                 directory.machines()?,
                 directory.machine_folder(&name.parse()?),
@@ -50,28 +59,24 @@ impl Owner {
             ),
             Kind::Client => {
                 check_client_name(name)?;
-                let folder = directory.path.join(CLIENTS).join(name);
                 (
-                    vec![(Holder::Client(name.to_owned()), folder.clone())],
-                    folder,
+                    directory.clients()?,
+                    directory.path.join(CLIENTS).join(name),
                 )
             }
         };
-        holders.retain(|(_, own)| {
-            own.starts_with(&folder)
-                && own.exists()
-                && name.starts_with(|first: char| !"./".contains(first))
-        });
+        holders.retain(|(_, own)| own.starts_with(&folder));
+        issued_keys::record(directory, &holders)?;
         ensure!(
-            !holders.is_empty(),
+            !issued_keys::in_folders(directory, |own| own.starts_with(&folder))?.is_empty(),
             "{} is not a folder of this cluster",
             folder.display()
         );
-        Ok(holders)
+        Ok((folder, holders))
     }
 }
 
-/// Locks the present keys out. With `rekeys`, their owner gets new ones.
+/// Locks all keys out that the owner has ever had. With `rekeys`, it gets new ones.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn lock_out(
     owner: &Owner,
@@ -88,33 +93,41 @@ pub(crate) async fn lock_out(
         rekeys || owner.kind != Kind::Root,
         "nobody could administer the cluster: use `catena cluster rekey root`"
     );
-    let holders = owner.holders(&directory, &description)?;
+    let (folder, holders) = owner.find(&directory, &description)?;
+    ensure!(
+        !rekeys || !holders.is_empty(),
+        "{} is lost: use `catena cluster lock-out`, and then create the folder again",
+        folder.display()
+    );
     let mut others = description.hosts.clone();
-    others.retain(|host| directory.machine_folder(host) != holders[0].1);
-    if owner.kind == Kind::Machine && !owner.force {
+    others.retain(|host| directory.machine_folder(host) != folder);
+    if others.len() < description.hosts.len() && !owner.force {
         let checked = check_quorum(&directory, &others).await;
-        checked.context("nothing was changed, because the cluster would stop without this machine; to continue anyway, add --force")?;
+        checked.map_err(|error| anyhow!("nothing was changed, because the cluster would stop without this machine: {error:#}; to continue anyway, add --force"))?;
     }
-    renewals::lock_out(&directory, &holders)?;
+    renewals::lock_out(&directory, |own| own.starts_with(&folder))?;
     for (holder, folder) in holders.iter().filter(|_| rekeys) {
         directory.issue(holder, folder, *days)?;
     }
     renewals::write(&directory, &description)?;
-    let mut report = "the old key is locked out".to_owned();
+    let mut report = format!(
+        "locked out all keys that {} has had so far",
+        folder.display()
+    );
     if !others.is_empty() {
         let silent = renewals::deliver(&directory, &others, &holders).await;
         let silent =
             silent.with_context(|| format!("the folders are changed, but {COPY_BY_HAND}"))?;
         if !silent.is_empty() {
             report += &format!(
-                ", but NOT YET on {}: that happens when the member there runs with its present folder",
+                ", but NOT YET on {}: the member there learns of it when it is back in the cluster",
                 silent.join(", ")
             );
         }
     }
     let plan = Plan::new(&directory, description, directory.token()?)?;
     Ok(format!(
-        "{report}\n\n{}",
+        "{report}\n\n{}\n\nRefresh your copies of the folder {ADMIN}.",
         next_steps(owner.kind, rekeys, &plan, &holders)
     ))
 }
@@ -137,9 +150,11 @@ fn next_steps(kind: Kind, rekeys: bool, plan: &Plan<'_>, holders: &[Keyholder]) 
         .folders
         .iter()
         .filter(|folder| holders.iter().any(|(_, path)| *path == folder.path));
-    let folder = holders[0].1.display();
+    let Some(folder) = holders.first().map(|(_, folder)| folder.display()) else {
+        return "A new folder with this name gets a new key.".to_owned();
+    };
     match (kind, rekeys) {
-        (Kind::Root, _) => format!("{folder} has the new key. Replace the old key in all copies of that folder."),
+        (Kind::Root, _) => format!("{folder} has the new key."),
         (Kind::Client, true) => format!("Copy the files in {folder} to the client."),
         (Kind::Machine | Kind::Program, true) => instructions::restart(&Vec::from_iter(folders)),
         (Kind::Machine, false) => "The machine still counts towards the quorum: continue with `catena cluster rekey`, `replace` or `remove`.\n\

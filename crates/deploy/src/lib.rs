@@ -22,6 +22,7 @@ mod files;
 mod generated;
 mod host;
 mod instructions;
+mod issued_keys;
 mod keys;
 mod kubernetes;
 mod machine;

@@ -8,12 +8,13 @@ use anyhow::{Context, Result, ensure};
 use super::{
     command::Options,
     description::{DESCRIPTION_FILE, Description, Orders},
-    directory::Directory,
+    directory::{CLIENTS, Directory},
     host::Host,
     instructions,
     machine::STATE_DIR,
     members,
     plan::{Folder, Plan, check_by_program},
+    renewals,
 };
 
 #[tokio::main(flavor = "current_thread")]
@@ -81,7 +82,8 @@ pub(crate) async fn replace(old: &Host, new: &Host, options: &Options) -> Result
     let hosts = Vec::from_iter(hosts.map(|it| if it == old { new } else { it }).cloned());
     let plan = checked(&directory, description.with_hosts(&hosts, &[(old, new)])?)?;
     ensure!(
-        !members::is_running(old).await,
+        renewals::is_locked_out(&directory, &directory.machine(old))?
+            || !members::is_running(old).await,
         "the member on {old} is running: if this is the right machine, first run `systemctl stop catena-member` there"
     );
     let store = directory.store(&others)?;
@@ -134,12 +136,23 @@ pub(crate) fn move_to(hosts: &[Host], Options { dir, days }: &Options) -> Result
     for host in old.iter().filter(|host| !hosts.contains(host)) {
         directory.retire(host)?;
     }
+    // Machines and programs whose folders are lost get new keys. Clients keep theirs.
+    let clients = directory.path.join(CLIENTS);
+    let lost = renewals::lock_out(&directory, |folder| {
+        !folder.exists() && !folder.starts_with(&clients)
+    })?;
+    let lock_outs = match lost > 0 && description.renewal_lifetime.is_some() {
+        true => {
+            "\n\nThe keys of the machines that leave, and those in lost folders of machines and programs, are locked out."
+        }
+        false => "",
+    };
     plan.write(*days)?;
     let (machines, programs): (Vec<_>, Vec<_>) =
         plan.folders.iter().partition(|it| it.is_machine());
     Ok(format!(
         "Stop all old machines. Copy each folder, and the same backup, to its machine:\n{}\n\
-         Then run on each machine:\n  {}\n  {}{}",
+         Then run on each machine:\n  {}\n  {}{}{lock_outs}",
         instructions::copies(&machines),
         instructions::restore(""),
         instructions::enable("catena-member"),

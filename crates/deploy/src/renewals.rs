@@ -3,22 +3,24 @@
 
 use std::{
     collections::BTreeSet,
+    path::Path,
     time::{Duration, UNIX_EPOCH},
 };
 
 use anyhow::{Context, Result};
 use catena_client::{Kv, request};
 use catena_member_cli::files::{PRIVATE, write_file};
-use catena_renewal::{Renewals, inbox, is_renewal_of, now, pem, schedule};
-use catena_tls::{Identity, Summary};
+use catena_renewal::{Renewals, inbox, is_renewal_of, notice, now, pem, schedule};
+use catena_tls::{Identity, Summary, issue::KeyPair};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    authority::{Holder, read_key_pair},
+    authority::{AUTHORITY_DAYS, Holder, read_key_pair, validity},
     description::Description,
     directory::{ADMIN, Directory, Keyholder},
     files::replace_file,
     host::Host,
+    issued_keys,
 };
 
 /// The file in `admin` has all that was signed and locked out. That of a machine lacks its own certificates.
@@ -46,13 +48,22 @@ fn save(directory: &Directory, renewals: &Renewals) -> Result<()> {
     )
 }
 
-/// Records in `admin` that these keys are locked out.
-pub(crate) fn lock_out(directory: &Directory, holders: &[Keyholder]) -> Result<()> {
-    let mut renewals = read(directory)?;
-    for holder in holders {
-        renewals.lock_out(certificate(holder)?.key_id);
+/// Records in `admin` that all keys that were ever in these folders are locked out. Returns their number.
+pub(crate) fn lock_out(directory: &Directory, is_wanted: impl Fn(&Path) -> bool) -> Result<usize> {
+    let (mut renewals, key_ids) = (
+        read(directory)?,
+        issued_keys::in_folders(directory, is_wanted)?,
+    );
+    for key_id in &key_ids {
+        renewals.lock_out(key_id.clone());
     }
-    save(directory, &renewals)
+    save(directory, &renewals)?;
+    Ok(key_ids.len())
+}
+
+pub(crate) fn is_locked_out(directory: &Directory, holder: &Keyholder) -> Result<bool> {
+    let renewals = read(directory)?;
+    Ok(certificate(holder).is_ok_and(|own| renewals.locked_out().contains(&own.key_id)))
 }
 
 /// Signs the missing future certificates, and brings all folders up to date.
@@ -61,7 +72,9 @@ pub(crate) fn write(directory: &Directory, description: &Description) -> Result<
         return Ok(());
     };
     let (mut renewals, machines) = (read(directory)?, directory.machines()?);
-    for holder in machines.iter().chain(&directory.programs(description)?) {
+    let holders = [machines.clone(), directory.programs(description)?].concat();
+    issued_keys::record(directory, &[holders.clone(), directory.clients()?].concat())?;
+    for holder in &holders {
         extend(directory, &mut renewals, holder, lifetime)?;
     }
     save(directory, &renewals)?;
@@ -124,22 +137,14 @@ pub(crate) async fn deliver(
     }
     let (mut pending, deadline) = (Vec::new(), Instant::now() + CONFIRMATION_TIMEOUT);
     for host in hosts {
-        let (holder, folder) = (
-            Holder::Member(host.to_string()),
-            directory.machine_folder(host),
-        );
+        let (holder, folder) = directory.machine(host);
         let machine = Identity {
             certificate: folder.join(holder.certificate_file()),
             key: folder.join(holder.key_file()),
         };
         for message in &messages {
-            let mut sent = inbox::send(&store, &machine, message).await;
-            // A lock-out of the leader causes an election. A second copy of a message does no harm.
-            while sent.is_err() && Instant::now() < deadline {
-                sleep(RETRY_PAUSE).await;
-                sent = inbox::send(&store, &machine, message).await;
-            }
-            pending.push((host, sent.context("cannot write to the store")?));
+            let send = async || inbox::send(&store, &machine, message).await;
+            pending.push((host, write_until(deadline, send).await?));
         }
     }
     let mut silent = BTreeSet::new();
@@ -156,7 +161,29 @@ pub(crate) async fn deliver(
             sleep(RETRY_PAUSE).await;
         }
     }
+    let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+    for key_id in renewals.locked_out() {
+        let subject = Holder::Client(notice::common_name(key_id));
+        let signed =
+            directory
+                .authority
+                .sign(&subject, &KeyPair::generate()?, validity(AUTHORITY_DAYS))?;
+        write_until(deadline, async || {
+            notice::publish(&store, key_id, &signed).await
+        })
+        .await?;
+    }
     Ok(silent.into_iter().collect())
+}
+
+/// Repeats a write, because a lock-out of the leader causes an election. A second copy does no harm.
+async fn write_until<T>(deadline: Instant, write: impl AsyncFn() -> Result<T>) -> Result<T> {
+    loop {
+        match write().await {
+            Err(_) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+            result => return result.context("cannot write to the store"),
+        }
+    }
 }
 
 /// What to do if [`deliver`] fails.

@@ -6,14 +6,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use catena_client::{Kv, cadence, request};
 use catena_runtime::{SystemDisk, replace_file};
 use catena_tls::{Identity, Peers, Summary};
 use catena_util::{hex, private, task::spawn_blocking};
 use ring::digest::{SHA256, digest};
 
-use crate::{Holder, RELEASED, Renewals, inbox, log_first_failure, now, read_prefix};
+use crate::{Holder, RELEASED, Renewals, inbox, log_first_failure, notice, now, read_prefix};
 
 /// The longest delay of a lock-out.
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
@@ -22,12 +22,15 @@ const ROUND_PAUSE: Duration = Duration::from_secs(2);
 /// data directory, so that a restore or a lost volume cannot undo a lock-out.
 const SAVED: &str = ".state/renewals";
 
+const REPLACE_SAVED: &str = "copy the file `renewals` from the administrator's folder for this machine again, and then delete the damaged file";
+
 /// The future certificates and the lock-outs on one machine.
 pub struct Keeper {
     file: PathBuf,
     modified: Option<SystemTime>,
     renewals: Renewals,
     machine: Identity,
+    authority: PathBuf,
     holder: Holder,
     peers: Arc<Peers>,
 }
@@ -43,8 +46,10 @@ impl Keeper {
         let mut keeper = Self {
             file: file.to_owned(),
             modified: None,
-            renewals: Renewals::read(&file.with_file_name(SAVED))?,
-            holder: Holder::new(vec![machine.certificate.clone()], authority)?,
+            renewals: Renewals::read(&file.with_file_name(SAVED))
+                .map_err(|error| anyhow!("{error:#}: {REPLACE_SAVED}"))?,
+            holder: Holder::new(vec![machine.certificate.clone()], authority.clone())?,
+            authority,
             machine,
             peers,
         };
@@ -54,10 +59,11 @@ impl Keeper {
 
     /// Never completes. Each step runs even if another one fails.
     pub async fn run(mut self, kv: Arc<dyn Kv>) {
-        let mut were_failing = [false; 4];
+        let mut were_failing = [false; 5];
         loop {
             let results = [
                 self.read_file(),
+                self.read_notices(&*kv).await,
                 self.read_inbox(&*kv).await,
                 self.release(&*kv).await,
                 self.holder.renew(&*kv).await,
@@ -86,23 +92,36 @@ impl Keeper {
         Ok(())
     }
 
-    async fn read_inbox(&mut self, kv: &dyn Kv) -> Result<()> {
-        let mut keys = Vec::new();
-        for (key, renewals) in inbox::receive(kv, &self.machine).await? {
-            for key_id in renewals.locked_out().difference(self.renewals.locked_out()) {
-                tracing::info!(key_id, "locked a key out");
-            }
-            self.merge(renewals);
-            keys.push(key);
+    async fn read_notices(&mut self, kv: &dyn Kv) -> Result<()> {
+        let new = notice::read(kv, &self.authority, self.renewals.locked_out()).await?;
+        if !new.locked_out().is_empty() {
+            self.keep(new).await?;
         }
+        Ok(())
+    }
+
+    async fn read_inbox(&mut self, kv: &dyn Kv) -> Result<()> {
+        let (keys, messages): (Vec<_>, Vec<_>) =
+            inbox::receive(kv, &self.machine).await?.into_iter().unzip();
+        // All messages apply, even if the disk is full or the store has no quorum.
+        let mut all = Renewals::default();
+        messages.into_iter().for_each(|message| all.merge(message));
         if !keys.is_empty() {
-            let (path, text) = (self.file.with_file_name(SAVED), self.renewals.to_string());
-            spawn_blocking(move || save(&path, &text)).await??;
+            self.keep(all).await?;
         }
         for key in keys {
             kv.delete_range(request::delete(key)).await?;
         }
         Ok(())
+    }
+
+    async fn keep(&mut self, renewals: Renewals) -> Result<()> {
+        for key_id in renewals.locked_out().difference(self.renewals.locked_out()) {
+            tracing::info!(key_id, "locked a key out");
+        }
+        self.merge(renewals);
+        let (path, text) = (self.file.with_file_name(SAVED), self.renewals.to_string());
+        spawn_blocking(move || save(&path, &text)).await?
     }
 
     /// Each certificate has a key of its own, so that machines whose clocks differ do not undo each

@@ -15,10 +15,12 @@
 //! |---|---|
 //! | `/certificates/v1/released/KEY-ID/END-HASH` | a certificate that is due, in DER format |
 //! | `/certificates/v1/inbox/KEY-ID/RANDOM` | [`Renewals`], encrypted for one machine, which deletes the key |
+//! | `/certificates/v1/locked-out/KEY-ID` | a [`notice`], in DER format |
 
 mod holder;
 pub mod inbox;
 mod keeper;
+pub mod notice;
 mod renewals;
 
 pub use holder::{Holder, pem};

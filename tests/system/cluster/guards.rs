@@ -84,7 +84,7 @@ async fn keys_are_replaced(site: &Site) -> Result<()> {
 }
 
 /// Whether curl has connected, and has failed in or right after the handshake.
-fn is_refused_by_tls(output: &ToolOutput) -> bool {
+pub(super) fn is_refused_by_tls(output: &ToolOutput) -> bool {
     [16, 35, 52, 55, 56].contains(&output.code)
 }
 

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use framework::{ToolOutput, programs, root};
 
 use super::{
-    guards::{WITH_TOKEN, program_is_called_only_through_gateways},
+    guards::{WITH_TOKEN, is_refused_by_tls, program_is_called_only_through_gateways},
     site::{CURL, Site, blocks},
 };
 use crate::network::CLIENT;
@@ -185,6 +185,11 @@ async fn parts_are_recovered(site: &Site) -> Result<()> {
 }
 
 async fn comes_back_from_the_bucket(site: &Site) -> Result<()> {
+    site.succeeds("catena cluster client lost; mv catena-cluster/clients/lost .")
+        .await?;
+    site.succeeds(&call_as("lost")).await?;
+    // Only the backup has this lock-out.
+    site.succeeds("catena cluster lock-out client lost && sed -i /^locked-out/d catena-cluster/admin/renewals").await?;
     site.succeeds("catena etcdctl put last x").await?;
     site.succeeds("catena backup recover bucket:latest --prefix last --show")
         .await?;
@@ -202,5 +207,14 @@ async fn comes_back_from_the_bucket(site: &Site) -> Result<()> {
     site.follow("Restoring a backup").await?;
     no_write_is_lost(site).await?;
     site.succeeds("catena etcdctl endpoint status").await?;
+    site.succeeds(&call_as("catena-cluster/admin")).await?;
+    site.repeat(&call_as("lost"), is_refused_by_tls).await?;
     site.run(AS_THIEF)?.err().map(drop)
+}
+
+/// Calls the first member with the certificate in a folder.
+fn call_as(folder: &str) -> String {
+    format!(
+        "{CURL} --cert {folder}/client.pem --key {folder}/client.key ${{CATENA_ENDPOINTS%%,*}}/version"
+    )
 }

@@ -190,7 +190,7 @@ impl Applicant<'_> {
             ),
             PlaceError::NoQuorum => format!(
                 "start the members that have data. If a majority has lost its data, restore a backup, or start one member that has data \
-                 with --force-new-cluster, and add the others again (docs/recovery.md){start_anew}"
+                 with --force-new-cluster, and add the others again (docs/recovery.md; after `catena cluster init`, docs/secure-cluster.md){start_anew}"
             ),
             PlaceError::StillRunning => {
                 "stop that process, or check the peer URLs of this one".to_owned()

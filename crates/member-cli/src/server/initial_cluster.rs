@@ -127,6 +127,10 @@ pub(crate) fn warn_about_unknown_files(data_dir: &Path) {
         ["member", auto_tls::DIRECTORY, crate::heal::HISTORY]
             .iter()
             .all(|name| entry.file_name() != *name)
+            && !entry
+                .file_name()
+                .to_string_lossy()
+                .starts_with("member.damaged")
     }) {
         warn!(
             filename = %entry.file_name().to_string_lossy(),
