@@ -5,7 +5,7 @@ use catena_client::{
     request::{self, Operation},
 };
 use catena_middleware::{Error, Result};
-use catena_registry::{Instance, Override, Status, WEIGHT_MAX};
+use catena_registry::{Instance, Override, Status, WEIGHT_MAX, layout::StoredOverride};
 use maud::{Markup, html};
 
 use super::{Plan, changed};
@@ -30,14 +30,20 @@ pub(super) async fn plan<'a>(
     let stored = console.store.get(key.clone()).await?;
     let revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
     let before = stored.and_then(|kv| serde_json::from_slice(&kv.value).ok());
-    let change = next_override(before.unwrap_or_default(), instance, action, params)?;
+    let before: StoredOverride = before.filter(|_| action != "reset").unwrap_or_default();
+    let change = next_override(before.fields, instance, action, params)?;
+    let after = StoredOverride {
+        fields: change,
+        expires: false,
+        ..before
+    };
     if action == "reset" && revision == 0 {
         return Err(invalid(t(
             "the instance has no override",
             "该实例没有覆盖设置",
         )));
     }
-    let value = serde_json::to_string(&change).map_err(Error::internal)?;
+    let value = serde_json::to_string(&after).map_err(Error::internal)?;
     let result = change
         .weight
         .filter(|_| action == "weight")
@@ -46,7 +52,7 @@ pub(super) async fn plan<'a>(
     // `Registry::set_override` has no condition.
     let txn = TxnRequest {
         compare: vec![request::modified_at(key.clone(), revision)],
-        success: vec![match change == Override::default() {
+        success: vec![match after == StoredOverride::default() {
             true => request::delete(key).op(),
             false => request::put(key, value).op(),
         }],

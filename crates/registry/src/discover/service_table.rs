@@ -16,8 +16,8 @@ use tokio::time::Instant;
 
 use super::merge::{Candidate, merge};
 use crate::{
-    Instance, Override, ServiceName, ServiceSettings,
-    layout::{self, Area, Entry, Unreadable},
+    Instance, ServiceName, ServiceSettings,
+    layout::{self, Area, Entry, StoredOverride, Unreadable},
 };
 
 /// The keys of a service by area, and the state published from them.
@@ -46,7 +46,7 @@ struct Row {
 #[derive(Debug)]
 enum RowContent {
     Entry(Box<Entry>),
-    Override(Override),
+    Override(Box<StoredOverride>),
     Settings(Box<ServiceSettings>),
     /// A copy of an entry in the native layout, or an entry of a service with a longer name.
     Ignored,

@@ -40,7 +40,7 @@ mod settings;
 use bytes::Bytes;
 
 pub(crate) use copy::{EntryKind, is_copy};
-pub use settings::{Override, ServiceSettings};
+pub use settings::{Override, ServiceSettings, StoredOverride};
 
 use crate::{Endpoint, Instance, Scheme, ServiceName};
 
@@ -191,12 +191,14 @@ impl Area {
 }
 
 /// The key of an instance's override.
-pub(crate) fn override_key(namespace: &str, service: &ServiceName, id: &str) -> String {
+#[doc(hidden)]
+pub fn override_key(namespace: &str, service: &ServiceName, id: &str) -> String {
     settings::override_prefix(namespace, service) + id
 }
 
 /// The key of a service's settings.
-pub(crate) fn settings_key(namespace: &str, service: &ServiceName) -> String {
+#[doc(hidden)]
+pub fn settings_key(namespace: &str, service: &ServiceName) -> String {
     settings::service_key(namespace, service)
 }
 

@@ -31,6 +31,33 @@ impl Override {
     }
 }
 
+/// The value of an override's key.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredOverride {
+    #[serde(flatten)]
+    pub fields: Override,
+    /// Added to [`Instance::metadata`]. `version` and `zone` also replace these fields.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Whether a gateway deletes the key when the instance has been gone for a while, as Nacos does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expires: bool,
+}
+
+impl StoredOverride {
+    pub(crate) fn apply(&self, instance: &mut Instance) {
+        self.fields.apply(instance);
+        instance.metadata.extend(self.labels.clone());
+        if let Some(version) = self.labels.get("version") {
+            instance.version.clone_from(version);
+        }
+        if let Some(zone) = self.labels.get("zone") {
+            instance.zone = Some(zone.clone());
+        }
+    }
+}
+
 /// Settings of a service, which apply to all of its callers. Settings that are absent are left to
 /// each caller's own configuration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
