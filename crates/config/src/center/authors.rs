@@ -7,6 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::Attributes;
 use crate::Meta;
 
 /// An identity whose credentials were checked.
@@ -45,6 +46,9 @@ pub struct HistoryEntry {
     /// The deletions between this version and the next one, latest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deletions: Vec<Deletion>,
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Attributes::is_empty")]
+    pub attributes: Attributes,
 }
 
 /// The deletion of a document.
@@ -68,6 +72,7 @@ impl HistoryEntry {
             meta,
             verified_author,
             deletions: Vec::new(),
+            attributes: Attributes::new(),
         }
     }
 

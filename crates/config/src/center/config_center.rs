@@ -11,7 +11,8 @@ use catena_client::{
 use futures_util::future::{BoxFuture, try_join};
 
 use super::{
-    HistoryEntry, VerifiedAuthor, parsers::AppParser, review::Reviewer, shared_watch::SharedWatches,
+    Attributes, HistoryEntry, VerifiedAuthor, parsers::AppParser, review::Reviewer,
+    shared_watch::SharedWatches,
 };
 use crate::{
     AppName, DocumentName, DocumentVersion, Error, Format, ListenerState, Meta, Result, SHARED,
@@ -35,6 +36,8 @@ pub struct ConfigCenter {
     pub(super) parsers: Arc<Vec<AppParser>>,
     pub(super) reviewer: Option<Arc<dyn Reviewer>>,
     pub(super) verified_author: Option<VerifiedAuthor>,
+    /// Set by [`for_other_programs`](Self::for_other_programs).
+    pub(super) attributes: Option<Attributes>,
     read_only_check: Option<ReadOnlyCheck>,
 }
 
@@ -58,6 +61,7 @@ impl ConfigCenter {
             parsers: Arc::default(),
             reviewer: None,
             verified_author: None,
+            attributes: None,
             read_only_check: None,
         }
     }
@@ -96,15 +100,22 @@ impl ConfigCenter {
 
     /// The current version of a document.
     pub async fn get(&self, name: &DocumentName) -> Result<CurrentDocument> {
+        Ok(self.get_with_attributes(name).await?.0)
+    }
+
+    /// Like [`get`](Self::get), with the attributes of the version.
+    #[doc(hidden)]
+    pub async fn get_with_attributes(
+        &self,
+        name: &DocumentName,
+    ) -> Result<(CurrentDocument, Attributes)> {
         let (stored, read_at) = self.read(name).await?;
         let content = stored.content.as_ref().ok_or_else(|| not_found(name))?;
-        Ok(CurrentDocument {
-            revision: DocumentVersion {
-                meta: stored.meta_or_default(name, &content.value),
-                content: content.value.clone(),
-            },
-            read_at,
-        })
+        let revision = DocumentVersion {
+            meta: stored.meta_or_default(name, &content.value),
+            content: content.value.clone(),
+        };
+        Ok((CurrentDocument { revision, read_at }, stored.attributes()))
     }
 
     /// The metadata of an application's documents, by name, and the store's revision at which it

@@ -49,6 +49,7 @@ impl ConfigCenter {
                 return Err(conflict(name, &stored));
             }
             self.check_deletion(name).await?;
+            self.complete_history(name, &stored).await?;
             let (no_other_deletion, record) = self.deletion_record(name, author).await?;
             let gray_rules = request::delete_prefix(name.prefix(KeyKind::Gray));
             let txn = TxnRequest {

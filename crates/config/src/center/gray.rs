@@ -11,10 +11,7 @@ use catena_client::{
 use super::{
     Change, ConfigCenter, ExpectedVersion,
     config_center::{StoredState, not_found, parse_by_name},
-    publish::{
-        ATTEMPTS_MAX, PUBLISHED_BYTES_MAX, TxnPart, check_content, check_new_content, conflict,
-        expects, unchanged,
-    },
+    publish::{ATTEMPTS_MAX, PUBLISHED_BYTES_MAX, TxnPart, conflict, expects, unchanged},
 };
 use crate::{DocumentName, Error, GrayRule, Meta, Result, documents::KeyKind, error::check_limit};
 
@@ -159,8 +156,7 @@ impl ConfigCenter {
             .format
             .unwrap_or_else(|| stored.meta_or_default(name, &current.value).format);
         let content = Bytes::from(gray.content.clone());
-        check_new_content(name, format, &content)?;
-        check_content(name, format, &content, stored.schema.as_ref())?;
+        self.check_document(name, stored, format, &content, false)?;
         self.check_with_parsers(name, format, &content, true)
             .await
             .map(drop)

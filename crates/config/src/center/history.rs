@@ -190,9 +190,10 @@ fn compare(
     before: &DocumentVersion,
     after: &DocumentVersion,
 ) -> Result<Vec<Difference>> {
-    let has_text = [before, after]
-        .iter()
-        .any(|version| version.meta.format == Format::Text);
+    let has_text = [before, after].iter().any(|version| {
+        version.meta.format == Format::Text
+            || version.meta.format.parse(doc, &version.content).is_err()
+    });
     let to_value = |version: &DocumentVersion| -> Result<Value> {
         if has_text {
             // Parsing would escape placeholders.

@@ -22,6 +22,7 @@ mod config_center;
 mod content_watch;
 mod delete;
 mod event_log;
+mod foreign;
 mod gray;
 mod history;
 mod parsers;
@@ -38,6 +39,8 @@ pub use crate::deprecated::{Current, Expect};
 pub use authors::{Deletion, HistoryEntry, VerifiedAuthor};
 pub use config_center::{ConfigCenter, CurrentDocument};
 pub use content_watch::ContentWatch;
+#[doc(hidden)]
+pub use foreign::Attributes;
 pub use history::{HISTORY_AGE_MAX, HISTORY_MAX};
 pub use publish::{Change, ExpectedVersion, PUBLISHED_BYTES_MAX};
 pub use watch::{Event, Watch};

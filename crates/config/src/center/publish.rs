@@ -137,6 +137,7 @@ impl ConfigCenter {
         let publication = format!("{:032x}", rand::random::<u128>());
         for _ in 0..ATTEMPTS_MAX {
             let (stored, _) = self.read(name).await?;
+            self.complete_history(name, &stored).await?;
             if let Some(meta) = stored
                 .matching_meta()
                 .filter(|meta| meta.publication == publication)
@@ -153,13 +154,25 @@ impl ConfigCenter {
                 Some(meta) => Some(meta),
                 None => self.latest(name).await?,
             };
-            let meta = check_change(
+            let meta = next_meta(name, &stored, last, &change, &publication);
+            self.check_document(
                 name,
                 &stored,
-                last,
-                &change,
-                &publication,
+                meta.format,
+                &change.content,
                 extra.was_published,
+            )?;
+            let mut entry = HistoryEntry::new(meta.clone(), self.verified_author.clone());
+            entry.attributes = stored.attributes();
+            entry
+                .attributes
+                .extend(self.attributes.clone().unwrap_or_default());
+            entry.attributes.retain(|_, value| !value.is_empty());
+            let attribute_bytes = entry.attributes.values().map(String::len).sum();
+            check_limit(
+                "bytes in the attributes of a document",
+                attribute_bytes,
+                TEXT_BYTES_MAX,
             )?;
             let others = self
                 .check_with_parsers(name, meta.format, &change.content, false)
@@ -170,13 +183,17 @@ impl ConfigCenter {
             let mut txn = transaction(
                 name,
                 &stored,
-                &HistoryEntry::new(meta.clone(), self.verified_author.clone()),
+                &entry,
                 &change.content,
                 last_to_delete,
                 &extra,
             )?;
             txn.compare.extend(others);
             if self.send(txn).await? {
+                if change.content.len() > PUBLISHED_BYTES_MAX {
+                    self.complete_history(name, &self.read(name).await?.0)
+                        .await?;
+                }
                 return Ok(meta);
             }
             // Either another publisher was faster, or this transaction succeeded earlier and its
@@ -250,13 +267,7 @@ impl ConfigCenter {
 fn check_sizes(change: &Change) -> Result<()> {
     let text = |what, text: &str| check_limit(what, text.len(), TEXT_BYTES_MAX);
     text("bytes in an author's name", &change.author)?;
-    text("bytes in a comment", &change.comment)?;
-    let content = change.content.len();
-    check_limit(
-        "bytes in a published document",
-        content,
-        PUBLISHED_BYTES_MAX,
-    )
+    text("bytes in a comment", &change.comment)
 }
 
 /// The condition that the current version is the expected one.
@@ -277,25 +288,20 @@ pub(super) fn conflict(name: &DocumentName, stored: &StoredState) -> Error {
     }
 }
 
-/// Checks a change, and returns its metadata.
-fn check_change(
+/// The metadata of a change.
+fn next_meta(
     name: &DocumentName,
     stored: &StoredState,
     last: Option<Meta>,
     change: &Change,
     publication: &str,
-    was_published: bool,
-) -> Result<Meta> {
+) -> Meta {
     let format = change
         .format
         .or_else(|| last.as_ref().map(|meta| meta.format))
         .or_else(|| Format::of_file(name.doc()))
         .unwrap_or(Format::Text);
-    if !was_published {
-        check_new_content(name, format, &change.content)?;
-    }
-    check_content(name, format, &change.content, stored.schema.as_ref())?;
-    Ok(Meta {
+    Meta {
         // `last` is from the history if the document was deleted, so no version number is used
         // twice.
         version: last.map_or(0, |meta| meta.version) + 1,
@@ -306,7 +312,7 @@ fn check_change(
         at_ms: unix_millis(),
         schema: stored.schema.is_some(),
         publication: publication.to_owned(),
-    })
+    }
 }
 
 /// Checks the rules for new content: it must be UTF-8, and JSON must have no duplicate keys.
@@ -319,6 +325,10 @@ pub(super) fn check_new_content(
     content: &Bytes,
 ) -> Result<()> {
     format.parse_new(name.doc(), content)?;
+    check_utf8(name, format, content)
+}
+
+pub(super) fn check_utf8(name: &DocumentName, format: Format, content: &Bytes) -> Result<()> {
     // Readers get documents as UTF-8. UTF-16 without a byte-order mark can be valid UTF-8 that has
     // null characters, which only plain text may have.
     let is_utf16 = format != Format::Text && content.contains(&0);
@@ -383,8 +393,10 @@ fn transaction(
     let mut success = vec![
         request::put(name.key(KeyKind::Document), content.clone()).op(),
         request::put(name.key(KeyKind::Meta), meta_json).op(),
-        request::put(name.history_key(meta.version), history).op(),
     ];
+    if content.len() <= PUBLISHED_BYTES_MAX {
+        success.push(request::put(name.history_key(meta.version), history).op());
+    }
     if last_to_delete > 0 {
         let delete_expired = DeleteRangeRequest {
             key: name.history_key(0).into(),
@@ -442,7 +454,7 @@ mod tests {
             content: Bytes::from_static(b"a"),
             ..Change::default()
         };
-        let meta = check_change(&name, &stored, None, &change, "4f", false).unwrap();
+        let meta = next_meta(&name, &stored, None, &change, "4f");
         let extra = TxnPart::default();
         let txn = transaction(
             &name,

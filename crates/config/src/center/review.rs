@@ -7,7 +7,7 @@ use catena_client::{pb::RangeRequest, request};
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use super::{Change, ConfigCenter};
+use super::{Change, ConfigCenter, publish::check_content};
 pub use crate::documents::Override;
 use crate::{AppName, DocumentName, Error, Format, Result, documents::KeyKind};
 
@@ -123,6 +123,11 @@ impl ConfigCenter {
         };
         let of_parsers = draft.effects.iter().flat_map(|effect| &effect.warnings);
         let mut warnings: Vec<_> = of_parsers.cloned().collect();
+        if let Err(error) = check_content(name, format, content, None) {
+            warnings.push(format!(
+                "only programs with a parser of their own can use the document: {error}"
+            ));
+        }
         if let Some(reviewer) = &self.reviewer {
             warnings.extend(reviewer.warnings(&draft).await);
         }
