@@ -74,7 +74,7 @@ pub(crate) async fn calls_outlive_the_leader_and_the_quorum(tools: Vec<Tool>) ->
     cluster.ctl("config put SHOP rates.yaml -", "rate: 1")?;
     let mut programs = Vec::new();
     // Clients choose their gateway at random. With two of each, the leader almost always has some.
-    for (library, tool) in Library::ALL
+    for (library, tool) in Library::IN_OUTAGES
         .into_iter()
         .zip(&tools)
         .cycle()

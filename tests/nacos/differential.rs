@@ -2,7 +2,6 @@
 //!
 //! Both servers apply changes to their lists with a delay, so the response to a read is compared until
 //! it is the same. So are the last pushes to a subscriber of all services.
-//! [`essence`] leaves out the fields that differ by design; docs/nacos.md lists them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +15,10 @@ use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::cluster::{Cluster, PASSWORD, USER};
+use crate::{
+    cluster::{Cluster, PASSWORD, USER},
+    messages, open_api,
+};
 
 const STEPS: usize = 300;
 const CONNECTIONS: usize = 3;
@@ -29,7 +31,7 @@ const GROUPS: [&str; 2] = ["DEFAULT_GROUP", "Shop"];
 const SERVICES: [&str; 3] = ["orders", "Orders", "providers:demo.Greeter::"];
 
 /// Time limit for the lists to agree, on a busy machine.
-const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The MD5 digest of `rate: 1`.
 const FIRST_MD5: &str = "75404dfe019838a5131426180a0ec77d";
@@ -57,13 +59,9 @@ impl Pair {
     }
 
     async fn compare(&self, kind: &str, request: &Value) -> Result<()> {
-        let nacos = essence(self.nacos.call(kind, request.clone()).await?);
-        let catena = essence(self.catena.call(kind, request.clone()).await?);
-        ensure!(
-            nacos == catena,
-            "{kind} {request}\n Nacos: {nacos}\nCatena: {catena}"
-        );
-        Ok(())
+        let nacos = self.nacos.call(kind, request.clone()).await?;
+        let catena = self.catena.call(kind, request.clone()).await?;
+        messages::check(&nacos, &catena).with_context(|| format!("{kind} {request}"))
     }
 
     /// Of the services that Nacos lists, Catena lists those that have instances.
@@ -85,14 +83,14 @@ impl Pair {
         );
         for name in nacos.difference(&catena) {
             let query = json!({"namespace": namespace, "groupName": group, "serviceName": name});
-            let found = essence(self.nacos.ok("ServiceQuery", query).await?);
+            let found = &self.nacos.ok("ServiceQuery", query).await?["serviceInfo"];
             ensure!(found["hosts"] == json!([]), "Catena does not list {found}");
         }
         Ok(())
     }
 }
 
-/// The instances in the last push of each service that has any.
+/// The last push of each service that has instances.
 type Pushed = watch::Sender<BTreeMap<String, Value>>;
 
 /// Subscribes to all services of a namespace. The returned future records the pushes.
@@ -108,11 +106,11 @@ async fn subscribe(
         }
     }
     let record = move |push: &Value| {
-        let push = essence(push.clone());
-        let service = format!("{namespace} {}", push["service"]);
-        pushed.send_modify(|pushed| match push["hosts"] == json!([]) {
+        let info = &push["serviceInfo"];
+        let service = format!("{namespace} {} {}", info["groupName"], info["name"]);
+        pushed.send_modify(|pushed| match info["hosts"][0].is_null() {
             true => drop(pushed.remove(&service)),
-            false => drop(pushed.insert(service, push["hosts"].clone())),
+            false => drop(pushed.insert(service, push.clone())),
         });
         true
     };
@@ -123,11 +121,12 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
     let seed = env::var("NACOS_SEED").map_or(Ok(1), |text| text.parse())?;
     let mut rng = SmallRng::seed_from_u64(seed);
     let _nacos = NacosServer::start(&java).await?;
-    let _cluster = Cluster::start(1).await?;
+    let cluster = Cluster::start(1).await?;
     let login = format!("/nacos/v1/auth/users/login?username={USER}&password={PASSWORD}");
     let login = http_request(&Cluster::address(0), "POST", &login, "").await?;
     let login: Value = serde_json::from_str(&login.body)?;
     let token = login["accessToken"].as_str().context("a token")?;
+    open_api::compare(token, cluster.dir.path()).await?;
     let mut pairs = Vec::new();
     for _ in 0..CONNECTIONS {
         pairs.push(Pair::connect(token).await?);
@@ -164,7 +163,11 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
                     async || {
                         let (nacos, catena) =
                             (from_nacos.borrow().clone(), from_catena.borrow().clone());
-                        ensure!(nacos == catena, " Nacos: {nacos:?}\nCatena: {catena:?}");
+                        ensure!(
+                            nacos.keys().eq(catena.keys()),
+                            " Nacos: {nacos:?}\nCatena: {catena:?}"
+                        );
+                        messages::check(&json!(nacos), &json!(catena))?;
                         for namespace in NAMESPACES {
                             for group in GROUPS {
                                 pairs[index].compare_services(namespace, group).await?;
@@ -252,30 +255,4 @@ fn change_of_document(rng: &mut SmallRng) -> (Request, [Request; 2]) {
         (kind, change),
         [("ConfigQuery", document), ("ConfigBatchListen", listen)],
     )
-}
-
-/// The fields of a response that must be the same.
-fn essence(response: Value) -> Value {
-    let fields = |value: &Value, names: &str| -> Value {
-        names
-            .split(' ')
-            .map(|name| (name, value[name].clone()))
-            .collect()
-    };
-    let info = &response["serviceInfo"];
-    let hosts = info["hosts"].as_array().into_iter().flatten();
-    let hosts = hosts.map(|host| {
-        fields(
-            host,
-            "ip port weight healthy enabled ephemeral clusterName serviceName metadata",
-        )
-    });
-    let mut hosts = Vec::from_iter(hosts);
-    hosts.sort_by_key(Value::to_string);
-    json!({
-        "response": fields(&response, "kind resultCode success type content md5 contentType changedConfigs"),
-        "isMissing": response["errorCode"] == 300,
-        "service": fields(info, "name groupName"),
-        "hosts": hosts,
-    })
 }

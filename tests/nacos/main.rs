@@ -7,6 +7,8 @@ mod clients;
 mod cluster;
 mod differential;
 mod frameworks;
+mod messages;
+mod open_api;
 mod program;
 
 use std::{
@@ -36,7 +38,7 @@ type Installed = Result<Tool, MissingProgram>;
 
 fn main() -> ExitCode {
     let mut suite = Suite::from_args();
-    for library in Library::ALL {
+    for library in Library::IN_OUTAGES.into_iter().chain([Library::Rust]) {
         let name = format!("clients::{library:?}::completes_a_session").to_lowercase();
         add(
             &mut suite,
@@ -45,7 +47,12 @@ fn main() -> ExitCode {
             move |tool| clients::completes_a_session(library, tool),
         );
     }
-    let all = || Library::ALL.map(Library::install).into_iter().collect();
+    let all = || {
+        Library::IN_OUTAGES
+            .map(Library::install)
+            .into_iter()
+            .collect()
+    };
     add(
         &mut suite,
         "clients::calls_outlive_the_leader_and_the_quorum",

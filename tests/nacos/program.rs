@@ -21,10 +21,12 @@ pub(crate) enum Library {
     Java3,
     Go,
     Python,
+    Rust,
 }
 
 impl Library {
-    pub(crate) const ALL: [Self; 4] = [Self::Java2, Self::Java3, Self::Go, Self::Python];
+    /// The libraries that go through outages together.
+    pub(crate) const IN_OUTAGES: [Self; 4] = [Self::Java2, Self::Java3, Self::Go, Self::Python];
 
     pub(crate) fn install(self) -> Installed {
         let java_client = |version| {
@@ -41,6 +43,9 @@ impl Library {
             Self::Java3 => java_client("3.2.1"),
             Self::Go => {
                 go().map_err(|error| MissingProgram::new("the client of Nacos for Go", error))
+            }
+            Self::Rust => {
+                rust().map_err(|error| MissingProgram::new("the client of Nacos for Rust", error))
             }
             Self::Python => {
                 let packages = include_str!("../peers/nacos/python/packages.txt");
@@ -59,6 +64,7 @@ impl Library {
             Self::Java2 | Self::Java3 => "java",
             Self::Go => "go",
             Self::Python => "python",
+            Self::Rust => "rust",
         }
     }
 }
@@ -80,6 +86,22 @@ fn go() -> io::Result<Tool> {
         run_install_command(go, "go")
     })?;
     Ok(Tool::new(dir.join("program")))
+}
+
+fn rust() -> io::Result<Tool> {
+    let pin = [
+        fs::read(source("rust/Cargo.lock"))?,
+        fs::read(source("rust/main.rs"))?,
+    ];
+    let dir = install_once("nacos-rust", &pin.concat(), |dir| {
+        let mut cargo = programs::cargo();
+        cargo
+            .current_dir(source("rust"))
+            .args(["build", "--locked", "--quiet", "--target-dir"])
+            .arg(dir);
+        run_install_command(cargo, "cargo")
+    })?;
+    Ok(Tool::new(dir.join("debug/nacos-client")))
 }
 
 /// A running program. Its arguments are `ADDRESSES NAMESPACE USER PASSWORD DIRECTORY`, and it serves

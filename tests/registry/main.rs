@@ -49,6 +49,7 @@ const SHARED: &[&[Case]] = &[
     config::nacos_api::CASES,
     nacos_grpc::naming::CASES,
     nacos_grpc::config::CASES,
+    nacos_grpc::operators::CASES,
 ];
 
 /// Further cases on the shared store, which run on one kind for each implementation.
@@ -59,6 +60,7 @@ const SHARED_ONCE: &[&[Case]] = &[
     config::nacos_clients::CASES,
     registration::nacos::CLIENT_CASES,
     nacos_grpc::naming::SLOW_CASES,
+    nacos_grpc::operators::CHECKED_CASES,
     nacos_grpc::config::COMMAND_CASES,
     nacos_grpc::access::CASES,
     config::nginx::CASES,

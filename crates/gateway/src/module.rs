@@ -25,8 +25,9 @@ use crate::{
     nacos, readiness,
     routes::{Group, auth, openapi, prometheus},
     settings::{
-        ACCESS_LOG, ACCESS_LOG_FORMAT, CALL_TIMEOUT, GLOBAL_ENDPOINTS, NACOS, REDIS, REGION,
-        SETTINGS, connection_limits, head_limits, limits, route_options,
+        ACCESS_LOG, ACCESS_LOG_FORMAT, CALL_TIMEOUT, GLOBAL_ENDPOINTS, NACOS,
+        NACOS_SEPARATE_GROUPS, REDIS, REGION, SETTINGS, connection_limits, head_limits, limits,
+        route_options,
     },
     transcode::{annotated_routes, own_paths},
 };
@@ -174,7 +175,8 @@ impl Module for GatewayModule {
         }
         let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
         let modules = context.modules().iter().map(|module| module.name());
-        let nacos = nacos::Server::new(app, center.clone(), modules.collect());
+        let nacos = nacos::Server::new(app, center.clone(), modules.collect())
+            .separate_groups(settings.get(&NACOS_SEPARATE_GROUPS));
         let routes = own_routes(context, &features, center, &nacos)?;
         let certificates = Certificates::open(context)
             .await

@@ -11,7 +11,7 @@ use catena_app::{
     App, Service, StartError,
     module::{Key, Values},
 };
-use catena_middleware::{Limits, serve::Threads};
+use catena_middleware::{Limits, admit::body::BodyLimits, serve::Threads};
 
 use crate::https::Certificates;
 #[doc(hidden)]
@@ -30,6 +30,9 @@ pub const LISTEN_SETTING: &str = "gateway.nacos-listen";
 const LISTEN_FLAG: &str = "--gateway-nacos-listen";
 
 const HTTP_PORT: u16 = 8848;
+
+/// The default for the largest request to that port. In a form, each byte of a document can take three.
+const BODY_BYTES_MAX: u64 = 5 << 20;
 
 /// The address of the HTTP port that is only for clients of Nacos, if there is one.
 #[doc(hidden)]
@@ -70,7 +73,15 @@ pub(crate) struct Ports<'a> {
 
 impl Ports<'_> {
     /// Serves HTTP at an address, and gRPC above it.
-    pub(crate) async fn serve_at(&self, address: &str, limits: Limits) -> Result<(), StartError> {
+    pub(crate) async fn serve_at(
+        &self,
+        address: &str,
+        mut limits: Limits,
+    ) -> Result<(), StartError> {
+        if limits.body.bytes_max == BodyLimits::default().bytes_max {
+            limits.body.bytes_max = BODY_BYTES_MAX;
+        }
+        self.server.start_checks();
         let http = self
             .start(self.server.http().limits(limits), address, LISTEN_FLAG)
             .await?;
@@ -80,6 +91,7 @@ impl Ports<'_> {
     /// Serves gRPC above the gateway's port. Earlier releases did not need that port, so the gateway
     /// also starts without it.
     pub(crate) async fn serve_above(&self, gateway: SocketAddr) {
+        self.server.start_checks();
         if let Err(error) = self.serve_grpc(gateway, "--gateway-listen").await {
             tracing::warn!(%error, "clients of Nacos 2 and later cannot connect; --nacos serves them on their usual ports");
         }

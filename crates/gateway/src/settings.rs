@@ -51,6 +51,8 @@ pub(crate) const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout"
 #[rustfmt::skip]
 pub(crate) const NACOS: TypedKey<bool> = Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients on the gateway's port, below /nacos, and by gRPC 1000 above that port").typed();
 #[rustfmt::skip]
+pub(crate) const NACOS_SEPARATE_GROUPS: TypedKey<bool> = Key::boolean("nacos-separate-groups", "Keep the groups of Nacos clients apart from the settings of built-in services with the same name, such as order, also over HTTP").typed();
+#[rustfmt::skip]
 const NACOS_LISTEN: Key = Key::new("nacos-listen", "HOST:PORT", "Like --nacos, but at this address, and by gRPC 1000 above its port").parse(nacos::parse_address);
 #[rustfmt::skip]
 pub(crate) const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
@@ -86,7 +88,7 @@ const RESPONSE_TIMEOUT: TypedKey<Duration> = Key::duration("response-timeout", "
 const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration("unregistered-timeout", "20s", "Timeout for a silent HTTP response or WebSocket whose instance is down or has left the registry").live().typed();
 pub(crate) const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
-pub(crate) const SETTINGS: [Key; 27] = [
+pub(crate) const SETTINGS: [Key; 28] = [
     BUILT_IN,
     TLS_CERT.key,
     TLS_KEY.key,
@@ -111,6 +113,7 @@ pub(crate) const SETTINGS: [Key; 27] = [
     UNREGISTERED_TIMEOUT.key,
     NACOS.key,
     NACOS_LISTEN,
+    NACOS_SEPARATE_GROUPS.key,
     REDIS.key,
     REGION.key,
     GLOBAL_ENDPOINTS.key,

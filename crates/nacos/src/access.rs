@@ -8,7 +8,8 @@
 //! | `nacos:*`, `nacos-read:*` | the same in all namespaces |
 //!
 //! A rule that names the path in the settings for authentication replaces `admin`; a broad rule applies
-//! in addition. Rules apply to gRPC too: each request counts as the HTTP request with the same effect.
+//! in addition. Rules apply to gRPC too: each request counts as the HTTP request with the same effect. So
+//! does a request to a later version of the API, but only its own rule can make it public.
 //!
 //! The gateway's middleware cannot do these checks, because clients send their token in a form or in
 //! a message, and the rights depend on its parameters.
@@ -21,20 +22,23 @@ use axum::{
     middleware::Next,
     response::Response,
 };
+use base64::{Engine, prelude::BASE64_STANDARD};
+use bytes::Bytes;
 use catena_app::{
     Identity,
     auth::{Authenticator, RequestHosts, SCOPE_MISSING, TOKEN_MISSING},
 };
 use catena_config::{DocumentName, center::VerifiedAuthor};
 use catena_middleware::{admit::body, error::Error};
-use http::{HeaderMap, HeaderValue, Method, header};
+use http::{HeaderMap, HeaderValue, Method, header, request::Parts};
 
 use crate::{
     error::Result,
     groups::{RESERVED_PREFIX, is_built_in},
+    login,
     naming::registry_namespace,
     params::{Params, namespace},
-    routes::LISTEN_TO_CONFIGS,
+    routes::{LISTEN_TO_CONFIGS, counts_as},
 };
 
 const ADMIN: &str = "admin";
@@ -75,15 +79,26 @@ impl Guard {
         hosts: &RequestHosts,
         token: Option<&str>,
     ) -> std::result::Result<Rights, Error> {
-        let (required, is_named) = self.authenticator.configured_access(method, path, hosts)?;
-        if is_named && !required.needs_token {
+        let (required, mut is_named) = self.authenticator.configured_access(method, path, hosts)?;
+        let mut requirements = vec![required];
+        if let Some(other) = counts_as(method.as_str(), path) {
+            let method = Method::from_bytes(other.method.as_bytes()).map_err(Error::internal)?;
+            let (required, names_other) = self
+                .authenticator
+                .configured_access(&method, other.path, hosts)?;
+            if required.needs_token && (names_other || !is_named) {
+                is_named |= names_other;
+                requirements.push(required);
+            }
+        }
+        if is_named && requirements.iter().all(|it| !it.needs_token) {
             return Ok(Rights::All);
         }
         let token = token.ok_or_else(|| Error::of(&TOKEN_MISSING))?;
         let identity = self.authenticator.verify(token).await?;
         let is_admin = identity.has_scope(ADMIN);
         let is_limited = !is_admin && namespaces(&identity, false).next().is_some();
-        required.check(&identity)?;
+        requirements.iter().try_for_each(|it| it.check(&identity))?;
         if !is_named && !is_admin && !is_limited {
             return Err(Error::of(&SCOPE_MISSING).with_metadata("scope", ADMIN));
         }
@@ -118,16 +133,24 @@ impl Rights {
     }
 
     pub(crate) fn check_document(&self, name: &DocumentName) -> Result<()> {
-        let Self::Namespaces(guard, names, _) = self else {
-            return Ok(());
-        };
-        let app = name.app();
-        if is_built_in(app.app(), &guard.modules) {
-            return Err(reserved(app.app()));
+        match self {
+            Self::Namespaces(guard, ..) if is_built_in(name.app().app(), &guard.modules) => {
+                Err(reserved(name.app().app()))
+            }
+            Self::All | Self::Account(_) | Self::Namespaces(..) => {
+                self.check_documents(name.app().ns())
+            }
         }
-        check(names, app.ns(), |name| {
-            namespace(&guard.public, name) == app.ns()
-        })
+    }
+
+    /// Checks a namespace of the configuration centre.
+    pub(crate) fn check_documents(&self, ns: &str) -> Result<()> {
+        match self {
+            Self::All | Self::Account(_) => Ok(()),
+            Self::Namespaces(guard, names, _) => {
+                check(names, ns, |name| namespace(&guard.public, name) == ns)
+            }
+        }
     }
 
     /// Checks a namespace of the registry.
@@ -173,14 +196,11 @@ pub(crate) async fn authorize(
 ) -> Result<Response> {
     let (mut parts, content) = request.into_parts();
     let content = body::read(content).await?;
-    let bearer = bearer(&parts.headers).map(str::to_owned);
+    let bearer = credentials(&parts.headers, "bearer").map(str::to_owned);
     let is_nacos_token = bearer.is_none();
     let token = match bearer {
         Some(token) => Some(token),
-        // The handler refuses an invalid body, but only after the token was accepted.
-        None => Params::new(&parts, &content)
-            .or_else(|_| Params::new(&parts, &[]))?
-            .condition(TOKEN)?,
+        None => nacos_token(&guard, &parts, content.clone()).await?,
     };
     let hosts = RequestHosts::new(&parts.uri, &parts.headers);
     let rights = guard.rights(&parts.method, parts.uri.path(), &hosts, token.as_deref());
@@ -201,9 +221,47 @@ pub(crate) async fn authorize(
         .await)
 }
 
-/// The token in the header `Authorization`.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+/// The token in the parameters, or else a new one for the name and the password of the request.
+async fn nacos_token(guard: &Guard, parts: &Parts, content: Bytes) -> Result<Option<String>> {
+    // The handler refuses an invalid body, but only after the token was accepted.
+    let mut params = match Params::new(parts, content).await.ok() {
+        Some(params) => params,
+        None => Params::new(parts, Bytes::new()).await?,
+    };
+    if let Some(token) = params.condition(TOKEN)? {
+        return Ok(Some(token));
+    }
+    let account = params
+        .take_optional("username")
+        .zip(params.take_optional("password"));
+    let Some((name, password)) = account.or_else(|| basic(&parts.headers)) else {
+        return Ok(None);
+    };
+    let (token, _ttl) = login::token(
+        &guard.authenticator,
+        &name,
+        password,
+        parts.extensions.get(),
+    )
+    .await?;
+    Ok(Some(token))
+}
+
+/// The name and the password that Prometheus sends.
+fn basic(headers: &HeaderMap) -> Option<(String, String)> {
+    let text = String::from_utf8(
+        BASE64_STANDARD
+            .decode(credentials(headers, "basic")?)
+            .ok()?,
+    )
+    .ok()?;
+    text.split_once(':')
+        .map(|(name, password)| (name.to_owned(), password.to_owned()))
+}
+
+/// The header `Authorization`, if it has this scheme.
+fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, token) = value.trim().split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+    let (own, credentials) = value.trim().split_once(' ')?;
+    own.eq_ignore_ascii_case(scheme).then(|| credentials.trim())
 }

@@ -48,6 +48,13 @@ pub static TOO_MANY_NAMESPACES: Reason = Reason::with_text(
     "clients use too many different namespaces at this gateway",
 );
 
+/// The store has refused the gateway.
+pub(crate) static GATEWAY_LACKS_RIGHTS: Reason = Reason::with_text(
+    500,
+    "GATEWAY_LACKS_RIGHTS",
+    "the gateway's user in the store lacks rights: run `catena ctl grant gateway --nacos` for this namespace",
+);
+
 /// An error of the configuration centre, or of the request itself.
 pub enum ApiError {
     /// The configuration centre has failed, or has refused the request.
@@ -73,7 +80,10 @@ impl From<Error> for ApiError {
 
 impl From<catena_client::Error> for ApiError {
     fn from(error: catena_client::Error) -> Self {
-        Self::from(catena_config::Error::Store(error))
+        match crate::records::is_denied(&error) {
+            true => Error::of(&GATEWAY_LACKS_RIGHTS).with_source(error).into(),
+            false => catena_config::Error::Store(error).into(),
+        }
     }
 }
 

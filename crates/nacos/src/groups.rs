@@ -3,7 +3,7 @@
 //! | group | application |
 //! |---|---|
 //! | `DEFAULT_GROUP` | `default_group`, where version 0.1.0 stored its documents |
-//! | a [built-in](is_built_in) name, such as `order` | `nacos.order`; over HTTP it is `order`, as in earlier releases |
+//! | a [built-in](is_built_in) name, such as `order` | `nacos.order`; in versions 1 and 2 of the HTTP API, only with `--gateway-nacos-separate-groups` |
 //! | any other | the same name |
 
 use catena_config::SHARED;

@@ -3,6 +3,9 @@
 //! | module | contents |
 //! |---|---|
 //! | `config`, `naming` | documents and instances in the terms of Nacos, and their HTTP handlers |
+//! | `namespaces`, `probes` | the other HTTP handlers |
+//! | [`routes`], `version`, `params` | the three versions of the HTTP API, which share their handlers |
+//! | `records` | the keys for what only Nacos has |
 //! | `grpc` | the protocol of the clients of version 2 and later |
 //! | `groups` | the application that has the documents of a group |
 //! | `login`, `access` | tokens, and the namespaces that they permit |
@@ -21,13 +24,19 @@ mod cache;
 mod config;
 pub mod error;
 mod feed;
+mod form;
 mod groups;
 mod grpc;
 mod login;
+mod namespaces;
 mod naming;
+mod page;
 mod params;
+mod probes;
+mod records;
 pub mod routes;
 mod server;
+mod version;
 
 pub use config::{PREFIX, router};
 pub use groups::group;

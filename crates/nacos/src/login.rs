@@ -35,32 +35,52 @@ async fn log_in(
     peer: Option<Extension<Peer>>,
     mut params: Params,
 ) -> Result<Json<Value>> {
-    let (token, ttl) = match authenticator {
+    let (name, (token, ttl)) = match authenticator {
         Some(authenticator) => {
-            let name = take(&mut params, "username", NAME_CHARS_MAX)?;
-            let password = take(&mut params, "password", PASSWORD_CHARS_MAX)?;
-            let address = peer.map(|Extension(Peer(address))| address.ip());
-            let login = authenticator.log_in_without_session(&name, password, address);
-            login.await.map_err(|error| match error.is(&LOGIN_FAILED) {
-                // The status of Nacos.
-                true => Error::new(403, LOGIN_FAILED.name, error.message().to_owned()),
-                false => error,
-            })?
+            let (name, password) = (
+                params.take_required("username")?,
+                params.take_required("password")?,
+            );
+            let token = token(&authenticator, &name, password, peer.as_deref()).await?;
+            (Some(name), token)
         }
-        None => (UNCHECKED.0.to_owned(), UNCHECKED.1),
+        None => (
+            params.take_optional("username"),
+            (UNCHECKED.0.to_owned(), UNCHECKED.1),
+        ),
     };
+    // No account can use Nacos' API for users and roles.
     Ok(Json(
-        json!({"accessToken": token, "tokenTtl": ttl.as_secs()}),
+        json!({"accessToken": token, "tokenTtl": ttl.as_secs(), "globalAdmin": false, "username": name}),
     ))
 }
 
-fn take(params: &mut Params, name: &'static str, chars_max: usize) -> Result<String> {
-    let text = params.take_required(name)?;
-    match text.chars().count() <= chars_max {
-        true => Ok(text),
-        false => Err(refused(
-            name,
-            &format!("must have at most {chars_max} characters"),
-        )),
+/// A token for an account, and its TTL.
+pub(crate) async fn token(
+    authenticator: &Authenticator,
+    name: &str,
+    password: String,
+    peer: Option<&Peer>,
+) -> Result<(String, Duration)> {
+    for (field, text, chars_max) in [
+        ("username", name, NAME_CHARS_MAX),
+        ("password", &password, PASSWORD_CHARS_MAX),
+    ] {
+        if text.chars().count() > chars_max {
+            return Err(refused(
+                field,
+                &format!("must have at most {chars_max} characters"),
+            ));
+        }
     }
+    let login = authenticator.log_in_without_session(
+        name,
+        password,
+        peer.map(|Peer(address)| address.ip()),
+    );
+    Ok(login.await.map_err(|error| match error.is(&LOGIN_FAILED) {
+        // The status of Nacos.
+        true => Error::new(403, LOGIN_FAILED.name, error.message().to_owned()),
+        false => error,
+    })?)
 }

@@ -1,17 +1,15 @@
 //! Request parameters, and the translation of Nacos' names.
 
+use std::str::FromStr;
+
 use axum::{
     body::Body,
     extract::{FromRequest, Request},
 };
+use bytes::Bytes;
 use catena_app::module::verified_author;
 use catena_config::{DocumentName, center::VerifiedAuthor};
-use catena_middleware::{
-    admit::body,
-    error::Error,
-    extract::{Query, form},
-    validate::Violation,
-};
+use catena_middleware::{admit::body, error::Error, validate::Violation};
 use catena_text::boolean;
 use http::{HeaderMap, request::Parts};
 
@@ -19,7 +17,9 @@ use crate::{
     access::Rights,
     config::Nacos,
     error::{ApiError, Result},
-    groups::http_application,
+    form::Form,
+    groups::{application, group, http_application},
+    version::Version,
 };
 
 /// The namespace with the documents of a tenant. `public` is the gateway's namespace.
@@ -47,7 +47,8 @@ const UNSUPPORTED: [&str; 10] = [
 
 /// The parameters of a request, from the query and a form in the body.
 pub(super) struct Params {
-    values: Query,
+    pub(crate) form: Form,
+    pub(crate) version: Version,
     headers: HeaderMap,
     pub(crate) rights: Rights,
     pub(crate) verified_author: Option<VerifiedAuthor>,
@@ -58,7 +59,7 @@ impl<S: Send + Sync> FromRequest<S> for Params {
 
     async fn from_request(request: Request<Body>, _state: &S) -> Result<Self> {
         let (parts, body) = request.into_parts();
-        Self::new(&parts, &body::read(body).await?)
+        Self::new(&parts, body::read(body).await?).await
     }
 }
 
@@ -70,15 +71,11 @@ pub(super) fn refused(name: &str, message: &str) -> ApiError {
 }
 
 impl Params {
-    pub(crate) fn new(parts: &Parts, body: &[u8]) -> Result<Self> {
-        let query = parts.uri.query().unwrap_or_default();
-        let form = match body.is_empty() {
-            true => "",
-            false => form::text(&parts.headers, body)?,
-        };
+    pub(crate) async fn new(parts: &Parts, body: Bytes) -> Result<Self> {
         let rights: Rights = parts.extensions.get().cloned().unwrap_or_default();
         Ok(Self {
-            values: Query::parse(&format!("{query}&{form}"))?,
+            form: Form::parse(parts, body).await?,
+            version: Version::of(parts.uri.path()),
             headers: parts.headers.clone(),
             verified_author: rights
                 .author()
@@ -89,7 +86,7 @@ impl Params {
 
     /// Takes an optional parameter out of the request. A blank one counts as missing.
     pub(super) fn take_optional(&mut self, name: &str) -> Option<String> {
-        let text = self.values.text(name);
+        let text = self.form.take(name);
         text.filter(|text| !text.trim().is_empty())
     }
 
@@ -115,6 +112,34 @@ impl Params {
         value.map_err(|_invalid| refused(name, "must be true or false"))
     }
 
+    /// Takes a parameter that has several names.
+    pub(super) fn take_any(&mut self, names: &[&str]) -> Option<String> {
+        names.iter().find_map(|name| self.take_optional(name))
+    }
+
+    pub(super) fn take_number<T: FromStr>(&mut self, name: &str) -> Result<Option<T>> {
+        let number = self
+            .take_optional(name)
+            .map(|text| text.trim().parse())
+            .transpose();
+        number.map_err(|_invalid| {
+            refused(
+                name,
+                "must be a number that is neither negative nor too large",
+            )
+        })
+    }
+
+    /// The namespace of a request for documents, as the client has written it.
+    pub(super) fn take_tenant(&mut self) -> String {
+        let name = if self.version == Version::V1 {
+            "tenant"
+        } else {
+            "namespaceId"
+        };
+        self.take_optional(name).unwrap_or_default()
+    }
+
     /// A token or a condition of a publication, which clients send as a header or as a parameter.
     pub(super) fn condition(&mut self, name: &'static str) -> Result<Option<String>> {
         let not_text = |_error| refused(name, "must be text");
@@ -131,9 +156,8 @@ impl Params {
         }
     }
 
-    /// The document of a request. `tenant` is the name of the parameter for the namespace, which
-    /// depends on the version of the API. Fails if the request has an unsupported parameter.
-    pub(super) fn document(&mut self, nacos: &Nacos, tenant: &str) -> Result<DocumentName> {
+    /// The document of a request. Fails if the request has an unsupported parameter.
+    pub(super) fn document(&mut self, nacos: &Nacos) -> Result<DocumentName> {
         for name in UNSUPPORTED {
             let value = self.take_optional(name);
             if value.is_some_and(|value| boolean(&value) != Ok(false)) {
@@ -141,9 +165,8 @@ impl Params {
             }
         }
         let doc = self.take_required("dataId")?;
-        let group = self.take_required("group")?;
-        let tenant = self.take_optional(tenant).unwrap_or_default();
-        let name = nacos.document(&doc, &group, &tenant)?;
+        let group = self.take_required(self.version.name("group", "groupName"))?;
+        let name = nacos.document(self.version, &doc, &group, &self.take_tenant())?;
         self.rights.check_document(&name)?;
         Ok(name)
     }
@@ -151,9 +174,31 @@ impl Params {
 
 impl Nacos {
     /// The document for a data id, a group and a tenant in an HTTP request.
-    pub(super) fn document(&self, doc: &str, group: &str, tenant: &str) -> Result<DocumentName> {
-        let ns = namespace(&self.public, tenant);
-        Ok(DocumentName::new(ns, http_application(group), doc)?)
+    pub(super) fn document(
+        &self,
+        version: Version,
+        doc: &str,
+        group: &str,
+        tenant: &str,
+    ) -> Result<DocumentName> {
+        let application = match self.separates_groups || version == Version::V3 {
+            true => &application(group, &self.modules),
+            false => http_application(group),
+        };
+        Ok(DocumentName::new(
+            namespace(&self.public, tenant),
+            application,
+            doc,
+        )?)
+    }
+
+    /// The group with which an HTTP request reaches a document.
+    pub(super) fn group<'a>(&self, version: Version, name: &'a DocumentName) -> &'a str {
+        let own = name.app().app();
+        let is_usable = |group: &&str| {
+            self.separates_groups || version == Version::V3 || http_application(group) == own
+        };
+        group(own, &self.modules).filter(is_usable).unwrap_or(own)
     }
 }
 
@@ -161,14 +206,38 @@ impl Nacos {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_required_parameter_must_not_be_blank() {
-        let mut params = Params {
-            values: Query::parse("content=&group=+%0A&dataId=+a+").unwrap(),
-            headers: HeaderMap::new(),
-            rights: Rights::All,
-            verified_author: None,
-        };
+    async fn params(query: &str, charset: &str, body: &'static str) -> Option<Params> {
+        let kind = format!("application/x-www-form-urlencoded;charset={charset}");
+        let request = Request::post(format!("/?{query}"))
+            .header("content-type", kind)
+            .body(());
+        Params::new(&request.unwrap().into_parts().0, body.into())
+            .await
+            .ok()
+    }
+
+    #[tokio::test]
+    async fn forms_are_in_utf8_or_else_in_their_charset() {
+        for (query, charset, body, expected) in [
+            ("", "GBK", "a=%B2%E8+1", Some("茶 1")),
+            ("", "GBK", "a=%E8%8C%B6", Some("茶")),
+            ("", "UTF-8", "a=%B2%E8", None),
+            ("", "GBK", "a=100%", None),
+            ("a=1", "UTF-8", "a=1", Some("1")),
+            ("a=2", "UTF-8", "a=1", None),
+        ] {
+            let value = params(query, charset, body)
+                .await
+                .and_then(|mut it| it.take_optional("a"));
+            assert_eq!(value.as_deref(), expected, "{body}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_required_parameter_must_not_be_blank() {
+        let mut params = params("content=&group=+%0A&dataId=+a+", "", "")
+            .await
+            .unwrap();
         for name in ["content", "group", "tenant"] {
             assert!(params.take_required(name).is_err(), "{name}");
         }

@@ -1,40 +1,147 @@
-//! The methods and paths of all routes. The gateway's table of routes documents them.
+//! The methods and paths of all routes.
+//!
+//! Each row is one operation with one handler, which `version.rs` adapts to the path.
 
+use axum::{Router, handler::Handler};
 use catena_middleware::fixed_route::FixedRoute;
 
-const INSTANCE: &str = "/nacos/v1/ns/instance";
-const V1: &str = "/nacos/v1/cs/configs";
-const V2: &str = "/nacos/v2/cs/config";
+/// One route of an operation.
+#[derive(Debug)]
+pub struct Endpoint {
+    /// Its method and path.
+    pub route: FixedRoute,
+    /// The first route of its operation.
+    operation: FixedRoute,
+    /// The route whose access rules also apply to this one.
+    counts_as: FixedRoute,
+}
 
 macro_rules! routes {
-    ($($name:ident = $method:literal $path:expr;)*) => {
+    ($($name:ident as $counts_as:ident = $method:literal $path:literal $(, $other_method:literal $other:literal)*;)*) => {
         $(
-            #[allow(missing_docs, reason = "the gateway documents the routes")]
-            pub const $name: FixedRoute = FixedRoute { method: $method, path: $path };
+            #[doc = concat!("`", $method, " /nacos", $path, "`")]
+            pub const $name: FixedRoute = FixedRoute { method: $method, path: concat!("/nacos", $path) };
         )*
 
         /// All routes.
-        pub const ALL: &[FixedRoute] = &[$($name),*];
+        pub static ALL: &[Endpoint] = &[$(
+            Endpoint { route: $name, operation: $name, counts_as: $counts_as },
+            $(Endpoint {
+                route: FixedRoute { method: $other_method, path: concat!("/nacos", $other) },
+                operation: $name,
+                counts_as: $counts_as,
+            },)*
+        )*];
     };
 }
 
 routes! {
-    LOG_IN = "POST" "/nacos/v1/auth/users/login";
-    LOG_IN_SHORT = "POST" "/nacos/v1/auth/login";
-    LOG_IN_V3 = "POST" "/nacos/v3/auth/user/login";
-    READ_CONFIG = "GET" V1;
-    PUBLISH_CONFIG = "POST" V1;
-    DELETE_CONFIG = "DELETE" V1;
-    LISTEN_TO_CONFIGS = "POST" "/nacos/v1/cs/configs/listener";
-    READ_CONFIG_V2 = "GET" V2;
-    PUBLISH_CONFIG_V2 = "POST" V2;
-    DELETE_CONFIG_V2 = "DELETE" V2;
-    REGISTER_INSTANCE = "POST" INSTANCE;
-    UPDATE_INSTANCE = "PUT" INSTANCE;
-    DEREGISTER_INSTANCE = "DELETE" INSTANCE;
-    READ_INSTANCE = "GET" INSTANCE;
-    RENEW_INSTANCE = "PUT" "/nacos/v1/ns/instance/beat";
-    LIST_INSTANCES = "GET" "/nacos/v1/ns/instance/list";
-    LIST_SERVICES = "GET" "/nacos/v1/ns/service/list";
-    READ_NAMING_STATUS = "GET" "/nacos/v1/ns/operator/metrics";
+    LOG_IN as LOG_IN = "POST" "/v1/auth/users/login";
+    LOG_IN_SHORT as LOG_IN = "POST" "/v1/auth/login";
+    LOG_IN_V3 as LOG_IN = "POST" "/v3/auth/user/login";
+
+    READ_CONFIG as READ_CONFIG = "GET" "/v1/cs/configs", "GET" "/v3/client/cs/config";
+    PUBLISH_CONFIG as PUBLISH_CONFIG = "POST" "/v1/cs/configs", "POST" "/v3/admin/cs/config";
+    DELETE_CONFIG as DELETE_CONFIG = "DELETE" "/v1/cs/configs", "DELETE" "/v3/admin/cs/config";
+    LISTEN_TO_CONFIGS as LISTEN_TO_CONFIGS = "POST" "/v1/cs/configs/listener";
+    READ_CONFIG_V2 as READ_CONFIG_V2 = "GET" "/v2/cs/config";
+    PUBLISH_CONFIG_V2 as PUBLISH_CONFIG_V2 = "POST" "/v2/cs/config";
+    DELETE_CONFIG_V2 as DELETE_CONFIG_V2 = "DELETE" "/v2/cs/config";
+    DESCRIBE_CONFIG as READ_CONFIG = "GET" "/v3/admin/cs/config";
+    READ_BETA as READ_CONFIG = "GET" "/v3/admin/cs/config/beta";
+    DELETE_BETA as DELETE_CONFIG = "DELETE" "/v3/admin/cs/config/beta";
+    SEARCH_CONFIGS as READ_CONFIG = "GET" "/v2/cs/config/searchDetail", "GET" "/v3/admin/cs/config/list";
+    LIST_CONFIGS as READ_CONFIG = "GET" "/v1/cs/history/configs", "GET" "/v2/cs/history/configs", "GET" "/v3/admin/cs/history/configs";
+    LIST_HISTORY as READ_CONFIG = "GET" "/v2/cs/history/list", "GET" "/v3/admin/cs/history/list";
+    READ_HISTORY as READ_CONFIG = "GET" "/v1/cs/history", "GET" "/v2/cs/history", "GET" "/v3/admin/cs/history";
+    READ_PREVIOUS as READ_CONFIG = "GET" "/v1/cs/history/previous", "GET" "/v2/cs/history/previous", "GET" "/v3/admin/cs/history/previous";
+    EXPORT_CONFIGS as READ_CONFIG = "GET" "/v3/admin/cs/config/export";
+    IMPORT_CONFIGS as PUBLISH_CONFIG = "POST" "/v3/admin/cs/config/import";
+
+    REGISTER_INSTANCE as REGISTER_INSTANCE =
+        "POST" "/v1/ns/instance", "POST" "/v2/ns/instance", "POST" "/v3/client/ns/instance", "POST" "/v3/admin/ns/instance";
+    UPDATE_INSTANCE as UPDATE_INSTANCE = "PUT" "/v1/ns/instance", "PUT" "/v2/ns/instance", "PUT" "/v3/admin/ns/instance";
+    PATCH_INSTANCE as UPDATE_INSTANCE = "PATCH" "/v1/ns/instance", "PATCH" "/v2/ns/instance", "PUT" "/v3/admin/ns/instance/partial";
+    DEREGISTER_INSTANCE as DEREGISTER_INSTANCE =
+        "DELETE" "/v1/ns/instance", "DELETE" "/v2/ns/instance", "DELETE" "/v3/client/ns/instance", "DELETE" "/v3/admin/ns/instance";
+    READ_INSTANCE as READ_INSTANCE = "GET" "/v1/ns/instance", "GET" "/v2/ns/instance", "GET" "/v3/admin/ns/instance";
+    RENEW_INSTANCE as RENEW_INSTANCE = "PUT" "/v1/ns/instance/beat", "PUT" "/v2/ns/instance/beat";
+    CHANGE_METADATA as UPDATE_INSTANCE =
+        "PUT" "/v1/ns/instance/metadata/batch", "DELETE" "/v1/ns/instance/metadata/batch",
+        "PUT" "/v2/ns/instance/metadata/batch", "DELETE" "/v2/ns/instance/metadata/batch",
+        "PUT" "/v3/admin/ns/instance/metadata/batch", "DELETE" "/v3/admin/ns/instance/metadata/batch";
+    SET_HEALTH as UPDATE_INSTANCE = "PUT" "/v1/ns/health/instance", "PUT" "/v2/ns/health/instance", "PUT" "/v3/admin/ns/health/instance";
+    LIST_INSTANCES as LIST_INSTANCES = "GET" "/v1/ns/instance/list", "GET" "/v2/ns/instance/list", "GET" "/v3/client/ns/instance/list";
+    LIST_ALL_INSTANCES as LIST_INSTANCES = "GET" "/v1/ns/catalog/instances", "GET" "/v3/admin/ns/instance/list";
+    LIST_TARGETS as LIST_INSTANCES =
+        "GET" "/prometheus", "GET" "/prometheus/namespaceId/{namespace}", "GET" "/prometheus/namespaceId/{namespace}/service/{service}";
+
+    LIST_SERVICES as LIST_SERVICES = "GET" "/v1/ns/service/list", "GET" "/v2/ns/service/list";
+    SEARCH_SERVICES as LIST_SERVICES = "GET" "/v1/ns/catalog/services", "GET" "/v3/admin/ns/service/list";
+    READ_SERVICE as LIST_SERVICES = "GET" "/v1/ns/service", "GET" "/v2/ns/service", "GET" "/v3/admin/ns/service";
+    WRITE_SERVICE as UPDATE_INSTANCE =
+        "POST" "/v1/ns/service", "POST" "/v2/ns/service", "POST" "/v3/admin/ns/service",
+        "PUT" "/v1/ns/service", "PUT" "/v2/ns/service", "PUT" "/v3/admin/ns/service";
+    DELETE_SERVICE as DEREGISTER_INSTANCE = "DELETE" "/v1/ns/service", "DELETE" "/v2/ns/service", "DELETE" "/v3/admin/ns/service";
+    UPDATE_CLUSTER as UPDATE_INSTANCE = "PUT" "/v1/ns/cluster", "PUT" "/v3/admin/ns/cluster";
+
+    LIST_NAMESPACES as READ_CONFIG =
+        "GET" "/v1/console/namespaces", "GET" "/v2/console/namespace/list", "GET" "/v3/admin/core/namespace/list";
+    READ_NAMESPACE as READ_CONFIG = "GET" "/v2/console/namespace", "GET" "/v3/admin/core/namespace";
+    CHECK_NAMESPACE as READ_CONFIG = "GET" "/v3/admin/core/namespace/check";
+    WRITE_NAMESPACE as PUBLISH_CONFIG =
+        "POST" "/v1/console/namespaces", "POST" "/v2/console/namespace", "POST" "/v3/admin/core/namespace",
+        "PUT" "/v1/console/namespaces", "PUT" "/v2/console/namespace", "PUT" "/v3/admin/core/namespace";
+    DELETE_NAMESPACE as DELETE_CONFIG =
+        "DELETE" "/v1/console/namespaces", "DELETE" "/v2/console/namespace", "DELETE" "/v3/admin/core/namespace";
+
+    READ_NAMING_STATUS as READ_NAMING_STATUS =
+        "GET" "/v1/ns/operator/metrics", "GET" "/v2/ns/operator/metrics", "GET" "/v3/admin/ns/ops/metrics";
+    READ_HEALTH as READ_NAMING_STATUS = "GET" "/actuator/health";
+    READ_READINESS as READ_NAMING_STATUS =
+        "GET" "/v1/console/health/readiness", "GET" "/v2/console/health/readiness", "GET" "/v3/admin/core/state/readiness";
+    READ_LIVENESS as READ_NAMING_STATUS =
+        "GET" "/v1/console/health/liveness", "GET" "/v2/console/health/liveness", "GET" "/v3/admin/core/state/liveness";
+}
+
+fn is_same(one: FixedRoute, other: FixedRoute) -> bool {
+    (one.method, one.path) == (other.method, other.path)
+}
+
+/// The paths that need no token: logins and probes.
+pub fn public_paths() -> impl Iterator<Item = &'static str> {
+    let is_public =
+        |it: &&Endpoint| is_same(it.counts_as, LOG_IN) || is_same(it.counts_as, READ_NAMING_STATUS);
+    ALL.iter().filter(is_public).map(|it| it.route.path)
+}
+
+/// The other route whose access rules apply to a request, if there is one.
+pub(crate) fn counts_as(method: &str, path: &str) -> Option<FixedRoute> {
+    let method = if method == "HEAD" { "GET" } else { method };
+    // Only the routes for Prometheus have parameters in their paths.
+    let path = if path.starts_with(LIST_TARGETS.path) {
+        LIST_TARGETS.path
+    } else {
+        path
+    };
+    let own = ALL
+        .iter()
+        .find(|it| (it.route.method, it.route.path) == (method, path))?;
+    (!is_same(own.route, own.counts_as)).then_some(own.counts_as)
+}
+
+pub(crate) trait Serve<S> {
+    /// Adds all routes of an operation.
+    fn serve<H: Handler<T, S>, T: 'static>(self, operation: FixedRoute, handler: H) -> Self;
+}
+
+impl<S: Clone + Send + Sync + 'static> Serve<S> for Router<S> {
+    fn serve<H: Handler<T, S>, T: 'static>(mut self, operation: FixedRoute, handler: H) -> Self {
+        for endpoint in ALL {
+            if is_same(endpoint.operation, operation) {
+                self = self.route(endpoint.route.path, endpoint.route.to(handler.clone()));
+            }
+        }
+        self
+    }
 }

@@ -10,8 +10,9 @@ use crate::{
     PREFIX,
     access::{Guard, authorize},
     config::Nacos,
-    grpc, login,
+    grpc, login, namespaces,
     naming::Naming,
+    probes,
 };
 
 /// The HTTP routes and the gRPC service, with their shared state.
@@ -21,7 +22,6 @@ pub struct Server {
     naming: Naming,
     /// `None` without authentication.
     guard: Option<Arc<Guard>>,
-    modules: Vec<&'static str>,
 }
 
 impl Server {
@@ -34,11 +34,25 @@ impl Server {
         });
         Self {
             app: app.clone(),
-            documents: Nacos::new(center, app.namespace(), app.closing()),
+            documents: Nacos::new(center, app.namespace(), app.closing(), &modules),
             naming: Naming::new(app),
             guard: guard.map(Arc::new),
-            modules,
         }
+    }
+
+    /// Whether a group with the name of a built-in service has a team's documents in all versions of the HTTP API.
+    #[must_use]
+    pub fn separate_groups(mut self, separates: bool) -> Self {
+        self.documents.separates_groups = separates;
+        self
+    }
+
+    /// Starts the health checks of persistent instances, and the expiry of operators' changes.
+    pub fn start_checks(&self) {
+        let checks = self.naming.clone().run_checks();
+        drop(catena_util::task::spawn(
+            self.app.closing().run_until_cancelled_owned(checks),
+        ));
     }
 
     /// The HTTP routes. They check tokens themselves, so their service should be
@@ -48,11 +62,14 @@ impl Server {
             .documents
             .clone()
             .router()
-            .merge(self.naming.clone().router());
+            .merge(self.naming.clone().router())
+            .merge(namespaces::router(&self.app, self.documents.clone()));
         if let Some(guard) = &self.guard {
             router = router.route_layer(from_fn_with_state(guard.clone(), authorize));
         }
-        router.merge(login::router(self.app.authenticator()))
+        router
+            .merge(login::router(self.app.authenticator()))
+            .merge(probes::router(&self.app))
     }
 
     /// A service with only the HTTP routes.
@@ -72,12 +89,6 @@ impl Server {
     /// [`GRPC_PORT_OFFSET`]: crate::GRPC_PORT_OFFSET
     pub fn grpc(&self) -> Service {
         let (documents, naming) = (self.documents.clone(), self.naming.clone());
-        grpc::service(
-            &self.app,
-            documents,
-            naming,
-            self.guard.clone(),
-            self.modules.clone(),
-        )
+        grpc::service(&self.app, documents, naming, self.guard.clone())
     }
 }

@@ -191,10 +191,6 @@ async fn publications_obey_their_conditions(fixture: &Fixture) -> Result<()> {
         ensure!(status == expected, "{flag}: {status}");
     }
     ensure!(api.read(&[]).await? == "a = 1");
-    for parameter in ["show=all", "search=blur", "export=true", "beta=true"] {
-        let path = format!("{DOC}&{parameter}");
-        ensure!(api.send("GET", &path, &[], "").await?.0 == 400);
-    }
     // As a parameter, and in upper case.
     let form = format!("content=a+%3D+2&casMd5={}", md5.to_uppercase());
     ensure!(api.publish(&[], &form).await? == 200);

@@ -9,7 +9,7 @@ use catena_app::{
     auth::{Account, Accounts},
 };
 use catena_registry::config::{ConfigCenter, DocumentName};
-use framework::{NacosClient, http_request};
+use framework::NacosClient;
 use ring::hmac;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -20,6 +20,7 @@ use crate::fixture::{Case, Fixture, case};
 pub(crate) const CASES: &[Case] = &[
     case!(scopes_limit_accounts_to_a_namespace_and_to_reading),
     case!(access_rules_apply_to_grpc_too),
+    case!(access_rules_apply_to_later_versions_and_to_passwords),
     case!(history_names_the_account),
     case!(revoked_token_ends_its_stream),
     case!(deleted_account_loses_its_stream),
@@ -45,11 +46,6 @@ async fn start(fixture: &Fixture, rules: &str) -> Result<(Gateway, TempDir)> {
 }
 
 impl Gateway {
-    async fn send(&self, method: &str, path: &str) -> Result<(u16, String)> {
-        let response = http_request(&self.http, method, &format!("/nacos{path}"), "").await?;
-        Ok((response.status, response.body))
-    }
-
     async fn create_account(&self, name: &str, scope: &str) -> Result<()> {
         let account = Account {
             name: name.to_owned(),
@@ -191,7 +187,24 @@ async fn scopes_limit_accounts_to_a_namespace_and_to_reading(fixture: &Fixture) 
         ("GET", "/v1/cs/configs?group=SHOP&dataId=a", &writer, 403),
         ("GET", "/v1/cs/configs?group=auth&dataId=a", &reader, 403),
         ("POST", listen, &writer, 403),
-        ("GET", "/v1/ns/operator/metrics?a=b", &stranger, 403),
+        ("GET", "/v1/cs/configs?search=blur", &writer, 403),
+        ("GET", "/v1/cs/configs?export=true", &writer, 403),
+        ("POST", "/v1/cs/configs?import=true", &reader, 403),
+        (
+            "GET",
+            "/v2/cs/history/list?group=auth&dataId=a",
+            &reader,
+            403,
+        ),
+        ("GET", "/prometheus/namespaceId/public?", &writer, 403),
+        (
+            "POST",
+            "/v3/admin/core/namespace?namespaceId=a&namespaceName=a",
+            &writer,
+            403,
+        ),
+        ("PATCH", &instance, &reader, 403),
+        ("GET", "/v1/ns/operator/metrics?", &stranger, 200),
     ] {
         let token = client.token.as_deref().context("a token")?;
         let (status, body) = gateway
@@ -293,5 +306,40 @@ async fn registration_with_an_expired_token_ends_its_stream(fixture: &Fixture) -
     client.token = Some(format!("{signed}.{signature}"));
     ensure!(is_refused(&client, "Instance", registration("shop", 1)).await?);
     ensure!(client.next_push().await?.is_none());
+    Ok(())
+}
+
+async fn access_rules_apply_to_later_versions_and_to_passwords(fixture: &Fixture) -> Result<()> {
+    let rules = "{ path: /nacos/v1/ns/instance, scopes: [deploy] }, { path: /nacos/v1/cs/configs, public: true }";
+    let (gateway, _dir) = start(fixture, rules).await?;
+    gateway.create_account("ann", "nacos:*").await?;
+    gateway.create_account("bob", "deploy").await?;
+    let instance = "/v3/client/ns/instance?serviceName=shop&ip=127.0.0.1&port=1";
+    for (name, password, expected) in [
+        ("ann", "secret", 403),
+        ("bob", "wrong", 403),
+        ("bob", "secret", 200),
+    ] {
+        let (status, body) = gateway
+            .send(
+                "POST",
+                &format!("{instance}&username={name}&password={password}"),
+            )
+            .await?;
+        ensure!(status == expected, "{name}: {body}");
+    }
+    let history = "/v2/cs/history/list?group=SHOP&dataId=a";
+    ensure!(gateway.send("GET", history).await?.0 == 401);
+    // ann:secret
+    let basic = [("authorization", "Basic YW5uOnNlY3JldA==")];
+    let response = framework::http_request_with(
+        &gateway.http,
+        "GET",
+        &format!("/nacos{history}"),
+        &basic,
+        "",
+    )
+    .await?;
+    ensure!(response.status == 200, "{response:?}");
     Ok(())
 }

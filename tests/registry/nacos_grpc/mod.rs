@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod config;
 pub(crate) mod naming;
+pub(crate) mod operators;
 pub(crate) mod outage;
 
 use std::time::Duration;
@@ -11,7 +12,7 @@ use anyhow::{Context, Result};
 use catena_app::{App, Language, Settings};
 use catena_gateway::nacos::Server;
 use catena_registry::config::ConfigCenter;
-use framework::NacosClient;
+use framework::{NacosClient, http_request};
 use serde_json::{Value, json};
 
 use crate::fixture::Fixture;
@@ -21,6 +22,7 @@ struct Gateway {
     app: App,
     http: String,
     grpc: String,
+    server: Server,
 }
 
 impl Gateway {
@@ -41,7 +43,17 @@ impl Gateway {
             addresses.push(running.address().to_string());
         }
         let [http, grpc] = addresses.try_into().ok().context("two ports")?;
-        Ok(Self { app, http, grpc })
+        Ok(Self {
+            app,
+            http,
+            grpc,
+            server,
+        })
+    }
+
+    async fn send(&self, method: &str, path: &str) -> Result<(u16, String)> {
+        let response = http_request(&self.http, method, &format!("/nacos{path}"), "").await?;
+        Ok((response.status, response.body))
     }
 
     async fn connect(&self) -> Result<NacosClient> {

@@ -180,10 +180,6 @@ async fn names_namespaces_and_properties_stay_as_written(fixture: &Fixture) -> R
     let instance =
         |fields| json!({"instance": with(json!({"ip": "127.0.0.1", "port": 1}), fields)});
     for (fields, expected) in [
-        (
-            instance(json!({"ephemeral": false})),
-            "ephemeral must be true",
-        ),
         (instance(json!({"port": 70_000})), "port must be"),
         (json!({"instance": null}), "type must be"),
         (json!({"serviceName": ""}), "name of a service"),
@@ -226,7 +222,7 @@ async fn instances_return_after_their_lease_is_lost(fixture: &Fixture) -> Result
 async fn unusual_instances_are_listed_as_in_nacos(fixture: &Fixture) -> Result<()> {
     let gateway = Gateway::start(fixture).await?;
     let mut client = gateway.connect().await?;
-    let refused = client.call("Instance", registration("shop", 0)).await?;
+    let refused = client.call("Instance", registration("a shop", 1)).await?;
     ensure!(
         refused["kind"] == "InstanceResponse" && refused["errorCode"] == 400,
         "{refused}"

@@ -27,7 +27,7 @@ use crate::{
 pub(crate) const CASES: &[Case] = &[
     case!(properties_are_mapped_in_both_directions),
     case!(beats_at_any_gateway_keep_an_instance_registered),
-    case!(other_instances_are_listed_but_cannot_be_changed),
+    case!(other_instances_are_listed_but_keep_their_registration),
     case!(requests_that_cannot_work_are_refused),
     case!(full_service_accepts_no_further_instance),
 ];
@@ -127,7 +127,7 @@ async fn properties_are_mapped_in_both_directions(fixture: &Fixture) -> Result<(
         host["weight"] == 0.5 && host["metadata"] == metadata,
         "{host}"
     );
-    ensure!(gateway.json(&format!("GET {instance}")).await? == *host);
+    ensure!(gateway.json(&format!("GET {instance}")).await?["metadata"] == metadata);
     gateway
         .hosts(&format!("{service}&clusters=West"), 0)
         .await?;
@@ -192,7 +192,7 @@ async fn beats_at_any_gateway_keep_an_instance_registered(fixture: &Fixture) -> 
     Ok(())
 }
 
-async fn other_instances_are_listed_but_cannot_be_changed(fixture: &Fixture) -> Result<()> {
+async fn other_instances_are_listed_but_keep_their_registration(fixture: &Fixture) -> Result<()> {
     let gateway = Gateway::start(fixture).await?;
     let registration = fixture.register(7, &[Layout::Native]).await?;
     let service = format!("serviceName={}", fixture.service);
@@ -209,7 +209,7 @@ async fn other_instances_are_listed_but_cannot_be_changed(fixture: &Fixture) -> 
     let written = fixture.get(&fixture.native_key(7)).await?;
     let instance = format!("/instance?{service}&ip=10.0.0.7&port=50051");
     gateway
-        .send(&format!("PUT {instance}&weight=2"), 404)
+        .send(&format!("PUT {instance}&weight=2"), 200)
         .await?;
     gateway.send(&format!("DELETE {instance}"), 200).await?;
     ensure!(fixture.get(&fixture.native_key(7)).await? == written);
@@ -229,13 +229,8 @@ async fn requests_that_cannot_work_are_refused(fixture: &Fixture) -> Result<()> 
     for (query, expected) in [
         ("serviceName=a+b&ip=a&port=1".to_owned(), "BAD_NAME"),
         ("serviceName=shop&ip=a/b&port=1".to_owned(), "ip must be"),
-        ("serviceName=shop&ip=a&port=0".to_owned(), "port must be"),
-        (
-            "serviceName=shop&ip=0.0.0.0&port=1".to_owned(),
-            "cannot connect",
-        ),
+        ("serviceName=shop&ip=a&port=-1".to_owned(), "port must be"),
         (format!("{SHOP}&namespaceId=a/b"), "BAD_NAME"),
-        (format!("{SHOP}&ephemeral=false"), "catena register"),
         (format!("{SHOP}&weight=10001"), "from 0 to 10000"),
         (format!("{SHOP}&enabled=maybe"), "true or false"),
         (format!("{SHOP}&metadata=secure=maybe"), "true or false"),

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The roots of the service framework. With a suffix, as in `config-meta`, they are protected too.
-const FRAMEWORK_ROOTS: [&str; 3] = ["config", "databases", "registry"];
+const FRAMEWORK_ROOTS: [&str; 4] = ["config", "databases", "nacos", "registry"];
 
 /// Registrations without a version in their keys. Kubernetes keeps its roles below `/registry/`.
 const REGISTRATIONS: [&str; 3] = ["/microservices/", "/registry/", "/services/"];

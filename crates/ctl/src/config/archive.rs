@@ -3,10 +3,13 @@
 use std::{fs::File, io::Read, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use catena_nacos::{archive, group};
-use catena_registry::config::{Change, ConfigCenter, DocumentName, Error, ExpectedVersion};
+use catena_nacos::{
+    archive::{self, Document},
+    group,
+};
+use catena_registry::config::{ConfigCenter, DocumentName, Error, ExpectedVersion};
 
-use super::document::AuthorArg;
+use super::document::{AuthorArg, warn_unless_it_parses};
 use crate::private_file::create_private_file;
 
 // Arguments of `import`. A doc comment would replace the help text of the subcommand.
@@ -51,7 +54,11 @@ pub(super) async fn import(center: &ConfigCenter, namespace: &str, command: Impo
     let file = File::open(&command.file);
     let read = file.and_then(|file| file.take(archive::BYTES_MAX as u64).read_to_end(&mut bytes));
     let documents = read.and_then(|_| archive::read(&bytes, namespace, &modules()));
-    let documents = documents.with_context(|| format!("cannot read the archive {shown}"))?;
+    let (documents, others) =
+        documents.with_context(|| format!("cannot read the archive {shown}"))?;
+    for reason in &others {
+        crate::print_to_stderr(catena_text::printable(reason));
+    }
     ensure!(!documents.is_empty(), "{shown} has no documents");
 
     if namespace == "public" {
@@ -60,16 +67,17 @@ pub(super) async fn import(center: &ConfigCenter, namespace: &str, command: Impo
         );
     }
 
-    let (total, mut changes, mut conflicts) = (documents.len(), Vec::new(), Vec::new());
-    for (name, change) in documents {
-        match center.get(&name).await {
-            Err(Error::Absent { .. }) => changes.push((name, change, ExpectedVersion::Absent)),
+    let (total, mut changes, mut conflicts) =
+        (documents.len() + others.len(), Vec::new(), Vec::new());
+    for document in documents {
+        match center.get(&document.name).await {
+            Err(Error::Absent { .. }) => changes.push((document, ExpectedVersion::Absent)),
             Err(error) => return Err(error.into()),
-            Ok(current) if current.revision.content == change.content => {}
+            Ok(current) if current.revision.content == document.change.content => {}
             Ok(_) if command.existing == Existing::Overwrite => {
-                changes.push((name, change, ExpectedVersion::Any))
+                changes.push((document, ExpectedVersion::Any))
             }
-            Ok(_) => conflicts.push(name.to_string()),
+            Ok(_) => conflicts.push(document.name.to_string()),
         }
     }
     ensure!(
@@ -77,11 +85,27 @@ pub(super) async fn import(center: &ConfigCenter, namespace: &str, command: Impo
         "nothing is imported, because these documents exist with other content: {}; add --existing overwrite or --existing skip",
         conflicts.join(", ")
     );
-    let (author, mut published, mut refused) = (command.author.name(), 0, 0);
-    for (name, mut change, expected) in changes {
+    let (author, mut published, mut refused) = (command.author.name(), 0, others.len());
+    for (
+        Document {
+            name,
+            mut change,
+            attributes,
+        },
+        expected,
+    ) in changes
+    {
         change.author.clone_from(&author);
-        match center.publish(&name, change, expected).await {
-            Ok(_) => published += 1,
+        match center
+            .clone()
+            .for_other_programs(attributes)
+            .publish(&name, change, expected)
+            .await
+        {
+            Ok(_) => {
+                published += 1;
+                warn_unless_it_parses(center, &name).await;
+            }
             Err(error @ Error::Store(_)) => return Err(error.into()),
             Err(error) => {
                 refused += 1;
@@ -119,14 +143,8 @@ pub(super) async fn export(center: &ConfigCenter, namespace: &str, command: Expo
     );
     let mut documents = Vec::new();
     for name in names {
-        let current = center.get(&name).await?.revision;
-        let change = Change {
-            content: current.content,
-            format: Some(current.meta.format),
-            author: current.meta.author,
-            comment: current.meta.comment,
-        };
-        documents.push((name, change));
+        let (current, attributes) = center.get_with_attributes(&name).await?;
+        documents.push(Document::new(name, current.revision, attributes));
     }
     // Documents can contain secrets.
     create_private_file(&command.file, archive::write(&documents, &modules)?)?;

@@ -199,12 +199,25 @@ async fn application(center: &ConfigCenter, namespace: &str, app: &str) -> Resul
     Ok(center.resolve(&AppName::new(namespace, app)?, None).await?)
 }
 
+pub(super) async fn warn_unless_it_parses(center: &ConfigCenter, name: &DocumentName) {
+    for warning in center.clone().without_parsers().warnings(name, None).await {
+        crate::print_to_stderr(catena_text::printable(&format!(
+            "warning: {name}: {warning}"
+        )));
+    }
+}
+
 /// Runs a subcommand.
 pub(crate) async fn run(center: &ConfigCenter, namespace: &str, command: Command) -> Result<()> {
     match command {
         Command::Ls { app } => list(center, &application(center, namespace, &app).await?).await,
         Command::Get { name, version } => {
-            get(center, &name.document(center, namespace).await?, version).await
+            let name = name.document(center, namespace).await?;
+            get(center, &name, version).await?;
+            if version.is_none() {
+                warn_unless_it_parses(center, &name).await;
+            }
+            Ok(())
         }
         Command::Put {
             name,

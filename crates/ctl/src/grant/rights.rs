@@ -187,7 +187,14 @@ impl Service {
             prefixes.extend(["accounts/", "revoked/", "sessions/"].map(|it| self.key("auth", it)));
         }
         if self.registers_others {
-            prefixes.push(self.key("registry", ""));
+            let roots = [
+                "registry",
+                "registry-override",
+                "registry-service",
+                "nacos-service",
+            ];
+            prefixes.extend(roots.map(|root| self.key(root, "")));
+            prefixes.push("/nacos/v1/".to_owned());
         }
         prefixes
     }

@@ -10,7 +10,7 @@ use catena_app::{
     module::Module,
 };
 use catena_middleware::Result;
-use catena_nacos::routes::{LOG_IN, LOG_IN_SHORT, LOG_IN_V3};
+use catena_nacos::routes::public_paths;
 use http::{Method, Request};
 
 use super::{TABLE, matches};
@@ -27,7 +27,7 @@ const PAGES: [&str; 5] = [
 
 /// The rules of the gateway, by path.
 fn rules() -> Vec<(&'static str, Access)> {
-    vec![
+    let mut rules = vec![
         ("/ping", Access::Public),
         ("/openapi.json", Access::Public),
         ("/docs", Access::Public),
@@ -38,11 +38,10 @@ fn rules() -> Vec<(&'static str, Access)> {
         ("/chat/page.js", Access::Public),
         ("/v1/config/{*rest}", Access::scope("admin")),
         (super::prometheus::PATH, Access::scope("metrics")),
-        (LOG_IN.path, Access::Public),
-        (LOG_IN_SHORT.path, Access::Public),
-        (LOG_IN_V3.path, Access::Public),
         ("/nacos/{*rest}", Access::scope("admin")),
-    ]
+    ];
+    rules.extend(public_paths().map(|path| (path, Access::Public)));
+    rules
 }
 
 /// Adds the gateway's rules, endpoints and operations.

@@ -19,6 +19,15 @@ static ENDPOINTS: LazyLock<PathTree<Option<&'static DocumentedRoute>>> = LazyLoc
         let path = PathPattern::parse(route.path).expect("the paths of the table are valid");
         *tree.entry(&path) = Some(*route);
     }
+    // The table has only the routes that the client libraries of Nacos use.
+    let of_nacos = DOCUMENTED
+        .iter()
+        .copied()
+        .find(|route| route.group == Group::Nacos);
+    for endpoint in catena_nacos::routes::ALL {
+        let path = PathPattern::parse(endpoint.route.path).expect("the paths of Nacos are valid");
+        *tree.entry(&path) = of_nacos;
+    }
     tree
 });
 

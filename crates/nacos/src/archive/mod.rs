@@ -7,12 +7,12 @@ mod zip;
 
 use std::{collections::HashMap, io};
 
-use catena_config::{AppName, Change, DocumentName};
+use catena_config::{Change, DocumentName, DocumentVersion, center::Attributes};
 use serde::{Deserialize, Serialize};
 
 use self::zip::invalid;
 use crate::{
-    config::{config_type, format_of_type},
+    config::{attributes, config_type, format_of_type},
     groups::{application, group},
 };
 
@@ -34,22 +34,56 @@ struct Description {
     #[serde(rename = "type")]
     kind: Option<String>,
     desc: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    app_name: Option<String>,
 }
 
-/// The documents of an archive, with their names in a namespace. `modules` are the names of the
-/// built-in services.
+/// A document in an archive.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Document {
+    /// Its name here.
+    pub name: DocumentName,
+    /// Its content, format and description.
+    pub change: Change,
+    /// Its further descriptions.
+    pub attributes: Attributes,
+}
+
+impl Document {
+    /// A stored document.
+    pub fn new(
+        name: DocumentName,
+        DocumentVersion { meta, content }: DocumentVersion,
+        attributes: Attributes,
+    ) -> Self {
+        let change = Change {
+            content,
+            format: Some(meta.format),
+            author: meta.author,
+            comment: meta.comment,
+        };
+        Self {
+            name,
+            change,
+            attributes,
+        }
+    }
+}
+
+/// The documents of an archive, with their names in a namespace, and why each other file is none.
+/// `modules` are the names of the built-in services.
 pub fn read(
     archive: &[u8],
     namespace: &str,
     modules: &[&str],
-) -> io::Result<Vec<(DocumentName, Change)>> {
+) -> io::Result<(Vec<Document>, Vec<String>)> {
     let files = zip::read(archive, BYTES_MAX)?;
     let Metadata { metadata } = match files.iter().find(|(path, _)| path == METADATA_FILE) {
         Some((_, yaml)) => serde_yaml_ng::from_slice(yaml)
             .map_err(|error| invalid(format!("{METADATA_FILE} is not valid: {error}")))?,
         None => Metadata::default(),
     };
-    let (mut documents, mut paths) = (Vec::new(), HashMap::new());
+    let (mut documents, mut others, mut paths) = (Vec::new(), Vec::new(), HashMap::new());
     // The others are directories and metadata, also that of macOS.
     let is_document = |path: &str| {
         let is_hidden = path.starts_with('.') && !path.contains('/');
@@ -60,12 +94,9 @@ pub fn read(
     };
     for (path, content) in files.into_iter().filter(|(path, _)| is_document(path)) {
         let Some((group, doc)) = path.split_once('/').filter(|(_, doc)| !doc.contains('/')) else {
-            return Err(invalid(format!(
-                "the file {path:?} is not named GROUP/DATA_ID"
-            )));
+            others.push(format!("the file {path:?} is not named GROUP/DATA_ID"));
+            continue;
         };
-        let name =
-            AppName::new(namespace, &application(group, modules)).and_then(|app| app.document(doc));
         let described = metadata
             .iter()
             .find(|it| it.group == group && it.data_id == doc);
@@ -75,21 +106,36 @@ pub fn read(
             comment: described.and_then(|it| it.desc.clone()).unwrap_or_default(),
             ..Change::default()
         };
-        let name = name.map_err(|error| invalid(error.to_string()))?;
-        if let Some(other) = paths.insert(name.clone(), path.clone()) {
-            return Err(invalid(format!(
-                "the files {other:?} and {path:?} would both be the document {name}"
-            )));
+        let app_name = |name: &str| described.filter(|_| name == "appName")?.app_name.clone();
+        let attributes = attributes(described.and_then(|it| it.kind.as_deref()), &mut {
+            app_name
+        });
+        match DocumentName::new(namespace, &application(group, modules), doc) {
+            Err(error) => others.push(format!("the file {path:?}: {error}")),
+            Ok(name) => match paths.insert(name.clone(), path.clone()) {
+                Some(other) => others.push(format!(
+                    "the files {other:?} and {path:?} would both be the document {name}"
+                )),
+                None => documents.push(Document {
+                    name,
+                    change,
+                    attributes,
+                }),
+            },
         }
-        documents.push((name, change));
     }
-    Ok(documents)
+    Ok((documents, others))
 }
 
 /// An archive with these documents. Their applications must have a [`group`].
-pub fn write(documents: &[(DocumentName, Change)], modules: &[&str]) -> io::Result<Vec<u8>> {
+pub fn write(documents: &[Document], modules: &[&str]) -> io::Result<Vec<u8>> {
     let (mut files, mut metadata) = (Vec::new(), Vec::new());
-    for (name, change) in documents {
+    for Document {
+        name,
+        change,
+        attributes,
+    } in documents
+    {
         let (group, doc) = (group(name.app().app(), modules), name.doc());
         let group = group.ok_or_else(|| invalid(format!("no group of Nacos has {name}")))?;
         files.push((format!("{group}/{doc}"), &change.content[..]));
@@ -99,10 +145,11 @@ pub fn write(documents: &[(DocumentName, Change)], modules: &[&str]) -> io::Resu
             kind: Some(
                 change
                     .format
-                    .map_or("text", |it| config_type(doc, it))
+                    .map_or("text", |it| config_type(doc, it, attributes))
                     .to_owned(),
             ),
             desc: Some(change.comment.clone()),
+            app_name: attributes.get("appName").cloned(),
         });
     }
     let metadata = serde_yaml_ng::to_string(&Metadata { metadata }).map_err(io::Error::other)?;
@@ -116,17 +163,22 @@ mod tests {
 
     use super::*;
 
-    fn example() -> Vec<(DocumentName, Change)> {
+    fn example() -> Vec<Document> {
         let change = Change {
             content: "a: 1".into(),
             format: Some(Format::Yaml),
             comment: "the first".to_owned(),
             ..Change::default()
         };
-        vec![(
-            DocumentName::new("dev", "default_group", "订单").unwrap(),
+        let name = DocumentName::new("dev", "default_group", "订单").unwrap();
+        let attributes = attributes(Some("yaml"), &mut |name| {
+            (name == "appName").then(|| "shop".to_owned())
+        });
+        vec![Document {
+            name,
             change,
-        )]
+            attributes,
+        }]
     }
 
     #[test]
@@ -136,24 +188,24 @@ mod tests {
             zip::read(&archive, BYTES_MAX).unwrap()[0].0,
             "DEFAULT_GROUP/订单"
         );
-        assert_eq!(read(&archive, "dev", &[]).unwrap(), example());
+        assert_eq!(read(&archive, "dev", &[]).unwrap().0, example());
     }
 
     /// Nacos 3.1.0 has exported this file.
     #[test]
     fn archive_of_nacos_is_read() {
-        let documents = read(include_bytes!("exported.zip"), "dev", &[]).unwrap();
+        let (documents, _) = read(include_bytes!("exported.zip"), "dev", &[]).unwrap();
         let found = documents
             .iter()
-            .map(|(name, change)| (name.to_string(), change.format));
+            .map(|it| (it.name.to_string(), it.change.format));
         let expected = [
             ("dev/default_group/a.yaml", Format::Yaml),
             ("dev/Shop/com.x:B", Format::Json),
             ("dev/Shop/c.xml", Format::Text),
         ];
         assert!(found.eq(expected.map(|(name, format)| (name.to_owned(), Some(format)))));
-        assert_eq!(documents[0].1.content, "a: 1\n---\nb: 值");
-        assert_eq!(documents[0].1.comment, "hi");
+        assert_eq!(documents[0].change.content, "a: 1\n---\nb: 值");
+        assert_eq!(documents[0].change.comment, "hi");
     }
 
     #[test]
@@ -163,14 +215,14 @@ mod tests {
             assert!(read(&archive[..at], "dev", &[]).is_err(), "{at}");
             let mut damaged = archive.clone();
             damaged[at] ^= 0xff;
-            for (_, change) in read(&damaged, "dev", &[]).unwrap_or_default() {
+            for Document { change, .. } in read(&damaged, "dev", &[]).unwrap_or_default().0 {
                 assert_eq!(change.content, "a: 1", "{at}");
             }
         }
     }
 
     #[test]
-    fn files_of_macos_are_skipped_and_two_files_for_one_document_are_refused() {
+    fn files_of_macos_are_skipped_and_a_second_file_for_a_document_is_named() {
         let read = |paths: [&str; 2]| {
             read(
                 &zip::write(&paths.map(|it| (it.to_owned(), &b"1"[..]))).unwrap(),
@@ -178,9 +230,12 @@ mod tests {
                 &[],
             )
         };
-        assert_eq!(read(["A/b", "A/.DS_Store"]).unwrap().len(), 1);
-        let error = read(["DEFAULT_GROUP/b", "default_group/b"]).unwrap_err();
-        assert!(error.to_string().contains("would both be"), "{error}");
+        assert_eq!(read(["A/b", "A/.DS_Store"]).unwrap().0.len(), 1);
+        let (documents, others) = read(["DEFAULT_GROUP/b", "default_group/b"]).unwrap();
+        assert!(
+            documents.len() == 1 && others[0].contains("would both be"),
+            "{others:?}"
+        );
     }
 
     #[test]

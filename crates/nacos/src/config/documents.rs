@@ -1,13 +1,14 @@
 //! Reading, publishing and deleting documents.
 
 use axum::{
-    Extension, Json,
+    Extension,
     extract::State,
     response::{IntoResponse, Response},
 };
 use catena_app::ForwardedResponse;
 use catena_config::{
-    Change, DocumentName, ExpectedVersion, Format, GrayRule, center::VerifiedAuthor,
+    Change, ConfigCenter, DocumentName, ExpectedVersion, Format, GrayRule,
+    center::{Attributes, VerifiedAuthor},
 };
 use catena_middleware::error::Error;
 use http::StatusCode;
@@ -21,7 +22,9 @@ use super::{
 };
 use crate::{
     error::Result,
+    groups::is_built_in,
     params::{Params, refused},
+    version::{NOT_FOUND, Version},
 };
 
 pub(super) async fn get(
@@ -29,56 +32,65 @@ pub(super) async fn get(
     client: Client,
     mut params: Params,
 ) -> Result<Response> {
-    let name = params.document(&nacos, "tenant")?;
+    let name = params.document(&nacos)?;
     let tag = params.take_optional("tag");
-    let version = nacos.read(&name).await?.of(&client, tag.as_deref());
-    Ok(match version {
-        Some(version) => (headers::of(&name, &version), version.content).into_response(),
-        // The text that Nacos sends. Because of the extension, it is not converted to the JSON that
-        // other errors have.
-        None => {
-            let text = (Extension(ForwardedResponse), "config data not exist");
-            (StatusCode::NOT_FOUND, text).into_response()
-        }
-    })
-}
-
-pub(super) async fn get_json(
-    State(nacos): State<Nacos>,
-    client: Client,
-    mut params: Params,
-) -> Result<Response> {
-    let name = params.document(&nacos, "namespaceId")?;
-    let tag = params.take_optional("tag");
-    let version = nacos.read(&name).await?.of(&client, tag.as_deref());
-    Ok(match version {
-        Some(version) => {
-            let body = success(String::from_utf8_lossy(&version.content).into());
-            let mut headers = headers::of(&name, &version);
-            headers.remove(http::header::CONTENT_TYPE);
-            (headers, body).into_response()
-        }
-        None => {
-            // Nacos' error code for a missing document.
-            let body = json!({"code": 20004, "message": "resource not found", "data": null});
-            (StatusCode::NOT_FOUND, Json(body)).into_response()
-        }
-    })
+    let Some(found) = nacos.read(&name).await?.of(&client, tag.as_deref()) else {
+        return Ok(match params.version {
+            // Because of the extension, the text is not converted to the JSON that other errors have.
+            Version::V1 => (
+                StatusCode::NOT_FOUND,
+                Extension(ForwardedResponse),
+                "config data not exist",
+            )
+                .into_response(),
+            Version::V2 => NOT_FOUND.response(StatusCode::NOT_FOUND),
+            Version::V3 => NOT_FOUND.response(StatusCode::OK),
+        });
+    };
+    let mut headers = headers::of(&found);
+    let data = match params.version {
+        Version::V1 => return Ok((headers, found.content).into_response()),
+        Version::V2 => String::from_utf8_lossy(&found.content).into(),
+        Version::V3 => json!({
+            "resultCode": 200, "errorCode": 0, "success": true, "message": null, "requestId": null,
+            "content": String::from_utf8_lossy(&found.content), "contentType": found.kind, "md5": found.md5,
+            "lastModified": found.at_ms, "encryptedDataKey": "", "tag": tag, "beta": matches!(found.audience, Audience::Beta(_)),
+        }),
+    };
+    headers.remove(http::header::CONTENT_TYPE);
+    Ok((headers, params.version.reply(data)).into_response())
 }
 
 pub(super) async fn publish(State(nacos): State<Nacos>, mut params: Params) -> Result<Response> {
-    let name = params.document(&nacos, "tenant")?;
+    let (name, version) = (params.document(&nacos)?, params.version);
     nacos.publish(&name, Publication::take(params)?).await?;
-    Ok("true".into_response())
+    if is_built_in(name.app().app(), &nacos.modules) {
+        tracing::warn!(
+            document = %name,
+            "a client of Nacos has published settings of a built-in service, which clients over gRPC do not read; for a group of your own with this name, set --gateway-nacos-separate-groups"
+        );
+    }
+    Ok(version.reply(true.into()))
 }
 
-pub(super) async fn publish_json(
-    State(nacos): State<Nacos>,
-    mut params: Params,
-) -> Result<Response> {
-    let name = params.document(&nacos, "namespaceId")?;
-    nacos.publish(&name, Publication::take(params)?).await?;
-    Ok(success(true.into()))
+/// The descriptions among the parameters of a publication, and its type unless that is a format here.
+pub(crate) fn attributes(
+    kind: Option<&str>,
+    take: &mut dyn FnMut(&str) -> Option<String>,
+) -> Attributes {
+    let kind = kind
+        .map(str::to_ascii_lowercase)
+        .map(|kind| match kind.as_str() {
+            "xml" | "html" => kind,
+            _ => String::new(),
+        });
+    let tags = take("config_tags").or_else(|| take("configTags"));
+    let all = ["appName", "use", "effect", "schema"]
+        .map(|name| (name, take(name)))
+        .into_iter();
+    let all = all.chain([("type", kind), ("configTags", tags)]);
+    all.filter_map(|(name, value)| Some((name.to_owned(), value?)))
+        .collect()
 }
 
 /// A request to publish a document.
@@ -88,6 +100,7 @@ pub(crate) struct Publication {
     pub(crate) content: String,
     /// Nacos' name of the format.
     pub(crate) kind: Option<String>,
+    pub(crate) attributes: Attributes,
     pub(crate) author: Option<String>,
     pub(crate) verified_author: Option<VerifiedAuthor>,
     pub(crate) comment: Option<String>,
@@ -95,13 +108,14 @@ pub(crate) struct Publication {
 
 impl Publication {
     fn take(mut params: Params) -> Result<Self> {
-        let author = params.take_optional("src_user");
+        let kind = params.take_optional("type");
         Ok(Self {
             audience: Audience::parse(&mut params)?,
             expected_md5: params.condition("casMd5")?,
             content: params.take_required("content")?,
-            kind: params.take_optional("type"),
-            author: author.or_else(|| params.take_optional("srcUser")),
+            attributes: attributes(kind.as_deref(), &mut |name| params.take_optional(name)),
+            kind,
+            author: params.take_any(&["src_user", "srcUser"]),
             comment: params.take_optional("desc"),
             verified_author: params.verified_author,
         })
@@ -110,6 +124,10 @@ impl Publication {
 
 impl Nacos {
     pub(crate) async fn publish(&self, name: &DocumentName, request: Publication) -> Result<()> {
+        let mut center = self.center.acting_as(request.verified_author);
+        if !is_built_in(name.app().app(), &self.modules) {
+            center = center.for_other_programs(request.attributes);
+        }
         let format = request
             .kind
             .and_then(|kind| format_of_type(&kind, name.doc()));
@@ -123,7 +141,7 @@ impl Nacos {
                 format,
                 content: request.content,
             };
-            return publish_for_some(self, name, &rule, &gray).await;
+            return publish_for_some(&center, name, &rule, &gray).await;
         }
         let change = Change {
             content: request.content.into(),
@@ -136,7 +154,6 @@ impl Nacos {
             (Some(content), Some(expected)) => md5(content).eq_ignore_ascii_case(expected),
             (None, _) | (_, None) => true,
         };
-        let center = self.center.acting_as(request.verified_author);
         center.publish_if(name, change, is_expected).await?;
         Ok(())
     }
@@ -174,12 +191,12 @@ pub(crate) fn format_of_type(kind: &str, doc: &str) -> Option<Format> {
 }
 
 async fn publish_for_some(
-    nacos: &Nacos,
+    center: &ConfigCenter,
     name: &DocumentName,
     rule: &str,
     gray: &GrayRule,
 ) -> Result<()> {
-    match nacos.center.set_gray_rule(name, rule, gray).await {
+    match center.set_gray_rule(name, rule, gray).await {
         // The status is not 404, which some clients take for a success.
         Err(error @ catena_config::Error::Absent { .. }) => {
             let message = format!(
@@ -194,31 +211,17 @@ async fn publish_for_some(
 pub(super) async fn delete(State(nacos): State<Nacos>, mut params: Params) -> Result<Response> {
     // Taken first, because `Params::document` refuses it in all other requests.
     let is_beta = params.take_flag("beta")?;
-    delete_document(&nacos, params, "tenant", is_beta).await?;
-    Ok(match is_beta {
-        true => Json(json!({"code": 200, "message": "stop beta ok", "data": true})).into_response(),
-        false => "true".into_response(),
-    })
+    delete_document(&nacos, params, is_beta).await
 }
 
-pub(super) async fn delete_json(
-    State(nacos): State<Nacos>,
-    mut params: Params,
-) -> Result<Response> {
-    let is_beta = params.take_flag("beta")?;
-    delete_document(&nacos, params, "namespaceId", is_beta).await?;
-    Ok(success(true.into()))
+pub(super) async fn delete_beta(State(nacos): State<Nacos>, params: Params) -> Result<Response> {
+    delete_document(&nacos, params, true).await
 }
 
 /// Deletes a document, or only its version for a tag or for beta clients. Succeeds if it does not
 /// exist.
-async fn delete_document(
-    nacos: &Nacos,
-    mut params: Params,
-    tenant: &str,
-    is_beta: bool,
-) -> Result<()> {
-    let name = params.document(nacos, tenant)?;
+async fn delete_document(nacos: &Nacos, mut params: Params, is_beta: bool) -> Result<Response> {
+    let name = params.document(nacos)?;
     for condition in ["betaIps", "casMd5"] {
         if params.condition(condition)?.is_some() {
             return Err(refused(condition, "is not supported for deletions"));
@@ -229,11 +232,11 @@ async fn delete_document(
         Some((rule, _)) => Some(rule),
         None => is_beta.then(|| BETA_RULE.to_owned()),
     };
-    nacos.delete(&name, rule, params.verified_author).await
-}
-
-fn success(data: serde_json::Value) -> Response {
-    Json(json!({"code": 0, "message": "success", "data": data})).into_response()
+    nacos.delete(&name, rule, params.verified_author).await?;
+    Ok(match is_beta {
+        true => params.version.report("stop beta ok", true.into()),
+        false => params.version.reply(true.into()),
+    })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catena_config::{DocumentName, Format};
+use catena_config::{Format, center::Attributes};
 use catena_telemetry::log::timestamp;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
@@ -15,7 +15,7 @@ pub(crate) fn md5(content: &[u8]) -> String {
 }
 
 /// The headers that Nacos sends with a document.
-pub(super) fn of(name: &DocumentName, version: &ClientVersion) -> HeaderMap {
+pub(super) fn of(version: &ClientVersion) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let mut add = |name: &'static str, value: &str| {
         if let Ok(value) = HeaderValue::try_from(value) {
@@ -24,7 +24,7 @@ pub(super) fn of(name: &DocumentName, version: &ClientVersion) -> HeaderMap {
     };
     add("content-type", "text/plain;charset=UTF-8");
     add("content-md5", &version.md5);
-    add("config-type", config_type(name.doc(), version.format));
+    add("config-type", version.kind);
     add("cache-control", "no-cache,no-store");
     if version.at_ms > 0 {
         add(header::LAST_MODIFIED.as_str(), &http_date(version.at_ms));
@@ -38,10 +38,13 @@ pub(super) fn of(name: &DocumentName, version: &ClientVersion) -> HeaderMap {
 }
 
 /// Nacos' name of a format. Nacos also has formats that are plain text here; they are recognised by
-/// the file extension.
-pub(crate) fn config_type(doc: &str, format: Format) -> &'static str {
+/// the type of their publication, or by the file extension.
+pub(crate) fn config_type(doc: &str, format: Format, attributes: &Attributes) -> &'static str {
     let extension = doc.rsplit_once('.').map(|(_, extension)| extension);
-    match (format, extension) {
+    match (
+        format,
+        attributes.get("type").map(String::as_str).or(extension),
+    ) {
         (Format::Text, Some("xml")) => "xml",
         (Format::Text, Some("html" | "htm")) => "html",
         (format, _) => format.as_str(),

@@ -33,6 +33,7 @@ use super::{client::Client, headers::url_encode, router::Nacos};
 use crate::{
     error::Result,
     params::{Params, refused},
+    version::Version,
 };
 
 const FIELD_END: char = '\u{2}';
@@ -137,7 +138,7 @@ fn parse(nacos: &Nacos, text: &str) -> Result<Vec<ClientDocument>> {
             _ => return Err(malformed("words", "an entry must have three or four fields").into()),
         };
         // No document can have an invalid name. As in Nacos, the response is about the others.
-        let Ok(name) = nacos.document(doc, group, tenant) else {
+        let Ok(name) = nacos.document(Version::V1, doc, group, tenant) else {
             continue;
         };
         let entry = match tenant {

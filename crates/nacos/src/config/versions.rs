@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
 use bytes::Bytes;
 use catena_client::follow::WatchItem;
-use catena_config::{DocumentName, DocumentVersion, Format, GrayRule, Identity};
+use catena_config::{DocumentName, DocumentVersion, GrayRule, Identity, center::Attributes};
 use catena_middleware::error::{Error, reasons};
 use futures_util::StreamExt;
 use tokio::{sync::watch, time::sleep};
@@ -12,7 +12,7 @@ use tokio::{sync::watch, time::sleep};
 use super::{
     audience::{Audience, BETA_RULE, optional, tag_rule},
     client::Client,
-    headers::md5,
+    headers::{config_type, md5},
     router::Nacos,
 };
 use crate::{error::Result, feed::Feed};
@@ -26,13 +26,16 @@ pub(crate) struct Versions {
     /// The version for all clients, and its digest. `None` if the document does not exist.
     current: Option<(DocumentVersion, String)>,
     rules: BTreeMap<String, GrayRule>,
+    doc: String,
+    attributes: Attributes,
 }
 
 /// The version of a document that a client gets.
 pub(crate) struct ClientVersion {
     pub(crate) content: Bytes,
     pub(crate) md5: String,
-    pub(crate) format: Format,
+    /// Nacos' name of the format.
+    pub(crate) kind: &'static str,
     /// The number of the version for all clients.
     pub(crate) number: u64,
     /// Time of publication, in milliseconds since 1970; 0 if unknown.
@@ -50,7 +53,11 @@ impl Versions {
             Some((audience, gray)) => Some(ClientVersion {
                 content: gray.content.clone().into(),
                 md5: md5(gray.content.as_bytes()),
-                format: gray.format.unwrap_or(meta.format),
+                kind: config_type(
+                    &self.doc,
+                    gray.format.unwrap_or(meta.format),
+                    &self.attributes,
+                ),
                 number: meta.version,
                 at_ms: 0,
                 audience,
@@ -59,7 +66,7 @@ impl Versions {
             None => Some(ClientVersion {
                 content: content.clone(),
                 md5: digest.clone(),
-                format: meta.format,
+                kind: config_type(&self.doc, meta.format, &self.attributes),
                 number: meta.version,
                 at_ms: meta.at_ms,
                 audience: Audience::All,
@@ -104,11 +111,17 @@ impl Nacos {
         // The rules are read first. If one is promoted before the document is read, its clients get
         // the same content either way.
         let rules = self.center.gray_rules(name).await?;
-        let current = optional(self.center.get(name).await)?.map(|current| {
+        let (current, attributes) = optional(self.center.get_with_attributes(name).await)?.unzip();
+        let current = current.map(|current| {
             let digest = md5(&current.revision.content);
             (current.revision, digest)
         });
-        Ok(Versions { current, rules })
+        Ok(Versions {
+            current,
+            rules,
+            doc: name.doc().to_owned(),
+            attributes: attributes.unwrap_or_default(),
+        })
     }
 
     /// Follows a document.

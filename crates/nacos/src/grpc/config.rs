@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     access::Rights,
-    config::{Audience, Client, Publication, Versions, config_type},
+    config::{Audience, Client, Publication, Versions, attributes},
     error::Result,
     feed::Feed,
     groups::{DEFAULT_GROUP, application},
@@ -68,7 +68,7 @@ impl Document {
         let ns = namespace(&call.state.documents.public, tenant);
         Ok(DocumentName::new(
             ns,
-            &application(group, &call.state.modules),
+            &application(group, &call.state.documents.modules),
             doc,
         )?)
     }
@@ -135,7 +135,8 @@ pub(super) async fn query(call: &Call<'_>) -> Result<Option<Fields>> {
     // There is no field `tag`: it is a text for some clients, and a boolean for others.
     let fields = Fields::default()
         .with("content", content)
-        .with("contentType", config_type(name.doc(), version.format))
+        .with("contentType", version.kind)
+        .with("encryptedDataKey", "")
         .with("md5", version.md5)
         .with("lastModified", version.at_ms)
         .with("beta", matches!(version.audience, Audience::Beta(_)));
@@ -156,11 +157,13 @@ pub(super) async fn publish(call: &Call<'_>) -> Result<Fields> {
     if take("encryptedDataKey").is_some() {
         return Err(refused("encryptedDataKey", "is not supported here"));
     }
+    let kind = take("type");
     let publication = Publication {
         audience: Audience::new(take("betaIps"), take("tag"))?,
         expected_md5: given(request.cas_md5),
         content: given(request.content).ok_or_else(|| refused("content", "must not be blank"))?,
-        kind: take("type"),
+        attributes: attributes(kind.as_deref(), &mut take),
+        kind,
         author: take("src_user"),
         verified_author: call.author(&rights),
         comment: take("desc"),

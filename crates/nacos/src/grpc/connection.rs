@@ -282,7 +282,7 @@ fn set_up(state: Arc<State>, peer: SocketAddr, first: &Payload, outbox: Outbox) 
     }
     if negotiates {
         let abilities =
-            json!({"supportPersistentInstanceByGrpc": false, "fuzzyWatch": false, "lock": false});
+            json!({"supportPersistentInstanceByGrpc": true, "fuzzyWatch": false, "lock": false});
         let fields = Fields::default().with("abilityTable", abilities);
         connection.outbox.try_push("SetupAckRequest", fields);
     }

@@ -23,7 +23,8 @@ use crate::{
     access::Rights,
     error::Result,
     feed::Feed,
-    naming::{Api, Filter, Hosts, Page, Service, check_selector, described_instances},
+    naming::{Api, Filter, Hosts, Service, check_selector, described_instances, native_value},
+    page::Page,
     params::refused,
     routes::{DEREGISTER_INSTANCE, LIST_INSTANCES, LIST_SERVICES, REGISTER_INSTANCE},
 };
@@ -111,11 +112,24 @@ pub(super) async fn register(call: &Call<'_>) -> Result<Fields> {
     let rights = call.rights(route).await?;
     let service = request.service(call, &rights)?;
     rights.check_registration(service.name.as_str())?;
+    let is_persistent = |json: &&Value| {
+        json["ephemeral"] == false || call.payload.kind() == "PersistentInstanceRequest"
+    };
+    if let Some(json) = request.instance.as_ref().filter(is_persistent) {
+        call.state
+            .naming
+            .change_persistent(&service, json, !instances.is_empty())
+            .await?;
+        // A deregistration goes on, because some clients leave the flag unset there.
+        if !instances.is_empty() || call.payload.kind() == "PersistentInstanceRequest" {
+            return Ok(Fields::default().with("type", action));
+        }
+    }
     let instances = described_instances(&service, instances)?;
     let entries = instances.into_iter().map(|mut instance| {
         (instance.epoch, instance.registered_at_ms) = call.connection.epoch;
         let key = Layout::Native.key(&service.namespace, &instance, 0);
-        Ok((key, instance.to_native_value()?))
+        Ok((key, native_value(&instance)?))
     });
     let entries = entries.collect::<Result<_>>()?;
     let keys = call.state.keys(KeyKind::Instances, &service.namespace)?;
@@ -159,7 +173,9 @@ pub(super) async fn subscribe(call: &Call<'_>) -> Result<Fields> {
             subscriptions.insert(key, subscription);
         }
     }
-    service_info(call, &feed, request.filter()).await
+    Ok(service_info(call, &feed, request.filter())
+        .await?
+        .with("message", "success"))
 }
 
 pub(super) async fn query(call: &Call<'_>) -> Result<Fields> {

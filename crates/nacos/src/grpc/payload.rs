@@ -21,7 +21,7 @@ const BUFFER_BYTES: usize = 512;
 const BATCH_BYTES_MAX: usize = 32 << 10;
 
 /// Room for the fields that end a response or a push.
-const END_BYTES: usize = 64;
+const END_BYTES: usize = 96;
 
 /// Encodes and decodes payloads with small buffers.
 pub(super) struct PayloadCodec;
@@ -94,8 +94,16 @@ impl Payload {
 
     /// A response that reports a failure, with Nacos' code.
     pub(super) fn failure(kind: &str, code: u16, message: &str) -> Self {
-        let json =
+        let mut json =
             json!({"resultCode": 500, "errorCode": code, "success": false, "message": message});
+        // The client for Rust cannot parse a response without its numbers and booleans.
+        match kind {
+            "ConfigQueryResponse" => {
+                (json["lastModified"], json["beta"]) = (0.into(), false.into())
+            }
+            "ServiceListResponse" => json["count"] = 0.into(),
+            _ => {}
+        }
         Self::new(kind, json.to_string())
     }
 
@@ -128,7 +136,15 @@ impl Payload {
 
     /// A request to the client, which acknowledges it with the same id.
     pub(super) fn push(kind: &str, id: u64, fields: Fields) -> Self {
-        Self::new(kind, fields.0 + &format!(r#""requestId":"{id}"}}"#))
+        let module = match kind {
+            "NotifySubscriberRequest" => "naming",
+            "ConfigChangeNotifyRequest" => "config",
+            _ => "internal",
+        };
+        Self::new(
+            kind,
+            fields.0 + &format!(r#""headers":{{}},"module":"{module}","requestId":"{id}"}}"#),
+        )
     }
 
     /// The type, such as `InstanceRequest`.

@@ -84,9 +84,8 @@ pub(crate) fn service(
     documents: Nacos,
     naming: Naming,
     guard: Option<Arc<Guard>>,
-    modules: Vec<&'static str>,
 ) -> Service {
-    let state = Arc::new(State::new(app, documents, naming, guard, modules));
+    let state = Arc::new(State::new(app, documents, naming, guard));
     Service::new("nacos-grpc")
         .grpc(Methods::<false>(state.clone()))
         .grpc(Methods::<true>(state))
@@ -240,7 +239,9 @@ async fn respond(
     };
     let (kind, result) = match payload.kind() {
         "HealthCheckRequest" => ("HealthCheckResponse", Ok(Fields::default())),
-        "InstanceRequest" => ("InstanceResponse", naming::register(call).await),
+        "InstanceRequest" | "PersistentInstanceRequest" => {
+            ("InstanceResponse", naming::register(call).await)
+        }
         "BatchInstanceRequest" => ("BatchInstanceResponse", naming::register(call).await),
         "SubscribeServiceRequest" => ("SubscribeServiceResponse", naming::subscribe(call).await),
         "ServiceQueryRequest" => ("QueryServiceResponse", naming::query(call).await),

@@ -50,8 +50,6 @@ pub(super) struct State {
     pub(super) documents: Nacos,
     pub(super) naming: Naming,
     pub(super) guard: Option<Arc<Guard>>,
-    /// The names of the built-in services.
-    pub(super) modules: Vec<&'static str>,
     /// The connections that have a stream, by the address of their client.
     pub(super) connections: Mutex<HashMap<SocketAddr, Arc<Connection>>>,
     pub(super) feeds: Cache<DocumentName, Feed<Versions>>,
@@ -66,14 +64,12 @@ impl State {
         documents: Nacos,
         naming: Naming,
         guard: Option<Arc<Guard>>,
-        modules: Vec<&'static str>,
     ) -> Self {
         Self {
             app: app.clone(),
             documents,
             naming,
             guard,
-            modules,
             connections: Mutex::default(),
             feeds: Cache::new(DOCUMENTS_MAX, &TOO_MANY_DOCUMENTS),
             keys: Cache::new(2 * NAMESPACES_MAX, &TOO_MANY_NAMESPACES),

@@ -1,12 +1,11 @@
 //! Listing services and instances, however they were registered.
 
 use axum::{
-    Json,
     extract::State,
     response::{IntoResponse, Response},
 };
 use catena_middleware::error::Error;
-use http::header;
+use http::{StatusCode, header};
 use serde_json::{Value, json};
 
 use super::{
@@ -14,17 +13,16 @@ use super::{
     names::{Api, take_endpoint},
     properties::host,
     router::Naming,
-    services::{Page, check_selector},
+    services::check_selector,
 };
 use crate::{
     error::{INSTANCE_NOT_FOUND, Result},
-    params::{Params, refused},
+    page::Page,
+    params::Params,
+    version::{NOT_FOUND, Version, with},
 };
 
-pub(super) async fn instance(
-    State(naming): State<Naming>,
-    mut params: Params,
-) -> Result<Json<Value>> {
+pub(super) async fn instance(State(naming): State<Naming>, mut params: Params) -> Result<Response> {
     let service = naming.service(&mut params)?;
     let address = take_endpoint(&mut params)?.address();
     let feed = naming.follow(&service)?;
@@ -35,7 +33,13 @@ pub(super) async fn instance(
         let endpoint = endpoints.find(|endpoint| endpoint.address() == address)?;
         Some(host(&service, instance, endpoint))
     });
-    Ok(Json(found.ok_or_else(|| Error::of(&INSTANCE_NOT_FOUND))?))
+    match (found, params.version) {
+        (Some(host), version) => {
+            Ok(version.reply(with(host, json!({"service": service.grouped_name()}))))
+        }
+        (None, Version::V1) => Err(Error::of(&INSTANCE_NOT_FOUND).into()),
+        (None, _) => Ok(NOT_FOUND.response(StatusCode::NOT_FOUND)),
+    }
 }
 
 pub(super) async fn instances(
@@ -43,7 +47,13 @@ pub(super) async fn instances(
     mut params: Params,
 ) -> Result<Response> {
     let service = naming.service(&mut params)?;
-    let clusters = params.take_optional("clusters").unwrap_or_default();
+    let clusters = params
+        .take_optional(if params.version == Version::V1 {
+            "clusters"
+        } else {
+            "clusterName"
+        })
+        .unwrap_or_default();
     let filter = Filter {
         clusters: &clusters,
         is_healthy_only: params.take_flag("healthyOnly")?,
@@ -52,30 +62,24 @@ pub(super) async fn instances(
     feed.known().await;
     let mut json = String::new();
     feed.hosts(|hosts| hosts.write_service_info(filter, &mut json))?;
-    Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
+    let parsed = || serde_json::from_str::<Value>(&json).map_err(Error::internal);
+    Ok(match params.version {
+        Version::V1 => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
+        Version::V2 => params.version.reply(parsed()?),
+        Version::V3 => params.version.reply(parsed()?["hosts"].take()),
+    })
 }
 
-pub(super) async fn services(
-    State(naming): State<Naming>,
-    mut params: Params,
-) -> Result<Json<Value>> {
+pub(super) async fn services(State(naming): State<Naming>, mut params: Params) -> Result<Response> {
     let (namespace, group) = naming.group(&mut params)?;
     check_selector(params.take_optional("selector").as_deref())?;
-    let page = Page {
-        number: take_count(&mut params, "pageNo")?,
-        size: take_count(&mut params, "pageSize")?,
+    let (count, names) = naming
+        .services(&namespace, &group, Api::Http, Page::take(&mut params)?)
+        .await?;
+    let field = if params.version == Version::V1 {
+        "doms"
+    } else {
+        "services"
     };
-    let (count, names) = naming.services(&namespace, &group, Api::Http, page).await?;
-    Ok(Json(json!({"count": count, "doms": names})))
-}
-
-pub(super) async fn status(State(naming): State<Naming>) -> Json<Value> {
-    let is_up = naming.app.registry().is_store_up();
-    Json(json!({"status": if is_up { "UP" } else { "DOWN" }}))
-}
-
-fn take_count(params: &mut Params, name: &str) -> Result<Option<usize>> {
-    let count = params.take_optional(name).map(|text| text.parse());
-    let count = count.transpose();
-    count.map_err(|_invalid| refused(name, "must be a whole number that is not negative"))
+    Ok(params.version.reply(json!({"count": count, field: names})))
 }

@@ -10,14 +10,14 @@ use std::{fmt::Write, ops::Range, sync::Arc, time::Duration};
 
 use catena_app::module::built_in;
 use catena_middleware::error::{Error, reasons};
-use catena_registry::{Discovery, Instance, Registry, Scheme, Status};
+use catena_registry::{Discovery, Endpoint, Instance, Registry, Scheme, Status};
 use catena_util::now_ms;
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::sleep};
 
 use super::{
     names::{Api, NAME_LABEL, Service},
-    properties::{cluster, host},
+    properties::{cluster, host, is_enabled, is_persistent},
     router::Naming,
 };
 use crate::{error::Result, feed::Feed};
@@ -40,6 +40,8 @@ const PUSHED_POLL_INTERVAL_MS: u32 = 10_000;
 pub(crate) struct Hosts {
     /// All instances, however their clients have spelt the service.
     pub(super) instances: Arc<[Arc<Instance>]>,
+    /// The share of healthy instances up to which the results of health checks are ignored.
+    threshold: Option<f64>,
     /// The JSON of the fields that describe the service, and then of each listed instance with a comma.
     json: String,
     /// Where the instances begin in `json`.
@@ -58,14 +60,21 @@ pub(crate) struct Filter<'a> {
     pub(crate) is_healthy_only: bool,
 }
 
+/// In Nacos, an instance has one address, and most clients call it over HTTP.
+pub(super) fn main_endpoint(instance: &Instance) -> Option<&Endpoint> {
+    instance
+        .endpoint(&[Scheme::Http, Scheme::Https])
+        .or(instance.endpoints.first())
+}
+
 impl Hosts {
-    fn new(service: &Service, instances: Arc<[Arc<Instance>]>) -> Self {
+    fn new(service: &Service, instances: Arc<[Arc<Instance>]>, threshold: Option<f64>) -> Self {
         let grouped_name = service.grouped_name();
         // Clients that ask for their own service `user` must not get the built-in one too.
         let has_namesakes = !built_in::namesakes(&instances).is_empty();
         let is_listed = |instance: &&Arc<Instance>| {
             let spelling = instance.metadata.get(NAME_LABEL);
-            instance.enabled
+            is_enabled(instance)
                 && !(has_namesakes && instance.metadata.contains_key(built_in::LABEL))
                 && (service.api == Api::Http || spelling.is_none_or(|it| *it == grouped_name))
         };
@@ -74,22 +83,34 @@ impl Hosts {
             Api::Grpc => (json!(service.written_name), PUSHED_POLL_INTERVAL_MS),
         };
         let group = json!(service.group);
+        let all = Vec::from_iter(instances.iter().filter(is_listed));
+        let healthy = all.iter().filter(|it| it.status == Status::Up).count();
+        let has_failed =
+            |instance: &Instance| instance.status == Status::Down && is_persistent(instance);
+        let is_protected = all.iter().any(|it| has_failed(it))
+            && threshold.is_some_and(|share| healthy as f64 <= share * all.len() as f64);
+        // Nacos 3 has renamed `allIPs`.
         let mut json = format!(
-            r#"{{"name":{name},"groupName":{group},"cacheMillis":{interval},"checksum":"","hosts":["#
+            r#"{{"name":{name},"groupName":{group},"cacheMillis":{interval},"checksum":"","allIPs":false,"allIps":false,"valid":true,"reachProtectionThreshold":{is_protected},"hosts":["#
         );
         let hosts_at = json.len();
-        // In Nacos, an instance has one address, and most clients call it over HTTP.
-        let listed = instances.iter().filter(is_listed).filter_map(|instance| {
-            let endpoint = instance.endpoint(&[Scheme::Http, Scheme::Https]);
-            let endpoint = endpoint.or(instance.endpoints.first())?;
+        let listed = all.into_iter().cloned().filter_map(|mut instance| {
+            if is_protected && has_failed(&instance) {
+                Arc::make_mut(&mut instance).status = Status::Up;
+            }
             let start = json.len();
-            let _infallible = write!(json, "{},", host(service, instance, endpoint));
-            Some((instance.clone(), start..json.len()))
+            let _infallible = write!(
+                json,
+                "{},",
+                host(service, &instance, main_endpoint(&instance)?)
+            );
+            Some((instance, start..json.len()))
         });
         let listed = listed.collect();
         json.shrink_to_fit();
         Self {
             instances,
+            threshold,
             json,
             hosts_at,
             listed,
@@ -154,12 +175,15 @@ async fn follow(
     let mut watcher = registry.watch(&service.name).await?;
     loop {
         let change = watcher.next().await?;
-        let is_same = |hosts: &Hosts| Arc::ptr_eq(&hosts.instances, &change.all);
+        let threshold = change.settings.panic_threshold;
+        let is_same = |hosts: &Hosts| {
+            Arc::ptr_eq(&hosts.instances, &change.all) && hosts.threshold == threshold
+        };
         if (!change.synced && change.all.is_empty()) || state.borrow().as_ref().is_some_and(is_same)
         {
             continue;
         }
-        let mut hosts = Hosts::new(service, change.all);
+        let mut hosts = Hosts::new(service, change.all, threshold);
         // The clock is read while no client can read the former list.
         state.send_modify(|state| {
             hosts.at_ms = state.as_ref().map_or(0, |old| old.at_ms).max(now_ms()) + 1;

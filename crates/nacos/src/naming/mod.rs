@@ -1,11 +1,4 @@
-//! Services and instances in the terms of Nacos, and version 1 of their HTTP API.
-//!
-//! | request below `/nacos/v1/ns` | effect |
-//! |---|---|
-//! | `POST`, `PUT`, `DELETE /instance` | registers, changes or deregisters an instance |
-//! | `PUT /instance/beat` | keeps an instance registered |
-//! | `GET /instance`, `/instance/list`, `/service/list` | reads the registry, with all its layouts |
-//! | `GET /operator/metrics` | whether the store is reachable |
+//! Services and instances in the terms of Nacos, and their HTTP handlers.
 //!
 //! An instance is a key in the native layout with a lease of its own, and a beat renews that lease.
 //! A gateway keeps nothing about an instance, so each request may go to another gateway. For
@@ -18,13 +11,20 @@
 //! | `properties` | weights, clusters and metadata, in both directions |
 //! | `hosts`, `services` | the instances of a service, and the services of a group |
 //! | `registration`, `discovery` | the handlers that write, and those that read |
+//! | `overrides` | what operators change, however an instance has registered |
+//! | `definitions`, `checks` | the settings of services, and the health of persistent instances |
+//! | `catalog` | the lists for operators and for Prometheus |
 //! | `store` | the keys and their leases |
 //!
 //! Nacos also pushes changes over UDP. Here, clients of the HTTP API only poll.
 
+mod catalog;
+mod checks;
+mod definitions;
 mod discovery;
 mod hosts;
 mod names;
+mod overrides;
 mod properties;
 mod registration;
 mod router;
@@ -33,7 +33,7 @@ mod store;
 
 pub(crate) use hosts::{Filter, Hosts};
 pub(crate) use names::{Api, Service, registry_namespace};
-pub(crate) use properties::described_instances;
+pub(crate) use properties::{described_instances, native_value};
 pub use router::naming_router;
 pub(crate) use router::{NAMESPACES_MAX, Naming};
-pub(crate) use services::{Page, check_selector};
+pub(crate) use services::check_selector;

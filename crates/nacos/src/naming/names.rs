@@ -8,7 +8,7 @@
 //! | the instance at `10.0.0.3:80` | the id `nacos-10.0.0.3-80`; over gRPC, `nacos2-10.0.0.3-80` |
 //!
 //! An instance has the client's spelling of its service in the label [`NAME_LABEL`]. Because of the
-//! prefix of the id, clients cannot change instances that registered in other ways.
+//! prefix of the id, clients cannot replace or deregister instances that registered in other ways.
 
 use catena_app::instance_id;
 use catena_config::{AppName, SHARED, is_valid_name};
@@ -193,8 +193,8 @@ pub(super) fn take_endpoint(params: &mut Params) -> Result<Endpoint> {
 
 /// Parses a host and a port. An IPv6 address may have brackets.
 pub(super) fn endpoint(host: &str, port: &str) -> Result<Endpoint> {
-    let port = port.trim().parse::<u16>().ok().filter(|port| *port != 0);
-    let port = port.ok_or_else(|| refused("port", "must be a number from 1 to 65535"))?;
+    let port = port.trim().parse::<u16>().ok();
+    let port = port.ok_or_else(|| refused("port", "must be a number from 0 to 65535"))?;
     let host = host.trim().to_ascii_lowercase();
     let address = match host.contains(':') && !host.starts_with('[') {
         true => format!("[{host}]:{port}"),

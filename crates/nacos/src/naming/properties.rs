@@ -6,14 +6,19 @@
 //! | `healthy` | the status is up |
 //! | cluster | the label `nacos.cluster`, unless it is `DEFAULT` |
 //! | `ip` | the host in lower case, without brackets; over gRPC, another spelling is the label `nacos.ip` |
+//! | `ephemeral=false` | the label `nacos.persistent`, and a key without a lease |
+//! | port 0, or `0.0.0.0` | disabled, so that it gets no requests; clients get `enabled` from the label `nacos.enabled` |
 //! | metadata | labels; `version`, `zone`, `scheme` and `secure` also set these properties |
 
 use std::{
     collections::{BTreeMap, HashMap},
+    net::IpAddr,
     time::Duration,
 };
 
-use catena_registry::{Endpoint, Instance, Scheme, Status, WEIGHT_DEFAULT, WEIGHT_MAX};
+use catena_registry::{
+    Endpoint, Instance, Layout, Scheme, Status, WEIGHT_DEFAULT, WEIGHT_MAX, layout::StoredOverride,
+};
 use serde_json::{Value, json};
 
 use super::names::{NAME_LABEL, Service, endpoint, with_hash};
@@ -23,12 +28,21 @@ use crate::{
 };
 
 const CLUSTER_LABEL: &str = "nacos.cluster";
-const DEFAULT_CLUSTER: &str = "DEFAULT";
+pub(super) const DEFAULT_CLUSTER: &str = "DEFAULT";
+const ENABLED_LABEL: &str = "nacos.enabled";
+const PERSISTENT_LABEL: &str = "nacos.persistent";
 const IP_LABEL: &str = "nacos.ip";
 const WEIGHT_LABEL: &str = "nacos.weight";
 
 /// The labels that are not metadata for clients.
-const OWN_LABELS: [&str; 4] = [CLUSTER_LABEL, IP_LABEL, NAME_LABEL, WEIGHT_LABEL];
+const OWN_LABELS: [&str; 6] = [
+    CLUSTER_LABEL,
+    ENABLED_LABEL,
+    PERSISTENT_LABEL,
+    IP_LABEL,
+    NAME_LABEL,
+    WEIGHT_LABEL,
+];
 
 /// The largest weight in Nacos.
 const NACOS_WEIGHT_MAX: f64 = 10_000.0;
@@ -43,7 +57,7 @@ const TIME_MS_MAX: u64 = 3_600_000;
 /// The properties that a request sets.
 #[derive(Debug, Default)]
 pub(super) struct Properties {
-    cluster: Option<String>,
+    pub(super) cluster: Option<String>,
     weight: Option<f64>,
     enabled: Option<bool>,
     healthy: Option<bool>,
@@ -53,7 +67,6 @@ pub(super) struct Properties {
 impl Properties {
     /// Takes the properties out of the parameters of a request.
     pub(super) fn take(params: &mut Params) -> Result<Self> {
-        check_ephemeral(params.take_boolean("ephemeral")?)?;
         let weight = params.take_optional("weight").map(|text| weight(&text));
         let text = params.take_optional("metadata");
         Ok(Self {
@@ -112,7 +125,13 @@ impl Properties {
             set_label(WEIGHT_LABEL, (!is_exact).then(|| weight.to_string()));
             instance.weight = to_registry(weight);
         }
-        instance.enabled = self.enabled.unwrap_or(instance.enabled);
+        instance.enabled = self.enabled.unwrap_or(is_enabled(&instance));
+        if !listens(&instance) {
+            let is_enabled = std::mem::take(&mut instance.enabled);
+            instance
+                .metadata
+                .insert(ENABLED_LABEL.to_owned(), is_enabled.to_string());
+        }
         instance.status = match self.healthy {
             Some(true) => Status::Up,
             Some(false) => Status::Down,
@@ -120,6 +139,66 @@ impl Properties {
         };
         Ok(instance)
     }
+
+    /// Sets those of these properties that an operator can override.
+    pub(super) fn override_in(&self, stored: &mut StoredOverride) {
+        if let Some(metadata) = &self.metadata {
+            stored.labels.retain(|key, _| is_own_label(key));
+            stored.labels.extend(
+                metadata
+                    .clone()
+                    .into_iter()
+                    .filter(|(key, _)| !is_own_label(key)),
+            );
+        }
+        if let Some(weight) = self.weight {
+            stored.fields.weight = Some(to_registry(weight));
+            stored
+                .labels
+                .insert(WEIGHT_LABEL.to_owned(), weight.to_string());
+        }
+        stored.fields.enabled = self.enabled.or(stored.fields.enabled);
+    }
+}
+
+/// Whether anyone can connect to an instance. Dubbo registers its consumers at port 0.
+pub(super) fn listens(instance: &Instance) -> bool {
+    let is_unspecified = |host: &str| host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+    instance
+        .endpoints
+        .iter()
+        .all(|it| it.port != 0 && !is_unspecified(&it.host))
+}
+
+pub(super) fn is_enabled(instance: &Instance) -> bool {
+    instance
+        .metadata
+        .get(ENABLED_LABEL)
+        .map_or(instance.enabled, |text| text == "true")
+}
+
+pub(super) fn is_persistent(instance: &Instance) -> bool {
+    instance.metadata.contains_key(PERSISTENT_LABEL)
+}
+
+pub(super) fn make_persistent(instance: &mut Instance) {
+    instance
+        .metadata
+        .insert(PERSISTENT_LABEL.to_owned(), "true".to_owned());
+}
+
+/// The value of an instance in the store. All checks of the registry apply, except that it [`listens`].
+pub(crate) fn native_value(instance: &Instance) -> Result<String> {
+    if listens(instance) {
+        return Ok(instance.to_native_value()?);
+    }
+    let endpoints = vec![endpoint("localhost", "1")?];
+    Instance {
+        endpoints,
+        ..instance.clone()
+    }
+    .to_native_value()?;
+    Ok(Layout::Native.value(instance))
 }
 
 /// The instances in a request over gRPC. Several can have one address, such as those of Dubbo's
@@ -127,7 +206,11 @@ impl Properties {
 pub(crate) fn described_instances(service: &Service, all: &[Value]) -> Result<Vec<Instance>> {
     let mut earlier: HashMap<String, usize> = HashMap::new();
     let instances = all.iter().map(|json| {
+        if json["ephemeral"] == false {
+            return Err(refused("ephemeral", "must be true in a batch"));
+        }
         let mut instance = described_instance(service, json)?;
+        instance.id = connected_id(service, &instance);
         let count = earlier.entry(instance.id.clone()).or_default();
         *count += 1;
         if *count > 1 {
@@ -138,11 +221,23 @@ pub(crate) fn described_instances(service: &Service, all: &[Value]) -> Result<Ve
     instances.collect()
 }
 
-fn described_instance(service: &Service, json: &Value) -> Result<Instance> {
-    check_ephemeral(json["ephemeral"].as_bool())?;
+/// The id that an instance has if it belongs to a connection.
+pub(super) fn connected_id(service: &Service, instance: &Instance) -> String {
+    let address = instance
+        .endpoints
+        .first()
+        .map(Endpoint::address)
+        .unwrap_or_default();
+    service.connected_id(
+        &address,
+        instance.metadata.get(CLUSTER_LABEL).map(String::as_str),
+    )
+}
+
+pub(super) fn described_instance(service: &Service, json: &Value) -> Result<Instance> {
     let [host, port] = ["ip", "port"].map(|name| scalar(&json[name]).unwrap_or_default());
     let endpoint = endpoint(&host, &port)?;
-    let (address, is_respelt) = (endpoint.address(), endpoint.host != host);
+    let is_respelt = endpoint.host != host;
     let properties = Properties {
         cluster: scalar(&json["clusterName"]),
         enabled: json["enabled"].as_bool(),
@@ -150,8 +245,6 @@ fn described_instance(service: &Service, json: &Value) -> Result<Instance> {
         ..Properties::of_beat(json)?
     };
     let mut instance = properties.apply(service.instance_at(endpoint))?;
-    let cluster = instance.metadata.get(CLUSTER_LABEL).map(String::as_str);
-    instance.id = service.connected_id(&address, cluster);
     // Spring Cloud builds a URI from the text, so it needs its brackets back.
     if is_respelt {
         instance.metadata.insert(IP_LABEL.to_owned(), host);
@@ -159,18 +252,7 @@ fn described_instance(service: &Service, json: &Value) -> Result<Instance> {
     Ok(instance)
 }
 
-fn check_ephemeral(is_ephemeral: Option<bool>) -> Result<()> {
-    match is_ephemeral {
-        Some(true) | None => Ok(()),
-        Some(false) => Err(refused(
-            "ephemeral",
-            "must be true, because the gateway does not probe instances: register an ephemeral \
-             instance, or let `catena register` check the instance",
-        )),
-    }
-}
-
-fn is_own_label(key: &str) -> bool {
+pub(super) fn is_own_label(key: &str) -> bool {
     OWN_LABELS.contains(&key)
 }
 
@@ -238,6 +320,12 @@ pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) 
         }
     }
     let is_healthy = instance.status == Status::Up;
+    let time_ms = |key: &str, default: u64| {
+        metadata
+            .get(key)
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(default)
+    };
     json!({
         "instanceId": instance.id,
         "serviceName": service.grouped_name(),
@@ -248,8 +336,12 @@ pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) 
         "healthy": is_healthy,
         // The name of `healthy` in older clients.
         "valid": is_healthy,
-        "enabled": instance.enabled,
-        "ephemeral": true,
+        "enabled": is_enabled(instance),
+        "ephemeral": !is_persistent(instance),
+        "instanceHeartBeatInterval": time_ms(INTERVAL_KEY, 5000),
+        "instanceHeartBeatTimeOut": time_ms(TIMEOUT_KEY, 15_000),
+        "ipDeleteTimeout": time_ms("preserved.ip.delete.timeout", 30_000),
+        "instanceIdGenerator": "simple",
         "metadata": metadata,
     })
 }
@@ -280,7 +372,7 @@ fn from_registry(weight: u32) -> f64 {
 }
 
 /// Parses metadata in one of the two forms that Nacos accepts: JSON, or `a=b,c=d`.
-fn parse_metadata(text: &str) -> Result<BTreeMap<String, String>> {
+pub(super) fn parse_metadata(text: &str) -> Result<BTreeMap<String, String>> {
     if let Ok(json) = serde_json::from_str(text) {
         return metadata(&json);
     }

@@ -1,66 +1,89 @@
-//! Registering, changing and deregistering instances, and their beats.
+//! Registering and deregistering instances, and their beats.
 
-use axum::{Json, extract::State};
+use axum::{Json, extract::State, response::Response};
 use catena_app::audit::note_change;
-use catena_middleware::error::Error;
 use catena_registry::{Instance, Status, Ulid};
 use catena_util::now_ms;
+use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{
     names::{Service, endpoint, take_endpoint},
-    properties::{Heartbeat, Properties, scalar},
+    properties::{self, Heartbeat, Properties, is_persistent, make_persistent, scalar},
     router::Naming,
     store::Store,
 };
 use crate::{
-    error::{INSTANCE_NOT_FOUND, Result},
+    error::Result,
     params::{Params, refused},
+    version::{NO_INSTANCE, Version},
 };
-
-/// Nacos' response to a change.
-const OK: &str = "ok";
 
 /// Nacos' codes in the response to a beat. After `BEAT_UNKNOWN`, a client registers again.
 const BEAT_ACCEPTED: u32 = 10200;
 const BEAT_UNKNOWN: u32 = 20404;
 
-pub(super) async fn register(
-    State(naming): State<Naming>,
-    mut params: Params,
-) -> Result<&'static str> {
+pub(super) async fn register(State(naming): State<Naming>, mut params: Params) -> Result<Response> {
     let (store, service) = take_service(&naming, &mut params)?;
     let target = service.instance_at(take_endpoint(&mut params)?);
-    let instance = Properties::take(&mut params)?.apply(target)?;
-    let replace = |stored| Ok(Some(with_epoch(instance.clone(), stored)));
-    store.change(&instance, replace).await?;
-    Ok(OK)
+    if params.version == Version::V3 && params.take_flag("heartBeat")? {
+        return Ok(
+            match store
+                .change(&target, &|stored| Ok(stored.map(after_beat)))
+                .await?
+            {
+                Some(_renewed) => params.version.ok(),
+                None => NO_INSTANCE.response(StatusCode::OK),
+            },
+        );
+    }
+    let mut instance = Properties::take(&mut params)?.apply(target)?;
+    if params.take_boolean("ephemeral")? == Some(false) {
+        make_persistent(&mut instance);
+    }
+    replace(&store, &instance).await?;
+    Ok(params.version.ok())
 }
 
-pub(super) async fn update(
-    State(naming): State<Naming>,
-    mut params: Params,
-) -> Result<&'static str> {
-    let (store, service) = take_service(&naming, &mut params)?;
-    let target = service.instance_at(take_endpoint(&mut params)?);
-    note_change(
-        "instance-update",
-        &format!("{}/{}", service.name, target.id),
-    );
-    let properties = Properties::take(&mut params)?;
-    let apply = |stored: Option<Instance>| stored.map(|old| properties.apply(old)).transpose();
-    match store.change(&target, apply).await? {
-        Some(_changed) => Ok(OK),
-        None => Err(Error::of(&INSTANCE_NOT_FOUND)
-            .with_message("no client has registered this instance over HTTP; `catena ctl svc` changes any instance")
-            .into()),
+async fn replace(store: &Store, instance: &Instance) -> Result<()> {
+    store
+        .change(instance, &|stored| {
+            Ok(Some(with_epoch(instance.clone(), stored)))
+        })
+        .await
+        .map(drop)
+}
+
+impl Naming {
+    /// Registers or deregisters a persistent instance for a request over gRPC.
+    pub(crate) async fn change_persistent(
+        &self,
+        service: &Service,
+        json: &Value,
+        registers: bool,
+    ) -> Result<()> {
+        let store = Store::new(self.app.kv(), service.namespace.clone());
+        let mut instance = properties::described_instance(service, json)?;
+        make_persistent(&mut instance);
+        match registers {
+            true => replace(&store, &instance).await,
+            false => store.delete(&instance).await,
+        }
     }
+}
+
+/// The health of a persistent instance is that of its check.
+fn after_beat(mut instance: Instance) -> Instance {
+    if !is_persistent(&instance) {
+        instance.status = Status::Up;
+    }
+    instance
 }
 
 pub(super) async fn deregister(
     State(naming): State<Naming>,
     mut params: Params,
-) -> Result<&'static str> {
+) -> Result<Response> {
     let (store, service) = take_service(&naming, &mut params)?;
     let target = service.instance_at(take_endpoint(&mut params)?);
     note_change(
@@ -68,7 +91,7 @@ pub(super) async fn deregister(
         &format!("{}/{}", service.name, target.id),
     );
     store.delete(&target).await?;
-    Ok(OK)
+    Ok(params.version.ok())
 }
 
 /// As in Nacos, a beat makes its instance healthy. A beat that describes an unknown instance
@@ -82,16 +105,13 @@ pub(super) async fn beat(State(naming): State<Naming>, mut params: Params) -> Re
     };
     let renew = |stored: Option<Instance>| {
         Ok(match stored {
-            Some(stored) => Some(Instance {
-                status: Status::Up,
-                ..stored
-            }),
+            Some(stored) => Some(after_beat(stored)),
             None => description
                 .is_some()
                 .then(|| with_epoch(target.clone(), None)),
         })
     };
-    let (code, heartbeat) = match store.change(&target, renew).await? {
+    let (code, heartbeat) = match store.change(&target, &renew).await? {
         Some(instance) => (BEAT_ACCEPTED, Heartbeat::of(&instance)?),
         None => (BEAT_UNKNOWN, Heartbeat::DEFAULT),
     };
@@ -104,7 +124,7 @@ pub(super) async fn beat(State(naming): State<Naming>, mut params: Params) -> Re
 }
 
 /// The service that a request changes, and the instances of its namespace.
-fn take_service(naming: &Naming, params: &mut Params) -> Result<(Store, Service)> {
+pub(super) fn take_service(naming: &Naming, params: &mut Params) -> Result<(Store, Service)> {
     let service = naming.service(params)?;
     params.rights.check_registration(service.name.as_str())?;
     Ok((

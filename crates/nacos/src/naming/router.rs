@@ -7,15 +7,15 @@ use catena_app::App;
 use catena_middleware::fixed_route::with_timeout;
 use catena_registry::{Registry, RegistryOptions};
 
-use super::{discovery, hosts::Hosts, names::Service, registration};
+use super::{
+    catalog, definitions, discovery, hosts::Hosts, names::Service, overrides, registration,
+};
 use crate::{
     cache::Cache,
     error::{Result, TOO_MANY_NAMESPACES, TOO_MANY_SERVICES},
     feed::Feed,
-    routes::{
-        DEREGISTER_INSTANCE, LIST_INSTANCES, LIST_SERVICES, READ_INSTANCE, READ_NAMING_STATUS,
-        REGISTER_INSTANCE, RENEW_INSTANCE, UPDATE_INSTANCE,
-    },
+    probes,
+    routes::{self, Serve},
 };
 
 /// The most namespaces that clients can use within ten minutes. Each needs a few tasks.
@@ -35,7 +35,7 @@ pub(crate) struct Naming {
 
 /// The routes with which clients of Nacos register and find instances.
 pub fn naming_router(app: &App) -> Router {
-    Naming::new(app).router()
+    Naming::new(app).router().merge(probes::router(app))
 }
 
 impl Naming {
@@ -63,26 +63,23 @@ impl Naming {
 
     pub(crate) fn router(self) -> Router {
         Router::new()
-            .route(
-                REGISTER_INSTANCE.path,
-                REGISTER_INSTANCE.to(registration::register),
-            )
-            .route(
-                UPDATE_INSTANCE.path,
-                UPDATE_INSTANCE.to(registration::update),
-            )
-            .route(
-                DEREGISTER_INSTANCE.path,
-                DEREGISTER_INSTANCE.to(registration::deregister),
-            )
-            .route(RENEW_INSTANCE.path, RENEW_INSTANCE.to(registration::beat))
-            .route(READ_INSTANCE.path, READ_INSTANCE.to(discovery::instance))
-            .route(LIST_INSTANCES.path, LIST_INSTANCES.to(discovery::instances))
-            .route(LIST_SERVICES.path, LIST_SERVICES.to(discovery::services))
-            .route(
-                READ_NAMING_STATUS.path,
-                READ_NAMING_STATUS.to(discovery::status),
-            )
+            .serve(routes::REGISTER_INSTANCE, registration::register)
+            .serve(routes::DEREGISTER_INSTANCE, registration::deregister)
+            .serve(routes::RENEW_INSTANCE, registration::beat)
+            .serve(routes::UPDATE_INSTANCE, overrides::update)
+            .serve(routes::PATCH_INSTANCE, overrides::update)
+            .serve(routes::CHANGE_METADATA, overrides::change_metadata)
+            .serve(routes::SET_HEALTH, definitions::set_health)
+            .serve(routes::READ_INSTANCE, discovery::instance)
+            .serve(routes::LIST_INSTANCES, discovery::instances)
+            .serve(routes::LIST_SERVICES, discovery::services)
+            .serve(routes::LIST_ALL_INSTANCES, catalog::instances)
+            .serve(routes::SEARCH_SERVICES, catalog::services)
+            .serve(routes::LIST_TARGETS, catalog::targets)
+            .serve(routes::READ_SERVICE, definitions::read)
+            .serve(routes::WRITE_SERVICE, definitions::write)
+            .serve(routes::DELETE_SERVICE, definitions::delete)
+            .serve(routes::UPDATE_CLUSTER, definitions::update_cluster)
             .route_layer(from_fn(with_timeout))
             .with_state(self)
     }

@@ -1,38 +1,34 @@
-//! The services of a group, with the names that their clients have written.
+//! The services of a namespace, with the names that their clients have written. Built-in services are left
+//! out: Spring Cloud Gateway opens a route to each listed service.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use catena_app::module::built_in;
 use catena_client::request;
 use catena_registry::Discovery;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    names::{Api, SEPARATOR, group_prefix, or_default_group},
+    names::{Api, NAME_LABEL, SEPARATOR, group_prefix, or_default_group},
     router::Naming,
     store::namespace_prefix,
 };
-use crate::{error::Result, params::refused};
+use crate::{error::Result, groups::RESERVED_PREFIX, page::Page, params::refused};
 
-/// A part of a list.
-#[derive(Clone, Copy)]
-pub(crate) struct Page {
-    /// The first page is 1.
-    pub(crate) number: Option<usize>,
-    pub(crate) size: Option<usize>,
-}
-
-/// The part of a stored instance that has the name of its service.
 #[derive(Deserialize)]
 struct StoredInstance {
     service: String,
-    metadata: Labels,
+    #[serde(default)]
+    metadata: BTreeMap<String, String>,
 }
 
-#[derive(Deserialize)]
-struct Labels {
-    #[serde(rename = "nacos.service")]
-    grouped_name: String,
+/// The instances of a service in the native layout, by who has registered them.
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    nacos: usize,
+    built_in: usize,
+    other: usize,
 }
 
 /// Fails if a request has a selector that selects something.
@@ -58,47 +54,58 @@ impl Naming {
             Api::Http => other.eq_ignore_ascii_case(group),
             Api::Grpc => other == group,
         };
-        let services = self.registry(namespace)?.services().await?;
-        let spellings = self.spellings(namespace).await?;
-        let mut names = BTreeSet::new();
-        for service in services.iter().filter(|service| service.keys > 0) {
-            let written = spellings.get(service.name.as_str());
-            let written = written.map_or(&[][..], Vec::as_slice);
-            let in_group = written.iter().filter_map(|grouped_name| {
-                let (group, name) = grouped_name.split_once(SEPARATOR)?;
-                is_group(group).then_some(name)
+        let all = self.service_names(namespace).await?;
+        let names = all
+            .iter()
+            .filter_map(|name| match name.split_once(SEPARATOR) {
+                Some((group, name)) => is_group(group).then_some(name),
+                None => name.strip_prefix(&prefix),
             });
-            let in_group: Vec<_> = in_group.collect();
-            // Over HTTP, a client finds any instance under its name in the registry.
-            if service.keys > written.len() || (api == Api::Http && in_group.is_empty()) {
-                names.extend(service.name.as_str().strip_prefix(&prefix));
-            }
-            names.extend(in_group);
-        }
-        let size = page.size.unwrap_or(usize::MAX);
-        let earlier = page
-            .number
-            .unwrap_or(1)
-            .saturating_sub(1)
-            .saturating_mul(size);
-        let page = names.iter().skip(earlier).take(size);
-        Ok((names.len(), page.map(|name| (*name).to_owned()).collect()))
+        let names = Vec::from_iter(BTreeSet::from_iter(names.map(str::to_owned)));
+        Ok((names.len(), page.of(&names).to_vec()))
     }
 
-    /// `GROUP@@NAME` of each instance that a client of Nacos has registered, by service.
-    async fn spellings(&self, namespace: &str) -> Result<HashMap<String, Vec<String>>> {
-        let keys = request::get_prefix(namespace_prefix(namespace));
-        let mut spellings: HashMap<_, Vec<_>> = HashMap::new();
-        for kv in self.app.kv().range(keys).await?.kvs {
-            if let Ok(StoredInstance { service, metadata }) =
-                serde_json::from_slice(&kv.view().value)
+    /// `GROUP@@NAME` for the services of Nacos' clients, and the name in the registry for the others.
+    pub(super) async fn service_names(&self, namespace: &str) -> Result<BTreeSet<String>> {
+        let mut names = BTreeSet::from_iter(self.defined_names(namespace).await?);
+        let services = self.registry(namespace)?.services().await?;
+        let mut counts = HashMap::<String, Counts>::new();
+        for pair in self
+            .app
+            .kv()
+            .range(request::get_prefix(namespace_prefix(namespace)))
+            .await?
+            .kvs
+        {
+            if let Ok(StoredInstance {
+                service,
+                mut metadata,
+            }) = serde_json::from_slice(&pair.value())
             {
-                spellings
-                    .entry(service)
-                    .or_default()
-                    .push(metadata.grouped_name);
+                let counts = counts.entry(service).or_default();
+                match metadata.remove(NAME_LABEL) {
+                    Some(name) => {
+                        counts.nacos += 1;
+                        names.insert(name);
+                    }
+                    None if metadata.contains_key(built_in::LABEL) => counts.built_in += 1,
+                    None => counts.other += 1,
+                }
             }
         }
-        Ok(spellings)
+        for service in services
+            .iter()
+            .filter(|it| !it.name.as_str().starts_with(RESERVED_PREFIX))
+        {
+            let own = counts
+                .get(service.name.as_str())
+                .copied()
+                .unwrap_or_default();
+            // `keys` also counts the other layouts, in which built-in services have copies.
+            if own.other > 0 || (own.built_in == 0 && service.keys > own.nacos) {
+                names.insert(service.name.to_string());
+            }
+        }
+        Ok(names)
     }
 }

@@ -4,14 +4,20 @@ use std::sync::Arc;
 
 use catena_client::{
     Kv,
-    pb::{PutRequest, RangeRequest, TxnRequest},
+    pb::{PutRequest, RangeRequest},
     request::{self, Operation},
 };
-use catena_middleware::error::{Error, reasons};
+use catena_middleware::error::Error;
 use catena_registry::{Instance, Layout, ServiceName};
 
-use super::properties::Heartbeat;
-use crate::error::{Result, TOO_MANY_INSTANCES};
+use super::{
+    checks,
+    properties::{Heartbeat, is_persistent, native_value},
+};
+use crate::{
+    error::{Result, TOO_MANY_INSTANCES},
+    records::{self, ATTEMPTS_MAX},
+};
 
 /// A service with this many instances accepts no more. Every caller keeps a copy of all of them.
 const SERVICE_INSTANCES_MAX: i64 = 1000;
@@ -20,15 +26,12 @@ const SERVICE_INSTANCES_MAX: i64 = 1000;
 /// store. Concurrent registrations can exceed both limits by their number.
 const NAMESPACE_INSTANCES_MAX: i64 = 10_000;
 
-/// How often a change is tried while other requests change the same instance.
-const ATTEMPTS_MAX: usize = 8;
-
 /// The prefix of all instances of a namespace in the native layout.
 pub(super) fn namespace_prefix(namespace: &str) -> String {
     format!("/registry/v1/{namespace}/")
 }
 
-/// The instances of one namespace that clients have registered over HTTP.
+/// The instances of one namespace that clients have registered over HTTP, or as persistent.
 pub(super) struct Store {
     kv: Arc<dyn Kv>,
     namespace: String,
@@ -47,7 +50,7 @@ impl Store {
     pub(super) async fn change(
         &self,
         target: &Instance,
-        change: impl Fn(Option<Instance>) -> Result<Option<Instance>>,
+        change: &(dyn Fn(Option<Instance>) -> Result<Option<Instance>> + Sync),
     ) -> Result<Option<Instance>> {
         let key = self.key(target);
         for _ in 0..ATTEMPTS_MAX {
@@ -60,7 +63,9 @@ impl Store {
             let Some(new) = change(old.clone())? else {
                 return Ok(None);
             };
-            if old.as_ref() == Some(&new) && self.kv.lease_renew(lease).await?.ttl > 0 {
+            if old.as_ref() == Some(&new)
+                && (is_persistent(&new) || self.kv.lease_renew(lease).await?.ttl > 0)
+            {
                 return Ok(Some(new));
             }
             if self.write(&new, revision).await? {
@@ -68,8 +73,17 @@ impl Store {
                 return Ok(Some(new));
             }
         }
-        let cause = "other requests keep changing the instance";
-        Err(Error::of(&reasons::UNAVAILABLE).with_source(cause).into())
+        Err(records::contended())
+    }
+
+    /// The instances of a service in the native layout, as they are stored now.
+    pub(super) async fn instances(&self, service: &ServiceName) -> Result<Vec<Instance>> {
+        let keys = request::get_prefix(Layout::Native.prefix(&self.namespace, service));
+        let pairs = self.kv.range(keys).await?.kvs;
+        Ok(pairs
+            .iter()
+            .filter_map(|pair| Instance::from_native_value(service, &pair.value()))
+            .collect())
     }
 
     /// Deletes the instance with the service and the id of `target`, if it exists.
@@ -85,22 +99,24 @@ impl Store {
     /// Writes an instance with a new lease, if its key still has this revision; 0 means that there
     /// is no key. Returns whether it was written.
     async fn write(&self, instance: &Instance, revision: i64) -> Result<bool> {
-        let (key, value) = (self.key(instance), instance.to_native_value()?);
+        let (key, value) = (self.key(instance), native_value(instance)?);
         let ttl = Heartbeat::of(instance)?.timeout.as_secs_f64().ceil() as i64;
         if revision == 0 {
             self.check_limits(&instance.service).await?;
+        }
+        if is_persistent(instance) {
+            let operations = vec![
+                request::put(key.clone(), value).op(),
+                checks::mark(&self.namespace, &instance.service),
+            ];
+            return records::write_if(&*self.kv, &key, revision, operations).await;
         }
         let lease = self.kv.lease_grant(request::grant(ttl)).await?.id;
         let put = PutRequest {
             lease,
             ..request::put(key.clone(), value)
         };
-        let txn = TxnRequest {
-            compare: vec![request::modified_at(key, revision)],
-            success: vec![put.op()],
-            failure: Vec::new(),
-        };
-        let is_written = self.kv.txn(txn).await?.succeeded;
+        let is_written = records::write_if(&*self.kv, &key, revision, vec![put.op()]).await?;
         if !is_written {
             self.revoke(lease).await;
         }

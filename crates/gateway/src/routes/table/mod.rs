@@ -88,6 +88,7 @@ table! {
     nacos::DELETE_CONFIG_V2,
     nacos::REGISTER_INSTANCE,
     nacos::UPDATE_INSTANCE,
+    nacos::PATCH_INSTANCE,
     nacos::DEREGISTER_INSTANCE,
     nacos::READ_INSTANCE,
     nacos::RENEW_INSTANCE,

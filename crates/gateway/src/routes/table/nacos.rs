@@ -1,4 +1,4 @@
-//! The API for Nacos clients. Nacos' own documentation describes it in detail.
+//! The routes that the client libraries of Nacos use. Nacos' own documentation describes them, and the others.
 
 use catena_app::auth::TOO_MANY_LOGINS;
 use catena_middleware::{
@@ -111,8 +111,19 @@ pub(crate) static REGISTER_INSTANCE: DocumentedRoute = DocumentedRoute {
 pub(crate) static UPDATE_INSTANCE: DocumentedRoute = DocumentedRoute {
     parameters: INSTANCE_PARAMETERS,
     responses: OK,
-    errors: &[&BAD_NAME, &BAD_INSTANCE, &INSTANCE_NOT_FOUND],
+    errors: &[
+        &BAD_NAME,
+        &BAD_INSTANCE,
+        &INSTANCE_NOT_FOUND,
+        &TOO_MANY_NAMESPACES,
+        &TOO_MANY_SERVICES,
+    ],
     ..route(routes::UPDATE_INSTANCE, "change an instance")
+};
+
+pub(crate) static PATCH_INSTANCE: DocumentedRoute = DocumentedRoute {
+    method: routes::PATCH_INSTANCE.method,
+    ..UPDATE_INSTANCE
 };
 
 pub(crate) static DEREGISTER_INSTANCE: DocumentedRoute = DocumentedRoute {
@@ -351,20 +362,4 @@ fn number() -> Value {
 
 fn boolean() -> Value {
     json!({"type": "boolean"})
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::routes::TABLE;
-
-    #[test]
-    fn every_route_is_documented() {
-        for route in catena_nacos::routes::ALL {
-            let mut documented = TABLE.iter().map(|known| (known.method, known.path));
-            assert!(
-                documented.any(|known| known == (route.method, route.path)),
-                "{route:?}"
-            );
-        }
-    }
 }

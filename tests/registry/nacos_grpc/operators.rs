@@ -1,0 +1,234 @@
+//! What scripts do over HTTP, and what clients over gRPC then see. The suite `nacos` compares the responses with
+//! those of Nacos.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use catena_registry::{
+    Discovery, ServiceName,
+    config::{Change, ConfigCenter, DocumentName, ExpectedVersion},
+};
+use framework::{NacosClient, eventually};
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+
+use super::{Gateway, document, pushed_ports, registration, subscription};
+use crate::fixture::{Case, Fixture, case};
+
+pub(crate) const CASES: &[Case] = &[
+    case!(documents_are_stored_unchanged),
+    case!(large_documents_keep_their_history),
+    case!(consumers_are_listed_but_get_no_requests),
+];
+
+pub(crate) const CHECKED_CASES: &[Case] = &[case!(instances_are_checked_and_overrides_expire)];
+
+const SHOP: &str = "/v1/ns/instance?serviceName=shop&ip=127.0.0.1&port=1";
+
+impl Gateway {
+    async fn succeeds(&self, method: &str, path: &str) -> Result<String> {
+        let (status, body) = self.send(method, path).await?;
+        ensure!(status == 200, "{method} {path}: {body}");
+        Ok(body)
+    }
+}
+
+async fn pushed_host(client: &mut NacosClient, field: &str, value: Value) -> Result<()> {
+    client
+        .push(|push| push["serviceInfo"]["hosts"][0][field] == value)
+        .await
+        .map(drop)
+}
+
+async fn documents_are_stored_unchanged(fixture: &Fixture) -> Result<()> {
+    let gateway = Gateway::start(fixture).await?;
+    let (client, center) = (
+        gateway.connect().await?,
+        ConfigCenter::new(gateway.app.kv()),
+    );
+    let name = DocumentName::new(fixture.namespace(), "SHOP", "a.yaml")?;
+    for (content, warnings) in [
+        ("a: @project.version@", 1),
+        ("a: enc:v1:mine", 1),
+        ("a: 1", 0),
+    ] {
+        client
+            .ok("ConfigPublish", document(json!({"content": content})))
+            .await?;
+        ensure!(client.ok("ConfigQuery", document(json!({}))).await?["content"] == content);
+        ensure!(
+            center.warnings(&name, None).await.len() == warnings,
+            "{content}"
+        );
+    }
+    let typo = Change {
+        content: "a: [".into(),
+        ..Change::default()
+    };
+    ensure!(
+        center
+            .publish(&name, typo, ExpectedVersion::Any)
+            .await
+            .is_err()
+    );
+    center.rollback(&name, 1, "", ExpectedVersion::Any).await?;
+    ensure!(center.diff(&name, 3, 4).await?.len() == 1);
+
+    // Only in version 3 is `gateway` a team's group without the setting.
+    let built_in = "/v1/cs/configs?dataId=a.yaml&group=gateway&content=a:+";
+    ensure!(gateway.send("POST", &format!("{built_in}%5B")).await?.0 == 422);
+    gateway
+        .succeeds("POST", &format!("{built_in}hidden"))
+        .await?;
+    gateway
+        .succeeds(
+            "POST",
+            "/v3/admin/cs/config?dataId=a.yaml&groupName=gateway&content=own&type=xml",
+        )
+        .await?;
+    let own = client
+        .ok("ConfigQuery", document(json!({"group": "gateway"})))
+        .await?;
+    ensure!(
+        own["content"] == "own" && own["contentType"] == "xml",
+        "{own}"
+    );
+    let found = gateway
+        .succeeds("GET", "/v1/cs/configs?search=blur")
+        .await?;
+    ensure!(
+        found.contains("nacos.gateway") && !found.contains("hidden"),
+        "{found}"
+    );
+    Ok(())
+}
+
+async fn large_documents_keep_their_history(fixture: &Fixture) -> Result<()> {
+    const BYTES_MAX: usize = 1500 << 10;
+    let gateway = Gateway::start(fixture).await?;
+    let (client, center) = (
+        gateway.connect().await?,
+        ConfigCenter::new(gateway.app.kv()),
+    );
+    let name = DocumentName::new(fixture.namespace(), "SHOP", "a.yaml")?;
+    let publication = |bytes| document(json!({"content": "a".repeat(bytes)}));
+    ensure!(
+        client
+            .call("ConfigPublish", publication(BYTES_MAX + 1))
+            .await?["errorCode"]
+            == 413
+    );
+    client.ok("ConfigPublish", publication(BYTES_MAX)).await?;
+    // As after a crash between the two writes of the publication.
+    let history = catena_client::request::delete_prefix(format!(
+        "/config-history/v1/{}/",
+        fixture.namespace()
+    ));
+    ensure!(fixture.kv.delete_range(history).await?.deleted == 1);
+    client.ok("ConfigRemove", document(json!({}))).await?;
+    ensure!(center.version(&name, 1).await?.content.len() == BYTES_MAX);
+    Ok(())
+}
+
+async fn consumers_are_listed_but_get_no_requests(fixture: &Fixture) -> Result<()> {
+    let gateway = Gateway::start(fixture).await?;
+    let mut client = gateway.connect().await?;
+    client.ok("Instance", registration("shop", 0)).await?;
+    client.ok("SubscribeService", subscription("shop")).await?;
+    pushed_ports(&mut client, &[0]).await?;
+    let found = fixture
+        .registry()?
+        .instances(&ServiceName::new("shop")?)
+        .await?;
+    ensure!(!found.instances[0].is_callable());
+    ensure!(
+        gateway
+            .succeeds("GET", "/prometheus/namespaceId/public")
+            .await?
+            == "[]"
+    );
+    Ok(())
+}
+
+/// One case, because a gateway checks all namespaces of its store.
+async fn instances_are_checked_and_overrides_expire(fixture: &Fixture) -> Result<()> {
+    let (first, second) = (
+        Gateway::start(fixture).await?,
+        Gateway::start(fixture).await?,
+    );
+    first.server.start_checks();
+    overrides_outlast_a_registration(&second).await?;
+
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let mut request = registration("legacy", listener.local_addr()?.port());
+    request["instance"]["healthy"] = false.into();
+    first
+        .connect()
+        .await?
+        .ok("PersistentInstance", request.clone())
+        .await?;
+    let mut client = second.connect().await?;
+    client
+        .ok("SubscribeService", subscription("legacy"))
+        .await?;
+    pushed_host(&mut client, "healthy", true.into()).await?;
+
+    // The listener answers no request.
+    let check = "healthChecker=%7B%22type%22:%22HTTP%22%7D";
+    drop(first);
+    second.server.start_checks();
+    second
+        .succeeds("PUT", &format!("/v1/ns/cluster?serviceName=legacy&{check}"))
+        .await?;
+    pushed_host(&mut client, "healthy", false.into()).await?;
+    second
+        .succeeds(
+            "PUT",
+            "/v1/ns/service?serviceName=legacy&protectThreshold=0.5",
+        )
+        .await?;
+    pushed_host(&mut client, "healthy", true.into()).await?;
+    request["type"] = "deregisterInstance".into();
+    client.ok("PersistentInstance", request).await?;
+    pushed_ports(&mut client, &[]).await?;
+
+    let namespace = fixture.namespace();
+    let keys = [
+        format!("/registry-override/v1/{namespace}/shop/nacos2-127.0.0.1-1"),
+        format!("/nacos/v1/checked/{namespace}/shop"),
+    ];
+    eventually(
+        "the override expires",
+        Duration::from_secs(180),
+        async || {
+            for key in &keys {
+                ensure!(fixture.get(key).await?.is_none(), "{key}");
+            }
+            Ok(())
+        },
+    )
+    .await
+}
+
+async fn overrides_outlast_a_registration(gateway: &Gateway) -> Result<()> {
+    let (service, mut caller) = (gateway.connect().await?, gateway.connect().await?);
+    ensure!(gateway.send("PUT", &format!("{SHOP}&weight=2")).await?.0 == 404);
+    service.ok("Instance", registration("shop", 1)).await?;
+    caller.ok("SubscribeService", subscription("shop")).await?;
+    pushed_ports(&mut caller, &[1]).await?;
+    gateway
+        .succeeds("PUT", &format!("{SHOP}&weight=0.333&metadata=version=2"))
+        .await?;
+    pushed_host(&mut caller, "metadata", json!({"version": "2"})).await?;
+    gateway
+        .succeeds("PUT", &format!("{SHOP}&enabled=false"))
+        .await?;
+    pushed_ports(&mut caller, &[]).await?;
+    service.ok("Instance", registration("shop", 2)).await?;
+    pushed_ports(&mut caller, &[2]).await?;
+    gateway
+        .succeeds("PUT", &format!("{SHOP}&enabled=true"))
+        .await?;
+    service.ok("Instance", registration("shop", 1)).await?;
+    pushed_host(&mut caller, "weight", 0.333.into()).await
+}
