@@ -17,9 +17,10 @@ use clap::{Arg, ArgAction, Command};
 pub const BOOLEAN: &str = "BOOL";
 
 /// The placeholders of lists with commas. The values of a repeated flag for a list add up.
-pub const LISTS: [&str; 8] = [
+pub const LISTS: [&str; 9] = [
     "FILES",
     "FOLDERS",
+    "KEYS",
     "LAYOUTS",
     "NAME=VALUE,…",
     "NAMES",
