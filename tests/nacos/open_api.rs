@@ -30,23 +30,31 @@ pub(crate) async fn compare(token: &str, dir: &Path) -> Result<()> {
     let servers = [NacosServer::HTTP, &Cluster::address(0)];
     // `ID` in a request is the id of the first item on the last page.
     let mut ids = [String::new(), String::new()];
+    let mut differences = Vec::new();
     for line in include_str!("requests.txt").lines() {
         let compare = async || {
             let nacos = send(servers[0], &line.replace("=ID", &ids[0]), token).await?;
             let catena = send(servers[1], &line.replace("=ID", &ids[1]), token).await?;
             messages::check(&nacos, &catena).map(|()| [nacos, catena])
         };
+        let limit = if differences.is_empty() {
+            AGREEMENT_TIMEOUT
+        } else {
+            AGREEMENT_TIMEOUT / 20
+        };
         let responses = match line.starts_with("GET") {
-            true => eventually("the same response", AGREEMENT_TIMEOUT, compare).await,
+            true => eventually("the same response", limit, compare).await,
             false => compare().await,
         };
-        for (id, response) in ids.iter_mut().zip(responses.context(line)?) {
+        let responses = responses.map_err(|error| differences.push(format!("{line}: {error:#}")));
+        for (id, response) in ids.iter_mut().zip(responses.unwrap_or_default()) {
             let page = response["body"].get("data").unwrap_or(&response["body"]);
             if let Some(first) = page["pageItems"][0]["id"].as_str() {
                 *id = format!("={first}");
             }
         }
     }
+    ensure!(differences.is_empty(), differences.join("\n"));
     archives_are_exchanged(servers, token, dir).await
 }
 

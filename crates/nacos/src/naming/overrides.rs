@@ -96,15 +96,15 @@ pub(super) async fn update(State(naming): State<Naming>, mut params: Params) -> 
         &format!("{}/{}", service.name, target.id),
     );
     // An instance from HTTP also changes its own properties, such as its protocol and its timeout.
-    let apply = |stored: Option<Instance>| stored.map(|old| properties.apply(old)).transpose();
-    let is_from_http = store.change(&target, &apply).await?.is_some();
+    let amend = |stored: Option<Instance>| stored.map(|old| properties.amend(old)).transpose();
+    let is_from_http = store.change(&target, &amend).await?.is_some();
     let mut found = naming.changeable(&store, &service).await?;
     found.retain(|it| {
         is_at(it, &address) && (properties.cluster.is_none() || cluster(it) == cluster(&target))
     });
     // While an instance restarts, a script can still undo its earlier change.
     let ids = match found.is_empty() {
-        true => vec![connected_id(&service, &target), target.id],
+        true => vec![connected_id(&service, &target), target.id.clone()],
         false => found.iter().map(|it| it.id.clone()).collect(),
     };
     let mut is_changed = is_from_http;
@@ -117,6 +117,11 @@ pub(super) async fn update(State(naming): State<Naming>, mut params: Params) -> 
         {
             // The rights that release 0.4.0 gave to a gateway.
             Err(ApiError::Request(error)) if is_from_http && error.is(&GATEWAY_LACKS_RIGHTS) => {
+                store
+                    .change(&target, &|stored| {
+                        stored.map(|old| properties.apply(old)).transpose()
+                    })
+                    .await?;
                 tracing::warn!(
                     cause = error.message(),
                     "the change of an instance lasts only until its next registration"

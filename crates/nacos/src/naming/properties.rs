@@ -55,7 +55,7 @@ const TIMEOUT_KEY: &str = "preserved.heart.beat.timeout";
 const TIME_MS_MAX: u64 = 3_600_000;
 
 /// The properties that a request sets.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Properties {
     pub(super) cluster: Option<String>,
     weight: Option<f64>,
@@ -138,6 +138,24 @@ impl Properties {
             None => instance.status,
         };
         Ok(instance)
+    }
+
+    /// Like [`apply`](Self::apply), but of the metadata it sets only what an override cannot: the protocol and the
+    /// times of beats.
+    pub(super) fn amend(&self, instance: Instance) -> Result<Instance> {
+        let mut amended = self.clone();
+        if let Some(metadata) = &mut amended.metadata {
+            metadata.retain(|key, _| {
+                ["scheme", "secure", INTERVAL_KEY, TIMEOUT_KEY].contains(&key.as_str())
+            });
+            *metadata = instance
+                .metadata
+                .clone()
+                .into_iter()
+                .chain(metadata.clone())
+                .collect();
+        }
+        amended.apply(instance)
     }
 
     /// Sets those of these properties that an operator can override.
