@@ -12,6 +12,7 @@
 mod changes;
 mod console;
 mod module;
+mod namespace;
 mod pages;
 mod params;
 mod routes;

@@ -17,7 +17,7 @@ use maud::Markup;
 use crate::{
     changes,
     console::{Console, failure, not_found},
-    pages,
+    namespace, pages,
     params::Params,
     session::{self, Cookies},
     view::{self, Frame, language},
@@ -90,26 +90,41 @@ async fn read(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
-    let name = name.map(|name| name.0).unwrap_or_default();
+    let mut name = name.map(|name| name.0).unwrap_or_default();
     if let Some((_, kind, text)) = ASSETS.iter().find(|asset| asset.0 == name) {
         return ([(header::CONTENT_TYPE, *kind)], *text).into_response();
     }
     let params = Params::of_query(&query.unwrap_or_default());
     let mut cookies = Cookies::of(&headers);
-    let user = session::user(&console, &headers, &mut cookies).await;
+    let mut user = session::user(&console, &headers, &mut cookies).await;
+    if name.is_empty() && user.as_ref().is_ok_and(|user| !user.reads_all) {
+        name.push_str("namespaces");
+    }
+    let open = user.as_mut().map_or(Ok(None), |user| {
+        namespace::enter(&console, user, &name, &params)
+    });
     let has_orders = user.is_ok() && console.store.has_orders().await;
-    let page = match &user {
-        Ok(_) if pages::section(&name) == "orders" && !has_orders => {
+    let page = match (&user, &open) {
+        (Err(error), _) => pages::sign_in(&console, error),
+        (_, Err(error)) => pages::Page::of_error(error),
+        _ if pages::section(&name) == "orders" && !has_orders => {
             pages::Page::of_error(&not_found(&name))
         }
-        Ok(_) if name == "span" => {
+        _ if name == "span" => {
             return cookies.add_to(fragment(pages::span(&console, &params).await));
         }
-        Ok(user) => pages::render(&console, user, &name, &params).await,
-        Err(error) => pages::sign_in(&console, error),
+        (Ok(user), Ok(open)) => {
+            namespace::scope(open.clone(), pages::render(&console, user, &name, &params)).await
+        }
     };
+    let open = open.ok().flatten();
     let frame = Frame {
-        section: pages::section(&name),
+        section: if open.is_some() {
+            "namespaces"
+        } else {
+            pages::section(&name)
+        },
+        namespace: open.as_deref().unwrap_or(console.app.namespace()),
         user: user.as_ref().ok(),
         theme: session::cookie(&headers, "catena_theme").unwrap_or_default(),
         has_quorum: console.store.has_quorum(),
@@ -134,8 +149,13 @@ async fn write(
             "sign-in" => session::sign_in(&console, &params, address, &mut cookies).await?,
             "sign-out" => session::sign_out(&console, &headers, &mut cookies).await?,
             "preview" | "apply" => {
-                let user = session::user(&console, &headers, &mut cookies).await?;
-                return changes::handle(&console, &user, params, name == "apply").await;
+                let mut user = session::user(&console, &headers, &mut cookies).await?;
+                let open = namespace::enter(&console, &mut user, &params.text("action"), &params)?;
+                return namespace::scope(
+                    open,
+                    changes::handle(&console, &user, params, name == "apply"),
+                )
+                .await;
             }
             _ => return Err(not_found(&name)),
         }

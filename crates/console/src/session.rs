@@ -21,11 +21,11 @@ use crate::{
     view::t,
 };
 
-const READ_SCOPE: &str = "console-read";
+pub(crate) const READ_SCOPE: &str = "console-read";
 const WRITE_SCOPE: &str = "console-write";
 
 /// Permits both.
-const ADMIN_SCOPE: &str = "admin";
+pub(crate) const ADMIN_SCOPE: &str = "admin";
 
 const ACCESS_COOKIE: &str = "catena_access";
 const REFRESH_COOKIE: &str = "catena_refresh";
@@ -40,7 +40,10 @@ const RENEWALS_MAX: usize = 256;
 pub(crate) struct User {
     /// The author of changes.
     pub(crate) name: String,
+    /// Otherwise the user has only the scopes of some [namespaces](crate::namespace).
+    pub(crate) reads_all: bool,
     pub(crate) may_change: bool,
+    pub(crate) identity: Option<Identity>,
     /// `None` without authentication.
     pub(crate) token: Option<String>,
 }
@@ -48,12 +51,18 @@ pub(crate) struct User {
 impl User {
     fn of(identity: &Identity, token: String) -> Result<Self> {
         let has = |scope| identity.has_scope(scope) || identity.has_scope(ADMIN_SCOPE);
-        if !has(READ_SCOPE) {
+        if !has(READ_SCOPE)
+            && catena_nacos::scope_namespaces(identity, false)
+                .next()
+                .is_none()
+        {
             return Err(missing_scope(READ_SCOPE));
         }
         Ok(Self {
             name: identity.subject().to_owned(),
-            may_change: has(WRITE_SCOPE),
+            reads_all: has(READ_SCOPE),
+            may_change: has(READ_SCOPE) && has(WRITE_SCOPE),
+            identity: Some(identity.clone()),
             token: Some(token),
         })
     }
@@ -61,12 +70,15 @@ impl User {
     pub(crate) fn check_may_change(&self) -> Result<()> {
         match self.may_change {
             true => Ok(()),
-            false => Err(missing_scope(WRITE_SCOPE)),
+            false => Err(missing_scope(
+                &crate::namespace::open()
+                    .map_or(WRITE_SCOPE.to_owned(), |id| format!("nacos:{id}")),
+            )),
         }
     }
 }
 
-fn missing_scope(scope: &str) -> Error {
+pub(crate) fn missing_scope(scope: &str) -> Error {
     let text = t("this needs the scope", "此操作需要权限");
     failure(403, format!("{text} {scope}"))
 }
@@ -80,7 +92,9 @@ pub(crate) async fn user(
     let Some(authenticator) = console.app.authenticator() else {
         return Ok(User {
             name: "anonymous".to_owned(),
+            reads_all: true,
             may_change: true,
+            identity: None,
             token: None,
         });
     };

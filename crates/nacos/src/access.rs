@@ -97,7 +97,7 @@ impl Guard {
         let token = token.ok_or_else(|| Error::of(&TOKEN_MISSING))?;
         let identity = self.authenticator.verify(token).await?;
         let is_admin = identity.has_scope(ADMIN);
-        let is_limited = !is_admin && namespaces(&identity, false).next().is_some();
+        let is_limited = !is_admin && scope_namespaces(&identity, false).next().is_some();
         requirements.iter().try_for_each(|it| it.check(&identity))?;
         if !is_named && !is_admin && !is_limited {
             return Err(Error::of(&SCOPE_MISSING).with_metadata("scope", ADMIN));
@@ -105,7 +105,7 @@ impl Guard {
         let is_write = !method.is_safe() && path != LISTEN_TO_CONFIGS.path;
         Ok(match is_limited {
             true => {
-                let names = namespaces(&identity, is_write).map(str::to_owned);
+                let names = scope_namespaces(&identity, is_write).map(str::to_owned);
                 Rights::Namespaces(self.clone(), names.collect(), identity.clone())
             }
             false => Rights::Account(identity),
@@ -114,7 +114,7 @@ impl Guard {
 }
 
 /// The namespaces in which a token may write, or read.
-fn namespaces(identity: &Identity, is_write: bool) -> impl Iterator<Item = &str> {
+pub fn scope_namespaces(identity: &Identity, is_write: bool) -> impl Iterator<Item = &str> {
     identity.scopes().iter().filter_map(move |scope| {
         let read_only = scope.strip_prefix(READ).filter(|_| !is_write);
         scope.strip_prefix(WRITE).or(read_only)

@@ -36,7 +36,7 @@ pub(crate) fn http_application(group: &str) -> &str {
 }
 
 /// The application of a group over gRPC and in archives.
-pub(crate) fn application(group: &str, modules: &[&str]) -> String {
+pub fn application(group: &str, modules: &[&str]) -> String {
     match is_built_in(group, modules) {
         true => format!("{NAMESAKE_PREFIX}{group}"),
         false => http_application(group).to_owned(),

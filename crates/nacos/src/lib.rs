@@ -38,8 +38,11 @@ pub mod routes;
 mod server;
 mod version;
 
+pub use access::scope_namespaces;
 pub use config::{PREFIX, router};
-pub use groups::group;
+pub use groups::{application, group};
 pub use grpc::GRPC_PORT_OFFSET;
-pub use naming::naming_router;
+pub use namespaces::namespace_ids;
+pub use naming::{naming_router, registry_namespace};
+pub use params::namespace;
 pub use server::Server;

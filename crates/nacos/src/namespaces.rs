@@ -77,6 +77,15 @@ pub(crate) async fn all(app: &App) -> Result<Vec<(String, Record)>> {
         .collect())
 }
 
+/// The ids of all namespaces, and their display names.
+pub async fn namespace_ids(app: &App) -> Result<Vec<(String, Option<String>)>> {
+    Ok(all(app)
+        .await?
+        .into_iter()
+        .map(|(id, record)| (id, record.name))
+        .collect())
+}
+
 /// The different names that follow a prefix in keys, up to the next slash. Reads one key for each.
 async fn folders(kv: &dyn Kv, prefix: &'static str) -> Result<Vec<String>> {
     let mut range = RangeRequest {

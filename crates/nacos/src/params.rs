@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The namespace with the documents of a tenant. `public` is the gateway's namespace.
-pub(crate) fn namespace<'a>(public: &'a str, tenant: &'a str) -> &'a str {
+pub fn namespace<'a>(public: &'a str, tenant: &'a str) -> &'a str {
     match tenant {
         "" | "public" => public,
         other => other,

@@ -9,6 +9,7 @@ use crate::{Case, fixture::Chain, poll};
 
 pub(super) const CASES: &[Case] = &[
     case!(reading_and_changing_need_their_scopes),
+    case!(scopes_of_nacos_open_only_their_namespaces),
     case!(other_sites_cannot_change_or_frame),
 ];
 
@@ -125,6 +126,71 @@ async fn reading_and_changing_need_their_scopes(chain: &mut Chain) -> Result<()>
     })
     .await?;
     wait_for_refusal(&reader).await
+}
+
+async fn scopes_of_nacos_open_only_their_namespaces(chain: &mut Chain) -> Result<()> {
+    let file = chain.path("auth.yaml");
+    chain.catena(&format!("ctl auth init {file}")).await?.ok()?;
+    chain.set("auth", &file);
+    let nobody = start_alone(chain).await?;
+    let with_scopes = async |scopes: &str| {
+        let lines = chain
+            .ctl(&format!("auth token ann --scope {scopes} --auth {file}"))
+            .await?;
+        sign_in(&nobody, json!({"token": lines.last()})).await
+    };
+    let (team, operator) = (
+        with_scopes("nacos:dev,nacos:public,nacos-read:prod").await?,
+        with_scopes("console-read,console-write").await?,
+    );
+    let instance =
+        json!({"v": 1, "id": "one", "service": "shop", "endpoints": ["http://127.0.0.1:1"]});
+    for id in ["dev", "foreign"] {
+        let put = format!(
+            "etcdctl --endpoints {} put /registry/v1/{id}/shop/one {instance}",
+            chain.store.endpoints()
+        );
+        chain.catena(&put).await?.ok()?;
+    }
+    assert!(!team.wait_for("", "ns=dev").await?.contains("foreign"));
+    for (page, status) in [
+        ("keys", 403),
+        ("span", 403),
+        ("document?app=a&name=a", 403),
+        ("namespace?ns=foreign", 403),
+        ("keys?ns=dev", 400),
+    ] {
+        assert_eq!(team.get(page).await?.status, status, "{page}");
+    }
+
+    let publish = |id| json!({"action": "publish", "ns": id, "app": "gateway", "name": "a.yaml", "base": "0", "content": "a: 1"});
+    for (user, id) in [(&team, "prod"), (&team, ""), (&operator, "dev")] {
+        user.refusal(&publish(id), 403).await?;
+    }
+    team.change(publish("dev")).await?;
+    operator
+        .wait_for("changes", "dev/nacos.gateway/a.yaml")
+        .await?;
+    operator
+        .wait_for("namespace?ns=dev", "name=a.yaml&amp;ns=dev")
+        .await?;
+    team.wait_for(
+        "document?app=gateway&name=a.yaml&ns=dev",
+        r#"name="ns" value="dev""#,
+    )
+    .await?;
+    team.change(json!({"action": "drain", "ns": "dev", "service": "shop", "id": "one"}))
+        .await?;
+    team.wait_for("namespace?ns=dev&service=shop", "draining")
+        .await?;
+    assert!(
+        !team
+            .get("namespace?ns=public&service=catena-console")
+            .await?
+            .body
+            .contains("drain")
+    );
+    Ok(())
 }
 
 async fn other_sites_cannot_change_or_frame(chain: &mut Chain) -> Result<()> {

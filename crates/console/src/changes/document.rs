@@ -100,7 +100,7 @@ async fn plan_step<'a>(
     let object = format!("{}/{}", name.app().app(), name.doc());
     let rules = RangeRequest {
         keys_only: true,
-        ..request::get_prefix(format!("{}{object}/", console.store.prefix("config-gray")))
+        ..request::get_prefix(format!("/config-gray/v1/{name}/"))
     };
     let rules = console.store.range(rules).await?;
     let rules = Vec::from_iter(rules.iter().map(|kv| kv.mod_revision));

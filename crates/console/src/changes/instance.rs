@@ -5,7 +5,10 @@ use catena_client::{
     request::{self, Operation},
 };
 use catena_middleware::{Error, Result};
-use catena_registry::{Instance, Override, Status, WEIGHT_MAX, layout::StoredOverride};
+use catena_registry::{
+    Instance, Override, Status, WEIGHT_MAX,
+    layout::{StoredOverride, override_key},
+};
 use maud::{Markup, html};
 
 use super::{Plan, changed};
@@ -26,7 +29,7 @@ pub(super) async fn plan<'a>(
     let instance = instances.iter().find(|instance| instance.id == id);
     let instance = instance.ok_or_else(|| not_found(&id))?;
     let object = format!("{}/{id}", instance.service);
-    let key = console.store.prefix("registry-override") + &object;
+    let key = override_key(&console.store.registry_namespace()?, &instance.service, &id);
     let stored = console.store.get(key.clone()).await?;
     let revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
     let before = stored.and_then(|kv| serde_json::from_slice(&kv.value).ok());

@@ -76,7 +76,10 @@ pub(crate) async fn handle(
         );
         return Err(unavailable(text));
     }
-    let plan = plan(console, user, &action, &params).await?;
+    let mut plan = plan(console, user, &action, &params).await?;
+    if let Some(id) = crate::namespace::open() {
+        plan.object = format!("{id}/{}", plan.object);
+    }
     let mut hasher = DefaultHasher::new();
     (&params, &plan.state).hash(&mut hasher);
     let fingerprint = format!("{:016x}", hasher.finish());

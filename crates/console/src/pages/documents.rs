@@ -15,7 +15,8 @@ use serde_json::Value;
 use super::{Page, keys::tabs};
 use crate::{
     console::{Console, invalid, part},
-    params::{Params, link},
+    namespace,
+    params::{Params, link, link_to},
     secrets::{HIDDEN, hide, is_auth_document, with_placeholders},
     session::User,
     sources::store::document_error,
@@ -111,6 +112,11 @@ pub(crate) fn visible(name: &DocumentName, content: &[u8]) -> String {
 }
 
 pub(crate) async fn name_of(console: &Console, params: &Params) -> Result<DocumentName> {
+    if let Some(id) = namespace::open() {
+        // No group leads to the documents of a built-in service.
+        let app = catena_nacos::application(&params.text("app"), &console.store.modules);
+        return DocumentName::new(&id, &app, &params.text("name")).map_err(invalid);
+    }
     let app = AppName::new(console.app.namespace(), &params.text("app")).map_err(invalid)?;
     let doc = params.text("name");
     let resolved = console.store.documents.resolve(&app, Some(&doc));
@@ -132,7 +138,14 @@ pub(crate) async fn warnings(
 pub(super) fn link_of(app: &str, name: &str) -> String {
     link(
         "document",
-        &[("app", app.as_bytes()), ("name", name.as_bytes())],
+        &[
+            ("app", app.as_bytes()),
+            ("name", name.as_bytes()),
+            (
+                namespace::FIELD,
+                namespace::open().unwrap_or_default().as_bytes(),
+            ),
+        ],
     )
 }
 
@@ -232,7 +245,10 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         None => None,
     };
     let content = html! {
-        (tabs("documents"))
+        @match namespace::open() {
+            Some(id) => p { a href=(link_to("namespace", namespace::FIELD, &id)) { "← " (id) } },
+            None => (tabs("documents")),
+        }
         div { (warnings) }
         div.columns {
             div {

@@ -10,6 +10,7 @@ pub(crate) mod documents;
 mod keys;
 mod leases;
 mod mesh;
+mod namespaces;
 pub(crate) mod orders;
 mod overview;
 mod page;

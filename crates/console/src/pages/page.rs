@@ -85,6 +85,8 @@ fn by_name<'a>(
         "key" => Box::pin(keys::one(console, user, params)),
         "documents" => Box::pin(documents::list(console, user, params)),
         "document" => Box::pin(documents::one(console, user, params)),
+        "namespaces" => Box::pin(super::namespaces::list(console, user)),
+        "namespace" => Box::pin(super::namespaces::one(console, user, params)),
         "traces" => Box::pin(traces::list(console, params)),
         "trace" => Box::pin(waterfall::page(console, params)),
         "orders" => Box::pin(orders::list(console, user, params)),

@@ -190,7 +190,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     Ok(Page::new(&name, content))
 }
 
-fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user: &User) -> Markup {
+pub(super) fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user: &User) -> Markup {
     let rows = html! {
         @for instance in instances {
             @let fields = [("service", instance.service.as_str()), ("id", &instance.id)];

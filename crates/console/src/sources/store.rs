@@ -8,7 +8,7 @@ use catena_api::etcd::etcdserverpb::{
 };
 use catena_app::{
     App,
-    module::{Module, Offer, config_center},
+    module::{Module, Offer, built_in, config_center},
 };
 use catena_client::{
     Kv, Remote, Retry,
@@ -21,10 +21,14 @@ use catena_registry::{
     Discovery, Instance, Registry, RegistryOptions, ServiceName,
     config::{self, ConfigCenter},
 };
+use futures_util::{TryFutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 
 use super::{protected::Protected, read_only::ReadOnly};
-use crate::console::{failure, invalid, part, unavailable};
+use crate::{
+    console::{failure, invalid, part, unavailable},
+    namespace,
+};
 
 /// The status of one member, and all members.
 pub(crate) type Cluster = (pb::StatusResponse, Vec<pb::Member>);
@@ -40,6 +44,8 @@ pub enum StatusSource {
 
 pub(crate) struct Store {
     app: App,
+    /// The names of the built-in services.
+    pub(crate) modules: Vec<&'static str>,
     status: StatusSource,
     pub(crate) health: StoreHealth,
     reader: Arc<dyn Kv>,
@@ -62,6 +68,7 @@ impl Store {
         let reader: Arc<dyn Kv> = Arc::new(ReadOnly(app.kv()));
         Self {
             app: app.clone(),
+            modules: modules.iter().map(|module| module.name()).collect(),
             status,
             health,
             documents: config_center(reader.clone(), modules, Some(app)),
@@ -126,6 +133,27 @@ impl Store {
         registry.as_ref().map_err(unavailable)
     }
 
+    /// The name that the registry has for the namespace of the request.
+    pub(crate) fn registry_namespace(&self) -> Result<String> {
+        Ok(catena_nacos::registry_namespace(
+            self.app.namespace(),
+            &namespace::open().unwrap_or_default(),
+        )?)
+    }
+
+    /// Reads the registry of the open namespace, which is followed only meanwhile.
+    pub(crate) async fn read_open_registry<T: Send>(
+        &self,
+        read: impl FnOnce(Registry) -> BoxFuture<'static, catena_registry::Result<T>>,
+    ) -> Result<T> {
+        let options = RegistryOptions {
+            namespace: self.registry_namespace()?,
+            ..RegistryOptions::default()
+        };
+        let registry = Registry::new(self.reader.clone(), options).map_err(invalid)?;
+        part(read(registry).map_err(unavailable)).await
+    }
+
     /// The registered services; the last known ones if no member answers.
     pub(crate) async fn services(&self) -> Result<Vec<ServiceName>> {
         match part(async { self.registry()?.services().await.map_err(unavailable) }).await {
@@ -139,6 +167,22 @@ impl Store {
 
     pub(crate) async fn instances(&self, service: &str) -> Result<Arc<[Arc<Instance>]>> {
         let service = ServiceName::lenient(service).map_err(invalid)?;
+        if namespace::open().is_some() {
+            let read = self.read_open_registry(|registry| {
+                Box::pin(async move { registry.instances(&service).await })
+            });
+            let is_built_in = |it: &Instance| {
+                it.service.as_str().starts_with("catena-")
+                    || it.metadata.contains_key(built_in::LABEL)
+            };
+            return Ok(read
+                .await?
+                .instances
+                .iter()
+                .filter(|it| !is_built_in(it))
+                .cloned()
+                .collect());
+        }
         let read = async {
             self.registry()?
                 .instances(&service)

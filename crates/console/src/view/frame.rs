@@ -8,6 +8,7 @@ use crate::{pages::Page, session::User};
 pub(crate) struct Frame<'a> {
     /// The link of the navigation that is marked.
     pub(crate) section: &'a str,
+    pub(crate) namespace: &'a str,
     pub(crate) user: Option<&'a User>,
     pub(crate) theme: &'a str,
     pub(crate) has_quorum: bool,
@@ -78,6 +79,9 @@ impl Frame<'_> {
             header {
                 a.brand href="./" { img src="icon.svg" alt="" width="24" height="24"; "Catena" }
                 @if self.user.is_some() {
+                    a.button #namespace href="namespaces" title=(t("Namespaces", "命名空间")) { (shorten(self.namespace, 16)) " ▾" }
+                }
+                @if self.user.is_some_and(|user| user.reads_all) {
                     nav {
                         @for (link, title) in sections {
                             a href=(link) aria-current=[(link == self.section).then_some("page")] { (title) }
@@ -92,7 +96,7 @@ impl Frame<'_> {
                 @if let Some(user) = self.user.filter(|user| user.token.is_some()) {
                     form method="post" action="sign-out" {
                         button title=(user.name) {
-                            (shorten(&user.name, 12)) @if !user.may_change { (t(" (read only)", "（只读）")) } " · " (t("Sign out", "退出"))
+                            (shorten(&user.name, 12)) @if user.reads_all && !user.may_change { (t(" (read only)", "（只读）")) } " · " (t("Sign out", "退出"))
                         }
                     }
                 }

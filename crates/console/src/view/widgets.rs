@@ -92,7 +92,10 @@ pub(crate) fn figure_cells(summary: Option<&Summary>) -> Markup {
 }
 
 pub(crate) fn hidden(fields: &[(&str, &str)]) -> Markup {
-    html! { @for (name, value) in fields { input type="hidden" name=(name) value=(value); } }
+    html! {
+        @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
+        @if let Some(id) = crate::namespace::open() { input type="hidden" name=(crate::namespace::FIELD) value=(id); }
+    }
 }
 
 /// Buttons that open the previews of changes. Users who may only read get none.

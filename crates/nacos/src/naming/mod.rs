@@ -32,7 +32,8 @@ mod services;
 mod store;
 
 pub(crate) use hosts::{Filter, Hosts};
-pub(crate) use names::{Api, Service, registry_namespace};
+pub use names::registry_namespace;
+pub(crate) use names::{Api, Service};
 pub(crate) use properties::{described_instances, native_value};
 pub use router::naming_router;
 pub(crate) use router::{NAMESPACES_MAX, Naming};

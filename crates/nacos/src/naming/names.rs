@@ -129,7 +129,7 @@ pub(super) fn with_hash(text: &str, original: &str) -> String {
 }
 
 /// The namespace of the registry for a namespace of Nacos. `public` is the gateway's namespace.
-pub(crate) fn registry_namespace(public: &str, name: &str) -> Result<String> {
+pub fn registry_namespace(public: &str, name: &str) -> Result<String> {
     if ["", "public", public]
         .iter()
         .any(|own| own.eq_ignore_ascii_case(name))
