@@ -81,7 +81,7 @@ impl Guard {
     ) -> std::result::Result<Rights, Error> {
         let (required, mut is_named) = self.authenticator.configured_access(method, path, hosts)?;
         let mut requirements = vec![required];
-        if let Some(other) = counts_as(method.as_str(), path) {
+        for other in counts_as(method.as_str(), path) {
             let method = Method::from_bytes(other.method.as_bytes()).map_err(Error::internal)?;
             let (required, names_other) = self
                 .authenticator

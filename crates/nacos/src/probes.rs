@@ -11,13 +11,14 @@ use http::{StatusCode, Uri};
 use serde_json::{Value, json};
 
 use crate::{
-    routes::{READ_HEALTH, READ_LIVENESS, READ_NAMING_STATUS, READ_READINESS, Serve},
+    routes::{READ_HEALTH, READ_LIVENESS, READ_NAMING_STATUS, READ_READINESS, READ_STATE, Serve},
     version::Version,
 };
 
 pub(crate) fn router(app: &App) -> Router {
     Router::new()
         .serve(READ_NAMING_STATUS, naming_status)
+        .serve(READ_STATE, state)
         .serve(READ_HEALTH, health)
         .serve(READ_READINESS, readiness)
         .serve(READ_LIVENESS, liveness)
@@ -50,9 +51,17 @@ async fn readiness(State(app): State<App>, uri: Uri) -> Result<Response> {
     }
 }
 
-async fn liveness(uri: Uri) -> Response {
+pub(crate) async fn liveness(uri: Uri) -> Response {
     match Version::of(uri.path()) {
         Version::V1 => "OK".into_response(),
         version => version.ok(),
     }
+}
+
+/// Tools choose their requests by the version, so it is that of the Nacos with which the tests compare.
+async fn state(State(app): State<App>, uri: Uri) -> Response {
+    Version::of(uri.path()).reply(json!({
+        "version": "3.1.0", "standalone_mode": "cluster", "startup_mode": "cluster", "function_mode": null,
+        "auth_enabled": app.authenticator().is_some().to_string(),
+    }))
 }

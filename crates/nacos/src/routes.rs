@@ -44,17 +44,17 @@ routes! {
     PUBLISH_CONFIG as PUBLISH_CONFIG = "POST" "/v1/cs/configs", "POST" "/v3/admin/cs/config";
     DELETE_CONFIG as DELETE_CONFIG = "DELETE" "/v1/cs/configs", "DELETE" "/v3/admin/cs/config";
     LISTEN_TO_CONFIGS as LISTEN_TO_CONFIGS = "POST" "/v1/cs/configs/listener";
-    READ_CONFIG_V2 as READ_CONFIG_V2 = "GET" "/v2/cs/config";
-    PUBLISH_CONFIG_V2 as PUBLISH_CONFIG_V2 = "POST" "/v2/cs/config";
-    DELETE_CONFIG_V2 as DELETE_CONFIG_V2 = "DELETE" "/v2/cs/config";
+    READ_CONFIG_V2 as READ_CONFIG = "GET" "/v2/cs/config";
+    PUBLISH_CONFIG_V2 as PUBLISH_CONFIG = "POST" "/v2/cs/config";
+    DELETE_CONFIG_V2 as DELETE_CONFIG = "DELETE" "/v2/cs/config";
     DESCRIBE_CONFIG as READ_CONFIG = "GET" "/v3/admin/cs/config";
     READ_BETA as READ_CONFIG = "GET" "/v3/admin/cs/config/beta";
     DELETE_BETA as DELETE_CONFIG = "DELETE" "/v3/admin/cs/config/beta";
     SEARCH_CONFIGS as READ_CONFIG = "GET" "/v2/cs/config/searchDetail", "GET" "/v3/admin/cs/config/list";
     LIST_CONFIGS as READ_CONFIG = "GET" "/v1/cs/history/configs", "GET" "/v2/cs/history/configs", "GET" "/v3/admin/cs/history/configs";
-    LIST_HISTORY as READ_CONFIG = "GET" "/v2/cs/history/list", "GET" "/v3/admin/cs/history/list";
+    LIST_HISTORY as READ_HISTORY = "GET" "/v2/cs/history/list", "GET" "/v3/admin/cs/history/list";
     READ_HISTORY as READ_CONFIG = "GET" "/v1/cs/history", "GET" "/v2/cs/history", "GET" "/v3/admin/cs/history";
-    READ_PREVIOUS as READ_CONFIG = "GET" "/v1/cs/history/previous", "GET" "/v2/cs/history/previous", "GET" "/v3/admin/cs/history/previous";
+    READ_PREVIOUS as READ_HISTORY = "GET" "/v1/cs/history/previous", "GET" "/v2/cs/history/previous", "GET" "/v3/admin/cs/history/previous";
     EXPORT_CONFIGS as READ_CONFIG = "GET" "/v3/admin/cs/config/export";
     IMPORT_CONFIGS as PUBLISH_CONFIG = "POST" "/v3/admin/cs/config/import";
 
@@ -87,8 +87,8 @@ routes! {
 
     LIST_NAMESPACES as READ_CONFIG =
         "GET" "/v1/console/namespaces", "GET" "/v2/console/namespace/list", "GET" "/v3/admin/core/namespace/list";
-    READ_NAMESPACE as READ_CONFIG = "GET" "/v2/console/namespace", "GET" "/v3/admin/core/namespace";
-    CHECK_NAMESPACE as READ_CONFIG = "GET" "/v3/admin/core/namespace/check";
+    READ_NAMESPACE as LIST_NAMESPACES = "GET" "/v2/console/namespace", "GET" "/v3/admin/core/namespace";
+    CHECK_NAMESPACE as LIST_NAMESPACES = "GET" "/v3/admin/core/namespace/check";
     WRITE_NAMESPACE as PUBLISH_CONFIG =
         "POST" "/v1/console/namespaces", "POST" "/v2/console/namespace", "POST" "/v3/admin/core/namespace",
         "PUT" "/v1/console/namespaces", "PUT" "/v2/console/namespace", "PUT" "/v3/admin/core/namespace";
@@ -98,6 +98,7 @@ routes! {
     READ_NAMING_STATUS as READ_NAMING_STATUS =
         "GET" "/v1/ns/operator/metrics", "GET" "/v2/ns/operator/metrics", "GET" "/v3/admin/ns/ops/metrics";
     READ_HEALTH as READ_NAMING_STATUS = "GET" "/actuator/health";
+    READ_STATE as READ_NAMING_STATUS = "GET" "/v1/console/server/state", "GET" "/v3/admin/core/state";
     READ_READINESS as READ_NAMING_STATUS =
         "GET" "/v1/console/health/readiness", "GET" "/v2/console/health/readiness", "GET" "/v3/admin/core/state/readiness";
     READ_LIVENESS as READ_NAMING_STATUS =
@@ -115,19 +116,31 @@ pub fn public_paths() -> impl Iterator<Item = &'static str> {
     ALL.iter().filter(is_public).map(|it| it.route.path)
 }
 
-/// The other route whose access rules apply to a request, if there is one.
-pub(crate) fn counts_as(method: &str, path: &str) -> Option<FixedRoute> {
+/// The other routes whose access rules apply to a request: the first version of its operation, and those that this
+/// counts as.
+pub(crate) fn counts_as(method: &str, path: &str) -> Vec<FixedRoute> {
     let method = if method == "HEAD" { "GET" } else { method };
     // Only the routes for Prometheus have parameters in their paths.
-    let path = if path.starts_with(LIST_TARGETS.path) {
+    let pattern = if path.starts_with(LIST_TARGETS.path) {
         LIST_TARGETS.path
     } else {
         path
     };
-    let own = ALL
-        .iter()
-        .find(|it| (it.route.method, it.route.path) == (method, path))?;
-    (!is_same(own.route, own.counts_as)).then_some(own.counts_as)
+    let find = |method: &str, path: &str| {
+        ALL.iter()
+            .find(|it| (it.route.method, it.route.path) == (method, path))
+    };
+    let Some(own) = find(method, pattern) else {
+        return Vec::new();
+    };
+    let first = find(method, own.operation.path).filter(|it| is_same(it.operation, own.operation));
+    let first = first.or_else(|| find(own.operation.method, own.operation.path));
+    let all = std::iter::successors(first, |it| {
+        find(it.counts_as.method, it.counts_as.path).filter(|_| !is_same(it.route, it.counts_as))
+    });
+    all.map(|it| it.route)
+        .filter(|route| (route.method, route.path) != (method, path))
+        .collect()
 }
 
 pub(crate) trait Serve<S> {
@@ -143,5 +156,38 @@ impl<S: Clone + Send + Sync + 'static> Serve<S> for Router<S> {
             }
         }
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_count_as_those_of_version_1() {
+        for (method, path, expected) in [
+            ("POST", "/v1/cs/configs", ""),
+            ("POST", "/v2/cs/config", "POST /v1/cs/configs;"),
+            (
+                "HEAD",
+                "/v2/cs/history/list",
+                "GET /v1/cs/history;GET /v1/cs/configs;",
+            ),
+            (
+                "PUT",
+                "/v3/admin/ns/service",
+                "PUT /v1/ns/service;PUT /v1/ns/instance;",
+            ),
+            (
+                "GET",
+                "/prometheus/namespaceId/dev",
+                "GET /prometheus;GET /v1/ns/instance/list;",
+            ),
+        ] {
+            let found = counts_as(method, &format!("/nacos{path}"))
+                .into_iter()
+                .map(|it| format!("{} {};", it.method, it.path));
+            assert_eq!(String::from_iter(found).replace("/nacos", ""), expected);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::{Router, middleware::from_fn_with_state};
+use axum::{Router, middleware::from_fn_with_state, routing::get};
 use catena_app::{App, Service};
 use catena_config::ConfigCenter;
 
@@ -75,7 +75,8 @@ impl Server {
     /// A service with only the HTTP routes.
     pub fn http(&self) -> Service {
         Service::new("nacos")
-            .http(self.router())
+            // Many scripts wait for the page of Nacos' console.
+            .http(self.router().route(PREFIX, get(probes::liveness)))
             .audited(&self.app)
             .forms_below(PREFIX)
             .without_time_limit(PREFIX)

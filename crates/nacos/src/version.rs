@@ -27,9 +27,13 @@ pub(crate) const NAMESPACE_EXISTS: Code = Code(22002, "namespace already exist")
 
 impl Code {
     pub(crate) fn response(self, status: StatusCode) -> Response {
+        self.explained(status, None)
+    }
+
+    pub(crate) fn explained(self, status: StatusCode, details: Option<String>) -> Response {
         (
             status,
-            Json(json!({"code": self.0, "message": self.1, "data": null})),
+            Json(json!({"code": self.0, "message": self.1, "data": details})),
         )
             .into_response()
     }

@@ -18,6 +18,7 @@ use crate::fixture::{Case, Fixture, case};
 pub(crate) const CASES: &[Case] = &[
     case!(documents_are_stored_unchanged),
     case!(large_documents_keep_their_history),
+    case!(tools_find_what_they_look_for),
     case!(consumers_are_listed_but_get_no_requests),
 ];
 
@@ -127,6 +128,37 @@ async fn large_documents_keep_their_history(fixture: &Fixture) -> Result<()> {
     ensure!(fixture.kv.delete_range(history).await?.deleted == 1);
     client.ok("ConfigRemove", document(json!({}))).await?;
     ensure!(center.version(&name, 1).await?.content.len() == BYTES_MAX);
+    Ok(())
+}
+
+async fn tools_find_what_they_look_for(fixture: &Fixture) -> Result<()> {
+    let gateway = Gateway::start(fixture).await?;
+    let document = "/v1/cs/configs?dataId=a.yaml&group=SHOP";
+    for fields in ["appName=shop", "appName=&type=text"] {
+        gateway
+            .succeeds("POST", &format!("{document}&content=a&{fields}"))
+            .await?;
+    }
+    gateway
+        .succeeds(
+            "POST",
+            &format!("{SHOP}&metadata=preserved.heart.beat.timeout=300000"),
+        )
+        .await?;
+    for (path, expected) in [
+        ("/", "OK"),
+        ("/v1/console/server/state", "standalone_mode"),
+        ("/v1/ns/service?serviceName=new", "not found"),
+        (
+            "/v1/ns/catalog/services?withInstances=true",
+            r#""ip":"127.0.0.1""#,
+        ),
+        (&format!("{document}&show=all"), r#""type":"text""#),
+        (&format!("{document}&show=all"), r#""appName":"""#),
+    ] {
+        let (_, body) = gateway.send("GET", path).await?;
+        ensure!(body.contains(expected), "{path}: {body}");
+    }
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use super::{
 use crate::{DocumentName, Format, Result, documents::encode, error::check_limit};
 
 /// The largest of these documents. With its keys and metadata, it fits into the store's default request of 1.5 MiB.
-const FOREIGN_BYTES_MAX: usize = 1500 * 1024;
+pub const FOREIGN_BYTES_MAX: usize = 1500 * 1024;
 
 /// Descriptions of a document, which the centre only stores. Each version inherits those of the last one.
 pub type Attributes = BTreeMap<String, String>;

@@ -40,7 +40,7 @@ pub use authors::{Deletion, HistoryEntry, VerifiedAuthor};
 pub use config_center::{ConfigCenter, CurrentDocument};
 pub use content_watch::ContentWatch;
 #[doc(hidden)]
-pub use foreign::Attributes;
+pub use foreign::{Attributes, FOREIGN_BYTES_MAX};
 pub use history::{HISTORY_AGE_MAX, HISTORY_MAX};
 pub use publish::{Change, ExpectedVersion, PUBLISHED_BYTES_MAX};
 pub use watch::{Event, Watch};

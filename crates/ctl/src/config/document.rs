@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use catena_app::module::{main_name, table};
 use catena_registry::config::{
     AppName, Change, ConfigCenter, DocumentName, ExpectedVersion, Format, Meta,
-    center::{HistoryEntry, PUBLISHED_BYTES_MAX},
+    center::{FOREIGN_BYTES_MAX, HistoryEntry},
 };
 use catena_telemetry::log::timestamp;
 use catena_text::printable;
@@ -360,7 +360,7 @@ async fn listeners(center: &ConfigCenter, app: &AppName) -> Result<()> {
 /// Reads a document from a file or from standard input. UTF-16, as Windows programs write it,
 /// becomes UTF-8; other text stays as it is.
 pub(super) fn read_document(file: &Path) -> Result<String> {
-    let content = read_input(file, PUBLISHED_BYTES_MAX)?;
+    let content = read_input(file, FOREIGN_BYTES_MAX)?;
     // UTF-16 without a byte-order mark can be valid UTF-8, with null characters.
     let has_null = content.iter().take(2).any(|byte| *byte == 0);
     match std::str::from_utf8(&content) {

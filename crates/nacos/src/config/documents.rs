@@ -73,7 +73,7 @@ pub(super) async fn publish(State(nacos): State<Nacos>, mut params: Params) -> R
     Ok(version.reply(true.into()))
 }
 
-/// The descriptions among the parameters of a publication, and its type unless that is a format here.
+/// The descriptions among the parameters of a publication, and its type unless the format tells it.
 pub(crate) fn attributes(
     kind: Option<&str>,
     take: &mut dyn FnMut(&str) -> Option<String>,
@@ -81,7 +81,7 @@ pub(crate) fn attributes(
     let kind = kind
         .map(str::to_ascii_lowercase)
         .map(|kind| match kind.as_str() {
-            "xml" | "html" => kind,
+            "text" | "xml" | "html" => kind,
             _ => String::new(),
         });
     let tags = take("config_tags").or_else(|| take("configTags"));
@@ -113,7 +113,7 @@ impl Publication {
             audience: Audience::parse(&mut params)?,
             expected_md5: params.condition("casMd5")?,
             content: params.take_required("content")?,
-            attributes: attributes(kind.as_deref(), &mut |name| params.take_optional(name)),
+            attributes: attributes(kind.as_deref(), &mut |name| params.form.take(name)),
             kind,
             author: params.take_any(&["src_user", "srcUser"]),
             comment: params.take_optional("desc"),

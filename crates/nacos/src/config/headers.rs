@@ -43,7 +43,11 @@ pub(crate) fn config_type(doc: &str, format: Format, attributes: &Attributes) ->
     let extension = doc.rsplit_once('.').map(|(_, extension)| extension);
     match (
         format,
-        attributes.get("type").map(String::as_str).or(extension),
+        attributes
+            .get("type")
+            .map(String::as_str)
+            .filter(|kind| *kind != "text")
+            .or(extension),
     ) {
         (Format::Text, Some("xml")) => "xml",
         (Format::Text, Some("html" | "htm")) => "html",

@@ -107,7 +107,11 @@ impl Found {
         self.attributes.get(name).map_or("", String::as_str)
     }
 
+    /// Terraform expects `text` back, even if the extension has decided about the format.
     pub(super) fn kind(&self) -> &'static str {
+        if self.attribute("type") == "text" {
+            return "text";
+        }
         config_type(self.name.doc(), self.version.meta.format, &self.attributes)
     }
 

@@ -21,13 +21,7 @@ use super::{
     properties::{cluster, host, listens},
     router::Naming,
 };
-use crate::{
-    error::Result,
-    namespaces,
-    page::Page,
-    params::{Params, refused},
-    version::Version,
-};
+use crate::{error::Result, namespaces, page::Page, params::Params, version::Version};
 
 impl Naming {
     /// The state of a service in the registry. Fails if it is unknown.
@@ -89,9 +83,7 @@ pub(super) async fn instances(
 
 pub(super) async fn services(State(naming): State<Naming>, mut params: Params) -> Result<Response> {
     let ((namespace, _), page) = (naming.group(&mut params)?, Page::take(&mut params)?);
-    if params.take_flag("withInstances")? {
-        return Err(refused("withInstances", "is not supported here"));
-    }
+    let has_instances = params.take_flag("withInstances")?;
     let [name, group] = ["serviceNameParam", "groupNameParam"]
         .map(|it| params.take_optional(it).unwrap_or_default());
     let hides_empty = params.take_flag(params.version.name("hasIpCount", "ignoreEmptyService"))?;
@@ -105,7 +97,9 @@ pub(super) async fn services(State(naming): State<Naming>, mut params: Params) -
             .iter()
             .filter(|it| it.status == Status::Up)
             .count();
-        if !hides_empty || !instances.is_empty() {
+        if has_instances {
+            items.push(with_instances(&service, &instances));
+        } else if !hides_empty || !instances.is_empty() {
             items.push(json!({
                 "name": service.written_name, "groupName": service.group, "ipCount": instances.len(),
                 "clusterCount": BTreeSet::from_iter(instances.iter().map(|it| cluster(it))).len(),
@@ -114,9 +108,26 @@ pub(super) async fn services(State(naming): State<Naming>, mut params: Params) -
         }
     }
     Ok(params.version.reply(match params.version {
+        Version::V1 if has_instances => page.of(&items).into(),
         Version::V1 | Version::V2 => json!({"count": items.len(), "serviceList": page.of(&items)}),
         Version::V3 => page.describe(items.len(), page.of(&items).to_vec()),
     }))
+}
+
+fn with_instances(service: &Service, instances: &[Arc<Instance>]) -> Value {
+    let mut clusters = BTreeMap::<_, Vec<_>>::new();
+    for instance in instances {
+        clusters
+            .entry(cluster(instance))
+            .or_default()
+            .extend(main_endpoint(instance).map(|it| host(service, instance, it)));
+    }
+    let clusters = Value::from_iter(
+        clusters
+            .into_iter()
+            .map(|(name, hosts)| (name, json!({"clusterName": name, "hosts": hosts}))),
+    );
+    json!({"serviceName": service.written_name, "groupName": service.group, "clusterMap": clusters})
 }
 
 /// Without a namespace, the list has all that the request may read.

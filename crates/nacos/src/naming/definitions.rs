@@ -25,7 +25,7 @@ use crate::{
     namespaces::PUBLIC,
     params::{Params, refused},
     records::{self, service_key},
-    version::{NO_SERVICE, SERVICE_EXISTS, SERVICE_IN_USE},
+    version::{NO_SERVICE, SERVICE_EXISTS, SERVICE_IN_USE, Version},
 };
 
 type Metadata = BTreeMap<String, String>;
@@ -123,7 +123,14 @@ pub(super) async fn read(State(naming): State<Naming>, mut params: Params) -> Re
         naming.definition(&service).await?,
     );
     if instances.is_empty() && definition.is_none() {
-        return Ok(NO_SERVICE.response(StatusCode::BAD_REQUEST));
+        // Hyperf registers a new service only if the error has the words "not found".
+        let message = format!("service {} is not found", service.grouped_name());
+        return match params.version {
+            Version::V1 => Err(Error::new(404, "SERVICE_NOT_FOUND", message).into()),
+            Version::V2 | Version::V3 => {
+                Ok(NO_SERVICE.explained(StatusCode::BAD_REQUEST, Some(message)))
+            }
+        };
     }
     let Definition {
         metadata,
