@@ -109,7 +109,14 @@ async fn a_broad_rule_adds_its_scopes_but_leaves_logins_and_health_checks_open()
     let [admin, both] =
         ["admin metrics", "admin metrics staff"].map(|scopes| bearer(&settings, scopes));
     for route in TABLE {
-        let open = ["/auth/", "/login", "/jwks.json", "/healthz", "/readyz"];
+        let open = [
+            "/auth/",
+            "/login",
+            "/jwks.json",
+            "/healthz",
+            "/readyz",
+            "/operator/metrics",
+        ];
         if open.iter().any(|part| route.path.contains(part)) {
             assert!(!is_refusal(status(&gateway, route, "").await), "{route:?}");
             continue;

@@ -25,7 +25,7 @@ const PAGES: [&str; 5] = [
     "/chat/page.js",
 ];
 
-/// The rules of the gateway, by path.
+/// The rules of the gateway, by path. The first one that matches applies.
 fn rules() -> Vec<(&'static str, Access)> {
     let mut rules = vec![
         ("/ping", Access::Public),
@@ -38,9 +38,9 @@ fn rules() -> Vec<(&'static str, Access)> {
         ("/chat/page.js", Access::Public),
         ("/v1/config/{*rest}", Access::scope("admin")),
         (super::prometheus::PATH, Access::scope("metrics")),
-        ("/nacos/{*rest}", Access::scope("admin")),
     ];
     rules.extend(public_paths().map(|path| (path, Access::Public)));
+    rules.push(("/nacos/{*rest}", Access::scope("admin")));
     rules
 }
 
