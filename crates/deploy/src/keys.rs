@@ -127,7 +127,7 @@ pub(crate) async fn lock_out(
     }
     let plan = Plan::new(&directory, description, directory.token()?)?;
     Ok(format!(
-        "{report}\n\n{}\n\nRefresh your copies of the folder {ADMIN}.",
+        "{report}\nRefresh your copies of the folder {ADMIN}.\n\n{}",
         next_steps(owner.kind, rekeys, &plan, &holders)
     ))
 }
