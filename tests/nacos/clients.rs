@@ -66,7 +66,14 @@ pub(crate) async fn completes_a_session(library: Library, tool: Tool) -> Result<
     one.running.signal(Signal::STOP)?;
     other.expect_soon("count SHOP userService", "1").await?;
     one.running.signal(Signal::CONT)?;
-    other.expect_soon("count SHOP userService", "2").await?;
+    let is_back = other.expect_soon("count SHOP userService", "2").await;
+    is_back.with_context(|| {
+        format!(
+            "{:?}\n{}",
+            cluster.ctl("--namespace dev svc ls", ""),
+            one.running.output()
+        )
+    })?;
     drop(one);
     other.expect_soon("count SHOP userService", "1").await
 }

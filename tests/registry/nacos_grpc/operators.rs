@@ -175,7 +175,7 @@ async fn consumers_are_listed_but_get_no_requests(fixture: &Fixture) -> Result<(
     ensure!(!found.instances[0].is_callable());
     ensure!(
         gateway
-            .succeeds("GET", "/prometheus/namespaceId/public")
+            .succeeds("GET", "/prometheus/namespaceId/public/service/shop")
             .await?
             == "[]"
     );

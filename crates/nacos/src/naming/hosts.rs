@@ -6,7 +6,15 @@
 //! of the clock, and not a revision of the store: clients keep lists on disk, also from a real Nacos
 //! and from a store that has since been restored.
 
-use std::{fmt::Write, ops::Range, sync::Arc, time::Duration};
+use std::{
+    fmt::Write,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use catena_app::module::built_in;
 use catena_middleware::error::{Error, reasons};
@@ -35,6 +43,13 @@ const POLL_INTERVAL_MS: u32 = 1000;
 
 /// The same for clients that get pushes, as in Nacos.
 const PUSHED_POLL_INTERVAL_MS: u32 = 10_000;
+
+/// The time for lists. It never goes back, even if the clock does.
+fn list_time_ms() -> i64 {
+    static LATEST: AtomicI64 = AtomicI64::new(0);
+    let now = now_ms();
+    LATEST.fetch_max(now, SeqCst).max(now)
+}
 
 /// The instances of a service at one time.
 pub(crate) struct Hosts {
@@ -135,7 +150,7 @@ impl Hosts {
             }
         }
         text.truncate(text.trim_end_matches(',').len());
-        let (clusters, at_ms) = (Value::from(filter.clusters), self.at_ms.max(now_ms()));
+        let (clusters, at_ms) = (Value::from(filter.clusters), self.at_ms.max(list_time_ms()));
         let _infallible = write!(text, r#"],"clusters":{clusters},"lastRefTime":{at_ms}}}"#);
     }
 }
@@ -186,7 +201,11 @@ async fn follow(
         let mut hosts = Hosts::new(service, change.all, threshold);
         // The clock is read while no client can read the former list.
         state.send_modify(|state| {
-            hosts.at_ms = state.as_ref().map_or(0, |old| old.at_ms).max(now_ms()) + 1;
+            hosts.at_ms = state
+                .as_ref()
+                .map_or(0, |old| old.at_ms)
+                .max(list_time_ms())
+                + 1;
             *state = Some(hosts);
         });
         sleep(UPDATE_INTERVAL_MIN).await;
