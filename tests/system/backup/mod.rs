@@ -276,16 +276,23 @@ async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
     let running = machine.start()?;
     chain.wait_until_ready().await?;
     machine.wait_for("backup ls", ".tar.gz").await?;
-    let value = "v".repeat(100_000);
-    for number in 0..100 {
-        let put = machine
-            .catena(&format!("etcdctl put {number} {value}"))
-            .await?;
-        if put.stderr.contains("space exceeded") {
+    // The member clears its alarm while 1 % of its quota is free, so the last values are smaller than that.
+    let mut number = 0;
+    let mut is_refused = async |bytes: usize| {
+        number += 1;
+        let put = format!("etcdctl put {number} {}", "v".repeat(bytes));
+        machine
+            .catena(&put)
+            .await
+            .is_ok_and(|it| it.stderr.contains("space exceeded"))
+    };
+    while !is_refused(100_000).await {}
+    for _ in 0..20 {
+        machine.catena("etcdctl alarm disarm").await?;
+        if is_refused(10_000).await {
             break;
         }
     }
-    machine.wait_for("etcdctl alarm list", "NOSPACE").await?;
     let both_kinds_are_saved = async || {
         for _ in 0..2 {
             let last = machine.backups().pop();
