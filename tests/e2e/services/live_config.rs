@@ -266,7 +266,8 @@ async fn cached_documents_apply_while_the_store_is_down(f: &mut Fixture<'_>) -> 
     f.cluster.members[0].kill()?;
     let again = operator.start("gateway", &[&cache_file]).await?;
     wait_for_status(&again, 300, 413).await?;
-    ensure!(status_for_body(&again, 200).await? == 400);
+    // The limit applies a moment before the gateway admits requests.
+    wait_for_status(&again, 200, 400).await?;
     f.cluster.start_all().await?;
     operator.put("gateway", "[gateway]\nbody-bytes-max = 128\n")?;
     wait_for_status(&again, 200, 413).await?;
