@@ -19,7 +19,7 @@ use catena_registry::{
     Endpoint, Instance, ServiceName, Status,
     layout::{StoredOverride, override_key},
 };
-use futures_util::future::join_all;
+use catena_util::task::join_all;
 use http::Request;
 use serde::{Deserialize, Serialize};
 use tokio::{
