@@ -38,7 +38,7 @@ use crate::{
     login,
     naming::registry_namespace,
     params::{Params, namespace},
-    routes::{LISTEN_TO_CONFIGS, counts_as},
+    routes::{EXPORT_CONFIGS, LISTEN_TO_CONFIGS, READ_CONFIG, counts_as},
 };
 
 const ADMIN: &str = "admin";
@@ -204,7 +204,20 @@ pub(crate) async fn authorize(
     };
     let hosts = RequestHosts::new(&parts.uri, &parts.headers);
     let rights = guard.rights(&parts.method, parts.uri.path(), &hosts, token.as_deref());
-    let rights = rights.await.map_err(|error| match error.code() {
+    let mut rights = rights.await;
+    // A rule that lets anyone read a document by its name does not give away all documents.
+    if matches!(rights, Ok(Rights::All)) && parts.uri.path() == READ_CONFIG.path {
+        let mut params = Params::new(&parts, content.clone()).await?;
+        if params.take_optional("search").is_some()
+            || params.take_flag("export")?
+            || params.take_flag("exportV2")?
+        {
+            rights = guard
+                .rights(&parts.method, EXPORT_CONFIGS.path, &hosts, token.as_deref())
+                .await;
+        }
+    }
+    let rights = rights.map_err(|error| match error.code() {
         // Clients of Nacos log in again after this status.
         401 if is_nacos_token && token.is_some() => {
             Error::new(403, error.reason().to_owned(), error.message().to_owned())

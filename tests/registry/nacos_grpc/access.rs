@@ -328,6 +328,20 @@ async fn access_rules_apply_to_later_versions_and_to_passwords(fixture: &Fixture
             .await?;
         ensure!(status == expected, "{name}: {body}");
     }
+    for (query, expected) in [
+        ("search=blur", 401),
+        ("exportV2=true", 401),
+        ("group=A&dataId=a", 404),
+    ] {
+        ensure!(
+            gateway
+                .send("GET", &format!("/v1/cs/configs?{query}"))
+                .await?
+                .0
+                == expected,
+            "{query}"
+        );
+    }
     let history = "/v2/cs/history/list?group=SHOP&dataId=a";
     ensure!(gateway.send("GET", history).await?.0 == 401);
     // ann:secret
