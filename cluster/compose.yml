@@ -1,5 +1,5 @@
 # Three members in containers: docker compose -f cluster/compose.yml up --build
-# docs/cluster.md says which parts are tested.
+# docs/store/cluster.md says which parts are tested.
 x-member: &member
   build:
     context: ..

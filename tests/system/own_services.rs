@@ -64,7 +64,7 @@ async fn run_go_example(is_embedded: bool) -> Result<()> {
     .await
 }
 
-/// The steps of `docs/go.md`.
+/// The steps of `docs/services/go.md`.
 async fn follow_the_manual(ctl: &Tool, greeter: &Tool, gateway: &Gateway) -> Result<()> {
     let publish = async |application: &str, document: &str, text: &str| {
         let put = ["config", "put", application, document, "-"];

@@ -34,7 +34,7 @@ impl Causes {
         let mut out = format!(
             "# Ranking of causes\n\n\
              Commit {}. `cargo run --release -p catena-benches -- causes DIRECTORY` calls the function that ranks the causes of\n\
-             [incidents](../../docs/alerts.md). The faults are from the\n\
+             [incidents](../../docs/operations/alerts.md). The faults are from the\n\
              [PetShop data set](https://github.com/amazon-science/petshop-root-cause-analysis), copyright Amazon.com, Inc. or its\n\
              affiliates, licensed under CC-BY-4.0.\n\n\
              The true cause is among the first three in **{}**, and first in {}.\n\n\

@@ -94,18 +94,18 @@ const SETTINGS_INTRODUCTION: &str = "\
 
 <!-- Generated from the code: UPDATE=1 cargo test --lib reference -->
 
-These are the settings of `catena run`, and of every program that is [written with `catena-app`](../service.md). A setting can be given in
+These are the settings of `catena run`, and of every program that is [written with `catena-app`](../services/rust.md). A setting can be given in
 several ways, strongest first:
 
 | way | example |
 |---|---|
 | flag | `--user-age-min 18` |
 | environment variable: the flag in capitals, after `CATENA_` | `CATENA_USER_AGE_MIN=18` |
-| [configuration document](../configuration.md), for the *live* settings of built-in services | `user: { call-timeout: 5s }` |
+| [configuration document](../services/configuration.md), for the *live* settings of built-in services | `user: { call-timeout: 5s }` |
 | TOML file: `catena run FILE.toml`, or `--settings FILE` for your own programs | `age-min = 18` in the table `[user]` |
 
 An unknown flag or key is refused, and an unknown `CATENA_` variable gives a warning. `catena config explain` prints every value and its
-source. A change of `ttl` in a document applies at the next start. [Forms of values](../configuration.md#forms-of-values) describes lists,
+source. A change of `ttl` in a document applies at the next start. [Forms of values](../services/configuration.md#forms-of-values) describes lists,
 booleans and repeated flags.
 
 `services`, `nacos`, `registry` and `enable-store-auth` are only for `catena run`, whose default language is `zh`; in your own programs it is `en`.
@@ -171,7 +171,7 @@ fn describe(command: &Command, path: &str, text: &mut String) {
         .get_arguments()
         .any(|flag| flag.get_id() == "registry");
     if matches!(path, "catena up" | "catena dev") {
-        text.push_str("\nIt takes the [settings](settings.md), with [some exceptions](../local.md#settings-that-are-refused).\n");
+        text.push_str("\nIt takes the [settings](settings.md), with [some exceptions](../start/local.md#settings-that-are-refused).\n");
     } else if has_settings {
         text.push_str("\nIt takes all [settings](settings.md).\n");
     }

@@ -158,7 +158,7 @@ fn next_steps(kind: Kind, rekeys: bool, plan: &Plan<'_>, holders: &[Keyholder]) 
         (Kind::Client, true) => format!("Copy the files in {folder} to the client."),
         (Kind::Machine | Kind::Program, true) => instructions::restart(&Vec::from_iter(folders)),
         (Kind::Machine, false) => "The machine still counts towards the quorum: continue with `catena cluster rekey`, `replace` or `remove`.\n\
-             If it was stolen, also follow docs/security.md."
+             If it was stolen, also follow docs/operations/security.md."
             .to_owned(),
         (Kind::Program | Kind::Client, false) => "`catena cluster rekey` lets it in again, with a new key.".to_owned(),
     }

@@ -9,7 +9,7 @@
 //! - [`MemberCore`] is a member without sockets, over a Raft node that already runs. Simulations
 //!   use it.
 //!
-//! The page `docs/embedding.md` of the manual has examples for a program and for a test.
+//! The page `docs/store/embedding.md` of the manual has examples for a program and for a test.
 //!
 //! ```text
 //! connection ─┬─ HTTP/2 ─► v3rpc (etcd's gRPC services) ───────────┐

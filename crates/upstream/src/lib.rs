@@ -2,7 +2,7 @@
 //! circuit breakers and a concurrency limit, and tells the channels how to balance them.
 //!
 //! This applies to all clients of an `App`, also without settings.
-//! `docs/upstreams.md` describes it for users, with the format of the settings.
+//! `docs/services/upstreams.md` describes it for users, with the format of the settings.
 //!
 //! # The path of a call
 //!

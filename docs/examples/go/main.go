@@ -1,4 +1,4 @@
-// The service greeter, with Gin, gRPC and etcd's client. It uses no library of Catena; see docs/go.md.
+// The service greeter, with Gin, gRPC and etcd's client. It uses no library of Catena; see docs/services/go.md.
 package main
 
 //go:generate protoc -I pb -I ../../../proto/example --go_out=pb --go_opt=paths=source_relative,Muser.proto=example.com/greeter/pb --go-grpc_out=pb --go-grpc_opt=paths=source_relative,Muser.proto=example.com/greeter/pb greeter.proto user.proto

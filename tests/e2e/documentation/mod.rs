@@ -1,4 +1,4 @@
-//! The commands in README.md and `docs/*.md`, run as they are printed.
+//! The commands in README.md and the manual, run as they are printed.
 //!
 //! For writers of these pages:
 //!
@@ -42,16 +42,7 @@ const PAGES: [&str; 1] = ["README.md"];
 pub(crate) fn add_pages(suite: &mut Suite) {
     let root = framework::root();
     let mut pages = PAGES.map(PathBuf::from).to_vec();
-    // The directory may be missing.
-    let docs = fs::read_dir(root.join("docs")).into_iter().flatten();
-    let mut docs: Vec<_> = docs
-        .flatten()
-        .map(|entry| Path::new("docs").join(entry.file_name()))
-        .filter(|page| page.extension().is_some_and(|extension| extension == "md"))
-        .filter(|page| {
-            fs::read_to_string(root.join(page)).is_ok_and(|text| !page::steps(&text).is_empty())
-        })
-        .collect();
+    let mut docs = pages_with_commands(Path::new("docs")).expect("the manual is readable");
     docs.sort();
     pages.append(&mut docs);
     for page in pages {
@@ -60,6 +51,23 @@ pub(crate) fn add_pages(suite: &mut Suite) {
             run_page(&path)
         });
     }
+}
+
+/// Searches `folder` and its subfolders. All paths are relative to the root of the repository.
+fn pages_with_commands(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut pages = Vec::new();
+    for entry in fs::read_dir(framework::root().join(folder))? {
+        let entry = entry?;
+        let path = folder.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            pages.append(&mut pages_with_commands(&path)?);
+        } else if path.extension().is_some_and(|extension| extension == "md")
+            && !page::steps(&fs::read_to_string(entry.path())?).is_empty()
+        {
+            pages.push(path);
+        }
+    }
+    Ok(pages)
 }
 
 fn run_page(path: &Path) -> Result<()> {

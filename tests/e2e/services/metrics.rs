@@ -27,8 +27,8 @@ const INTRODUCTION: &str = "\
 <!-- Generated from running services: UPDATE=1 tests/run e2e reference_of_metrics -->
 
 Every service serves these metrics at `/metrics`, in Prometheus's text format. With `--auth`, the request needs the scope `metrics`. A
-metric appears when its feature is in use. The members of the store have [etcd's metrics](../etcd.md) on their client ports. The pages
-of [the mesh](../mesh.md) and of [regions](../regions.md) name further metrics.
+metric appears when its feature is in use. The members of the store have [etcd's metrics](../store/etcd.md) on their client ports. The pages
+of [the mesh](../services/mesh.md) and of [regions](../operations/regions.md) name further metrics.
 
 | metric | type | labels | meaning |
 |---|---|---|---|

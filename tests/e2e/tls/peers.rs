@@ -19,7 +19,7 @@ pub(super) const CASES: &[Case] = &[
     case!(generated_certificates_encrypt_all_ports).members(3),
 ];
 
-/// The steps of docs/store-tls.md.
+/// The steps of docs/store/tls.md.
 async fn running_cluster_moves_to_tls_one_member_at_a_time(store: &mut Store) -> Result<()> {
     store.cluster.start_all().await?;
     let plain = LATEST.tool(&store.cluster.endpoints())?;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use self::provider::{Provider, RSA_KEY};
 
-const PAGE: &str = include_str!("../../../docs/issuers.md");
+const PAGE: &str = include_str!("../../../docs/gateway/issuers.md");
 
 const RSA_ALGORITHMS: [&str; 6] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
 

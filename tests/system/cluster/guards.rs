@@ -15,7 +15,7 @@ const PORTS: [u16; 12] = [
     2379, 2380, 2390, 2391, 2392, 2393, 2394, 4318, 8080, 9000, 50051, 50061,
 ];
 
-const CERTIFICATES_PAGE: &str = include_str!("../../../docs/certificates.md");
+const CERTIFICATES_PAGE: &str = include_str!("../../../docs/operations/certificates.md");
 
 pub(super) const WITH_TOKEN: &str =
     r#"-H "authorization: Bearer $(catena ctl auth token test --scope admin)""#;

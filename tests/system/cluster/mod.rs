@@ -1,4 +1,4 @@
-//! The commands of `docs/secure-cluster.md`, on three network namespaces, with faults between them.
+//! The commands of `docs/operations/secure-cluster.md`, on three network namespaces, with faults between them.
 //!
 //! `tests/run system quiet_for_ten_minutes` runs only if it is named.
 

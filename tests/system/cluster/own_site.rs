@@ -1,4 +1,4 @@
-//! The steps of `docs/site.md`, with Pebble in place of Let's Encrypt, and a browser as the client.
+//! The steps of `docs/gateway/site.md`, with Pebble in place of Let's Encrypt, and a browser as the client.
 
 use std::{fs, io::Write};
 
@@ -11,7 +11,7 @@ use crate::{
     site::pebble::{Options, Pebble},
 };
 
-const PAGE: &str = include_str!("../../../docs/site.md");
+const PAGE: &str = include_str!("../../../docs/gateway/site.md");
 
 /// Runs a command with Pebble's DNS server and root certificate.
 const AS_VISITOR: &str = r#"CURL_CA_BUNDLE=root.pem unshare -m sh -ec 'mount --bind resolv.conf /etc/resolv.conf; exec "$@"' sh"#;

@@ -1,4 +1,4 @@
-// Uses the application of docs/site.md, before and after the gateway of the browser is killed.
+// Uses the application of docs/gateway/site.md, before and after the gateway of the browser is killed.
 
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');

@@ -1,4 +1,4 @@
-//! The gateway as the public entry of a team's own site. `cluster::own_site` follows `docs/site.md`.
+//! The gateway as the public entry of a team's own site. `cluster::own_site` follows `docs/gateway/site.md`.
 
 mod certificates;
 pub(crate) mod pebble;

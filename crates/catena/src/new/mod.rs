@@ -245,7 +245,7 @@ mod tests {
         let (path, points) = &files[3];
         assert_eq!(*path, "src/points.rs");
         let handlers = &points[points.find("const TABLES").unwrap()..];
-        assert!(include_str!("../../../../docs/queue.md").contains(handlers));
+        assert!(include_str!("../../../../docs/services/queue.md").contains(handlers));
 
         options.name = "shop".to_owned();
         let renamed = &super::files(&options).unwrap()[3].1;

@@ -1,4 +1,4 @@
-//! [`Split`]: how a document divides the calls to a service. `docs/canary.md` describes the settings.
+//! [`Split`]: how a document divides the calls to a service. `docs/services/canary.md` describes the settings.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

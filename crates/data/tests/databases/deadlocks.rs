@@ -63,7 +63,7 @@ async fn a_loser_that_has_read_changed_rows_is_not_repeated(backend: &Backend) -
     Ok(())
 }
 
-/// The statements of the example in `docs/queue.md`. On MySQL, each insert takes a shared lock.
+/// The statements of the example in `docs/services/queue.md`. On MySQL, each insert takes a shared lock.
 async fn concurrent_transactions_create_and_change_one_row(backend: &Backend) -> Result<()> {
     let database = backend.open(&ITEMS).await?;
     let client = async || {

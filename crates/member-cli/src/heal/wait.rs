@@ -186,11 +186,11 @@ impl Applicant<'_> {
                 return Ok((reason.to_owned(), "start the other members".to_owned()));
             }
             PlaceError::NoQuorum if matches!(marker, Marker::ConfigMap(_)) => format!(
-                "start the pods that have data. If a majority has lost its volumes, restore a backup, or continue with one pod (docs/helm.md){start_anew}"
+                "start the pods that have data. If a majority has lost its volumes, restore a backup, or continue with one pod (docs/store/helm.md){start_anew}"
             ),
             PlaceError::NoQuorum => format!(
                 "start the members that have data. If a majority has lost its data, restore a backup, or start one member that has data \
-                 with --force-new-cluster, and add the others again (docs/recovery.md; after `catena cluster init`, docs/secure-cluster.md){start_anew}"
+                 with --force-new-cluster, and add the others again (docs/store/recovery.md; after `catena cluster init`, docs/operations/secure-cluster.md){start_anew}"
             ),
             PlaceError::StillRunning => {
                 "stop that process, or check the peer URLs of this one".to_owned()

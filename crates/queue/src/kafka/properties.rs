@@ -92,7 +92,7 @@ pub(super) fn set(config: &mut ClientConfig, name: &str, value: &str) -> Result<
     };
     if !FREE.contains(&name) {
         return Err("unknown parameter; a Kafka URL can have tls, ca-file, cert-file, key-file, sasl, replication-factor, \
-             and the properties of librdkafka that docs/kafka.md lists, such as client.id"
+             and the properties of librdkafka that docs/services/kafka.md lists, such as client.id"
             .to_owned());
     }
     if config.get(name).is_some() {

@@ -1,4 +1,4 @@
-//! The examples of `docs/embedding.md`, and [`TemporaryMember`].
+//! The examples of `docs/store/embedding.md`, and [`TemporaryMember`].
 
 use std::{error::Error, path::Path};
 
@@ -26,7 +26,7 @@ async fn count_starts(data_dir: &Path) -> Result<i64, Box<dyn Error>> {
 
 #[test]
 fn examples_of_the_manual_are_in_this_file() {
-    let page = include_str!("../../../../docs/embedding.md");
+    let page = include_str!("../../../../docs/store/embedding.md");
     let blocks: Vec<&str> = page.split("```rust").skip(1).collect();
     assert!(!blocks.is_empty());
     for block in blocks {

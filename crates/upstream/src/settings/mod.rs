@@ -46,7 +46,7 @@ pub(super) use service::ServiceSettings;
 /// How calls to other services are balanced and protected, by the name of the service. Services
 /// without settings have the defaults.
 ///
-/// It is read from configuration: `docs/upstreams.md` describes the format.
+/// It is read from configuration: `docs/services/upstreams.md` describes the format.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(transparent)]
 pub struct UpstreamSettings {

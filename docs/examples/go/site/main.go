@@ -1,4 +1,4 @@
-// A service for docs/site.md. It needs no library of Catena: `catena register` starts and registers it.
+// A service for docs/gateway/site.md. It needs no library of Catena: `catena register` starts and registers it.
 package main
 
 import (

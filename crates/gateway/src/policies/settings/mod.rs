@@ -13,7 +13,7 @@ use catena_util::de::invalid;
 
 use crate::invalid::table;
 
-/// The settings. They are validated when they are read. `docs/overload.md` describes them.
+/// The settings. They are validated when they are read. `docs/gateway/overload.md` describes them.
 ///
 /// ```yaml
 /// gateway:

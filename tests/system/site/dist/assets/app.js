@@ -1,4 +1,4 @@
-// The application of docs/site.md: logs in once, and calls both services on the other domain.
+// The application of docs/gateway/site.md: logs in once, and calls both services on the other domain.
 
 const call = async (path, options) => (await fetch(`https://api.example.com${path}`, options)).json();
 

@@ -12,7 +12,7 @@ import org.springframework.web.bind.annotation.RequestHeader;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestClient;
 
-/** A service of Spring Cloud Alibaba. It uses no library of Catena: see docs/nacos.md. */
+/** A service of Spring Cloud Alibaba. It uses no library of Catena: see docs/services/nacos.md. */
 @SpringBootApplication
 @RestController
 public class Shop {
