@@ -238,7 +238,10 @@ async fn only_the_leader_transfers_leadership() {
         .move_leader(target)
         .await
         .unwrap();
-    assert!(cluster.members[follower].member.is_leader());
+    // The response means that the old leader has heard from the new leader, which may not yet have
+    // published its own role.
+    assert!(!cluster.members[leader].member.is_leader());
+    assert_eq!(cluster.leader().await, follower);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
