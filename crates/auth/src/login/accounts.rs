@@ -78,6 +78,43 @@ pub(super) struct CheckedAccount {
     pub(super) generation: Option<u64>,
 }
 
+/// The name in an attempt to log in, with its account if that exists.
+pub(super) struct LoginAttempt<'a> {
+    name: &'a str,
+    stored: Option<(StoredAccount, i64)>,
+}
+
+impl LoginAttempt<'_> {
+    /// The account and its version, if the name and the password are right.
+    pub(super) async fn check(
+        self,
+        password: String,
+    ) -> Result<Option<(CheckedAccount, AccountVersion)>> {
+        let Self { name, stored } = self;
+        let hash = stored.as_ref().map(|(stored, _)| stored.password.clone());
+        let is_right = passwords::verify(password, hash).await?;
+        // An unknown name may be a password that was typed in the wrong place.
+        if let Some(actor) = Actor::current().filter(|_| !is_right && stored.is_some()) {
+            actor.attempt("login", name);
+        }
+        if is_right {
+            Actor::identify(name);
+        }
+        let stored = stored.filter(|_| is_right);
+        Ok(stored.map(|(stored, account_revision)| {
+            let account_hash = Some(sessions::hash(&stored.password));
+            (
+                stored.into_checked(name),
+                AccountVersion {
+                    account_revision,
+                    account_hash,
+                    login_ms: Some(now_ms()),
+                },
+            )
+        }))
+    }
+}
+
 /// The accounts in the store, at `/auth/v1/{namespace}/accounts/{name}`.
 #[derive(Clone)]
 pub struct Accounts {
@@ -180,34 +217,10 @@ impl Accounts {
         Ok(accounts.collect())
     }
 
-    /// The account and its version, if the name and the password are right.
-    pub(super) async fn check(
-        &self,
-        name: &str,
-        password: String,
-    ) -> Result<Option<(CheckedAccount, AccountVersion)>> {
+    /// Reads the account for an attempt to log in.
+    pub(super) async fn begin_login<'a>(&self, name: &'a str) -> Result<LoginAttempt<'a>> {
         let stored = self.read(name).await.map_err(store_error)?;
-        let hash = stored.as_ref().map(|(stored, _)| stored.password.clone());
-        let is_right = passwords::verify(password, hash).await?;
-        // An unknown name may be a password that was typed in the wrong place.
-        if let Some(actor) = Actor::current().filter(|_| !is_right && stored.is_some()) {
-            actor.attempt("login", name);
-        }
-        if is_right {
-            Actor::identify(name);
-        }
-        let stored = stored.filter(|_| is_right);
-        Ok(stored.map(|(stored, account_revision)| {
-            let account_hash = Some(sessions::hash(&stored.password));
-            (
-                stored.into_checked(name),
-                AccountVersion {
-                    account_revision,
-                    account_hash,
-                    login_ms: Some(now_ms()),
-                },
-            )
-        }))
+        Ok(LoginAttempt { name, stored })
     }
 
     /// The account with this name.

@@ -11,7 +11,11 @@ mod passwords;
 mod sessions;
 mod tokens;
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    hash::{BuildHasher, RandomState},
+    net::IpAddr,
+    sync::Arc,
+};
 
 pub use accounts::{Account, Accounts};
 use catena_client::Kv;
@@ -19,15 +23,21 @@ use catena_middleware::{Error, Result, rate_limit::RateLimiter, reasons};
 use sessions::Sessions;
 pub(crate) use sessions::{delete_session, find_session};
 pub use tokens::Tokens;
+use tokio::sync::Mutex;
 
 /// The most login attempts per minute with one name from one address.
 const ATTEMPTS_PER_MINUTE: u32 = 5;
+
+/// The number of locks that all names and addresses share.
+const TURNS: usize = 32;
 
 /// The accounts, the sessions, and the limit for login attempts.
 pub(crate) struct Logins {
     accounts: Accounts,
     sessions: Sessions,
     attempts: RateLimiter<(String, Option<IpAddr>)>,
+    turns: [Mutex<()>; TURNS],
+    hasher: RandomState,
 }
 
 impl Logins {
@@ -36,7 +46,14 @@ impl Logins {
             accounts: Accounts::new(kv.clone(), namespace),
             sessions: Sessions::new(kv, namespace),
             attempts: RateLimiter::per_minute(ATTEMPTS_PER_MINUTE),
+            turns: Default::default(),
+            hasher: RandomState::new(),
         }
+    }
+
+    /// The lock with which the attempts for one name from one address take turns.
+    fn turn(&self, key: &(String, Option<IpAddr>)) -> &Mutex<()> {
+        &self.turns[self.hasher.hash_one(key) as usize % TURNS]
     }
 
     /// The account with this name, as it is now.

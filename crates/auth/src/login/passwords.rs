@@ -8,6 +8,8 @@ use argon2::{
 };
 use catena_middleware::{Error, Result};
 use catena_util::task::spawn_blocking;
+use quick_cache::sync::Cache;
+use ring::hmac;
 use tokio::sync::Semaphore;
 
 /// Limits how many passwords are hashed at the same time. Each needs 19 MiB and a core.
@@ -21,6 +23,21 @@ static HASH_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| {
 /// twice as long.
 const DUMMY_HASH: &str = "$argon2id$v=19$m=19456,t=2,p=1$AAAAAAAAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
+/// The most passwords that are remembered as right.
+const VERIFIED_MAX: usize = 1024;
+
+/// The [fingerprints](fingerprint) of right passwords. Some clients of Nacos send their password with every
+/// request, and could not be served if each request cost a hash.
+static VERIFIED: LazyLock<Cache<Vec<u8>, ()>> = LazyLock::new(|| Cache::new(VERIFIED_MAX));
+
+/// Identifies a password together with a stored hash, so that it matches nothing after a change of the account.
+fn fingerprint(password: &str, hash: &str) -> Vec<u8> {
+    static KEY: LazyLock<hmac::Key> =
+        LazyLock::new(|| hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()));
+    let text = format!("{} {hash}{password}", hash.len());
+    hmac::sign(&KEY, text.as_bytes()).as_ref().to_vec()
+}
+
 /// Hashes a password with argon2id and a random salt. The result contains the parameters.
 pub(super) async fn hash(password: String) -> Result<String> {
     run(move || hash_now(&password)).await?
@@ -28,13 +45,20 @@ pub(super) async fn hash(password: String) -> Result<String> {
 
 /// Whether a password has this hash. `None` stands for an account that does not exist.
 pub(super) async fn verify(password: String, hash: Option<String>) -> Result<bool> {
+    let exists = hash.is_some();
+    let hash = hash.unwrap_or_else(|| DUMMY_HASH.to_owned());
+    let fingerprint = fingerprint(&password, &hash);
+    if VERIFIED.get(&fingerprint).is_some() {
+        return Ok(true);
+    }
     run(move || {
-        let exists = hash.is_some();
-        let hash = hash.unwrap_or_else(|| DUMMY_HASH.to_owned());
         let is_right = PasswordHash::new(&hash).is_ok_and(|hash| {
             let verified = Argon2::default().verify_password(password.as_bytes(), &hash);
             verified.is_ok()
         });
+        if exists && is_right {
+            VERIFIED.insert(fingerprint, ());
+        }
         exists && is_right
     })
     .await
@@ -60,6 +84,23 @@ async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn remembered_password_is_right_only_for_its_hash() {
+        let [old, new] = ["old", "new"].map(|password| hash_now(password).unwrap());
+        for (password, hash, is_right) in [
+            ("old", Some(&old), true),
+            ("old", Some(&old), true),
+            ("new", Some(&old), false),
+            ("old", Some(&new), false),
+            ("old", None, false),
+        ] {
+            let verified = verify(password.to_owned(), hash.cloned()).await;
+            assert_eq!(verified.unwrap(), is_right, "{password}, {hash:?}");
+        }
+        assert!(VERIFIED.get(&fingerprint("old", &old)).is_some());
+        assert!(VERIFIED.get(&fingerprint("new", &old)).is_none());
+    }
 
     #[test]
     fn the_dummy_hash_has_the_parameters_of_a_new_hash() {

@@ -11,7 +11,7 @@ use tracing::warn;
 
 use super::{
     Logins,
-    accounts::{AccountVersion, CheckedAccount},
+    accounts::{AccountVersion, CheckedAccount, LoginAttempt},
     sessions::{RefreshOutcome, Session, public_id},
     store_error,
 };
@@ -63,8 +63,9 @@ impl Authenticator {
         let login = login_settings(&settings)?;
         let logins = self.logins();
         let generation = self.default_generation(name);
+        let attempt = logins.accounts.begin_login(name).await?;
         let (account, version) = logins
-            .attempt(&attempt_key(name, address), name, password)
+            .attempt(&attempt_key(name, address), attempt, password)
             .await?;
         let sessions = &logins.sessions;
         let session = sessions.start(name, version, login.refresh_ttl);
@@ -86,7 +87,10 @@ impl Authenticator {
         let ttl = login_settings(&settings)?.access_ttl;
         let (logins, key) = (self.logins(), attempt_key(name, address));
         let generation = self.default_generation(name);
-        let (account, _version) = logins.attempt(&key, name, password).await?;
+        let attempt = logins.accounts.begin_login(name).await?;
+        // An attempt counts until it has succeeded, so concurrent ones would exceed the limit.
+        let _turn = logins.turn(&key).lock().await;
+        let (account, _version) = logins.attempt(&key, attempt, password).await?;
         logins.attempts.charge(&key, -1.0);
         Ok((sign(&settings, &account, generation, ttl, None)?, ttl))
     }
@@ -183,13 +187,13 @@ impl Logins {
     async fn attempt(
         &self,
         key: &(String, Option<IpAddr>),
-        name: &str,
+        attempt: LoginAttempt<'_>,
         password: String,
     ) -> Result<(CheckedAccount, AccountVersion)> {
         if let Err(wait) = self.attempts.check(key) {
             return Err(Error::of(&TOO_MANY_LOGINS).with_retry_after(wait));
         }
-        let account = self.accounts.check(name, password).await?;
+        let account = attempt.check(password).await?;
         account.ok_or_else(|| Error::of(&LOGIN_FAILED))
     }
 }
