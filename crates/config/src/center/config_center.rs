@@ -109,11 +109,34 @@ impl ConfigCenter {
         &self,
         name: &DocumentName,
     ) -> Result<(CurrentDocument, Attributes)> {
-        let (stored, read_at) = self.read(name).await?;
-        let content = stored.content.as_ref().ok_or_else(|| not_found(name))?;
+        retry_compacted(|| self.try_get(name)).await
+    }
+
+    pub(super) async fn try_get(
+        &self,
+        name: &DocumentName,
+    ) -> Result<(CurrentDocument, Attributes)> {
+        let (content, read_at) = self.read_content(name).await?;
+        let value = content
+            .as_ref()
+            .ok_or_else(|| not_found(name))?
+            .value
+            .clone();
+        let mut stored = StoredState {
+            content,
+            meta: self.key_at(name, KeyKind::Meta, read_at).await?,
+            schema: None,
+        };
+        let meta = match stored.matching_meta() {
+            Some(meta) => meta,
+            None => {
+                stored.schema = self.key_at(name, KeyKind::Schema, read_at).await?;
+                stored.meta_or_default(name, &value)
+            }
+        };
         let revision = DocumentVersion {
-            meta: stored.meta_or_default(name, &content.value),
-            content: content.value.clone(),
+            meta,
+            content: value,
         };
         Ok((CurrentDocument { revision, read_at }, stored.attributes()))
     }
@@ -208,26 +231,56 @@ impl ConfigCenter {
     }
 
     async fn try_read(&self, name: &DocumentName) -> Result<(StoredState, i64)> {
-        let response = self
-            .kv
-            .range(request::get(name.key(KeyKind::Document)))
-            .await?;
-        let revision = response.header.map_or(0, |header| header.revision);
-        let read = async |kind| -> Result<Option<KeyValueView>> {
-            let range = RangeRequest {
-                revision,
-                ..request::get(name.key(kind))
-            };
-            let response = self.kv.range(range).await?;
-            Ok(response.kvs.first().map(KeyValue::view))
-        };
+        let (content, revision) = self.read_content(name).await?;
+        let read = |kind| self.key_at(name, kind, revision);
         let (meta, schema) = try_join(read(KeyKind::Meta), read(KeyKind::Schema)).await?;
-        let stored = StoredState {
-            content: response.kvs.first().map(KeyValue::view),
-            meta,
-            schema,
+        Ok((
+            StoredState {
+                content,
+                meta,
+                schema,
+            },
+            revision,
+        ))
+    }
+
+    /// The current content, and the store's revision.
+    async fn read_content(&self, name: &DocumentName) -> Result<(Option<KeyValueView>, i64)> {
+        let range = request::get(name.key(KeyKind::Document));
+        let response = self.kv.range(range).await?;
+        let revision = response.header.map_or(0, |header| header.revision);
+        Ok((response.kvs.first().map(KeyValue::view), revision))
+    }
+
+    async fn key_at(
+        &self,
+        name: &DocumentName,
+        kind: KeyKind,
+        revision: i64,
+    ) -> Result<Option<KeyValueView>> {
+        let response = self
+            .range_at(request::get(name.key(kind)), revision)
+            .await?;
+        Ok(response.kvs.first().map(KeyValue::view))
+    }
+
+    /// Reads at a revision. All members that have it give the same response, so only a member that lags asks the leader.
+    pub(super) async fn range_at(
+        &self,
+        range: RangeRequest,
+        revision: i64,
+    ) -> Result<RangeResponse> {
+        let read = |serializable| {
+            self.kv.range(RangeRequest {
+                revision,
+                serializable,
+                ..range.clone()
+            })
         };
-        Ok((stored, revision))
+        match read(true).await {
+            Err(error) if error.is_future_revision() => Ok(read(false).await?),
+            response => Ok(response?),
+        }
     }
 }
 

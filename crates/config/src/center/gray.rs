@@ -9,8 +9,8 @@ use catena_client::{
 };
 
 use super::{
-    Change, ConfigCenter, ExpectedVersion,
-    config_center::{StoredState, not_found, parse_by_name},
+    Attributes, Change, ConfigCenter, ExpectedVersion,
+    config_center::{CurrentDocument, StoredState, not_found, parse_by_name, retry_compacted},
     publish::{ATTEMPTS_MAX, PUBLISHED_BYTES_MAX, TxnPart, conflict, expects, unchanged},
 };
 use crate::{DocumentName, Error, GrayRule, Meta, Result, documents::KeyKind, error::check_limit};
@@ -66,6 +66,25 @@ impl ConfigCenter {
         Ok(parse_by_name(&response, prefix.len(), |value| {
             serde_json::from_slice(value).ok()
         }))
+    }
+
+    /// A document with its attributes and its gray rules, all as of one revision.
+    #[doc(hidden)]
+    pub async fn get_with_gray_rules(
+        &self,
+        name: &DocumentName,
+    ) -> Result<(CurrentDocument, Attributes, BTreeMap<String, GrayRule>)> {
+        retry_compacted(|| async {
+            let (current, attributes) = self.try_get(name).await?;
+            let range = request::get_prefix(name.prefix(KeyKind::Gray));
+            let prefix_length = range.key.len();
+            let response = self.range_at(range, current.read_at).await?;
+            let rules = parse_by_name(&response, prefix_length, |value| {
+                serde_json::from_slice(value).ok()
+            });
+            Ok((current, attributes, rules))
+        })
+        .await
     }
 
     /// The names of the gray rules that were set before a revision, as far as they can be read.

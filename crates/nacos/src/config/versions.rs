@@ -21,7 +21,7 @@ use crate::{error::Result, feed::Feed};
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// What the store has about a document.
-#[derive(PartialEq)]
+#[derive(Default, PartialEq)]
 pub(crate) struct Versions {
     /// The version for all clients, and its digest. `None` if the document does not exist.
     current: Option<(DocumentVersion, String)>,
@@ -108,19 +108,16 @@ impl Versions {
 impl Nacos {
     /// Reads a document from the store.
     pub(crate) async fn read(&self, name: &DocumentName) -> Result<Versions> {
-        // The rules are read first. If one is promoted before the document is read, its clients get
-        // the same content either way.
-        let rules = self.center.gray_rules(name).await?;
-        let (current, attributes) = optional(self.center.get_with_attributes(name).await)?.unzip();
-        let current = current.map(|current| {
-            let digest = md5(&current.revision.content);
-            (current.revision, digest)
-        });
+        let found = optional(self.center.get_with_gray_rules(name).await)?;
+        let Some((current, attributes, rules)) = found else {
+            return Ok(Versions::default());
+        };
+        let digest = md5(&current.revision.content);
         Ok(Versions {
-            current,
+            current: Some((current.revision, digest)),
             rules,
             doc: name.doc().to_owned(),
-            attributes: attributes.unwrap_or_default(),
+            attributes,
         })
     }
 
