@@ -198,10 +198,11 @@ pub(crate) async fn authorize(
     let content = body::read(content).await?;
     let bearer = credentials(&parts.headers, "bearer").map(str::to_owned);
     let is_nacos_token = bearer.is_none();
-    let token = match bearer {
-        Some(token) => Some(token),
-        None => nacos_token(&guard, &parts, content.clone()).await?,
+    let found = match bearer {
+        Some(token) => Ok(Some(token)),
+        None => nacos_token(&guard, &parts, content.clone()).await,
     };
+    let token = found.as_ref().ok().cloned().flatten();
     let hosts = RequestHosts::new(&parts.uri, &parts.headers);
     let rights = guard.rights(&parts.method, parts.uri.path(), &hosts, token.as_deref());
     let mut rights = rights.await;
@@ -216,6 +217,10 @@ pub(crate) async fn authorize(
                 .rights(&parts.method, EXPORT_CONFIGS.path, &hosts, token.as_deref())
                 .await;
         }
+    }
+    // On a public path, a wrong password counts as little as a wrong token.
+    if rights.is_err() {
+        found?;
     }
     let rights = rights.map_err(|error| match error.code() {
         // Clients of Nacos log in again after this status.

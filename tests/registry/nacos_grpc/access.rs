@@ -332,6 +332,8 @@ async fn access_rules_apply_to_later_versions_and_to_passwords(fixture: &Fixture
         ("search=blur", 401),
         ("exportV2=true", 401),
         ("group=A&dataId=a", 404),
+        ("group=A&dataId=a&username=bob&password=wrong", 404),
+        ("search=blur&username=bob&password=wrong", 403),
     ] {
         ensure!(
             gateway

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Client, documents, history, listener, search, transfer};
 use crate::{
     error::Result,
-    params::Params,
+    params::{Params, refused},
     routes::{self, Serve},
 };
 
@@ -103,10 +103,10 @@ async fn get(state: State<Nacos>, client: Client, mut params: Params) -> Result<
         (BULK_TIMEOUT, search::search(state, params, mode).boxed())
     } else if params.take_flag("export")? || params.take_flag("exportV2")? {
         (BULK_TIMEOUT, transfer::export(state, params).boxed())
-    } else if params
-        .take_optional("show")
-        .is_some_and(|show| show == "all")
-    {
+    } else if let Some(show) = params.take_optional("show") {
+        if show != "all" {
+            return Err(refused("show", "must be all"));
+        }
         (REQUEST_TIMEOUT, search::describe(state, params).boxed())
     } else if params.take_flag("beta")? {
         (
