@@ -6,5 +6,5 @@ module.exports = [
   configs.recommended,
   { files: ["crates/console/**", "tests/system/site/dist/**"], languageOptions: { globals: globals.browser } },
   // Tests run in Node, and pass functions to the browser.
-  { files: ["tests/system/console/**"], languageOptions: { sourceType: "commonjs", globals: { ...globals.node, ...globals.browser } } },
+  { files: ["tests/system/console/**", "tests/peers/**"], languageOptions: { sourceType: "commonjs", globals: { ...globals.node, ...globals.browser } } },
 ];

@@ -102,21 +102,10 @@ fn python() -> io::Result<Program> {
 }
 
 fn node() -> io::Result<Program> {
-    let (package, lock) = (
-        source("node/package.json"),
-        source("node/package-lock.json"),
-    );
-    let dir = programs::install_once("client-node", &fs::read(&lock)?, |dir| {
-        fs::copy(&package, dir.join("package.json"))?;
-        fs::copy(&lock, dir.join("package-lock.json"))?;
-        let mut npm = Command::new("npm");
-        npm.current_dir(dir).args(["ci", "--silent"]);
-        programs::run_install_command(npm, "node with npm")
-    })?;
+    let modules = programs::node_modules("client-node", &source("node"))?;
     let Program { tool, args } = program("node", &[source("node/client.js")]);
-    let modules = dir.join("node_modules").to_string_lossy().into_owned();
     Ok(Program {
-        tool: tool.env("NODE_PATH", &modules),
+        tool: tool.env("NODE_PATH", &modules.to_string_lossy()),
         args,
     })
 }

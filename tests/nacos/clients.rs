@@ -78,6 +78,26 @@ pub(crate) async fn completes_a_session(library: Library, tool: Tool) -> Result<
     other.expect_soon("count SHOP userService", "1").await
 }
 
+/// This client uses HTTP, and sends its password with every request.
+pub(crate) async fn node_registers_and_finds_instances(tool: Tool) -> Result<()> {
+    let _cluster = Cluster::start(1).await?;
+    let start = || Program::start(&tool, &Cluster::address(0), "dev");
+    let (one, other) = (start()?, start()?);
+    // More concurrent requests than an account may have failed logins.
+    let services: String = (0..30).map(|number| format!(" s{number}")).collect();
+    let for_all = |command| format!("{command} SHOP{services}");
+    other.expect(&for_all("count"), "0").await?;
+    for (program, count) in [(&one, "1"), (&other, "2")] {
+        program.expect(&for_all("register"), "true").await?;
+        other.expect_soon(&for_all("count"), count).await?;
+    }
+    other.expect("call SHOP s0", "node").await?;
+    one.expect("deregister SHOP s0", "true").await?;
+    other.expect_soon("count SHOP s0", "1").await?;
+    drop(one);
+    other.expect_soon(&for_all("count"), "1").await
+}
+
 pub(crate) async fn calls_outlive_the_leader_and_the_quorum(tools: Vec<Tool>) -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let addresses = cluster.addresses();

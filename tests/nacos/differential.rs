@@ -64,6 +64,16 @@ impl Pair {
         messages::check(&nacos, &catena).with_context(|| format!("{kind} {request}"))
     }
 
+    async fn compare_push_of_a_document(mut self) -> Result<()> {
+        let document = json!({"tenant": "Dev", "group": "Shop", "dataId": "pushed", "md5": "", "content": "a"});
+        let listen = json!({"listen": true, "configListenContexts": [document]});
+        self.compare("ConfigBatchListen", &listen).await?;
+        self.compare("ConfigPublish", &document).await?;
+        let is_change = |push: &Value| push["kind"] == "ConfigChangeNotifyRequest";
+        let nacos = self.nacos.push(is_change).await?;
+        messages::check(&nacos, &self.catena.push(is_change).await?)
+    }
+
     /// Of the services that Nacos lists, Catena lists those that have instances.
     async fn compare_services(&self, namespace: &str, group: &str) -> Result<()> {
         let request =
@@ -127,6 +137,10 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
     let login: Value = serde_json::from_str(&login.body)?;
     let token = login["accessToken"].as_str().context("a token")?;
     open_api::compare(token, cluster.dir.path()).await?;
+    Pair::connect(token)
+        .await?
+        .compare_push_of_a_document()
+        .await?;
     let mut pairs = Vec::new();
     for _ in 0..CONNECTIONS {
         pairs.push(Pair::connect(token).await?);

@@ -1,6 +1,6 @@
 //! The real clients of Nacos 2 and 3 on `catena up --nacos`, and a comparison with Nacos itself.
 //!
-//! The programs are installed into `target/peers`. That needs Java 17 with Maven, Go, and python3 with
+//! The programs are installed into `target/peers`. That needs Java 17 with Maven, Go, Node, and python3 with
 //! pip. Each case then runs in a network namespace of its own, with the usual ports.
 
 mod clients;
@@ -47,6 +47,12 @@ fn main() -> ExitCode {
             move |tool| clients::completes_a_session(library, tool),
         );
     }
+    add(
+        &mut suite,
+        "clients::node::registers_and_finds_instances",
+        program::install_node,
+        clients::node_registers_and_finds_instances,
+    );
     let all = || {
         Library::IN_OUTAGES
             .map(Library::install)

@@ -69,6 +69,12 @@ impl Library {
     }
 }
 
+/// The client for Node, which has only the commands for instances.
+pub(crate) fn install_node() -> Installed {
+    programs::node("nacos-node", &source("node/nacos_naming.js"))
+        .map_err(|error| MissingProgram::new("the client of Nacos for Node", error))
+}
+
 pub(crate) fn source(path: &str) -> PathBuf {
     peers_dir().join("nacos").join(path)
 }

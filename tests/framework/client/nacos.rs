@@ -72,6 +72,14 @@ pub struct NacosClient {
 impl NacosClient {
     /// Connects to a gRPC port, with the labels of a connection.
     pub async fn connect(address: &str, labels: Value) -> Result<Self> {
+        let mut client = Self::connect_unconfirmed(address, labels).await?;
+        let first = client.next_push().await?.context("the stream has ended")?;
+        ensure!(first["kind"] == "SetupAckRequest", "{first}");
+        Ok(client)
+    }
+
+    /// Like [`connect`](Self::connect), without waiting for the server's confirmation, which r-nacos does not send.
+    pub async fn connect_unconfirmed(address: &str, labels: Value) -> Result<Self> {
         let channel = Channel::from_shared(format!("http://{address}"))?
             .connect()
             .await?;
@@ -88,16 +96,13 @@ impl NacosClient {
             .await?;
         let mut health_checks = JoinSet::new();
         health_checks.spawn(check_health(channel.clone()));
-        let mut client = Self {
+        Ok(Self {
             _health_checks: health_checks,
             channel,
             acknowledgements,
             pushes: pushes.into_inner(),
             token: None,
-        };
-        let first = client.next_push().await?.context("the stream has ended")?;
-        ensure!(first["kind"] == "SetupAckRequest", "{first}");
-        Ok(client)
+        })
     }
 
     /// Sends a request of the type `{kind}Request`. The response has its type in the field `kind`.

@@ -139,16 +139,5 @@ pub(crate) fn java() -> io::Result<Tool> {
 }
 
 fn node() -> io::Result<Tool> {
-    let lock = source("node/package-lock.json");
-    let dir = install_once("nacos-node", &fs::read(&lock)?, |dir| {
-        fs::copy(&lock, dir.join("package-lock.json"))?;
-        fs::copy(source("node/package.json"), dir.join("package.json"))?;
-        let mut npm = Command::new("npm");
-        npm.current_dir(dir).args(["ci", "--silent"]);
-        run_install_command(npm, "node with npm")
-    })?;
-    let program = source("node/nacos_config.js");
-    Ok(Tool::new("node".into())
-        .env("NODE_PATH", &dir.join("node_modules").to_string_lossy())
-        .leading_arg(&program.to_string_lossy()))
+    framework::programs::node("nacos-node", &source("node/nacos_config.js"))
 }

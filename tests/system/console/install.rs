@@ -1,19 +1,14 @@
 //! Installs the packages for the scripts that drive Chromium.
 
-use std::{env, fs, io, path::Path, process::Command};
+use std::env;
 
 use framework::{
     Tool,
-    programs::{MissingProgram, install_once, run_install_command},
+    programs::{MissingProgram, node_modules, root},
 };
 
 /// Names of Chromium in distributions.
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
-
-const PACKAGE: [(&str, &str); 2] = [
-    ("package.json", include_str!("package.json")),
-    ("package-lock.json", include_str!("package-lock.json")),
-];
 
 /// A script of this directory.
 pub(super) fn script(name: &str) -> Result<Tool, MissingProgram> {
@@ -45,24 +40,8 @@ fn paths(name: &str) -> Result<[String; 3], MissingProgram> {
     let chromium = programs
         .find(|program| program.is_file())
         .ok_or_else(missing)?;
-    let dir = install_once("console-browser", PACKAGE[1].1.as_bytes(), install);
-    let dir = dir.map_err(|error| MissingProgram::new("Playwright", error))?;
-    let script = format!(
-        "{}/../../tests/system/console/{name}",
-        env!("CARGO_MANIFEST_DIR")
-    );
-    Ok([
-        script,
-        dir.join("node_modules").display().to_string(),
-        chromium.display().to_string(),
-    ])
-}
-
-fn install(dir: &Path) -> io::Result<()> {
-    for (name, text) in PACKAGE {
-        fs::write(dir.join(name), text)?;
-    }
-    let mut npm = Command::new("npm");
-    npm.current_dir(dir).args(["ci", "--silent"]);
-    run_install_command(npm, "node with npm")
+    let project = root().join("tests/system/console");
+    let modules = node_modules("console-browser", &project);
+    let modules = modules.map_err(|error| MissingProgram::new("Playwright", error))?;
+    Ok([project.join(name), modules, chromium].map(|path| path.display().to_string()))
 }
