@@ -1,4 +1,4 @@
-//! CPU time and memory of processes, from `/proc`.
+//! CPU time and memory of processes.
 
 use std::{
     fmt, fs, thread,
@@ -10,9 +10,6 @@ use rustix::{
     process::{Resource, getrlimit, setrlimit},
     time::{ClockId, clock_gettime},
 };
-
-/// The unit of CPU time in `/proc/PID/stat`: USER_HZ, which is 100 on all supported systems.
-const TICK: Duration = Duration::from_millis(10);
 
 /// Interval between checks whether the servers are idle.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -172,20 +169,34 @@ impl Sample {
     }
 }
 
+/// Reads the process's clock, because `/proc/PID/stat` counts only in steps of 10 ms.
+#[cfg(target_os = "linux")]
+#[allow(
+    unsafe_code,
+    reason = "rustix cannot read the clock of another process"
+)]
 fn cpu(pid: u32) -> Result<Duration> {
-    let path = format!("/proc/{pid}/stat");
-    let stat = fs::read_to_string(&path).context(path)?;
-    let ticks = ticks(&stat).context("unexpected format of a stat file")?;
-    Ok(TICK * u32::try_from(ticks)?)
+    let pid = pid.try_into()?;
+    let mut clock = 0;
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: each call only writes to a local variable of the right type.
+    let is_read = unsafe {
+        libc::clock_getcpuclockid(pid, &raw mut clock) == 0
+            && libc::clock_gettime(clock, &raw mut time) == 0
+    };
+    ensure!(is_read, "process {pid} has ended");
+    Ok(Duration::new(
+        time.tv_sec.try_into()?,
+        time.tv_nsec.try_into()?,
+    ))
 }
 
-/// User and system time, in ticks. They are the 12th and 13th field after the program's name, which
-/// is in parentheses and may itself contain any character.
-fn ticks(stat: &str) -> Option<u64> {
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let mut fields = after_name.split_whitespace().skip(11);
-    let mut next = || fields.next()?.parse::<u64>().ok();
-    Some(next()? + next()?)
+#[cfg(not(target_os = "linux"))]
+fn cpu(_pid: u32) -> Result<Duration> {
+    anyhow::bail!("the benchmarks need Linux")
 }
 
 fn memory_bytes(pid: u32, field: &str) -> Result<u64> {
@@ -200,12 +211,6 @@ fn memory_bytes(pid: u32, field: &str) -> Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ticks_are_parsed_after_any_name() {
-        let stat = "42 (a) b (c)) S 1 42 42 0 -1 4194304 100 0 0 0 7 5 0 0 20 0 1 0 9";
-        assert_eq!(ticks(stat), Some(12));
-    }
 
     #[test]
     fn memory_of_this_process_is_reported() {

@@ -1,36 +1,34 @@
-//! `nacos`: Catena compared with the server of Nacos, for clients of version 2 and later.
+//! `nacos`: Catena compared with Nacos and r-nacos, for clients of version 2 and later.
 
-use std::{env, fs, path::PathBuf, time::Duration};
+use std::{env, fs, path::PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
-use framework::{
-    NacosClient, Tool, eventually,
-    programs::{NacosServer, rerun_in_network_namespace},
-};
-use serde_json::json;
+use framework::programs::rerun_in_network_namespace;
 
 use crate::{
     machine::Machine,
-    nacos::{Figures, SERVICES_PER_CONNECTION, measure},
-    process::{Servers, allow_files},
-    program,
+    nacos::{Figures, Programs, SERVICES_PER_CONNECTION, Server, Size},
+    process::allow_files,
+    report::{Spread, shown},
 };
 
-/// The instances that a connection has in each of its services: the usual load, and ten times as many.
-const SCALES: [u16; 2] = [1, 10];
+/// The size for which r-nacos reports its memory.
+const SMALL: Size = Size {
+    connections: 45,
+    scale: 1,
+    documents: 5000,
+};
 
-const CATENA_GRPC: &str = "127.0.0.1:9848";
-
-/// Time limit for the start of Catena.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Compare memory, CPU time and the delay of pushes with the server of Nacos
+/// Compare memory, CPU time and the delay of pushes with Nacos and r-nacos
 #[derive(Args, Debug)]
 pub(crate) struct Nacos {
     /// Number of connections; each registers 10 instances, and later 100
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(10..=1400))]
     connections: u16,
+    /// Rounds of Catena and r-nacos; Nacos runs once
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
     /// Directory for the report
     #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
     output: PathBuf,
@@ -40,11 +38,11 @@ impl Nacos {
     /// Prints the report, and writes it to `nacos.md`.
     #[tokio::main(flavor = "current_thread")]
     pub(crate) async fn run(self) -> Result<()> {
-        let (catena, java) = (program::of_working_tree()?, NacosServer::install()?);
+        let programs = Programs::install()?;
         if let Some(mut command) = rerun_in_network_namespace()? {
             let status = command
                 .args(env::args_os().skip(1))
-                .env("CATENA_BINARY", catena)
+                .env("CATENA_BINARY", programs.catena)
                 .status()?;
             ensure!(status.success(), "the benchmark has failed");
             return Ok(());
@@ -52,37 +50,43 @@ impl Nacos {
         let Machine {
             commit, cpu, cores, ..
         } = Machine::detect()?;
-        let connections = self.connections;
+        let Self {
+            connections,
+            rounds,
+            ..
+        } = self;
         allow_files(2 * u64::from(connections) + 1000)?;
-        let mut rows = String::new();
-        for scale in SCALES {
-            let theirs = {
-                let nacos = NacosServer::start(&java).await?;
-                measure(
-                    NacosServer::GRPC,
-                    &Servers::new(vec![nacos.running.id()]),
-                    connections,
-                    scale,
-                )
-                .await?
-            };
-            let ours = measure_catena(&Tool::new(catena.clone()), connections, scale).await?;
-            let instances = usize::from(connections) * usize::from(SERVICES_PER_CONNECTION * scale);
-            for ((title, theirs), (_, ours)) in theirs.rows().into_iter().zip(ours.rows()) {
-                rows += &format!(
-                    "| {instances} | {title} | {theirs:.1} | {ours:.1} | {:.2} |\n",
-                    ours / theirs
-                );
-            }
-        }
-        let out = format!(
+        let mut out = format!(
             "# In place of Nacos\n\n\
              Commit {commit}, {cpu} ({cores} cores, shared with the clients).\n\n\
-             Nacos 3.1.0 runs standalone, with Java's default heap. Catena is one process with a member and a gateway. Neither checks tokens.\n\
-             Each of {connections} gRPC connections registers instances in {SERVICES_PER_CONNECTION} of {connections} services, queries services after a warm-up, and\n\
-             subscribes to one further service. A change of that service is timed from its request to the last subscriber; the figure is the median.\n\n\
-             | instances | | Nacos | Catena | Catena ÷ Nacos |\n|--:|---|--:|--:|--:|\n{rows}"
+             Nacos 3.1.0 and r-nacos 0.8.8 run standalone, with their default settings. Catena is one process with a member and a gateway. None\n\
+             checks tokens. Catena syncs every instance and document to disk before it responds. The others keep these instances only in memory,\n\
+             and r-nacos does not sync its log of documents.\n\n\
+             There are as many services as gRPC connections. Each connection registers instances in {SERVICES_PER_CONNECTION} services, queries services after a warm-up,\n\
+             and subscribes to one further service, whose changes are timed. A document has 100 bytes. The CPU time of a step includes the\n\
+             second after it. Nacos runs once; the other results are medians of {rounds} alternating rounds, with the range of their ratios.\n"
         );
+        let large = |scale| Size {
+            connections,
+            scale,
+            documents: 0,
+        };
+        for size in [SMALL, large(1), large(10)] {
+            let measure = async |server| {
+                let figures = programs.measure(server, size).await;
+                let figures = figures.with_context(|| format!("{server:?}"))?;
+                eprintln!("{server:?}: {figures:.1?}");
+                anyhow::Ok(figures)
+            };
+            let mut pairs = Vec::new();
+            for _ in 0..rounds {
+                pairs.push((
+                    measure(Server::Catena).await?,
+                    measure(Server::RNacos).await?,
+                ));
+            }
+            out += &table(size, &measure(Server::Nacos).await?, &pairs)?;
+        }
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("nacos.md"), &out)?;
         println!("{out}\nwritten to {}", self.output.display());
@@ -90,20 +94,28 @@ impl Nacos {
     }
 }
 
-async fn measure_catena(catena: &Tool, connections: u16, scale: u16) -> Result<Figures> {
-    let dir = tempfile::tempdir()?;
-    let data = format!("--data-dir={}", dir.path().display());
-    let running = catena.spawn(&["run", "gateway", "--nacos", "--registry=embedded", &data])?;
-    eventually("Catena is ready", START_TIMEOUT, async || {
-        let client = NacosClient::connect(CATENA_GRPC, json!({})).await?;
-        client.ok("ServiceList", json!({})).await
-    })
-    .await?;
-    measure(
-        CATENA_GRPC,
-        &Servers::new(vec![running.id()]),
-        connections,
-        scale,
-    )
-    .await
+/// Each round has the results of Catena and of r-nacos.
+fn table(size: Size, nacos: &Figures, rounds: &[(Figures, Figures)]) -> Result<String> {
+    let mut table = format!(
+        "\n| {} connections, {} instances, {} documents | Catena | Nacos | r-nacos | Catena ÷ Nacos | Catena ÷ r-nacos |\n|---|--:|--:|--:|--:|--:|\n",
+        size.connections,
+        size.instances(),
+        size.documents
+    );
+    for (row, (title, nacos)) in nacos.iter().enumerate() {
+        let spread = |value: fn(f64, f64) -> f64| {
+            let values = rounds
+                .iter()
+                .map(|(catena, r_nacos)| value(catena[row].1, r_nacos[row].1));
+            Spread::of(values.collect()).context("there is no round")
+        };
+        let catena = spread(|catena, _| catena)?.median;
+        let r_nacos = spread(|_, r_nacos| r_nacos)?.median;
+        let ratio = shown(spread(|catena, r_nacos| catena / r_nacos)?);
+        table += &format!(
+            "| {title} | {catena:.0} | {nacos:.0} | {r_nacos:.0} | {:.2} | {ratio} |\n",
+            catena / nacos
+        );
+    }
+    Ok(table)
 }

@@ -1,8 +1,8 @@
-//! Many clients of Nacos, which register instances, query them, and wait for pushes.
+//! Many clients of Nacos, which register instances, publish documents, query both, and wait for pushes.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use framework::NacosClient;
 use serde_json::{Value, json};
 use tokio::{
@@ -15,52 +15,38 @@ use crate::process::Servers;
 
 pub(crate) const SERVICES_PER_CONNECTION: u16 = 10;
 
-/// The queries of each connection, in the warm-up and again in the measurement.
-const QUERIES: u16 = 50;
+/// The queries of all connections together, in the warm-up and again in the measurement.
+const QUERIES: u16 = 20_000;
 
 /// How often a change is timed.
-const CHANGES: u16 = 9;
+const CHANGES: u16 = 5;
 
 /// The service to which all connections subscribe.
 const WATCHED: &str = "watched";
 
 /// Time for the work that a server does after its responses.
-const PAUSE: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_secs(1);
 
-/// Time limit for the next client to finish a step.
+/// Timeout for the next client to finish a step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What one server has needed.
-pub(crate) struct Figures {
-    memory_bytes: u64,
-    /// Elapsed and CPU time for each instance.
-    registration: (Duration, Duration),
-    query_cpu: Duration,
-    push: Duration,
+/// The size of the load.
+#[derive(Clone, Copy)]
+pub(crate) struct Size {
+    pub(crate) connections: u16,
+    /// The instances that a connection has in each of its services.
+    pub(crate) scale: u16,
+    pub(crate) documents: u16,
 }
 
-impl Figures {
-    /// The figures with their titles. Lower is better.
-    pub(crate) fn rows(&self) -> [(&'static str, f64); 5] {
-        let micros = |time: Duration| time.as_secs_f64() * 1e6;
-        [
-            ("resident memory, MB", self.memory_bytes as f64 / 1e6),
-            ("CPU time of a query, µs", micros(self.query_cpu)),
-            (
-                "from a change to the last subscriber, ms",
-                micros(self.push) / 1e3,
-            ),
-            (
-                "time of all registrations, µs for each instance",
-                micros(self.registration.0),
-            ),
-            (
-                "their CPU time, µs for each instance",
-                micros(self.registration.1),
-            ),
-        ]
+impl Size {
+    pub(crate) fn instances(self) -> u32 {
+        u32::from(self.connections) * u32::from(SERVICES_PER_CONNECTION * self.scale)
     }
 }
+
+/// The results of one server, with their titles. Lower is better.
+pub(crate) type Figures = Vec<(&'static str, f64)>;
 
 /// What all clients do next. Each reports when it is done.
 #[derive(Clone, Copy)]
@@ -70,26 +56,27 @@ enum Step {
     /// Queries that may fail, because a server can need long to load all services at once.
     WarmUp,
     Query,
+    PublishDocuments,
+    ReadDocuments,
     Subscribe,
     /// Changes the watched service to one instance with this port, and waits for the push.
     Change(u16),
 }
 
-/// Runs all steps on a server. Each connection has `scale` instances in each of its services.
-pub(crate) async fn measure(
+/// Runs all steps on a server.
+pub(super) async fn measure(
     address: &'static str,
     server: &Servers,
-    connections: u16,
-    scale: u16,
+    size: Size,
 ) -> Result<Figures> {
+    let connections = size.connections;
     let (steps, _) = watch::channel(Step::Connect);
     let (done, mut reports) = mpsc::channel(connections.into());
     let mut clients = JoinSet::new();
     for number in 0..connections {
         let client = Client {
             number,
-            connections,
-            scale,
+            size,
             steps: steps.subscribe(),
             done: done.clone(),
         };
@@ -110,29 +97,49 @@ pub(crate) async fn measure(
         Ok((elapsed, before.until(&server.sample()?).servers))
     };
     run(Step::Connect).await?;
-    let (elapsed, cpu) = run(Step::Register).await?;
+    let micros = |time: Duration, count: u32| time.as_secs_f64() * 1e6 / f64::from(count);
+    let (_, cpu) = run(Step::Register).await?;
+    let mut figures = vec![(
+        "CPU time to register an instance, µs",
+        micros(cpu, size.instances()),
+    )];
     run(Step::WarmUp).await?;
-    let (_, query_cpu) = run(Step::Query).await?;
+    let (_, cpu) = run(Step::Query).await?;
+    figures.push((
+        "CPU time to query a service, µs",
+        micros(cpu, QUERIES.into()),
+    ));
+    if size.documents > 0 {
+        let (_, cpu) = run(Step::PublishDocuments).await?;
+        figures.push((
+            "CPU time to publish a document, µs",
+            micros(cpu, size.documents.into()),
+        ));
+        let (_, cpu) = run(Step::ReadDocuments).await?;
+        figures.push((
+            "CPU time to read a document, µs",
+            micros(cpu, QUERIES.into()),
+        ));
+    }
     run(Step::Subscribe).await?;
     let mut pushes = Vec::new();
     for port in 1..=CHANGES {
         pushes.push(run(Step::Change(port)).await?.0);
     }
     pushes.sort_unstable();
-    let instances = u32::from(connections) * u32::from(SERVICES_PER_CONNECTION * scale);
-    Ok(Figures {
-        memory_bytes: server.rss_bytes()?,
-        registration: (elapsed / instances, cpu / instances),
-        query_cpu: query_cpu / (u32::from(connections) * u32::from(QUERIES)),
-        push: pushes[pushes.len() / 2],
-    })
+    let push = pushes[pushes.len() / 2];
+    figures.push((
+        "from a change to the last subscriber, ms",
+        push.as_secs_f64() * 1e3,
+    ));
+    figures.push(("resident memory, MB", server.rss_bytes()? as f64 / 1e6));
+    Ok(figures)
 }
 
 /// The task of one connection.
 struct Client {
     number: u16,
-    connections: u16,
-    scale: u16,
+    size: Size,
     steps: watch::Receiver<Step>,
     done: mpsc::Sender<()>,
 }
@@ -141,7 +148,8 @@ impl Client {
     /// Returns only after a failure.
     async fn run(mut self, address: &str) -> Result<()> {
         let mut client =
-            NacosClient::connect(address, json!({"source": "sdk", "module": "naming"})).await?;
+            NacosClient::connect_unconfirmed(address, json!({"source": "sdk", "module": "naming"}))
+                .await?;
         // The port in the last push that was reported.
         let mut known = 0;
         loop {
@@ -161,7 +169,14 @@ impl Client {
     }
 
     async fn execute(&self, client: &NacosClient, step: Step) -> Result<()> {
-        let service = |offset| format!("service-{}", (self.number + offset) % self.connections);
+        let Size {
+            connections,
+            scale,
+            documents,
+        } = self.size;
+        let service = |offset| format!("service-{}", (self.number + offset) % connections);
+        // The numbers of this client's requests, if all clients share `total` requests.
+        let share = |total| (self.number..total).step_by(connections.into());
         match step {
             Step::Connect => {}
             Step::Register => {
@@ -169,21 +184,40 @@ impl Client {
                     client
                         .ok(
                             "BatchInstance",
-                            self.registration(&service(offset), 1..=self.scale),
+                            self.registration(&service(offset), 1..=scale),
                         )
                         .await?;
                 }
             }
             Step::WarmUp => {
-                for offset in 0..QUERIES {
+                for number in share(QUERIES) {
                     client
-                        .call("ServiceQuery", request(&service(offset)))
+                        .call("ServiceQuery", request(&service(number / connections)))
                         .await?;
                 }
             }
             Step::Query => {
-                for offset in 0..QUERIES {
-                    client.ok("ServiceQuery", request(&service(offset))).await?;
+                let expected = usize::from(SERVICES_PER_CONNECTION * scale);
+                for number in share(QUERIES) {
+                    let found = client
+                        .ok("ServiceQuery", request(&service(number / connections)))
+                        .await?;
+                    let count = found["serviceInfo"]["hosts"].as_array().map(Vec::len);
+                    ensure!(count == Some(expected), "a service has {count:?} instances");
+                }
+            }
+            Step::PublishDocuments => {
+                for number in share(documents) {
+                    let mut request = document(number);
+                    request["content"] = format!("{number:0100}").into();
+                    client.ok("ConfigPublish", request).await?;
+                }
+            }
+            Step::ReadDocuments => {
+                for number in share(QUERIES) {
+                    client
+                        .ok("ConfigQuery", document(number % documents))
+                        .await?;
                 }
             }
             Step::Subscribe => drop(client.ok("SubscribeService", request(WATCHED)).await?),
@@ -202,7 +236,7 @@ impl Client {
 
     fn registration(&self, service: &str, ports: impl Iterator<Item = u16>) -> Value {
         let ip = format!("10.0.{}.{}", self.number / 250, self.number % 250 + 1);
-        let instance = |port| json!({"ip": ip, "port": port, "metadata": {"version": "1.0.0"}});
+        let instance = |port| json!({"ip": ip, "port": port, "weight": 1.0, "healthy": true, "enabled": true, "ephemeral": true, "metadata": {"version": "1.0.0"}});
         let mut request = request(service);
         request["type"] = "batchRegisterInstance".into();
         request["instances"] = ports.map(instance).collect();
@@ -212,6 +246,10 @@ impl Client {
 
 fn request(service: &str) -> Value {
     json!({"namespace": "public", "groupName": "DEFAULT_GROUP", "serviceName": service, "subscribe": true})
+}
+
+fn document(number: u16) -> Value {
+    json!({"tenant": "", "group": "DEFAULT_GROUP", "dataId": format!("document-{number}"), "additionMap": {}})
 }
 
 /// The port of the instance in a push; 0 if there is none.
