@@ -55,7 +55,7 @@ pub struct Connection {
     endpoints: String,
 
     // Not `TlsFiles`, whose flags are global: `restore` has those of `catena run`.
-    /// Certificate authority of a store with TLS, in PEM format [default: those of the system]
+    /// CA certificate of a store with TLS, in PEM format [default: the system's CAs]
     #[arg(long, env = "CATENA_CACERT", value_name = "FILE")]
     cacert: Option<String>,
 
@@ -75,7 +75,7 @@ pub struct Connection {
     #[arg(long, env = "CATENA_NAMESPACE", value_name = "NAME", default_value = DEFAULT_NAMESPACE)]
     namespace: String,
 
-    /// Certificate authority of backup services with TLS, in PEM format [default: those of the system]
+    /// CA certificate of backup services with TLS, in PEM format [default: the system's CAs]
     #[arg(long, env = "CATENA_SERVICES_CA", value_name = "FILE")]
     services_ca: Option<String>,
 }
@@ -133,7 +133,7 @@ pub struct UploadOptions {
     #[command(flatten)]
     bucket: BucketOption,
 
-    /// Public keys of age, separated by commas; none uploads the backup unencrypted
+    /// Recipients (age public keys), separated by commas; none uploads the backup unencrypted
     #[arg(long, value_name = "KEYS")]
     encrypt_to: String,
 

@@ -33,7 +33,7 @@ const AGE_HEADER: &[u8; 19] = b"age-encryption.org/";
 /// The bucket of a command.
 #[derive(clap::Args, Clone, Debug)]
 pub struct BucketOption {
-    /// Bucket with backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL
+    /// S3 bucket with backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL
     #[arg(long = "bucket", id = "bucket", env = BUCKET_VARIABLE, hide_env_values = true, value_name = "URL")]
     pub(crate) url: Option<String>,
 }
@@ -50,7 +50,7 @@ pub struct Source {
     #[command(flatten)]
     pub(crate) bucket: BucketOption,
 
-    /// File with the private key of age, for an encrypted backup
+    /// File with the age private key, for an encrypted backup
     #[arg(long, env = IDENTITY_VARIABLE, hide_env_values = true, value_name = "FILE")]
     identity: Option<String>,
 }

@@ -71,7 +71,7 @@ enum Command {
         #[arg(last = true, required = true)]
         flags: Vec<String>,
     },
-    /// Replace the data of this machine by that of a backup
+    /// Replace this machine's data with a backup
     ///
     /// Run it on each stopped machine. Give it the same arguments as `catena run` there, such as
     /// catena.toml and --state-dir. The old data is moved aside. After a failure, run the same command

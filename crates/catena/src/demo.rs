@@ -50,7 +50,7 @@ pub(crate) struct Options {
     )]
     token: Option<String>,
 
-    /// Certificate authority of the gateway, in PEM format [default: those of the system]
+    /// CA certificate of the gateway, in PEM format [default: the system's CAs]
     #[arg(long, value_name = "FILE", env = "CATENA_SERVICES_CA")]
     services_ca: Option<String>,
 }

@@ -88,7 +88,7 @@ enum Command {
     /// runs a store member; all flags of `catena server` except --config-file then work here, too.
     ///
     /// A flag overrides its environment variable, which overrides the TOML file. To name the
-    /// variable of a flag, write the flag in capitals after CATENA_: --user-listen is
+    /// environment variable of a flag, write the flag in capitals after CATENA_: --user-listen is
     /// CATENA_USER_LISTEN. In the file, --user-listen is the key `listen` in the table `[user]`.
     /// `catena config explain` prints every setting and its source.
     #[command(after_help = run::EXAMPLES)]

@@ -104,12 +104,12 @@ several ways, strongest first:
 | [configuration document](../services/configuration.md), for the *live* settings of built-in services | `user: { call-timeout: 5s }` |
 | TOML file: `catena run FILE.toml`, or `--settings FILE` for your own programs | `age-min = 18` in the table `[user]` |
 
-An unknown flag or key is refused, and an unknown `CATENA_` variable gives a warning. `catena config explain` prints every value and its
+An unknown flag or key is refused, and an unknown `CATENA_` environment variable gives a warning. `catena config explain` prints every value and its
 source. A change of `ttl` in a document applies at the next start. [Forms of values](../services/configuration.md#forms-of-values) describes lists,
 booleans and repeated flags.
 
 `services`, `nacos`, `registry` and `enable-store-auth` are only for `catena run`, whose default language is `zh`; in your own programs it is `en`.
-With `--registry embedded`, the flags of `catena server` work too, also as `ETCD_` variables and in the table `[member]`.
+With `--registry embedded`, the flags of `catena server` work too, also as `ETCD_` environment variables and in the table `[member]`.
 ";
 
 #[test]

@@ -76,7 +76,7 @@ pub(crate) fn within<'a, T: 'a>(
     read: BoxFuture<'a, Result<T>>,
 ) -> BoxFuture<'a, Result<T>> {
     Box::pin(async move {
-        let late = |_| unavailable(t("no answer within the time limit", "未在时限内响应"));
+        let late = |_| unavailable(t("no answer within the timeout", "未在时限内响应"));
         timeout(limit, read).await.map_err(late)?
     })
 }

@@ -17,7 +17,7 @@ use crate::{
 #[rustfmt::skip]
 pub(crate) const GATEWAY: TypedKey<Option<String>> = Key::new("gateway", "URL", "Gateway that the API page sends to; by default the gateway of the same process").parse(gateway::check_url).typed();
 #[rustfmt::skip]
-pub(crate) const GATEWAY_CA: TypedKey<Option<String>> = Key::new("gateway-ca", "FILE", "Authority that has signed the certificate of the gateway, in PEM format; by default those of the system").typed();
+pub(crate) const GATEWAY_CA: TypedKey<Option<String>> = Key::new("gateway-ca", "FILE", "CA certificate of the gateway, in PEM format; without it, the system's CAs are trusted").typed();
 
 const SETTINGS: [Key; 2] = [GATEWAY.key, GATEWAY_CA.key];
 

@@ -88,7 +88,7 @@ pub(crate) enum Command {
     ///
     /// Save the output as a file for `--auth FILE`, or publish it for `--auth store`.
     Public {
-        /// Name this URL in place of the keys, so that services follow new keys by themselves; a
+        /// Print this URL instead of the keys, so that services fetch new keys automatically; a
         /// gateway publishes its keys at /.well-known/jwks.json
         #[arg(long, value_name = "URL")]
         jwks_url: Option<String>,
@@ -97,7 +97,7 @@ pub(crate) enum Command {
     },
     /// Revoke the token on standard input, and all tokens of the same login
     Revoke {
-        /// Read no token, and revoke all tokens that this program or account has got so far
+        /// Revoke all tokens issued to this program or account so far; standard input is not read
         #[arg(long, value_name = "NAME")]
         subject: Vec<String>,
     },

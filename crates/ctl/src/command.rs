@@ -67,7 +67,7 @@ enum Resource {
     /// Manage accounts that can log in, and create keys and tokens
     #[command(subcommand)]
     Auth(auth::Command),
-    /// Create the user and the role with which a service uses a store with authentication
+    /// Create a service's user and role in a store with authentication
     ///
     /// The service may register itself, discover other services and read its configuration. User and
     /// role are named SERVICE~NAMESPACE. The password of a new user is read from standard input; an

@@ -28,7 +28,7 @@ pub(crate) struct Command {
     )]
     queue_url: Option<String>,
 
-    /// Certificate authority of an order service with TLS, in PEM format [default: those of the system]
+    /// CA certificate of an order service with TLS, in PEM format [default: the system's CAs]
     #[arg(long, global = true, env = "CATENA_SERVICES_CA", value_name = "FILE")]
     services_ca: Option<String>,
 

@@ -104,7 +104,7 @@ fn commands() -> impl Iterator<Item = Command> {
         .env("CATENA_SERVICES_CA")
         .global(true)
         .value_name("FILE")
-        .help("Certificate authority of a service with TLS, in PEM format [default: those of the system]");
+        .help("CA certificate of a service with TLS, in PEM format [default: the system's CAs]");
     let token = Arg::new(MESH_TOKEN)
         .long(MESH_TOKEN)
         .env("CATENA_MESH_TOKEN")

@@ -32,7 +32,7 @@ pub enum ClusterCommand {
     ///
     /// Each machine runs a member of the store, a gateway, users, chat, traces, alerts, the console
     /// and backups, with TLS and authentication on every port. The folders are generated from the
-    /// description cluster.toml. The authority's key and the administrator's certificate are in the
+    /// description cluster.toml. The CA key and the administrator's certificate are in the
     /// folder `admin`, which no machine needs.
     Init {
         #[command(flatten)]
@@ -42,7 +42,7 @@ pub enum ClusterCommand {
     },
     /// Write the folders again, after a change of cluster.toml, admin/auth.yaml or files/
     Update {
-        /// Also if the order chain leaves the machine that has its SQLite files
+        /// Proceed even if the order chain leaves the machine that has its SQLite files
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -62,7 +62,7 @@ pub enum ClusterCommand {
         #[command(flatten)]
         options: Options,
     },
-    /// Replace a machine that is lost, or has lost its data, by one that starts without data
+    /// Replace a lost or wiped machine with an empty one
     Replace {
         /// Name or IP address of the machine; its member must be stopped
         host: String,
@@ -71,17 +71,17 @@ pub enum ClusterCommand {
         #[command(flatten)]
         options: Options,
     },
-    /// Write folders for other machines, on which a backup is then restored
+    /// Write folders for restoring a backup on other machines
     ///
-    /// Only files change. The authority, the clients and the programs stay the same.
+    /// Only files change. The CA, the clients and the programs stay the same.
     Move {
-        /// Names or IP addresses of the machines, separated by commas; each new one takes the place of an old one that is not listed, in order
+        /// Names or IP addresses of the machines, separated by commas; new machines replace the omitted ones, in order
         #[arg(long, value_name = "HOSTS", value_delimiter = ',', required = true)]
         hosts: Vec<String>,
         #[command(flatten)]
         options: Options,
     },
-    /// Give a program in any language its user in the running cluster, its certificates and its unit
+    /// Create a store user, certificates and a systemd unit for a program in any language
     #[command(
         after_help = "Example:\n  catena cluster program shop --url https://10.0.0.2:5000 -- python3 /opt/shop/shop.py"
     )]
@@ -103,7 +103,7 @@ pub enum ClusterCommand {
         #[command(flatten)]
         options: Options,
     },
-    /// Make the store refuse the key of a machine, a program or a client for good, and end its renewals
+    /// Permanently block the key of a machine, program or client from the store and from renewals
     LockOut {
         #[command(flatten)]
         owner: Owner,
@@ -130,7 +130,7 @@ pub struct System {
     /// Run the order chain on all machines, with this database: postgres://…, mysql://… or mariadb://…
     #[arg(long, value_name = "URL", conflicts_with = "orders_on")]
     database: Option<String>,
-    /// Run the order chain on this one of the machines, with SQLite files
+    /// Run the order chain on this machine only, with SQLite files
     #[arg(long, value_name = "HOST")]
     orders_on: Option<String>,
     /// URL that gets a POST request when an incident opens or is resolved
@@ -142,10 +142,10 @@ pub struct System {
     /// Serve clients of Nacos on ports 8848 and 9848
     #[arg(long)]
     nacos: bool,
-    /// Bucket that gets encrypted backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL
+    /// S3 bucket for encrypted backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL
     #[arg(long, value_name = "URL")]
     backup_bucket: Option<String>,
-    /// Lifetime of the certificates of machines and programs, which renew themselves, such as 90d [default: as many days as --days]
+    /// Lifetime of the automatically renewed certificates of machines and programs, such as 90d [default: as many days as --days]
     #[arg(long, value_name = "TIME")]
     certificate_lifetime: Option<String>,
 }
@@ -189,7 +189,7 @@ impl System {
 // A doc comment would replace the help text of the subcommands.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Options {
-    /// Directory for the description, and the folders of the administrator, machines, programs and clients
+    /// Directory for cluster.toml and the folders of the administrator, machines, programs and clients
     #[arg(long, value_name = "DIR", default_value = "catena-cluster")]
     pub(crate) dir: PathBuf,
     /// Days for which new certificates are valid, from 1 to 3650

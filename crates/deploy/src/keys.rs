@@ -30,7 +30,7 @@ pub struct Owner {
     /// The host of the machine, or the name of the client or program; NAME/HOST for a program on one machine
     #[arg(required_if_eq_any = [("kind", "machine"), ("kind", "program"), ("kind", "client")])]
     name: Option<String>,
-    /// Also if the other machines have no quorum without this machine
+    /// Proceed even if the other machines have no quorum without this machine
     #[arg(long)]
     force: bool,
 }

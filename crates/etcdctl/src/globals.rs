@@ -122,7 +122,7 @@ pub(crate) struct GlobalFlags {
     #[arg(long, global = true, env = "ETCDCTL_KEY", default_value = "")]
     key: String,
 
-    /// TLS certificates of the authorities to trust, in PEM format
+    /// CA certificates to trust, in PEM format
     #[arg(long, global = true, env = "ETCDCTL_CACERT", default_value = "")]
     cacert: String,
 

@@ -8,7 +8,7 @@ use catena_client::RemoteBuilder;
 /// Paths of files in PEM format. An empty one is not set.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct TlsFiles {
-    /// Certificate authority of a store with TLS, in PEM format [default: those of the system]
+    /// CA certificate of a store with TLS, in PEM format [default: the system's CAs]
     #[arg(
         long,
         global = true,

@@ -29,12 +29,12 @@ pub(crate) const TLS_CERT: TypedKey<String> = Key::new("tls-cert", "FILES", "Cer
 #[rustfmt::skip]
 pub(crate) const TLS_KEY: TypedKey<String> = Key::new("tls-key", "FILES", "Keys of the certificates in --gateway-tls-cert, in the same order and in PEM format").typed();
 #[rustfmt::skip]
-pub(crate) const TLS_CLIENT_CA: TypedKey<String> = Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the authority in this file, in PEM format").typed();
+pub(crate) const TLS_CLIENT_CA: TypedKey<String> = Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the CA in this file, in PEM format").typed();
 #[rustfmt::skip]
 const BODY_BYTES_MAX: TypedKey<u64> = Key::new("body-bytes-max", "BYTES", "Maximum size of a request body")
     .default("1048576").parse(|text| parse::bytes(text, BODY_BYTES)).live().typed();
 #[rustfmt::skip]
-const BODY_IDLE: TypedKey<Duration> = Key::duration("body-idle", "60s", "Time limit for the next bytes of a request body to arrive").live().typed();
+const BODY_IDLE: TypedKey<Duration> = Key::duration("body-idle", "60s", "Idle timeout for reading a request body").live().typed();
 #[rustfmt::skip]
 const URL_BYTES_MAX: TypedKey<usize> = Key::new("url-bytes-max", "BYTES", "Maximum size of the path and query of a request")
     .default("8192").parse(|text| parse::bytes(text, URL_BYTES)).typed();
@@ -45,15 +45,15 @@ const HEADER_BYTES_MAX: TypedKey<usize> = Key::new("header-bytes-max", "BYTES", 
 const HEADERS_MAX: TypedKey<usize> = Key::new("headers-max", "NUMBER", "Maximum number of headers of a request")
     .default("100").parse(|text| parse::number(text, "a number of headers", HEADERS)).typed();
 #[rustfmt::skip]
-const REQUEST_TIMEOUT: TypedKey<Duration> = Key::duration("request-timeout", "3s", "Time limit for a request, except long polling, streams and configured routes").live().typed();
+const REQUEST_TIMEOUT: TypedKey<Duration> = Key::duration("request-timeout", "3s", "Timeout for a request, except long polling, streams and configured routes").live().typed();
 #[rustfmt::skip]
-pub(crate) const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "2s", "Time limit for each call to the user service").live().typed();
+pub(crate) const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "2s", "Timeout for each call to the user service").live().typed();
 #[rustfmt::skip]
-pub(crate) const NACOS: TypedKey<bool> = Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients on the gateway's port, below /nacos, and by gRPC 1000 above that port").typed();
+pub(crate) const NACOS: TypedKey<bool> = Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients on the gateway's port, under /nacos, and over gRPC on that port + 1000").typed();
 #[rustfmt::skip]
 pub(crate) const NACOS_SEPARATE_GROUPS: TypedKey<bool> = Key::boolean("nacos-separate-groups", "Keep the groups of Nacos clients apart from the settings of built-in services with the same name, such as order, also over HTTP").typed();
 #[rustfmt::skip]
-const NACOS_LISTEN: Key = Key::new("nacos-listen", "HOST:PORT", "Like --nacos, but at this address, and by gRPC 1000 above its port").parse(nacos::parse_address);
+const NACOS_LISTEN: Key = Key::new("nacos-listen", "HOST:PORT", "Like --nacos, but at this address, with gRPC on its port + 1000").parse(nacos::parse_address);
 #[rustfmt::skip]
 pub(crate) const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
     .parse(redis_url).redact(catena_text::without_user).typed();
@@ -65,12 +65,12 @@ const BUILT_IN: Key = Key::new("built-in", "NAMES", "Built-in services that the 
 pub(crate) const ACME: TypedKey<Option<String>> = Key::new("acme", "CA", "Get certificates for the hosts of routes from this CA, and accept its terms: letsencrypt, letsencrypt-staging, or the URL of an ACME directory. Needs --config-keys")
     .parse(catena_acme::directory_url).typed();
 #[rustfmt::skip]
-pub(crate) const ACME_CA: TypedKey<Option<String>> = Key::new("acme-ca", "FILE", "CA that verifies the server in --gateway-acme, in PEM format, in place of those of the system").typed();
+pub(crate) const ACME_CA: TypedKey<Option<String>> = Key::new("acme-ca", "FILE", "CA that verifies the server in --gateway-acme, in PEM format; it replaces the system's CAs").typed();
 #[rustfmt::skip]
 pub(crate) const REDIRECT_LISTEN: TypedKey<Option<String>> = Key::new("redirect-listen", "HOST:PORT", "Address for plain HTTP, which is redirected to HTTPS; with --gateway-acme, port 80 of the gateway's host unless set")
     .parse(optional_address).typed();
 #[rustfmt::skip]
-const FOLDERS: TypedKey<String> = Key::new("folders", "FOLDERS", "Folders whose files and subfolders routes may serve").parse(folders).typed();
+const FOLDERS: TypedKey<String> = Key::new("folders", "FOLDERS", "Folders from which routes may serve files, including subfolders").parse(folders).typed();
 #[rustfmt::skip]
 pub(crate) const ACCESS_LOG: TypedKey<Option<String>> = Key::new("access-log", "FILE", "Write a line for every request to this file, or to stdout or stderr, in place of a sample in the log of the process").typed();
 #[rustfmt::skip]

@@ -33,7 +33,7 @@ pub(crate) fn command() -> Command {
             .arg(service.required(true).help("The called service"))
             .arg(Arg::new("method").value_name("METHOD").required(true).help("HTTP method; POST for gRPC"))
             .arg(Arg::new("path").value_name("PATH").required(true).help("Such as /orders/7 or /shop.Orders/Get")))
-        .subcommand(Command::new("authority").about("Print the certificate of the authority, for programs that check the certificates of services"))
+        .subcommand(Command::new("authority").about("Print the CA certificate, for programs that verify the certificates of services"))
 }
 
 pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {

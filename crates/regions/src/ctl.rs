@@ -25,7 +25,7 @@ pub(crate) fn command() -> Command {
         .subcommand(Command::new("ls").about("List the regions with their health, the writer and the lag of the mirror")
             .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON")))
         .subcommand(change("drain", "Move the clients and the writes of a region to others; --endpoints is the global store"))
-        .subcommand(change("restore", "Give a drained region its clients again; --endpoints is the global store"))
+        .subcommand(change("restore", "Send clients to a drained region again; --endpoints is the global store"))
         .subcommand(Command::new("overwrite").about("Let the mirror replace the keys that a region had before it joined; --endpoints is its store")
             .arg(Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Make the change; without this flag, it is only shown")))
 }

@@ -17,7 +17,7 @@ const NO_RECORDS: &str = "no service is scaled: publish a policy, and start `cat
 
 #[rustfmt::skip]
 pub(crate) fn command() -> Command {
-    Command::new("scale").about("List the services that are scaled, or the decisions for one with their inputs")
+    Command::new("scale").about("List the autoscaled services, or one service's scaling decisions and their inputs")
         .arg(Arg::new("service").value_name("SERVICE").help("Name in the registry, such as catena-order"))
         .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON"))
 }

@@ -40,7 +40,7 @@ const STOP_TIMEOUT: TypedKey<Duration> = Key::duration("stop-timeout", "30s", "T
 #[rustfmt::skip]
 const KUBERNETES: TypedKey<bool> = Key::boolean("kubernetes", "Start no processes, and serve the metrics for Kubernetes' autoscaler instead").typed();
 #[rustfmt::skip]
-const KUBERNETES_NAMESPACE: TypedKey<Option<String>> = Key::new("kubernetes-namespace", "NAME", "The only namespace of Kubernetes for which the scaler serves metrics; without it, all").typed();
+const KUBERNETES_NAMESPACE: TypedKey<Option<String>> = Key::new("kubernetes-namespace", "NAME", "Serve metrics only for this Kubernetes namespace; without it, for all namespaces").typed();
 
 /// The settings that concern only local processes.
 const PROCESS_SETTINGS: [Key; 4] = [COMMANDS.key, HOST.key, START_TIMEOUT.key, STOP_TIMEOUT.key];

@@ -56,12 +56,12 @@ const COUNTERS: [(&str, &str, CounterValue); 3] = [
     ),
     (
         "catena_upstream_hedges_total",
-        "second requests for calls that took long",
+        "hedged requests sent for slow calls",
         |counters| counters.hedges.load(Relaxed),
     ),
     (
         "catena_upstream_stale_answers_total",
-        "earlier responses that were returned for calls that failed",
+        "stale responses returned for failed calls",
         |counters| counters.stale_answers.load(Relaxed),
     ),
 ];

@@ -27,15 +27,15 @@ const RETENTION: TypedKey<Duration> = Key::duration("retention", "1h", "How long
 const MAX_BYTES: TypedKey<u64> = Key::new("max-bytes", "BYTES", "Size of an SQL queue above which publishing fails")
     .default("1073741824").parse(|text| parse::bytes(text, 1 << 16..=1 << 50)).typed();
 #[rustfmt::skip]
-const OUTBOX_MAX: TypedKey<u64> = Key::new("outbox-max", "NUMBER", "Unsent messages of a service above which it refuses new work")
+const OUTBOX_MAX: TypedKey<u64> = Key::new("outbox-max", "NUMBER", "Maximum number of unsent messages before a service refuses new work")
     .default("100000").parse(|text| parse::number(text, "a number of messages", 1..=100_000_000)).typed();
 #[rustfmt::skip]
-const ATTEMPTS: TypedKey<u32> = Key::new("attempts", "NUMBER", "How often a message is handled before it becomes a dead letter")
+const ATTEMPTS: TypedKey<u32> = Key::new("attempts", "NUMBER", "Number of attempts to handle a message before it becomes a dead letter")
     .default("5").parse(|text| parse::number(text, "a number of attempts", 2..=1_000_000)).typed();
 #[rustfmt::skip]
 const RETRY_PAUSE: TypedKey<Duration> = Key::duration("retry-pause", "1s", "Pause after the first failed attempt; it doubles each time, up to 5 minutes").typed();
 #[rustfmt::skip]
-const BARRIER_RETENTION: TypedKey<Duration> = Key::duration("barrier-retention", "168h", "How long a service recognises the copies of a message that it has consumed").typed();
+const BARRIER_RETENTION: TypedKey<Duration> = Key::duration("barrier-retention", "168h", "How long a service detects duplicates of a consumed message").typed();
 #[rustfmt::skip]
 const LEASE_TIME: TypedKey<Duration> = Key::duration("lease-time", "10s", "Time after which other instances take over the work of an instance that has died").parse(lease_time).typed();
 
@@ -72,7 +72,7 @@ pub const fn database_key(default: &'static str) -> Key {
 
 /// The setting `shards` of a service.
 pub const fn shards_key() -> Key {
-    let help = "Further databases to which buckets of users can be moved, separated by commas; their order must not change";
+    let help = "Additional databases to which hash buckets of users can be moved, separated by commas; their order must not change";
     Key::new("shards", "URLS", help)
         .parse(|urls| {
             catena_text::list(urls)

@@ -93,9 +93,9 @@ static PROCESS: [Field; 28] = [
         get: |s| s.tls.certificate.clone(), set: |s, text| s.tls.certificate = text.to_owned() },
     Field { topic: "Access", key: file("tls-key", "Key of the certificate in --tls-cert, in PEM format"),
         get: |s| s.tls.key.clone(), set: |s, text| s.tls.key = text.to_owned() },
-    Field { topic: "Access", key: file("tls-client-ca", "Require callers to present a certificate that is signed by the authority in this file, in PEM format"),
+    Field { topic: "Access", key: file("tls-client-ca", "Require callers to present a certificate that is signed by the CA in this file, in PEM format"),
         get: |s| s.tls.client_ca.clone(), set: |s, text| s.tls.client_ca = text.to_owned() },
-    Field { topic: "Access", key: file("services-ca", "Certificate authority of other services, in PEM format; without it, those of the system are trusted"),
+    Field { topic: "Access", key: file("services-ca", "CA certificate of other services, in PEM format; without it, the system's CAs are trusted"),
         get: |s| s.tls.services_ca.clone(), set: |s, text| s.tls.services_ca = text.to_owned() },
     Field { topic: "Access", key: file("services-cert", "Client certificate for services that require one, in PEM format; without it, --tls-cert is presented"),
         get: |s| s.tls.services_certificate.clone(), set: |s, text| s.tls.services_certificate = text.to_owned() },
@@ -109,7 +109,7 @@ static PROCESS: [Field; 28] = [
     Field { topic: "Store", key: Key::new("endpoints", "URLS", "Client URLs of the store, separated by commas. With TLS and a password: https://NAME:PASSWORD@HOST:PORT")
             .redact(parse::without_users),
         get: |s| s.endpoints.join(","), set: |s, text| s.endpoints = catena_text::list(text).map(str::to_owned).collect() },
-    Field { topic: "Store", key: file("cacert", "Certificate authority of a store with TLS, in PEM format; without it, those of the system are trusted"),
+    Field { topic: "Store", key: file("cacert", "CA certificate of a store with TLS, in PEM format; without it, the system's CAs are trusted"),
         get: |s| s.store_tls.ca.clone(), set: |s, text| s.store_tls.ca = text.to_owned() },
     Field { topic: "Store", key: file("cert", "Client certificate for a store that requires one, in PEM format"),
         get: |s| s.store_tls.certificate.clone(), set: |s, text| s.store_tls.certificate = text.to_owned() },
@@ -121,7 +121,7 @@ static PROCESS: [Field; 28] = [
     Field { topic: "Store", key: Key::new("cache-file", "FILE", "File that caches the known instances, so that this process can start without the store; the last configuration documents are cached in files beside it. Each process needs its own file"),
         get: |s| s.cache_file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(), set: |s, text| s.cache_file = optional(text).map(Into::into) },
     // `with_values` reads the file, because that can fail.
-    Field { topic: "Store", key: Key::new("config-keys", "FILE", "File with the keys that decrypt sealed values in configuration documents (`catena ctl config key` creates one); CATENA_CONFIG_KEY can hold a key itself"),
+    Field { topic: "Store", key: Key::new("config-keys", "FILE", "File with the keys that decrypt sealed values in configuration documents (`catena ctl config key` creates one); alternatively, put a key in the environment variable CATENA_CONFIG_KEY"),
         get: |_| String::new(), set: |_, _| {} },
     Field { topic: "Logging", key: LOG_LEVEL,
         get: |s| s.log.level.as_str().to_ascii_lowercase(), set: |s, text| s.log.level = text.parse().unwrap_or(s.log.level) },
@@ -132,7 +132,7 @@ static PROCESS: [Field; 28] = [
     Field { topic: "Traces", key: Key::new("trace-sampling", "RATIO", "Share of new traces that is recorded, from 0 to 1")
             .parse(ratio),
         get: |s| s.traces.sampling.ratio.to_string(), set: |s, text| s.traces.sampling.ratio = text.parse().unwrap_or_default() },
-    Field { topic: "Traces", key: Key::new("trace-rate-max", "NUMBER", "Most new traces that this process records in a second; 0 records no spans")
+    Field { topic: "Traces", key: Key::new("trace-rate-max", "NUMBER", "Maximum number of new traces that this process records per second; 0 records no spans")
             .parse(|text| parse::number(text, "a whole number", 0..=100_000)),
         get: |s| s.traces.sampling.rate_max.to_string(), set: |s, text| s.traces.sampling.rate_max = text.parse().unwrap_or_default() },
     Field { topic: "Traces", key: Key::duration("trace-slow", "", "A request that takes this long keeps its own span, even if its trace is not recorded"),

@@ -53,7 +53,7 @@ pub struct RestoreOptions {
     #[command(flatten)]
     source: Source,
 
-    /// Restore only the SQLite files, while the store lives on
+    /// Restore only the SQLite files, and leave the store unchanged
     #[arg(long)]
     databases_only: bool,
 

@@ -41,13 +41,13 @@ const KEEP: TypedKey<usize> = Key::new("keep", "NUMBER", "How many complete back
 const RESERVE: TypedKey<u64> = Key::new("reserve", "BYTES", "Space that backups leave free on their disk").default("2147483648")
     .parse(|text| parse::bytes(text, 0..=1 << 50)).typed();
 #[rustfmt::skip]
-const BUCKET: TypedKey<String> = Key::new("bucket", "URL", "Bucket that also gets the scheduled backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL")
+const BUCKET: TypedKey<String> = Key::new("bucket", "URL", "S3 bucket that also gets the scheduled backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL")
     .parse(bucket_url).redact(Address::redact).typed();
 #[rustfmt::skip]
 const BUCKET_KEEP: TypedKey<usize> = Key::new("bucket-keep", "NUMBER", "How many complete backups stay in the bucket; 0 deletes none").default("168")
     .parse(|text| parse::number(text, "a number of backups", 0..=100_000)).typed();
 #[rustfmt::skip]
-const ENCRYPT_TO: TypedKey<String> = Key::new("encrypt-to", "KEYS", "Public keys of age to which the backups in the bucket are encrypted, separated by commas")
+const ENCRYPT_TO: TypedKey<String> = Key::new("encrypt-to", "KEYS", "Recipients (age public keys) for encrypting the backups in the bucket, separated by commas")
     .parse(recipients).redact(without_private_key).typed();
 
 fn bucket_url(text: &str) -> Result<String, String> {

@@ -27,7 +27,7 @@ const AFTER_HELP: &str = "The services take the settings of `catena run`; --help
 
 const AFTER_LONG_HELP: &str = "\
 DATA_DIR stands for the data directory. The default language follows LC_ALL, LC_MESSAGES or LANG.
-Each setting of the services also has a variable: --user-age-min is CATENA_USER_AGE_MIN.";
+Each setting also has an environment variable: --user-age-min is CATENA_USER_AGE_MIN.";
 
 /// The flags that the services add to the two commands.
 #[derive(Clone, Debug, Default)]

@@ -25,7 +25,7 @@ pub(super) struct MeshFlags {
     sidecar: Option<String>,
 
     /// Services that the program calls through Envoy, such as user,stock=9001; each gets a port on
-    /// 127.0.0.1, and its URL is in a variable such as MESH_USER_URL
+    /// 127.0.0.1, and its URL is in an environment variable such as MESH_USER_URL
     #[arg(long, env = "CATENA_CALLS", value_name = "SERVICES")]
     calls: Vec<String>,
 

@@ -87,7 +87,7 @@ pub(crate) struct Options {
     #[arg(long, env = "CATENA_HEALTH_INTERVAL", value_name = "TIME")]
     health_interval: Option<String>,
 
-    /// Certificate authority for health checks over TLS, in PEM format [default: those of the system]
+    /// CA certificate for health checks over TLS, in PEM format [default: the system's CAs]
     #[arg(long, env = "CATENA_SERVICES_CA", value_name = "FILE")]
     services_ca: Option<String>,
 

@@ -47,7 +47,7 @@ pub(crate) struct Options {
     #[arg(long, env = "CATENA_NAMESPACE", value_name = "NAME", default_value = DEFAULT_NAMESPACE)]
     namespace: String,
 
-    /// Certificate authority of a collector with TLS, in PEM format [default: those of the system]
+    /// CA certificate of a collector with TLS, in PEM format [default: the system's CAs]
     #[arg(long, env = "CATENA_SERVICES_CA", value_name = "FILE")]
     services_ca: Option<String>,
 }

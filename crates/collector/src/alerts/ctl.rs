@@ -38,7 +38,7 @@ pub(crate) fn command() -> Command {
             .arg(option("kind", "KIND", "Only the alerts of this kind").value_parser(AlertKind::ALL.map(AlertKind::name)).ignore_case(true))
             .arg(switch("all", "All alerts").conflicts_with_all(["id", "service", "kind"]))
             .group(ArgGroup::new("alerts").args(["id", "service", "kind", "all"]).multiple(true).required(true))
-            .arg(option("severity", "SEVERITY", "Only the alerts up to this severity; by default that of the matching alerts that fire, or any with --all or if none fires")
+            .arg(option("severity", "SEVERITY", "Only the alerts up to this severity; defaults to the severity of the matching alerts that are firing. With --all, or if no alert is firing, defaults to all severities")
                 .value_parser(Severity::ALL.map(Severity::name)).ignore_case(true))
             .arg(option("for", "TIME", "Length of the silence, up to 720h").default_value("1h").value_parser(parse::duration))
             .arg(option("comment", "TEXT", "The reason"))

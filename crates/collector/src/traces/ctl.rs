@@ -35,19 +35,19 @@ pub(crate) fn command() -> Command {
     let moment = |name, help| flag(name, "TIME", help).value_parser(|text: &str| parse_time(text, 0).map(|_| text.to_owned()));
     let json = Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON");
     let list = Command::new("ls").about("Search for traces").args([
-        flag("service", "NAME", "A span is of this service"),
-        flag("service-version", "VERSION", "That span is of this version of its service"),
-        flag("name", "TEXT", "The name of that span contains this text, such as 'POST /orders'; in double quotes, these whole words").visible_alias("route"),
-        flag("status", "STATUS", "error: that span has failed; ok: no span has").value_parser(["ok", "error"]).ignore_case(true),
-        time("min-duration", "Shortest duration of that span; of the trace, without --service, --service-version and --name"),
-        time("max-duration", "Longest duration, likewise"),
-        flag("attribute", "KEY=VALUE", "Any span or its resource has this attribute; can be repeated").action(ArgAction::Append)
+        flag("service", "NAME", "Only traces with a span of this service"),
+        flag("service-version", "VERSION", "Service version of the matching span"),
+        flag("name", "TEXT", "Text in the name of the matching span, such as 'POST /orders'; text in double quotes matches whole words").visible_alias("route"),
+        flag("status", "STATUS", "error: the matching span failed; ok: no span failed").value_parser(["ok", "error"]).ignore_case(true),
+        time("min-duration", "Minimum duration of the trace, or of the span that --service, --service-version or --name selects"),
+        time("max-duration", "Maximum duration, measured as for --min-duration"),
+        flag("attribute", "KEY=VALUE", "Only traces with this attribute on any span or resource; can be repeated").action(ArgAction::Append)
             .value_parser(attribute),
-        moment("since", "The trace has begun at this time or later, such as 15m (before now) or 2026-01-31T08:00:00Z"),
-        moment("until", "The trace has begun before this time"),
+        moment("since", "Only traces that started at this time or later, such as 15m (before now) or 2026-01-31T08:00:00Z"),
+        moment("until", "Only traces that started before this time"),
         flag("sort", "ORDER", "Which traces come first: newest, oldest, slowest or fastest").default_value("newest").value_parser(["newest", "oldest", "slowest", "fastest"]).ignore_case(true),
         flag("after", "ID", "Print the next page: the traces that follow this one in the chosen order"),
-        flag("limit", "NUMBER", "Most traces to print").default_value("20").value_parser(value_parser!(u64).range(1..=RESULTS_MAX as u64)),
+        flag("limit", "NUMBER", "Maximum number of traces to print").default_value("20").value_parser(value_parser!(u64).range(1..=RESULTS_MAX as u64)),
         json.clone(),
     ]);
     Command::new("trace").about("Print a trace as a waterfall, or search for traces").arg_required_else_help(true)

@@ -27,7 +27,7 @@ use crate::{
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 #[rustfmt::skip]
-pub(crate) const SIZE_MIB: TypedKey<i64> = Key::new("size-mib", "NUMBER", "Largest size of the collector's file with its WAL, in MiB. The oldest traces are deleted first").default("256")
+pub(crate) const SIZE_MIB: TypedKey<i64> = Key::new("size-mib", "NUMBER", "Maximum size of the collector's file with its WAL, in MiB. The oldest traces are deleted first").default("256")
     .parse(|text| parse::mebibytes(text, 32..=1 << 20)).typed();
 #[rustfmt::skip]
 pub(crate) const RETENTION: TypedKey<Duration> = Key::duration("retention", "72h", "How long traces are kept, if the file has room").typed();

@@ -29,7 +29,7 @@ pub(super) async fn repair<'a>(
         "confirm" => (
             State::Confirmed,
             t(
-                "It takes the stock and money that it lacks, and is then confirmed.",
+                "The order takes any outstanding stock and payment, and is then confirmed.",
                 "将补扣缺少的库存和款项，然后确认订单。",
             ),
         ),
@@ -39,7 +39,7 @@ pub(super) async fn repair<'a>(
         ),
         _ => (
             State::Unspecified,
-            t("Its current step is repeated now.", "将立即重做当前步骤。"),
+            t("Its current step is retried now.", "将立即重试当前步骤。"),
         ),
     };
     Ok(Plan {

@@ -74,12 +74,12 @@ async fn content(
     };
     Ok(html! {
         @if splits.len() > 1 {
-            (notice(t("These splits apply to different calls. To take a canary back, do so in each of them.", "每条分流规则作用于不同的调用。撤回灰度时，请逐条撤回。")))
+            (notice(t("These splits apply to different calls. To roll back a canary, change every split.", "每条分流规则作用于不同的调用。撤回灰度时，请逐条撤回。")))
         }
         @if !splits.iter().any(|it| it.is_shared() && !it.entries.is_empty()) { (card.versions()) }
         @for split in &splits { (card.split(split)) }
         p.muted { (t(
-            "The figures are from the last minute, and are estimates if they come from sampled spans. Latencies are those of the slowest instance.",
+            "The metrics are from the last minute, and are estimates if they come from sampled spans. Latencies are those of the slowest instance.",
             "指标取自最近一分钟；来自采样 Span 的指标为估计值。延迟取最慢实例的值。",
         )) }
         @if user.may_change {

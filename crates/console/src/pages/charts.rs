@@ -230,7 +230,7 @@ impl View<'_> {
             .iter()
             .all(|it| it.own.count + it.of_callers.count == 0);
         html! {
-            div { @if is_empty { (notice(t("The collector has no such requests in this time range. It keeps figures for a day.", "采集器在此时间范围内没有这类请求。数据保留一天。"))) } }
+            div { @if is_empty { (notice(t("The collector has no such requests in this time range. It keeps metrics for a day.", "采集器在此时间范围内没有这类请求。指标保留一天。"))) } }
             div {
                 @if self.chart.selected_routes.iter().any(|it| *it != self.selection.route) {
                     p.muted { (t("The pattern covers: ", "该模式包含：")) (shorten(&Vec::from_iter(self.chart.selected_routes.iter().cloned()).join(", "), 400)) }

@@ -105,7 +105,7 @@ fn configured(routes: &[Rule<'_>], figures: &Figures) -> Markup {
     html! {
         (table(&figure_titles(&[t("Route", "路由"), t("Target", "目标"), t("Charts", "图表")], &[]), &rows))
         @if routes.iter().any(shares_path) {
-            p.muted { (t("Routes with the same path and method share their figures.", "路径和方法相同的路由共用指标。")) }
+            p.muted { (t("Routes with the same path and method share their metrics.", "路径和方法相同的路由共用指标。")) }
         }
     }
 }
@@ -243,7 +243,7 @@ fn policies(settings: &Value, processes: &[ProcessReport]) -> Markup {
     html! {
         (table(&titles, &rows))
         @if !rows.0.is_empty() {
-            p.muted { (t("The sums of all running gateways, since their start.", "所有运行中网关自启动以来的合计。")) }
+            p.muted { (t("Totals of all running gateways since they started.", "所有运行中网关自启动以来的合计。")) }
         }
         @if sheds.is_some_and(|it| catena_text::boolean(&it).unwrap_or(false)) {
             p { (badge(Tone::Plain, t("load shedding is on", "已开启过载保护"))) }

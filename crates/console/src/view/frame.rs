@@ -33,7 +33,7 @@ impl Frame<'_> {
                     a.skip href="#main" { (t("Skip to the content", "跳到正文")) }
                     (self.header())
                     p #offline .problem role="status" hidden {
-                        (t("The console does not answer. This is its last state.", "控制台无响应，以下是最后的状态。"))
+                        (t("The console does not answer. This page shows the last known state.", "控制台无响应，以下是最后的状态。"))
                     }
                     main #main tabindex="-1" data-live[page.is_live] {
                         div #quorum role="status" {

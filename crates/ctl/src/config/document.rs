@@ -26,8 +26,8 @@ pub(super) const FORMATS: [&str; 5] = ["toml", "yaml", "json", "properties", "te
 pub(crate) enum Command {
     /// List the documents of an application
     Ls {
-        /// The application; `_shared` for documents of all applications, a name such as
-        /// `order@prod` for documents that only programs with the profile (environment) `prod` use
+        /// The application; `_shared` for documents of all applications, or a name such
+        /// as `order@prod` for documents of the profile (environment) `prod`
         app: String,
     },
     /// Print a document, or an old version of it
@@ -118,7 +118,7 @@ pub(crate) enum Command {
         /// The application
         app: String,
     },
-    /// Publish the documents in an archive of Nacos' console
+    /// Publish the documents from an archive that Nacos' console exported
     Import(archive::Import),
     /// Write the documents of the namespace to an archive that Nacos' console can import
     Export(archive::Export),
@@ -136,8 +136,8 @@ pub(crate) enum Command {
 /// Arguments that identify a document.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct DocumentArgs {
-    /// The application; `_shared` for documents of all applications, a name such as `order@prod`
-    /// for documents that only programs with the profile (environment) `prod` use
+    /// The application; `_shared` for documents of all applications, or a name such as
+    /// `order@prod` for documents of the profile (environment) `prod`
     app: String,
     /// Name of the document, such as app.toml
     doc: String,
@@ -146,7 +146,7 @@ pub(crate) struct DocumentArgs {
 /// Argument for the author of a change.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct AuthorArg {
-    /// Who makes the change; the history shows this name as a claim [default: the environment variable USER]
+    /// Author of the change; the history shows this name as unverified [default: the environment variable USER]
     #[arg(long, value_name = "NAME")]
     author: Option<String>,
 }

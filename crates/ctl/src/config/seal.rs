@@ -42,7 +42,7 @@ pub(crate) enum Command {
         /// File with the secret; - reads standard input. Line ends after the secret are removed
         #[arg(default_value = "-")]
         file: PathBuf,
-        /// File with the encryption keys; CATENA_CONFIG_KEY can hold a key itself
+        /// File with the encryption keys; alternatively, put a key in the environment variable CATENA_CONFIG_KEY
         #[arg(long, value_name = "FILE", env = "CATENA_CONFIG_KEYS")]
         config_keys: Option<String>,
     },

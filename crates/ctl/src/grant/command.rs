@@ -26,8 +26,8 @@ pub(crate) struct Command {
     /// common name
     #[arg(long)]
     no_password: bool,
-    /// Layouts of other frameworks in which the service may register too, separated by commas; by
-    /// default those that the service uses by default
+    /// Layouts of other frameworks in which the service may register too, separated by commas; without
+    /// it, the service's default layouts
     #[arg(long, value_name = "LAYOUTS")]
     layouts: Option<String>,
     /// Services of go-zero or grpc naming that the service may discover, separated by commas; it
@@ -37,7 +37,7 @@ pub(crate) struct Command {
     /// Let the service read the documents of the application `auth`, for `--auth store`
     #[arg(long)]
     auth_documents: bool,
-    /// Let the service do what a gateway does; the service `gateway` always may
+    /// Grant the permissions of a gateway; the service `gateway` always gets them
     #[arg(long)]
     gateway: bool,
     /// Let a gateway register instances of any service, for clients of Nacos

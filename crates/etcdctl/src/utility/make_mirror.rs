@@ -68,7 +68,7 @@ pub(crate) struct MakeMirrorCommand {
     #[arg(long, default_value = "")]
     dest_key: String,
 
-    /// TLS certificates of the authorities to trust for the destination
+    /// CA certificates to trust for the destination
     #[arg(long, default_value = "")]
     dest_cacert: String,
 

@@ -51,7 +51,7 @@ pub struct MigrateOptions {
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = catena_text::duration)]
     pub(super) copy_timeout: Duration,
 
-    /// The quota of the new member, which the copy must fit; by default that of the old member
+    /// The quota of the new member, which the copy must fit; by default the old member's quota
     #[arg(long, value_name = "BYTES", value_parser = catena_text::bytes)]
     pub(super) quota_backend_bytes: Option<u64>,
 

@@ -56,11 +56,11 @@ impl Metrics {
             )?,
             outbox_max: of_service(
                 "catena_outbox_messages_max",
-                "Messages in an outbox at which a service refuses new work.",
+                "Number of outbox messages at which a service refuses new work.",
             )?,
             unavailable_buckets: of_service(
                 "catena_buckets_unavailable",
-                "Buckets of users whose shard is blocked or missing.",
+                "Hash buckets whose shard is blocked or missing.",
             )?,
             size: registry.gauges(
                 "catena_queue_size_bytes",

@@ -23,7 +23,7 @@ pub enum Action {
     Lag,
     /// List up to 256 dead letters of each group: messages that have failed in all attempts
     Dead(Selection),
-    /// Give the dead letters to their groups again
+    /// Redeliver the dead letters to their consumer groups
     Replay {
         #[command(flatten)]
         selection: Selection,

@@ -51,7 +51,7 @@ const WEBHOOKS: TypedKey<String> = Key::new("webhooks", "URLS", "URLs that get t
 const WEBHOOK_SECRET: TypedKey<String> = Key::new("webhook-secret", "SECRETS", "Key that signs webhooks: whsec_ and at least 24 bytes in base64. Give one for all URLs, or one for each, separated by commas. To rotate a key, give the new and the old one, separated by a space")
     .parse(webhooks::check_secrets).redact(parse::hidden).typed();
 #[rustfmt::skip]
-const RETENTION: TypedKey<Duration> = Key::duration("retention", "720h", "How long notifications are kept, and webhooks are repeated").typed();
+const RETENTION: TypedKey<Duration> = Key::duration("retention", "720h", "How long notifications are kept and webhooks are retried").typed();
 
 /// The notification service.
 pub struct NotificationModule;

@@ -41,11 +41,11 @@ const SHARDS: TypedKey<String> = shards_key().typed();
 const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis through which the instances share prices and stock")
     .parse(redis_url).redact(parse::without_password).typed();
 #[rustfmt::skip]
-const STEP_TIMEOUT: TypedKey<Duration> = Key::duration("step-timeout", "30s", "Time after which a step without a reply is repeated; also the interval of the reconciliation").typed();
+const STEP_TIMEOUT: TypedKey<Duration> = Key::duration("step-timeout", "30s", "Timeout after which an unanswered step is retried; also the time between reconciliations").typed();
 #[rustfmt::skip]
 const PAYMENT_TIMEOUT: TypedKey<Duration> = Key::duration("payment-timeout", "15m", "Time after which an order that is not paid is cancelled").typed();
 #[rustfmt::skip]
-const MANUAL_AFTER: TypedKey<Duration> = Key::duration("manual-after", "24h", "Time in one state after which an order needs a person").typed();
+const MANUAL_AFTER: TypedKey<Duration> = Key::duration("manual-after", "24h", "Time in one state after which an order needs manual repair").typed();
 
 fn redis_url(url: &str) -> Result<String, String> {
     if !url.is_empty() {

@@ -21,7 +21,7 @@ const DATABASE: TypedKey<String> = Key::new("database", "URL", "Database for the
 const AGE_MIN: TypedKey<u8> = Key::new("age-min", "YEARS", "Minimum age of a user")
     .default("0").parse(|text| parse::number(text, "a number of years", 0..=255)).typed();
 #[rustfmt::skip]
-const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "30s", "Time limit for a call, even if the caller allows more").live().typed();
+const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "30s", "Timeout for a call, even if the caller's deadline is later").live().typed();
 
 /// The user service.
 pub struct UserModule;

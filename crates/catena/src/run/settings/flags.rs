@@ -28,7 +28,7 @@ pub(super) const REGISTRY: Key = Key::new("registry", "STORE", "Store to registe
 pub(super) const ENABLE_STORE_AUTH: Key = Key::boolean("enable-store-auth", "Enable authentication of the store at each start, with a certificate for the name root as its administrator; for an embedded member with --client-cert-auth, whose own certificate is also valid for clients");
 
 #[rustfmt::skip]
-pub(super) const STATE_DIR: Key = Key::new("state-dir", "DIR", "Directory for all data of this process. Relative paths of SQLite files, of backups and of --cache-file begin there, and an embedded member keeps its data in the folder `data`");
+pub(super) const STATE_DIR: Key = Key::new("state-dir", "DIR", "Directory for all data of this process. Relative paths of SQLite files, of backups and of --cache-file are resolved against it, and an embedded member keeps its data in the folder `data`");
 
 /// Arguments of `catena run`.
 #[derive(clap::Args, Clone, Debug, Default)]
