@@ -1,11 +1,9 @@
 //! Converts between messages and Kafka's records.
 
-use std::{
-    collections::BTreeMap,
-    panic::{AssertUnwindSafe, catch_unwind},
-};
+use std::collections::BTreeMap;
 
 use catena_data::{Message, murmur2};
+use catena_telemetry::panic;
 use rdkafka::{
     Message as _,
     message::{BorrowedMessage, Header, Headers, OwnedHeaders},
@@ -59,7 +57,7 @@ fn headers(record: &BorrowedMessage<'_>) -> BTreeMap<String, String> {
         return BTreeMap::new();
     };
     // rdkafka panics if a name is not UTF-8, which Kafka's protocol forbids.
-    let get = |index| catch_unwind(AssertUnwindSafe(|| headers.try_get(index))).ok()?;
+    let get = |index| panic::catch(|| headers.try_get(index)).ok()?;
     let text = |Header { key, value }: Header<'_, &[u8]>| {
         let value = String::from_utf8_lossy(value.unwrap_or_default());
         (key.to_owned(), value.into_owned())
