@@ -411,7 +411,7 @@ impl App {
         let value = config.watch("")?;
         // The program accepts this configuration, so it may be cached for the next start.
         config.confirm();
-        self.inner.gate.follow(config);
+        self.inner.gate.follow(config, self.closing());
         Ok(value)
     }
 

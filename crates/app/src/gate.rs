@@ -6,6 +6,7 @@ use arc_swap::ArcSwapOption;
 use catena_config::{Config, Outcome};
 use catena_middleware::{Error, Health, Reason};
 use catena_util::task::spawn;
+use tokio_util::sync::CancellationToken;
 
 use crate::routes::is_operational;
 
@@ -52,18 +53,19 @@ impl Gate {
         Some(error.with_retry_after(Duration::from_secs(1)))
     }
 
-    /// Keeps the gate closed while a configuration is unusable.
-    pub(crate) fn follow(&self, config: &Config) {
+    /// Keeps the gate closed while a configuration is unusable. After `closing`, the gate keeps its
+    /// state.
+    pub(crate) fn follow(&self, config: &Config, closing: CancellationToken) {
         let mut status = config.status();
         self.set(problem(config, false));
         let (gate, config) = (self.clone(), config.clone());
         // The task ends when the configuration has no problem: it cannot get one again.
-        spawn(async move {
+        spawn(closing.run_until_cancelled_owned(async move {
             while config.problem().is_some() && status.changed().await.is_ok() {
                 gate.set(problem(&config, false));
             }
             gate.set(problem(&config, false));
-        });
+        }));
     }
 }
 
