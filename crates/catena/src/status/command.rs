@@ -16,6 +16,7 @@ use catena_text::{printable, trim};
 use catena_util::{now_ms, task::spawn};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{RemoteProbe, probe::read_quorum};
 use crate::remote_store::{RemoteStore, TlsFiles};
@@ -95,7 +96,7 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
         .services_ca(authority);
     let deadline = Instant::now() + TIME_LIMIT;
     let mut probe = RemoteProbe::new(store.clone(), client.clone());
-    let state = spawn(async move { probe.read(TIME_LIMIT).await });
+    let state = AbortOnDropHandle::new(spawn(async move { probe.read(TIME_LIMIT).await }));
     let member = first_with_quorum(&store).await.unwrap_or(client);
     let app = App::with_store(Arc::new(member), settings)?;
     let of_store = async {
