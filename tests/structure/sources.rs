@@ -100,6 +100,8 @@ const SYSTEM_INTERFACES: &[&str] = &[
     "tokio::spawn",
     "task::spawn",
     "thread::spawn",
+    "thread::scope",
+    "thread::Builder",
     "thread::sleep",
     "rand::",
     "TcpStream",
@@ -110,7 +112,11 @@ const SYSTEM_INTERFACES: &[&str] = &[
 const EXCEPTIONS: &[(&str, &str)] = &[
     (
         "crates/store/src/backend/",
-        "engines open their own files on a real disk",
+        "engines open and sync their own files on a real disk",
+    ),
+    (
+        "crates/store/src/state_machine/restore_index.rs",
+        "scoped threads read a large store; the index does not depend on their timing",
     ),
     (
         "crates/raft/src/transport/",
@@ -135,7 +141,9 @@ fn replicated_crates_use_the_system_only_through_runtime() {
 #[test]
 fn exceptions_are_necessary() {
     for (path, reason) in EXCEPTIONS {
-        let needed = !occurrences(path.trim_end_matches('/'), SYSTEM_INTERFACES).is_empty();
+        let (folder, _file) = path.rsplit_once('/').unwrap();
+        let found = occurrences(folder, SYSTEM_INTERFACES);
+        let needed = found.iter().any(|place| place.starts_with(path));
         assert!(
             needed,
             "{path} does not need an exception any more ({reason})"
@@ -196,6 +204,129 @@ fn tasks_are_spawned_and_joined_with_shared_code() {
         place.contains("/src/") && !exempt.into_iter().any(is_in)
     });
     assert!(found.is_empty(), "use catena_util::task: {found:#?}");
+}
+
+/// The files below `crates/` that discard the handle of a task, by the event that ends the task.
+const DETACHED_TASKS: &[&str] = &[
+    // Its connection, stream or channel closes.
+    "app/src/audit.rs",
+    "app/src/authentication.rs",
+    "batched-io/src/socket.rs",
+    "client/src/remote/watch.rs",
+    "gateway/src/routing/forward/websocket.rs",
+    "http-client/src/http1/pool.rs",
+    "http-client/src/http2/connection.rs",
+    "raft/src/transport/peer_connection.rs",
+    "raft/src/transport/server.rs",
+    // One operation, which must outlive its caller, completes or times out.
+    "auth/src/shared_tokens.rs",
+    "client/src/queue.rs",
+    "data/src/cache.rs",
+    "data/src/sql/transaction.rs",
+    "gateway/src/routing/forward/mirror.rs",
+    "http-client/src/http1/connection.rs",
+    "http-client/src/http2/pool.rs",
+    "middleware/src/serve/linger.rs",
+    "redis/src/client.rs",
+    // The process shuts down.
+    "app/src/gate.rs",
+    "middleware/src/serve/threads.rs",
+    "nacos/src/server.rs",
+];
+
+/// Whether `lines` begin with a statement that spawns a task and discards its handle. A handle that
+/// is bound to a variable and dropped later is not detected.
+fn detaches_task(lines: &[(usize, String)]) -> bool {
+    let indent = |line: &str| line.len() - line.trim_start().len();
+    let first = lines[0].1.as_str();
+    let call = first.trim_start().trim_start_matches("drop(");
+    let Some((function, _)) = call.split_once('(') else {
+        return false;
+    };
+    let spawns = [
+        "spawn",
+        "tokio::spawn",
+        "runtime.spawn",
+        "catena_util::task::spawn",
+    ];
+    if !spawns.contains(&function) {
+        return false;
+    }
+    let mut lines = lines.iter().map(|(_, line)| line.as_str());
+    let last = lines.find(|&line| indent(line) == indent(first) && !line.ends_with(['(', '{']));
+    last.is_some_and(|line| line.ends_with(';'))
+}
+
+#[test]
+fn detached_tasks_are_listed() {
+    let mut found = Vec::new();
+    for Source { path, lines } in production("crates") {
+        let is_listed = DETACHED_TASKS.iter().any(|file| path.ends_with(*file));
+        if is_listed || !path.contains("/src/") {
+            continue;
+        }
+        for (index, (number, _)) in lines.iter().enumerate() {
+            if detaches_task(&lines[index..]) {
+                found.push(format!("{path}:{number}"));
+            }
+        }
+    }
+    assert!(
+        found.is_empty(),
+        "keep the handle, or extend DETACHED_TASKS: {found:#?}"
+    );
+}
+
+#[test]
+fn only_listed_modules_know_that_a_store_is_embedded() {
+    let exempt = [
+        // They configure or start the member.
+        "crates/catena/",
+        "crates/deploy/",
+        "crates/server/",
+        // `Kv` has no snapshots, status or endpoints.
+        "crates/backup/src/save.rs",
+        "crates/console/src/sources/store.rs",
+        "crates/scaler/src/module.rs",
+        // The claim of a database names the member in its process.
+        "crates/app/src/messaging/open.rs",
+        "crates/app/src/settings/settings.rs",
+        "crates/data/src/identity/",
+        "crates/data/src/shards/",
+    ];
+    let mut found = occurrences("crates", &["_embedded", "::Embedded", "\"embedded\""]);
+    found.retain(|place| !exempt.iter().any(|path| place.starts_with(*path)));
+    assert!(found.is_empty(), "use the trait Kv: {found:#?}");
+}
+
+/// The panic hook aborts the process before a plain `catch_unwind` returns.
+#[test]
+fn panics_are_caught_in_one_module() {
+    let mut found = occurrences("crates", &["catch_unwind"]);
+    found.retain(|place| !place.starts_with("crates/telemetry/src/panic.rs:"));
+    assert!(
+        found.is_empty(),
+        "use catena_telemetry::panic::catch: {found:#?}"
+    );
+}
+
+/// Clippy refuses tokio's unbounded channel. These are the channels of std and futures.
+#[test]
+fn channels_are_bounded() {
+    let found = occurrences("crates", &["mpsc::channel()", "mpsc::unbounded"]);
+    assert!(found.is_empty(), "use a bounded channel: {found:#?}");
+}
+
+#[test]
+fn source_paths_in_the_architecture_exist() {
+    let page = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    let crates = root().join("crates");
+    let missing: Vec<&str> = page
+        .split('`')
+        .filter(|text| text.contains("/src/") && !text.contains("NAME"))
+        .filter(|path| !crates.join(path).exists())
+        .collect();
+    assert!(missing.is_empty(), "update ARCHITECTURE.md: {missing:#?}");
 }
 
 #[test]
