@@ -22,8 +22,8 @@
 //! to the same state. So a reader needs no lock, sees the store at one point in time, and is not
 //! disturbed by a compaction.
 //!
-//! The crate reads no clock, uses no randomness, spawns no tasks and opens no sockets. Two stores
-//! that applied the same entries are equal.
+//! Applying an entry reads no clock, uses no randomness, spawns no tasks and opens no sockets. Two
+//! stores that applied the same entries are equal.
 //!
 //! # Modules
 //!
