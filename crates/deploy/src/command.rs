@@ -246,7 +246,7 @@ fn init(system: &System, Options { dir, days }: &Options) -> Result<String> {
     }
     Ok(format!(
         "created {}; the certificates of its machines renew themselves\n\n{}\n\n{}\n\n\
-         Do not copy {}: it has the authority's key. To use the cluster as its administrator:\n  \
+         Do not copy {}: it has the CA's key. To use the cluster as its administrator:\n  \
          . {}\n  catena status",
         dir.display(),
         instructions::risks(description),

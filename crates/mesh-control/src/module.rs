@@ -90,7 +90,7 @@ impl Module for MeshModule {
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         if context.keyring().ids().next().is_none() {
             return Err(StartError::Setting(
-                "the control plane needs --config-keys FILE, to seal the key of its authority: \
+                "the control plane needs --config-keys FILE, to seal the key of its CA: \
                  create the file with `catena ctl config key FILE`"
                     .to_owned(),
             ));
