@@ -40,8 +40,9 @@ const OF_PROCESSES: [&str; 7] = [
     "/registry/v1/", "/registry-client/v1/", "/microservices/", "/services/", "/databases/v1/", "/config-listener/v1/", "/observe/v1/",
 ];
 
-/// The collector's keys that name the old machines, below its namespace.
-const OF_MACHINES: [&str; 4] = ["services/", "backups/", "collectors/", "alerts/incidents"];
+/// The collector's keys that name the old machines, below its namespace. Its list of expected services stays, so that a service
+/// that nobody starts again raises an alert.
+const OF_MACHINES: [&str; 3] = ["backups/", "collectors/", "alerts/incidents"];
 
 /// Arguments of `catena backup restore`, apart from those of `catena run`.
 #[derive(clap::Args, Debug)]
@@ -289,4 +290,16 @@ fn move_aside(database: &Path, aside: &Path) -> io::Result<bool> {
         }
     }
     Ok(has_moved)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn services_are_still_expected_without_their_old_instances() {
+        assert!(is_discarded(b"/registry/v1/default/shop/a", true));
+        assert!(is_discarded(b"/observe/v1/default/collectors/a", false));
+        assert!(!is_discarded(b"/observe/v1/default/services/shop", false));
+    }
 }
