@@ -89,6 +89,8 @@ pub(super) async fn ports(settings: &RunSettings, may_run: bool) -> Vec<Finding>
             address.ends_with(&format!(":{port}"))
         };
         let finding = match listen_alone(&address) {
+            // The system chooses the port.
+            Ok(_) if address.ends_with(":0") => continue,
             Ok(listener) => {
                 listeners.push((listener, flag));
                 Finding::ok("port", format!("{address} is free"))
@@ -227,22 +229,26 @@ fn file_limit_finding(limit: Option<u64>) -> Finding {
 }
 
 /// The directories whose disks matter: the data directory of an embedded member, or else those of
-/// the services. They need not exist yet.
+/// the services. If one does not exist yet, its nearest parent stands for it.
 pub(super) fn data_directories(settings: &RunSettings) -> BTreeSet<PathBuf> {
     if let StoreSettings::Embedded(member) = &settings.store {
-        return [member.server.data_dir.clone()].into();
+        return [nearest_existing(&member.server.data_dir).to_owned()].into();
     }
     let services = settings.services.iter();
     let dirs = services
         .filter_map(|module| module.data_directory(&ModuleSettings::of(*module, &settings.values)));
-    dirs.collect()
+    dirs.map(|dir| nearest_existing(&dir).to_owned()).collect()
+}
+
+fn nearest_existing(dir: &Path) -> &Path {
+    let existing = dir.ancestors().find(|dir| dir.is_dir());
+    // The parent of a bare file name is empty, which stands for the current directory.
+    existing.unwrap_or(Path::new("."))
 }
 
 /// Measures how long a synced write takes. `has_member` says whether a store member writes there.
 pub(super) fn disk(dir: &Path, has_member: bool) -> Finding {
-    let existing = dir.ancestors().find(|dir| dir.is_dir());
-    // The parent of a bare file name is empty, which stands for the current directory.
-    let existing = existing.unwrap_or(Path::new("."));
+    let existing = nearest_existing(dir);
     match measure(existing) {
         Ok(times) => sync_latency_finding(existing, times, has_member),
         Err(error) => Finding::failure(
