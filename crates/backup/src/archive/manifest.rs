@@ -84,7 +84,7 @@ impl fmt::Display for Manifest {
         }
         write!(
             f,
-            "  traces and their figures\n  settings, certificates and key files, such as the folder admin/"
+            "  traces and their metrics\n  settings, certificates and key files, such as the folder admin/"
         )
     }
 }

@@ -1,4 +1,4 @@
-//! The keys that a service reads and writes. `docs/operations/service-rights.md` has the same list.
+//! The keys that a service reads and writes. `docs/reference/service-keys.md` has the same list.
 
 use std::{collections::BTreeMap, fmt};
 
