@@ -1,4 +1,4 @@
-# Alerts for Catena's services, by the label `job`: see docs/operations/alerts.md.
+# Alerts for Catena's services, by the label `job`: see docs/operations/monitoring.md.
 # The objectives are 99.9 % without a server error, and 99 % within 256 ms, a bound of the histogram.
 groups:
   - name: catena-objectives

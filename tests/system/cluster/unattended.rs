@@ -169,15 +169,15 @@ async fn parts_are_recovered(site: &Site) -> Result<()> {
         "y\nchurn\ny\n",
     )
     .await?;
-    site.succeeds("catena ctl config rm gateway shop.yaml")
+    site.succeeds("catena ctl config rm gateway routes.yaml")
         .await?;
     site.prints(
-        &format!("{recover} --document gateway/shop.yaml --apply"),
+        &format!("{recover} --document gateway/routes.yaml --apply"),
         "+gateway:",
     )
     .await?;
     site.prints(
-        "catena ctl config history gateway shop.yaml",
+        "catena ctl config history gateway routes.yaml",
         "from the backup of",
     )
     .await

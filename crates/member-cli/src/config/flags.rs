@@ -185,7 +185,7 @@ pub(crate) static TOPICS: &[Topic] = &[
         flag("cipher-suites", Text, "", Full, "Cipher suites, named as in Go."),
         flag("tls-min-version", Text, "TLS1.2", Full, "Minimum TLS version."),
         flag("tls-max-version", Text, "", Full, "Maximum TLS version."),
-        flag("cors", Text, "*", Full, "Origins of the web pages that may use the JSON gateway, separated by commas. No page may unless this flag is given."),
+        flag("cors", Text, "*", Full, "Origins of the web pages that may use etcd's JSON API, separated by commas. No page may unless this flag is given."),
         flag("host-whitelist", Text, "*", Full, "Host names allowed in the Host header of HTTP requests without TLS, separated by commas."),
         flag("auth-token", Text, "simple", Full, "Type of authentication token: simple, or jwt with its options."),
         flag("auth-token-ttl", Uint, "300", Full, "Lifetime of a simple token, in seconds."),
