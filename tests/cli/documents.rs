@@ -295,6 +295,9 @@ fn the_name_in_the_registry_means_the_same_application_except_for_stored_documen
     system.succeed("ctl config rm catena-mesh old.yaml");
     system.succeed("ctl config rm catena-mesh new.yaml");
     assert!(system.admits_admin());
+
+    let warning = system.publish("DEFAULT_GROUP a.yaml", "a: 1");
+    assert!(warning.contains("application default_group"), "{warning}");
 }
 
 #[test]

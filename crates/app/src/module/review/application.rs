@@ -46,6 +46,10 @@ pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
              publish it in the application {main}, and delete it here"
         )];
     }
+    if application == "DEFAULT_GROUP" {
+        let advice = "clients of Nacos do not get this document: publish it in the application default_group, and delete it here";
+        return vec![advice.to_owned()];
+    }
     let mut warnings = Vec::new();
     let has_any = |table: &Value, keys: &[&str]| keys.iter().any(|key| !table[key].is_null());
     let is_read = |table: &str| application == table || application == SHARED;
