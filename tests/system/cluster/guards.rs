@@ -155,7 +155,11 @@ pub(super) async fn program_is_called_only_through_gateways(site: &Site) -> Resu
         site.path("10.0.0.2/opt/shop.py"),
         blocks("Your own programs")?[1],
     )?;
+    site.succeeds("catena ctl grant shop --no-password --discover stock")
+        .await?;
     site.follow("Your own programs").await?;
+    site.prints("catena etcdctl role get shop~default", "stock/")
+        .await?;
     site.prints(
         &format!("{CURL} {WITH_TOKEN} https://10.0.0.1:8080/shop"),
         "open",

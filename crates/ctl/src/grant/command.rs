@@ -43,6 +43,9 @@ pub(crate) struct Command {
     /// Let a gateway register instances of any service, for clients of Nacos
     #[arg(long)]
     nacos: bool,
+    /// Whether the role keeps the rights that it has beyond these.
+    #[arg(skip)]
+    only_adds: bool,
 }
 
 impl Command {
@@ -85,11 +88,12 @@ impl Command {
     }
 }
 
-/// Like `catena ctl grant SERVICE --no-password`.
+/// Like `catena ctl grant SERVICE --no-password`, but the service keeps the rights of an earlier grant.
 pub async fn grant_to_certificate(store: &Remote, namespace: &str, service: &str) -> Result<()> {
     let command = Command {
         service: service.to_owned(),
         no_password: true,
+        only_adds: true,
         ..Command::default()
     };
     run(store, namespace, command).await
@@ -100,7 +104,7 @@ pub(crate) async fn run(store: &Remote, namespace: &str, command: Command) -> Re
     let mut service = command.service(namespace)?;
     let unused = catena_app::module::Offer::unused(store, namespace, modules::all()).await;
     service.reuses_built_in_name = unused.contains(&command.service.as_str());
-    let rights = service.rights();
+    let mut rights = service.rights();
     let built_in = modules::all()
         .iter()
         .find(|it| it.name() == command.service && !service.reuses_built_in_name);
@@ -124,6 +128,9 @@ pub(crate) async fn run(store: &Remote, namespace: &str, command: Command) -> Re
         let password = (!command.no_password).then(|| read_secret("password", PASSWORD_BYTES_MAX));
         users.add_user(user, password.transpose()?).await?;
         crate::print(&format!("user {user}: created"));
+    }
+    if command.only_adds {
+        rights.extend(users.rights_of(&role).await?.unwrap_or_default());
     }
     set_rights(&users, &role, &rights).await?;
     if !roles.unwrap_or_default().contains(&role) {
