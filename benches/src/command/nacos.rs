@@ -64,7 +64,8 @@ impl Nacos {
              and r-nacos does not sync its log of documents.\n\n\
              There are as many services as gRPC connections. Each connection registers instances in {SERVICES_PER_CONNECTION} services, queries services after a warm-up,\n\
              and subscribes to one further service, whose changes are timed. A document has 100 bytes. The CPU time of a step includes the\n\
-             second after it. Nacos runs once; the other results are medians of {rounds} alternating rounds, with the range of their ratios.\n"
+             second after it. Nacos runs once; the other results are medians of {rounds} alternating rounds, with the range of their ratios.\n\
+             Nacos is left out of the first table, because its embedded database times out on the concurrent publications.\n"
         );
         let large = |scale| Size {
             connections,
@@ -85,7 +86,11 @@ impl Nacos {
                     measure(Server::RNacos).await?,
                 ));
             }
-            out += &table(size, &measure(Server::Nacos).await?, &pairs)?;
+            let nacos = match size.documents {
+                0 => measure(Server::Nacos).await?,
+                _ => Figures::new(),
+            };
+            out += &table(size, &nacos, &pairs)?;
         }
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("nacos.md"), &out)?;
@@ -102,7 +107,7 @@ fn table(size: Size, nacos: &Figures, rounds: &[(Figures, Figures)]) -> Result<S
         size.instances(),
         size.documents
     );
-    for (row, (title, nacos)) in nacos.iter().enumerate() {
+    for (row, (title, _)) in rounds[0].0.iter().enumerate() {
         let spread = |value: fn(f64, f64) -> f64| {
             let values = rounds
                 .iter()
@@ -112,9 +117,12 @@ fn table(size: Size, nacos: &Figures, rounds: &[(Figures, Figures)]) -> Result<S
         let catena = spread(|catena, _| catena)?.median;
         let r_nacos = spread(|_, r_nacos| r_nacos)?.median;
         let ratio = shown(spread(|catena, r_nacos| catena / r_nacos)?);
+        let nacos = nacos
+            .get(row)
+            .map(|(_, nacos)| (format!("{nacos:.0}"), format!("{:.2}", catena / nacos)));
+        let (nacos, nacos_ratio) = nacos.unwrap_or_default();
         table += &format!(
-            "| {title} | {catena:.0} | {nacos:.0} | {r_nacos:.0} | {:.2} | {ratio} |\n",
-            catena / nacos
+            "| {title} | {catena:.0} | {nacos} | {r_nacos:.0} | {nacos_ratio} | {ratio} |\n"
         );
     }
     Ok(table)

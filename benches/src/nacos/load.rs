@@ -252,9 +252,14 @@ fn document(number: u16) -> Value {
     json!({"tenant": "", "group": "DEFAULT_GROUP", "dataId": format!("document-{number}"), "additionMap": {}})
 }
 
-/// The port of the instance in a push; 0 if there is none.
+/// The highest port in a push; 0 if there is none. In r-nacos, a batch does not replace the earlier instances.
 fn watched_port(push: &Value) -> u64 {
-    push["serviceInfo"]["hosts"][0]["port"]
-        .as_u64()
+    let hosts = push["serviceInfo"]["hosts"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    hosts
+        .filter_map(|host| host["port"].as_u64())
+        .max()
         .unwrap_or(0)
 }
