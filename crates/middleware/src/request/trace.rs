@@ -50,7 +50,10 @@ impl TraceId {
     pub(crate) fn header_value(self) -> HeaderValue {
         let mut digits = [0; 32];
         write_hex(&self.0.to_be_bytes(), &mut digits);
-        HeaderValue::from_bytes(&digits).expect("digits are valid in a header")
+        let mut value = HeaderValue::from_bytes(&digits).expect("digits are valid in a header");
+        // The value never repeats. This keeps it out of HPACK's table, where it would displace other values.
+        value.set_sensitive(true);
+        value
     }
 }
 
