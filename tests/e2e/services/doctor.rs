@@ -21,7 +21,7 @@ fn healthy_args(f: &Fixture<'_>, dir: &TempDir) -> [String; 6] {
     let database = dir.path().join("users.db");
     [
         "doctor".to_owned(),
-        "--user-listen=127.0.0.1:0".to_owned(),
+        format!("--user-listen=127.0.0.1:{}", free_port()),
         "--gateway-listen=127.0.0.1:0".to_owned(),
         "--chat-listen=127.0.0.1:0".to_owned(),
         format!("--user-database=sqlite:{}", database.display()),
@@ -53,6 +53,7 @@ async fn each_fault_is_reported_with_its_remedy(f: &Fixture<'_>) -> Result<()> {
         ensure!(output.contains(check), "{check}: {output}");
     }
     ensure!(!output.contains("FAIL"), "{output}");
+    ensure!(!output.contains(":0 is free"), "{output}");
 
     let taken = std::net::TcpListener::bind("127.0.0.1:0")?;
     let listen = format!("--user-listen={}", taken.local_addr()?);
