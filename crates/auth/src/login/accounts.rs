@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{passwords, sessions, store_error};
 use crate::{
+    LOGIN_FAILED,
     authenticator::now_ms,
     revocations::{self, RevocationId},
     subject_revocation::{ATTEMPTS_MAX, SubjectRevocation, contention},
@@ -85,11 +86,8 @@ pub(super) struct LoginAttempt<'a> {
 }
 
 impl LoginAttempt<'_> {
-    /// The account and its version, if the name and the password are right.
-    pub(super) async fn check(
-        self,
-        password: String,
-    ) -> Result<Option<(CheckedAccount, AccountVersion)>> {
+    /// The account and its version. Fails if the name or the password is wrong.
+    pub(super) async fn check(self, password: String) -> Result<(CheckedAccount, AccountVersion)> {
         let Self { name, stored } = self;
         let hash = stored.as_ref().map(|(stored, _)| stored.password.clone());
         let is_right = passwords::verify(password, hash).await?;
@@ -101,17 +99,13 @@ impl LoginAttempt<'_> {
             Actor::identify(name);
         }
         let stored = stored.filter(|_| is_right);
-        Ok(stored.map(|(stored, account_revision)| {
-            let account_hash = Some(sessions::hash(&stored.password));
-            (
-                stored.into_checked(name),
-                AccountVersion {
-                    account_revision,
-                    account_hash,
-                    login_ms: Some(now_ms()),
-                },
-            )
-        }))
+        let (stored, account_revision) = stored.ok_or_else(|| Error::of(&LOGIN_FAILED))?;
+        let version = AccountVersion {
+            account_revision,
+            account_hash: Some(sessions::hash(&stored.password)),
+            login_ms: Some(now_ms()),
+        };
+        Ok((stored.into_checked(name), version))
     }
 }
 

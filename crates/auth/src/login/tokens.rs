@@ -11,12 +11,12 @@ use tracing::warn;
 
 use super::{
     Logins,
-    accounts::{AccountVersion, CheckedAccount, LoginAttempt},
+    accounts::CheckedAccount,
     sessions::{RefreshOutcome, Session, public_id},
     store_error,
 };
 use crate::{
-    Authenticator, LOGIN_FAILED, TOKEN_INVALID, TOO_MANY_LOGINS,
+    Authenticator, TOKEN_INVALID, TOO_MANY_LOGINS,
     revocations::RevocationId,
     settings::{AuthSettings, LoginSettings},
 };
@@ -63,10 +63,9 @@ impl Authenticator {
         let login = login_settings(&settings)?;
         let logins = self.logins();
         let generation = self.default_generation(name);
+        logins.count_attempt(&attempt_key(name, address))?;
         let attempt = logins.accounts.begin_login(name).await?;
-        let (account, version) = logins
-            .attempt(&attempt_key(name, address), attempt, password)
-            .await?;
+        let (account, version) = attempt.check(password).await?;
         let sessions = &logins.sessions;
         let session = sessions.start(name, version, login.refresh_ttl);
         let session = session.await.map_err(store_error)?;
@@ -87,10 +86,12 @@ impl Authenticator {
         let ttl = login_settings(&settings)?.access_ttl;
         let (logins, key) = (self.logins(), attempt_key(name, address));
         let generation = self.default_generation(name);
+        // The account is read first, so that an outage of the store uses up no attempts.
         let attempt = logins.accounts.begin_login(name).await?;
         // An attempt counts until it has succeeded, so concurrent ones would exceed the limit.
         let _turn = logins.turn(&key).lock().await;
-        let (account, _version) = logins.attempt(&key, attempt, password).await?;
+        logins.count_attempt(&key)?;
+        let (account, _version) = attempt.check(password).await?;
         logins.attempts.charge(&key, -1.0);
         Ok((sign(&settings, &account, generation, ttl, None)?, ttl))
     }
@@ -183,18 +184,12 @@ impl Authenticator {
 }
 
 impl Logins {
-    /// Counts an attempt to log in, and checks its password.
-    async fn attempt(
-        &self,
-        key: &(String, Option<IpAddr>),
-        attempt: LoginAttempt<'_>,
-        password: String,
-    ) -> Result<(CheckedAccount, AccountVersion)> {
+    /// Counts an attempt to log in. Fails if it exceeds the limit.
+    fn count_attempt(&self, key: &(String, Option<IpAddr>)) -> Result<()> {
         if let Err(wait) = self.attempts.check(key) {
             return Err(Error::of(&TOO_MANY_LOGINS).with_retry_after(wait));
         }
-        let account = attempt.check(password).await?;
-        account.ok_or_else(|| Error::of(&LOGIN_FAILED))
+        Ok(())
     }
 }
 
