@@ -218,7 +218,7 @@ pub(crate) async fn authorize(
                 .await;
         }
     }
-    // On a public path, a wrong password counts as little as a wrong token.
+    // A failed login refuses the request only if its path needs a token.
     if rights.is_err() {
         found?;
     }

@@ -29,14 +29,14 @@ use tokio::sync::Mutex;
 const ATTEMPTS_PER_MINUTE: u32 = 5;
 
 /// The number of locks that all names and addresses share.
-const TURNS: usize = 32;
+const ATTEMPT_LOCKS: usize = 32;
 
 /// The accounts, the sessions, and the limit for login attempts.
 pub(crate) struct Logins {
     accounts: Accounts,
     sessions: Sessions,
     attempts: RateLimiter<(String, Option<IpAddr>)>,
-    turns: [Mutex<()>; TURNS],
+    attempt_locks: [Mutex<()>; ATTEMPT_LOCKS],
     hasher: RandomState,
 }
 
@@ -46,14 +46,14 @@ impl Logins {
             accounts: Accounts::new(kv.clone(), namespace),
             sessions: Sessions::new(kv, namespace),
             attempts: RateLimiter::per_minute(ATTEMPTS_PER_MINUTE),
-            turns: Default::default(),
+            attempt_locks: Default::default(),
             hasher: RandomState::new(),
         }
     }
 
-    /// The lock with which the attempts for one name from one address take turns.
-    fn turn(&self, key: &(String, Option<IpAddr>)) -> &Mutex<()> {
-        &self.turns[self.hasher.hash_one(key) as usize % TURNS]
+    /// The lock that serialises the attempts for one name from one address.
+    fn attempt_lock(&self, key: &(String, Option<IpAddr>)) -> &Mutex<()> {
+        &self.attempt_locks[self.hasher.hash_one(key) as usize % ATTEMPT_LOCKS]
     }
 
     /// The account with this name, as it is now.

@@ -89,7 +89,7 @@ impl Authenticator {
         // The account is read first, so that an outage of the store uses up no attempts.
         let attempt = logins.accounts.begin_login(name).await?;
         // An attempt counts until it has succeeded, so concurrent ones would exceed the limit.
-        let _turn = logins.turn(&key).lock().await;
+        let _guard = logins.attempt_lock(&key).lock().await;
         logins.count_attempt(&key)?;
         let (account, _version) = attempt.check(password).await?;
         logins.attempts.charge(&key, -1.0);
