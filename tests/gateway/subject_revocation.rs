@@ -1,14 +1,20 @@
 //! A change of an account, or a revocation by subject, ends all earlier tokens and no later ones.
 
-use std::{pin::pin, time::SystemTime};
+use std::{
+    fs,
+    path::Path,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use catena_app::auth::{Accounts, Authenticator, ProgramTokens, TOKEN_INVALID};
-use catena_client::request;
+use catena_app::auth::{AUTH_NOT_READY, Accounts, Authenticator, ProgramTokens, TOKEN_INVALID};
+use catena_client::{Remote, request};
 use futures_util::FutureExt;
 use ring::hmac;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::fixture::{
     deployment::STEP_TIMEOUT,
@@ -75,6 +81,65 @@ async fn earlier_tokens_end_in_all_processes() {
         }
         assert!(running.restore(&job, STEP_TIMEOUT).await.is_err(), "{name}");
         assert!(running.refresh(&session.refresh).await.is_err(), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_process_that_starts_without_the_store_accepts_no_revoked_token() {
+    let gateway = FullGateway::with_authentication().await;
+    let (settings, kv) = (gateway.set_access(json!([])), gateway.app().kv());
+    let (revoked, valid) = (plain_token("test", "bob"), plain_token("test", "ann"));
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cache.revoked");
+    let saved_after = async |previous: Option<Vec<u8>>| {
+        while fs::read(&file).ok() == previous {
+            sleep(Duration::from_millis(20)).await;
+        }
+        fs::read(&file).ok()
+    };
+    let last_run = Authenticator::with_cache_file(kv.clone(), "default", Some(file.clone()));
+    let empty = timeout(STEP_TIMEOUT, saved_after(None)).await.unwrap();
+    let programs = ProgramTokens::new(kv.clone(), "default");
+    programs.revoke_subject("bob").await.unwrap();
+    timeout(STEP_TIMEOUT, saved_after(empty)).await.unwrap();
+    drop(last_run);
+
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoints = [format!("http://{}", silent.local_addr().unwrap())];
+    let start = |file: Option<&Path>| {
+        let kv = Arc::new(Remote::builder(&endpoints).connect().unwrap());
+        let process = Authenticator::with_cache_file(kv, "default", file.map(Into::into));
+        process.apply(settings.clone());
+        process
+    };
+    let process = start(Some(&file));
+    let loaded = async {
+        while process
+            .verify(&valid)
+            .await
+            .is_err_and(|error| error.is(&AUTH_NOT_READY))
+        {}
+    };
+    timeout(STEP_TIMEOUT, loaded).await.unwrap();
+    process.verify(&valid).await.unwrap();
+    assert!(
+        process
+            .verify(&revoked)
+            .await
+            .unwrap_err()
+            .is(&TOKEN_INVALID)
+    );
+
+    let damaged = dir.path().join("damaged");
+    fs::write(&damaged, "{").unwrap();
+    for file in [None, Some(&*damaged)] {
+        assert!(
+            start(file)
+                .verify(&revoked)
+                .await
+                .unwrap_err()
+                .is(&AUTH_NOT_READY)
+        );
     }
 }
 

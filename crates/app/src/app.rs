@@ -147,7 +147,9 @@ impl App {
         let health = Health::new();
         let membership = Membership::start(&settings, &kv, &registry, &health, &metrics)?;
         let authentication = settings.auth.clone().map(|source| {
-            let authenticator = Authenticator::new(kv.clone(), &settings.namespace);
+            let file = settings.cache_file_with_suffix(".revoked");
+            let authenticator =
+                Authenticator::with_cache_file(kv.clone(), &settings.namespace, file);
             Authentication::new(source, authenticator)
         });
         Ok(Self {

@@ -2,6 +2,7 @@
 
 use std::{
     cell::Cell,
+    path::PathBuf,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -56,10 +57,16 @@ impl Authenticator {
     /// Creates an authenticator for the accounts and revoked tokens of a namespace. Must be called
     /// within a tokio runtime.
     pub fn new(kv: Arc<dyn Kv>, namespace: &str) -> Self {
+        Self::with_cache_file(kv, namespace, None)
+    }
+
+    /// Like [`new`](Self::new), but also keeps the revocations in a file, so that the next run can
+    /// check tokens before the store answers. Each process needs its own file.
+    pub fn with_cache_file(kv: Arc<dyn Kv>, namespace: &str, file: Option<PathBuf>) -> Self {
         Self {
             inner: Arc::new(Inner {
                 state: ArcSwapOption::empty(),
-                revocations: Revocations::watch(kv.clone(), namespace),
+                revocations: Revocations::watch(kv.clone(), namespace, file),
                 logins: Logins::new(kv, namespace),
                 namespace: namespace.to_owned(),
                 shared_tokens: OnceLock::new(),
@@ -169,7 +176,7 @@ impl Authenticator {
 
     async fn verify_uncached(&self, token: &str) -> Result<Identity> {
         let state = self.state()?;
-        self.inner.revocations.wait_for_first_read().await;
+        self.inner.revocations.wait_for_first_read().await?;
         let identity = match self.verify_with_known_keys(&state, token) {
             Err(InvalidToken::UnknownKey) => self.verify_with_unknown_key(&state, token).await,
             verified => verified,

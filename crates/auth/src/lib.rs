@@ -34,6 +34,7 @@ mod program_tokens;
 mod reasons;
 mod remote_keys;
 mod revocable_response;
+mod revocation_watcher;
 mod revocations;
 mod revoked_ids;
 mod saved_identity;

@@ -2,7 +2,7 @@
 
 use catena_middleware::Reason;
 
-/// Authentication is required, but this process has no valid settings for it yet.
+/// Authentication is required, but this process lacks valid settings or the list of revoked tokens.
 pub static AUTH_NOT_READY: Reason = Reason::new(
     503,
     "AUTH_NOT_READY",

@@ -3,40 +3,31 @@
 //! A revocation is a key below `/auth/v1/{namespace}/revoked/`, with a lease that ends after the
 //! token has expired. Every process watches these keys. As soon as the event arrives, the process
 //! refuses the token, and ends the streams that were opened with it. While the store cannot be
-//! reached, the known revocations stay in effect. A process that starts in this time knows none, and
-//! accepts revoked tokens until it has read the revocations. If it refused all tokens instead, an
-//! outage of the store would become an outage of all services.
+//! reached, the known revocations stay in effect. A process that starts in this time takes them from its
+//! cache file, or from a member without a quorum. If it has neither, it cannot check tokens yet.
 //!
 //! A key without a value revokes all tokens with its id. A key with a generation revokes only the
 //! earlier ones: see [`subject_revocation`](crate::subject_revocation).
 
-use std::{sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use catena_client::{
-    Backoff, Kv, Result, Watcher,
-    follow::{Follower, async_trait, follow},
-    pb::{Event, EventType, PutRequest, WatchCreateRequest},
-    request,
-};
+use catena_client::{Kv, Result, pb::PutRequest, request};
 use catena_middleware::Error;
 use catena_util::task::spawn;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
-use tracing::{debug, warn};
 
 use crate::{
-    TOKEN_EXPIRED, TOKEN_INVALID,
+    AUTH_NOT_READY, TOKEN_EXPIRED, TOKEN_INVALID,
     authenticator::now,
     login::{delete_session, find_session, store_error},
+    revocation_watcher::RevocationWatcher,
     revoked_ids::RevokedIds,
     token::{Claims, LEEWAY_SECS},
 };
-
-/// Pauses before the revocations are read again after a failure.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 /// How long the first requests of a process wait for the revocations. It is below their own timeout.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -93,7 +84,7 @@ impl RevocationId {
         }
     }
 
-    fn from_key(text: &[u8]) -> Option<Self> {
+    pub(crate) fn from_key(text: &[u8]) -> Option<Self> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
         bytes.try_into().ok().map(Self)
     }
@@ -132,33 +123,40 @@ pub(crate) struct Revocations {
 }
 
 impl Revocations {
-    pub(crate) fn watch(kv: Arc<dyn Kv>, namespace: &str) -> Self {
+    pub(crate) fn watch(kv: Arc<dyn Kv>, namespace: &str, cache_file: Option<PathBuf>) -> Self {
         let prefix = prefix(namespace);
         let revoked: Arc<RevokedIds> = Arc::default();
         let first_read = CancellationToken::new();
-        let mut task = WatchTask {
+        let watcher = RevocationWatcher {
             kv: kv.clone(),
             prefix: prefix.clone(),
             revoked: revoked.clone(),
-            is_first_read: true,
             first_read: first_read.clone(),
+            is_first_read: true,
+            changed: Arc::default(),
         };
-        let following = async move { follow(&mut task, BACKOFF).await };
         Self {
             kv,
             prefix,
             revoked,
             first_read,
-            _watcher: AbortOnDropHandle::new(spawn(following)),
+            _watcher: AbortOnDropHandle::new(spawn(watcher.run(cache_file))),
         }
     }
 
-    /// Keeps a process that has just started from accepting revoked tokens, unless the store is down.
-    pub(crate) async fn wait_for_first_read(&self) {
-        if !self.first_read.is_cancelled() {
-            let _store_is_down = timeout(FIRST_READ_TIMEOUT, self.first_read.cancelled()).await;
-            self.first_read.cancel();
+    /// Keeps a process that has just started from accepting revoked tokens. If the store does not answer
+    /// in time, an older copy of the revocations is enough.
+    pub(crate) async fn wait_for_first_read(&self) -> Result<(), Error> {
+        if self.first_read.is_cancelled() {
+            return Ok(());
         }
+        let _store_is_down = timeout(FIRST_READ_TIMEOUT, self.first_read.cancelled()).await;
+        if !self.revoked.is_loaded() {
+            let cause = "the revoked tokens have not been read from the store yet";
+            return Err(Error::of(&AUTH_NOT_READY).with_source(cause));
+        }
+        self.first_read.cancel();
+        Ok(())
     }
 
     /// The copy in memory.
@@ -246,69 +244,6 @@ pub(crate) async fn put(kv: &dyn Kv, prefix: &str, id: RevocationId, ttl: Durati
 pub(crate) async fn grant(kv: &dyn Kv, ttl: Duration) -> Result<i64> {
     let ttl_secs = i64::try_from(ttl.min(STORED_FOR_MAX).as_secs()).unwrap_or(i64::MAX);
     Ok(kv.lease_grant(request::grant(ttl_secs)).await?.id)
-}
-
-struct WatchTask {
-    kv: Arc<dyn Kv>,
-    prefix: String,
-    revoked: Arc<RevokedIds>,
-    /// Whether no read has succeeded or failed yet.
-    is_first_read: bool,
-    first_read: CancellationToken,
-}
-
-#[async_trait]
-impl Follower for WatchTask {
-    async fn start(&mut self) -> Result<Watcher> {
-        let previous = self.revoked.snapshot();
-        let response = self
-            .kv
-            .range(request::get_prefix(self.prefix.clone()))
-            .await?;
-        let entries = response.kvs.iter().map(|kv| kv.view());
-        let ids = entries.filter_map(|kv| Some((self.parse(&kv.key)?, generation(&kv.value))));
-        self.revoked.replace(ids.collect(), &previous);
-        self.first_read.cancel();
-        self.is_first_read = false;
-        let next = response.header.unwrap_or_default().revision + 1;
-        let request = WatchCreateRequest {
-            start_revision: next,
-            ..request::watch_prefix(self.prefix.clone())
-        };
-        self.kv.watch(request).await
-    }
-
-    async fn apply(&mut self, events: Vec<Event>) -> Result<()> {
-        for event in events {
-            let Some(kv) = event.kv().map(|kv| kv.view()) else {
-                continue;
-            };
-            let Some(id) = self.parse(&kv.key) else {
-                continue;
-            };
-            match event.kind() {
-                EventType::Put => self.revoked.insert(id, generation(&kv.value)),
-                EventType::Delete => self.revoked.remove(id),
-            }
-        }
-        Ok(())
-    }
-
-    fn report(&mut self, error: &catena_client::Error) {
-        match std::mem::take(&mut self.is_first_read) {
-            true => warn!(
-                %error,
-                "cannot read the revoked tokens from the store; until it answers, they are accepted"
-            ),
-            false => debug!(%error, "cannot read the revoked tokens from the store"),
-        }
-    }
-}
-
-impl WatchTask {
-    fn parse(&self, key: &[u8]) -> Option<RevocationId> {
-        RevocationId::from_key(key.strip_prefix(self.prefix.as_bytes())?)
-    }
 }
 
 #[cfg(test)]

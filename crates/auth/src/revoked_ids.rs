@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use parking_lot::RwLock;
@@ -19,6 +19,7 @@ pub(crate) struct RevokedIds {
     /// Changes when ids are added; 0 until then. A token is looked up once for each version, so most
     /// requests do not take the lock, which all threads share.
     version: AtomicU64,
+    is_loaded: AtomicBool,
     streams: OpenStreams,
 }
 
@@ -37,6 +38,11 @@ impl RevokedIds {
             identity.unrevoked_in().store(version, Ordering::Relaxed);
         }
         is_revoked
+    }
+
+    /// Whether [`replace`](Self::replace) was called. Until then, any token may be revoked.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.is_loaded.load(Ordering::Acquire)
     }
 
     /// The lowest generation that is not revoked for an id.
@@ -89,6 +95,7 @@ impl RevokedIds {
         known.clone_from(&ids);
         self.advance_version();
         drop(known);
+        self.is_loaded.store(true, Ordering::Release);
         self.streams.end(ids);
     }
 }

@@ -118,7 +118,7 @@ static PROCESS: [Field; 28] = [
     Field { topic: "Store", key: Key::new("namespace", "NAME", "Namespace in the store; it separates environments that share a store, such as staging and production")
             .parse(parse::namespace),
         get: |s| s.namespace.clone(), set: |s, text| s.namespace = text.to_owned() },
-    Field { topic: "Store", key: Key::new("cache-file", "FILE", "File that caches the known instances, so that this process can start without the store; the last configuration documents are cached in files beside it. Each process needs its own file"),
+    Field { topic: "Store", key: Key::new("cache-file", "FILE", "File that caches the known instances, so that this process can start without the store; the last configuration documents and revoked tokens are cached in files beside it. Each process needs its own file"),
         get: |s| s.cache_file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(), set: |s, text| s.cache_file = optional(text).map(Into::into) },
     // `with_values` reads the file, because that can fail.
     Field { topic: "Store", key: Key::new("config-keys", "FILE", "File with the keys that decrypt sealed values in configuration documents (`catena ctl config key` creates one); alternatively, put a key in the environment variable CATENA_CONFIG_KEY"),

@@ -280,7 +280,7 @@ impl Settings {
     }
 
     /// Sets the file that caches the known instances, so that the program can start without the
-    /// store. The last configuration documents are cached in a file beside it.
+    /// store. The last configuration documents and revoked tokens are cached in files beside it.
     #[must_use]
     pub fn cache_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.cache_file = Some(file.into()).filter(|file| !file.as_os_str().is_empty());
@@ -357,8 +357,12 @@ impl Settings {
 
     /// The file that caches the last configuration documents of an application.
     pub(crate) fn cache_file_for(&self, application: &str) -> Option<PathBuf> {
+        self.cache_file_with_suffix(&format!(".{application}-config"))
+    }
+
+    pub(crate) fn cache_file_with_suffix(&self, suffix: &str) -> Option<PathBuf> {
         let mut path = self.cache_file.clone()?.into_os_string();
-        path.push(format!(".{application}-config"));
+        path.push(suffix);
         Some(path.into())
     }
 }
