@@ -259,12 +259,12 @@ mod tests {
 
     use super::*;
 
-    /// Sends the level of each log line of this module.
+    /// Sends the level of each log line of the watcher.
     struct LogLevels(mpsc::Sender<Level>);
 
     impl Subscriber for LogLevels {
         fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-            metadata.target() == "catena_auth::revocations"
+            metadata.target() == "catena_auth::revocation_watcher"
         }
 
         fn event(&self, event: &Event<'_>) {
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_warning_says_that_revoked_tokens_are_accepted() {
+    async fn a_silent_store_is_logged_and_tokens_are_refused() {
         // Connections are accepted by the system, but nobody responds.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = format!("http://{}", silent.local_addr().unwrap());
@@ -296,9 +296,9 @@ mod tests {
         let store = Remote::connect(&[endpoint], options).unwrap();
         let (sender, mut levels) = mpsc::channel(10);
         let _guard = tracing::subscriber::set_default(LogLevels(sender));
-        let _revocations = Revocations::watch(Arc::new(store), "default");
-        for expected in [Level::WARN, Level::DEBUG, Level::DEBUG] {
-            assert_eq!(levels.recv().await, Some(expected));
-        }
+        let revocations = Revocations::watch(Arc::new(store), "default", None);
+        assert_eq!(levels.recv().await, Some(Level::WARN));
+        let refusal = revocations.wait_for_first_read().await.unwrap_err();
+        assert!(refusal.is(&AUTH_NOT_READY));
     }
 }
