@@ -1,6 +1,6 @@
 //! RELIABILITY.md lists the tests for each guarantee. They must exist.
 
-use std::fs;
+use std::{collections::HashSet, fs};
 
 use crate::{root, sources::files};
 
@@ -19,15 +19,23 @@ fn names(document: &str) -> Vec<&str> {
     quoted.filter(is_name).collect()
 }
 
-/// Whether a test, a case or a fault has this name.
-fn is_test(name: &str, sources: &str) -> bool {
-    let forms = [
-        format!("fn {name}("),
-        format!("\"{name}\""),
-        format!("!({name})"),
-    ];
-    let in_folder = |folder: &&str| root().join(folder).join(name).exists();
-    forms.iter().any(|form| sources.contains(form)) || FOLDERS.iter().any(in_folder)
+/// The words that can be the name of a test, a case or a fault.
+fn defined_names(sources: &str) -> HashSet<&str> {
+    let between = |start: &'static str, end: char| {
+        let rests = sources.split(start).skip(1);
+        rests.filter_map(move |rest| Some(rest.split_once(end)?.0))
+    };
+    let strings = sources.split('"');
+    between("fn ", '(')
+        .chain(between("!(", ')'))
+        .chain(strings)
+        .collect()
+}
+
+fn is_suite_or_script(name: &str) -> bool {
+    FOLDERS
+        .iter()
+        .any(|folder| root().join(folder).join(name).exists())
 }
 
 #[test]
@@ -40,9 +48,10 @@ fn tests_in_the_reliability_document_exist() {
         .collect();
     let names = names(&document);
     assert!(names.len() > 50, "found only {} names", names.len());
+    let defined = defined_names(&sources);
     let unknown: Vec<_> = names
         .iter()
-        .filter(|name| !is_test(name, &sources))
+        .filter(|name| !defined.contains(*name) && !is_suite_or_script(name))
         .collect();
     assert!(unknown.is_empty(), "not found: {unknown:?}");
 }

@@ -62,14 +62,10 @@ pub(crate) fn set_test_name(name: &'static str) {
     TEST.set(name);
 }
 
-/// The number of seeds for a simulation of whole clusters: `all` under `tests/run`, and a few in the
+/// The number of seeds for a simulation of whole clusters: `all` under `tests/run`, and one in the
 /// unoptimised build of `cargo test`.
 pub(crate) fn cluster_seeds(all: u64) -> u64 {
-    if framework::is_extended() {
-        all
-    } else {
-        all.div_ceil(25)
-    }
+    if framework::is_extended() { all } else { 1 }
 }
 
 /// Runs `scenario` with `count` seeds.

@@ -349,7 +349,9 @@ proptest! {
             (0..Bucket::ALL.len(), proptest::collection::vec(any::<u8>(), 1..40)),
             prop_oneof![
                 9 => proptest::collection::vec(any::<u8>(), 0..200),
-                1 => proptest::collection::vec(any::<u8>(), 0..20_000),
+                // Each random byte is slow to generate, so a long value repeats a short one.
+                1 => (any::<[u8; 31]>(), 0..20_000usize)
+                    .prop_map(|(part, len)| part.repeat(len / part.len() + 1)[..len].to_vec()),
             ],
             0..300,
         ),

@@ -123,7 +123,8 @@ async fn retries_after_recovery_are_prompt_and_spread() {
     let registry = registry(&store);
     let all = join_all((0..INSTANCES).map(|number| register(&registry, number))).await;
     store.set(Availability::Refused);
-    sleep(HOUR).await;
+    // Long enough for all leases to expire, and for all pauses to reach their maximum.
+    sleep(Duration::from_secs(120)).await;
     store.set(Availability::Up);
     let up = Instant::now();
     join_all(all.iter().map(wait_until_registered)).await;
