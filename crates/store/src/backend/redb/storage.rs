@@ -17,6 +17,9 @@ use parking_lot::Mutex;
 
 use super::failed_sync;
 
+/// The commits to a new file after which its writer waits for the running sync.
+const LATER_COMMITS_MAX: usize = 4;
+
 /// The file that redb reads and writes. Clones share it.
 #[derive(Clone)]
 pub(super) struct Storage {
@@ -26,7 +29,31 @@ pub(super) struct Storage {
     dir: PathBuf,
     /// Whether the next open may find this file.
     pub(super) is_promoted: Arc<AtomicBool>,
-    background_sync: Arc<Mutex<Option<JoinHandle<io::Result<()>>>>>,
+    background_sync: Arc<Mutex<BackgroundSync>>,
+}
+
+#[derive(Default)]
+struct BackgroundSync {
+    thread: Option<JoinHandle<io::Result<()>>>,
+    /// The commits since `thread` began.
+    later_commits: usize,
+}
+
+impl BackgroundSync {
+    fn is_running(&self) -> bool {
+        self.thread
+            .as_ref()
+            .is_some_and(|thread| !thread.is_finished())
+    }
+
+    fn join(&mut self) -> io::Result<()> {
+        let Some(thread) = self.thread.take() else {
+            return Ok(());
+        };
+        thread
+            .join()
+            .map_err(|_| io::Error::other("a sync has panicked"))?
+    }
 }
 
 impl Storage {
@@ -46,28 +73,34 @@ impl Storage {
         }
     }
 
-    /// Syncs a file that is not promoted yet, while the next batch is written to it. With only one
+    /// Syncs a file that is not promoted yet, while later batches are written to it. With only one
     /// sync at the end, the disk would be busy for seconds, and delay the syncs of the log.
     fn sync_in_background(&self) -> io::Result<()> {
         // A simulation has only one thread.
         if self.disk.real_path(&self.dir).is_none() {
             return self.file.sync();
         }
-        self.wait_for_sync()?;
+        let mut sync = self.background_sync.lock();
+        sync.later_commits += 1;
+        if sync.is_running() && sync.later_commits < LATER_COMMITS_MAX {
+            return Ok(());
+        }
+        sync.join()?;
         let file = Arc::clone(&self.file);
-        let syncing = thread::Builder::new().spawn(move || file.sync())?;
-        *self.background_sync.lock() = Some(syncing);
+        sync.thread = Some(thread::Builder::new().spawn(move || file.sync())?);
+        sync.later_commits = 0;
         Ok(())
     }
 
     /// Waits until all commits are durable.
     pub(super) fn wait_for_sync(&self) -> io::Result<()> {
-        let Some(syncing) = self.background_sync.lock().take() else {
-            return Ok(());
-        };
-        syncing
-            .join()
-            .map_err(|_| io::Error::other("a sync has panicked"))?
+        let mut sync = self.background_sync.lock();
+        sync.join()?;
+        if sync.later_commits > 0 {
+            self.file.sync()?;
+            sync.later_commits = 0;
+        }
+        Ok(())
     }
 }
 
