@@ -25,7 +25,7 @@ const CHUNK_REVISIONS_MIN: i64 = 1 << 14;
 const CHUNKS_MAX: i64 = 1 << 12;
 
 /// Minimum number of chunks for which threads are started.
-const PARALLEL_CHUNKS_MIN: i64 = 8;
+const PARALLEL_CHUNKS_MIN: i64 = 2;
 
 /// Maximum number of threads. With more, the thread that builds the index is the bottleneck.
 const THREADS_MAX: usize = 4;
