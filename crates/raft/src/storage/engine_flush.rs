@@ -5,7 +5,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use catena_runtime::watch;
 use catena_store::{Fatal, FrozenBatch, ScannedSlice, Store};
-use futures_util::future::{OptionFuture, join};
+use futures_util::future::join;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{EntryApplier, log_id, position, snapshot::PreparedSnapshot, stored_membership};
@@ -20,8 +20,8 @@ use crate::{
 /// backend-batch-interval.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The most deletions of a compaction for which a write waits.
-const DELETIONS_PER_LOCK: usize = 32;
+/// The most keys whose compaction a write waits for.
+const KEYS_PER_LOCK: usize = 32;
 
 /// Applied bytes that are flushed without further delay. This is far below the limit at which
 /// entries wait for the engine.
@@ -134,51 +134,63 @@ impl EntryApplier {
         let _member_stops = self.compact(queue).await;
     }
 
-    /// Runs store compactions in slices until a request arrives. Errors stop the member.
-    ///
-    /// The configured pause is the interval between two full batches of deletions. A slice that
-    /// deletes less is followed by a shorter pause.
+    /// Runs store compactions until a request arrives. The next deletions are collected while the
+    /// last ones are flushed. Errors stop the member.
     async fn compact(&self, queue: &mpsc::Receiver<EngineRequest>) -> io::Result<()> {
-        let clock = self.runtime.clock.as_ref();
-        let mut flush_at = clock.now() + FLUSH_INTERVAL;
-        let mut next_slice_at = clock.now();
-        let mut share_of_flush = 0.0;
+        let mut next_slice_at = self.runtime.clock.now();
         while self.store.lock().is_compacting() {
-            let now = clock.now();
-            let bytes = self.store.lock().pending_bytes();
-            let is_flush_due = share_of_flush >= 1.0 || bytes >= FLUSH_BYTES || flush_at <= now;
-            let is_slice_due = next_slice_at <= now || *self.is_compaction_awaited.borrow();
-            let flush = OptionFuture::from(is_flush_due.then(|| self.flush_applied()));
-            let scan = OptionFuture::from(is_slice_due.then(|| self.scan_next_slice()));
-            let (flushed, scanned) = join(flush, scan).await;
-            if flushed.transpose()?.is_some() {
-                (share_of_flush, flush_at) = (0.0, clock.now() + FLUSH_INTERVAL);
-            }
-            if let Some(mut slice) = scanned.transpose()?.flatten() {
-                next_slice_at = now + self.compaction_pause.mul_f64(slice.share_of_batch);
-                share_of_flush += slice.share_of_flush;
-                while self
-                    .store
-                    .lock()
-                    .delete_part_of_slice(&mut slice, DELETIONS_PER_LOCK)
-                {
-                    tokio::task::yield_now().await;
-                }
-                if !self.store.lock().finish_compaction_slice(slice) {
-                    // A client may wait for the mark that the compaction is complete, and no other
-                    // write may follow.
-                    return self.flush_applied().await;
-                }
+            let slices = self.compact_until_flush(queue, &mut next_slice_at);
+            let (flushed, is_complete) = join(self.flush_applied(), slices).await;
+            flushed?;
+            if is_complete? {
+                // A client may wait for the mark that the compaction is complete, and no other
+                // write may follow.
+                return self.flush_applied().await;
             }
             if !queue.is_empty() {
-                // The compaction is not complete. Continue after the request.
+                // Continue after the request.
                 self.applied.notify_one();
                 break;
             }
-            // A long pause must delay neither flushes nor the shutdown.
-            self.pause_compaction(next_slice_at.min(flush_at)).await;
         }
         Ok(())
+    }
+
+    /// Runs slices until a flush is due or a request arrives. Returns whether all compactions are
+    /// complete.
+    ///
+    /// The configured pause is the interval between two full batches of deletions. A slice that
+    /// deletes less is followed by a shorter pause.
+    async fn compact_until_flush(
+        &self,
+        queue: &mpsc::Receiver<EngineRequest>,
+        next_slice_at: &mut Duration,
+    ) -> io::Result<bool> {
+        let clock = self.runtime.clock.as_ref();
+        let flush_at = clock.now() + FLUSH_INTERVAL;
+        let mut share_of_flush = 0.0;
+        loop {
+            // A long pause must delay neither flushes nor the shutdown.
+            self.pause_compaction(flush_at.min(*next_slice_at)).await;
+            let began = clock.now();
+            if *next_slice_at <= began || *self.is_compaction_awaited.borrow() {
+                let Some(mut slice) = self.scan_next_slice().await? else {
+                    return Ok(true);
+                };
+                *next_slice_at = began + self.compaction_pause.mul_f64(slice.share_of_batch);
+                share_of_flush += slice.share_of_flush;
+                while self.store.lock().compact_keys(&mut slice, KEYS_PER_LOCK) {
+                    tokio::task::yield_now().await;
+                }
+                if !self.store.lock().finish_compaction_slice(slice) {
+                    return Ok(true);
+                }
+            }
+            let is_full = share_of_flush >= 1.0 || self.store.lock().pending_bytes() >= FLUSH_BYTES;
+            if is_full || flush_at <= clock.now() || !queue.is_empty() {
+                return Ok(false);
+            }
+        }
     }
 
     async fn scan_next_slice(&self) -> io::Result<Option<ScannedSlice>> {

@@ -246,25 +246,28 @@ impl Store {
         })
     }
 
-    /// Deletes up to `limit` of the records that a slice has found, so that entries can be applied between
-    /// the parts. Returns true if records are left.
-    pub fn delete_part_of_slice(&mut self, slice: &mut ScannedSlice, limit: usize) -> bool {
-        for record in slice.dropped.drain(..limit.min(slice.dropped.len())) {
+    /// Compacts up to `limit` of the keys that a slice has found, so that entries can be applied between
+    /// the parts. Returns true if keys are left.
+    pub fn compact_keys(&mut self, slice: &mut ScannedSlice, limit: usize) -> bool {
+        let left = slice.changed_keys.len().saturating_sub(limit);
+        for key in slice.changed_keys.drain(left..) {
             self.metadata
                 .index
-                .compact_key(&record.index_key, slice.compaction.target);
-            self.pending.delete_record(record.engine_key);
+                .compact_key(&key, slice.compaction.target);
             self.pending.is_dirty = true;
         }
-        !slice.dropped.is_empty()
+        left > 0
     }
 
     /// Deletes what the last slice has found. Entries may have been applied since the slice began,
     /// but no snapshot may have been installed. Returns true if there are more slices.
     pub fn finish_compaction_slice(&mut self, mut slice: ScannedSlice) -> bool {
         let (target, previous) = (slice.compaction.target, slice.compaction.previous);
-        self.delete_part_of_slice(&mut slice, usize::MAX);
-        self.pending.is_dirty |= slice.is_last;
+        self.compact_keys(&mut slice, usize::MAX);
+        self.pending.is_dirty |= slice.is_last || !slice.dropped.is_empty();
+        for record_key in slice.dropped {
+            self.pending.delete_record(record_key);
+        }
         self.compactions.pop_front();
         if !slice.is_last {
             self.compactions.push_front(slice.compaction);

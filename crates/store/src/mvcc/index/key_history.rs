@@ -200,17 +200,22 @@ impl KeyHistory {
         (!is_recreated).then_some(key_version)
     }
 
-    /// The history after a compaction at `main`.
-    pub(super) fn compact(&self, main: i64) -> CompactedHistory {
-        let kept = self.kept_by_compaction(main);
+    /// Whether a compaction at `main` removes a version.
+    pub(crate) fn is_changed_by_compaction(&self, main: i64) -> bool {
         let oldest = self
             .packed_runs()
             .last()
             .and_then(|packed| packed.versions().next());
         let oldest = oldest.unwrap_or(self.first());
-        if oldest.main > main || Some(oldest) == kept {
+        oldest.main <= main && Some(oldest) != self.kept_by_compaction(main)
+    }
+
+    /// The history after a compaction at `main`.
+    pub(super) fn compact(&self, main: i64) -> CompactedHistory {
+        if !self.is_changed_by_compaction(main) {
             return CompactedHistory::Unchanged;
         }
+        let kept = self.kept_by_compaction(main);
         let newer = self
             .versions()
             .take_while(|key_version| key_version.main > main);

@@ -1,6 +1,6 @@
 //! The ordered map from keys to their histories.
 
-use std::sync::Arc;
+use std::{ops::Bound, sync::Arc};
 
 use foldhash::HashMap;
 use imbl::OrdMap;
@@ -129,6 +129,20 @@ impl KeyIndex {
     /// Number of keys that exist at the revision of this snapshot.
     pub(crate) fn live_count(&self) -> usize {
         self.live_count
+    }
+
+    /// Number of keys that have a history.
+    pub(crate) fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// The histories of `first` and of all later keys, in ascending order.
+    pub(crate) fn histories_from<'a>(
+        &'a self,
+        first: &'a [u8],
+    ) -> impl Iterator<Item = (&'a Key, &'a Arc<KeyHistory>)> {
+        self.keys
+            .range::<_, [u8]>((Bound::Included(first), Bound::Unbounded))
     }
 
     /// The history of a key.
