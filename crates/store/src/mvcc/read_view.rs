@@ -20,9 +20,6 @@ use super::{
 };
 use crate::{Error, Fatal, ReadError};
 
-/// Fewer records than this are looked up one by one, which needs no allocations.
-const BATCH_RECORDS_MIN: usize = 64;
-
 /// The state that a reader sees, or that a transaction sees between two of its operations.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadView<'a> {
@@ -58,9 +55,6 @@ impl<'a> ReadView<'a> {
             usize::try_from(request.limit).is_ok_and(|limit| limit > 0 && found.len() > limit);
         if more {
             found.truncate(request.limit as usize);
-        }
-        if found.len() >= BATCH_RECORDS_MIN {
-            self.add_cached_records(&mut found);
         }
         let kvs = found
             .into_iter()
@@ -129,16 +123,6 @@ impl<'a> ReadView<'a> {
             }),
         }
         Ok(())
-    }
-
-    fn add_cached_records(&self, found: &mut [FoundKey<'_>]) {
-        let revisions = found.iter().map(|found| found.key_version.revision());
-        let cached = self.records.get_cached(&revisions.collect::<Vec<_>>());
-        for (found, kv) in found.iter_mut().zip(cached) {
-            if kv.is_some() {
-                found.kv = kv;
-            }
-        }
     }
 
     /// The pair in the form that the response contains.

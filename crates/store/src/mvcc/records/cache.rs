@@ -8,7 +8,6 @@
 use std::{
     collections::HashMap,
     hash::{BuildHasherDefault, Hasher},
-    hint::black_box,
 };
 
 use catena_api::KeyValue;
@@ -29,9 +28,6 @@ const ENTRY_OVERHEAD_BYTES: usize = 112;
 /// Maximum size of a cached record. Copying a larger one costs more than finding it, and it would
 /// displace many others.
 const RECORD_BYTES_MAX: usize = 16 << 10;
-
-/// Number of records that [`RecordCache::get_many`] looks up under one lock.
-const GROUP_RECORDS: usize = 32;
 
 /// A bounded set of recently used records.
 pub(crate) struct RecordCache {
@@ -90,33 +86,6 @@ impl RecordCache {
         Some(kv)
     }
 
-    /// The records of these revisions that were used recently. [`get`](Self::get) may find others too.
-    ///
-    /// A lookup misses the processor's cache several times, and the atomic operations of a lock and a
-    /// clone keep the processor from starting the next lookup meanwhile. So each step is done for a
-    /// whole group, whose misses then overlap (group prefetching).
-    pub(crate) fn get_many(&self, revisions: &[Revision]) -> Vec<Option<KeyValue>> {
-        let mut positions_by_shard: [Vec<usize>; SHARDS] = Default::default();
-        for (position, revision) in revisions.iter().enumerate() {
-            positions_by_shard[shard_index(*revision)].push(position);
-        }
-        let mut records = vec![None; revisions.len()];
-        for (shard, positions) in self.shards.iter().zip(&positions_by_shard) {
-            for group in positions.chunks(GROUP_RECORDS) {
-                let shard = shard.lock();
-                let mut hits = [None; GROUP_RECORDS];
-                for (hit, &position) in hits.iter_mut().zip(group) {
-                    *hit = shard.recent.get(&revisions[position]);
-                }
-                hits.iter().flatten().copied().for_each(prefetch);
-                for (hit, &position) in hits.iter().zip(group) {
-                    records[position] = hit.cloned();
-                }
-            }
-        }
-        records
-    }
-
     pub(crate) fn insert(&self, revision: Revision, kv: &KeyValue) {
         if kv.as_encoded().len() <= RECORD_BYTES_MAX {
             self.shard(revision).lock().insert(revision, kv.clone());
@@ -124,19 +93,8 @@ impl RecordCache {
     }
 
     fn shard(&self, revision: Revision) -> &Mutex<Shard> {
-        &self.shards[shard_index(revision)]
+        &self.shards[revision.main.wrapping_add(revision.sub) as usize % SHARDS]
     }
-}
-
-fn shard_index(revision: Revision) -> usize {
-    revision.main.wrapping_add(revision.sub) as usize % SHARDS
-}
-
-/// Loads the reference count of a record, and both ends of its bytes, into the processor's cache.
-fn prefetch(kv: &KeyValue) {
-    let bytes = kv.as_encoded();
-    black_box(bytes.is_unique());
-    black_box((bytes.first().copied(), bytes.last().copied()));
 }
 
 impl Shard {
@@ -176,22 +134,6 @@ mod tests {
             assert_eq!(cache.get(revision), Some(kv));
             assert_eq!(cache.get(Revision { sub: 1, ..revision }), None);
         }
-    }
-
-    #[test]
-    fn many_records_are_returned_in_the_requested_order() {
-        let cache = RecordCache::new();
-        let (mut revisions, mut expected) = (Vec::new(), Vec::new());
-        for main in (0..2000).rev() {
-            let (revision, kv) = record(main, main as usize % 7);
-            let is_cached = main % 3 != 0;
-            if is_cached {
-                cache.insert(revision, &kv);
-            }
-            revisions.push(revision);
-            expected.push(is_cached.then_some(kv));
-        }
-        assert_eq!(cache.get_many(&revisions), expected);
     }
 
     #[test]

@@ -86,11 +86,6 @@ impl RecordStore {
         Ok(kv)
     }
 
-    /// Those of the records that can be found quickly in the cache.
-    pub(crate) fn get_cached(&self, revisions: &[Revision]) -> Vec<Option<KeyValue>> {
-        self.engine.cache.get_many(revisions)
-    }
-
     /// Visits the records from `from` up to the main revision `last`, in ascending order.
     pub(crate) fn scan(
         &self,
