@@ -27,6 +27,7 @@ mod tests;
 
 use std::process::ExitCode;
 
+use catena_allocator as _;
 use libtest_mimic::Trial;
 
 /// It takes 20 million steps, so only the optimised build of `tests/run` runs it.

@@ -158,6 +158,10 @@ impl Cluster {
         });
         let cluster = self.clone();
         sim::spawn(async move {
+            // A process that has crashed before this task began would never end the call.
+            if cluster.process_number(id) != process_number {
+                return;
+            }
             let serving = process.clone();
             let ready = process.call(async move { serving.core.ready().await });
             if ready.await.is_some() {
