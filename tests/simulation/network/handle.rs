@@ -47,7 +47,7 @@ impl NetworkHandle {
             });
         };
         trace_event("asks", &body);
-        if !net.transmit(self.from, to).await {
+        if !net.connect(self.from, to).await {
             trace_event("is lost", &body);
             return future::pending().await;
         }
@@ -125,7 +125,7 @@ impl Network for NetworkHandle {
     fn stream(&self, to: u64, method: u32) -> BoxFuture<'_, Result<Duplex, NetError>> {
         Box::pin(async move {
             let net = &self.net;
-            if !net.transmit(self.from, to).await || !net.transmit(self.from, to).await {
+            if !net.connect(self.from, to).await || !net.transmit(self.from, to).await {
                 return Err(unreachable("connection timed out"));
             }
             let Some((end, service)) = net.accepting(self.from.member, to) else {
@@ -140,7 +140,7 @@ impl Network for NetworkHandle {
     fn is_port_closed(&self, to: u64) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let net = &self.net;
-            net.transmit(self.from, to).await && net.accepting(self.from.member, to).is_none()
+            net.connect(self.from, to).await && net.accepting(self.from.member, to).is_none()
         })
     }
 }

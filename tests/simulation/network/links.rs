@@ -24,6 +24,8 @@ pub(crate) struct Link {
     pub(crate) cut: bool,
     /// Refuses calls and streams, as a firewall does. Set it with [`SimNetwork::reject`].
     pub(crate) rejected: bool,
+    /// Drops calls and new streams, but not the responses to those of the other direction.
+    pub(crate) filtered: bool,
     /// Delays all messages until the link is released.
     pub(crate) blocked: bool,
     /// One message in this many is lost, none if 0. A stream sends it again.
@@ -39,6 +41,7 @@ impl Default for Link {
             micros_max: 1000,
             cut: false,
             rejected: false,
+            filtered: false,
             blocked: false,
             lost_once_in: 0,
             duplicated_once_in: 0,
@@ -193,6 +196,11 @@ impl SimNetwork {
             count_event(Event::MessageLost);
         }
         !lost && !cut && self.is_alive(from)
+    }
+
+    /// Like [`SimNetwork::transmit`], for the first message of a call or a stream.
+    pub(super) async fn connect(&self, from: ProcessId, to: u64) -> bool {
+        self.transmit(from, to).await && !self.link(from.member, to).filtered
     }
 
     /// Returns a number for a new message.

@@ -197,6 +197,30 @@ pub(super) fn no_request_fails_when_the_leader_freezes() {
     });
 }
 
+/// A1: the leader's own connections still work, so its followers hear it, and receive its writes.
+pub(super) fn a_leader_that_drops_all_calls_is_replaced() {
+    with_seeds(sim::cluster_seeds(SEEDS), async |rng| {
+        let scene = Scene::start(&rng, settings(*rng.pick(&[3, 5]), &rng)).await;
+        let (net, leader) = (scene.cluster.net(), scene.leader.id);
+        let filter = |id: u64| net.set(id, leader, |link| link.filtered = true);
+        filter(scene.followers[0]);
+        sim::sleep(8 * ELECTION).await;
+        assert!(!scene.has_later_term(), "one link has deposed the leader");
+
+        scene.followers.iter().copied().for_each(filter);
+        let end = sim::now() + TIME_LIMIT;
+        while scene.cluster.leader().is_none_or(|now| now.id == leader) {
+            assert!(sim::now() < end, "the leader was not replaced");
+            put(&scene.leader, "k").await;
+            sim::sleep(rng.micros(200_000)).await;
+        }
+        for id in &scene.followers {
+            assert!(put(&scene.process(*id), "k").await);
+        }
+        scene.end();
+    });
+}
+
 /// A6.
 pub(super) fn a_healthy_leader_is_not_deposed() {
     with_seeds(sim::cluster_seeds(SEEDS), async |rng| {

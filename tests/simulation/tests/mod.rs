@@ -33,6 +33,7 @@ pub(crate) const CASES: &[Case] = cases! {
     failover:
         no_request_fails_when_the_leader_dies,
         no_request_fails_when_the_leader_freezes,
+        a_leader_that_drops_all_calls_is_replaced,
         a_healthy_leader_is_not_deposed,
         a_follower_keeps_its_leader_over_a_pause,
         a_write_that_a_snapshot_contains_is_not_resent,

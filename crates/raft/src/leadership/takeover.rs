@@ -1,10 +1,12 @@
 //! Takeover: the followers replace a failed leader without waiting for openraft's timer.
 //!
-//! A follower considers its leader failed in two cases:
+//! A follower considers its leader failed in three cases:
 //!
 //! - **Its port is closed.** A process that dies closes its connections, and its machine refuses new
 //!   ones. So a broken connection makes the follower try a new one.
 //! - **It is silent** for the election timeout, as after a power loss or in a partition.
+//! - **It is unreachable**: it sends heartbeats, but answers no call, as behind a firewall that drops
+//!   incoming connections. Its followers could then serve no request.
 //!
 //! One follower can be wrong: a firewall may reject only its link. So it first asks the other voters,
 //! as in a pre-vote. A voter agrees if it finds the leader failed too, and if the candidate's log is
@@ -23,11 +25,17 @@
 //! No guarantee depends on a takeover, which only decides when an election begins. If it fails, as
 //! with voters of 0.4.0, openraft's timer starts the election after 1.5 to 2 election timeouts.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use catena_runtime::NetError;
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
 use parking_lot::Mutex;
 
 use crate::{
@@ -36,12 +44,19 @@ use crate::{
     wire::{self, TakeoverRequest, method},
 };
 
+/// The election timeouts between two probes of a leader that answers.
+const PROBE_INTERVAL_ELECTIONS: u32 = 3;
+
+/// A leader is unreachable after this many failed probes in a row. Each takes an election timeout.
+const FAILED_PROBES_MAX: u32 = 3;
+
 /// The state of a member's takeovers.
 pub(crate) struct Takeover {
     /// When the member started. It cannot know whether the leader was silent before.
     started: Duration,
     /// The candidate that this member backs, which may be itself, and until when.
     backed: Mutex<Option<(u64, Duration)>>,
+    is_leader_unreachable: AtomicBool,
 }
 
 impl Takeover {
@@ -49,6 +64,7 @@ impl Takeover {
         Self {
             started,
             backed: Mutex::default(),
+            is_leader_unreachable: AtomicBool::new(false),
         }
     }
 }
@@ -58,11 +74,17 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut leadership = shared.leadership.clone();
     loop {
         let known = *leadership.borrow_and_update();
+        set_unreachable(&shared, false);
         let watch = async {
-            match shared.locate(known) {
-                LeaderLocation::Remote(leader) => watch_leader(&shared, leader, known.term).await,
-                LeaderLocation::Local | LeaderLocation::Unknown => std::future::pending().await,
-            }
+            let LeaderLocation::Remote(leader) = shared.locate(known) else {
+                return std::future::pending().await;
+            };
+            let listen = async {
+                loop {
+                    watch_leader(&shared, leader, known.term).await;
+                }
+            };
+            join(listen, probe_leader(&shared, leader, known.term)).await;
         };
         tokio::select! {
             biased;
@@ -79,15 +101,56 @@ async fn watch_leader(shared: &Shared, leader: u64, term: u64) {
     let heartbeat = shared.settings.heartbeat;
     let mut pause_max = heartbeat / 4;
     loop {
-        let micros = shared.runtime.random.next_u64() % (pause_max.as_micros() as u64 + 1);
-        let pause = Duration::from_micros(micros);
-        shared.runtime.clock.sleep(pause).await;
+        sleep_up_to(shared, pause_max).await;
         try_to_take_over(shared, leader, term).await;
         if last_contact(shared) != heard {
             return;
         }
         pause_max = heartbeat.min(2 * pause_max);
     }
+}
+
+/// Calls the leader at intervals, and tries to take over while it is unreachable.
+async fn probe_leader(shared: &Shared, leader: u64, term: u64) {
+    let (clock, election) = (shared.runtime.clock.as_ref(), shared.settings.election);
+    let mut failures = 0_u32;
+    loop {
+        if failures == 0 {
+            clock.sleep(PROBE_INTERVAL_ELECTIONS * election).await;
+        }
+        let end = shared.now() + election;
+        let probe = shared
+            .network
+            .call(leader, method::GET_VOTE, Bytes::new(), election);
+        // Failures during a partition must not count against a leader that returns from it.
+        if matches!(probe.await, Ok(_) | Err(NetError::Refused(_))) || is_silent(shared) {
+            failures = 0;
+        } else {
+            failures = failures.saturating_add(1);
+            clock.sleep(end.saturating_sub(shared.now())).await;
+        }
+        set_unreachable(shared, failures >= FAILED_PROBES_MAX);
+        if is_unreachable(shared) {
+            sleep_up_to(shared, shared.settings.heartbeat).await;
+            try_to_take_over(shared, leader, term).await;
+        }
+    }
+}
+
+fn set_unreachable(shared: &Shared, is_unreachable: bool) {
+    let flag = &shared.takeover.is_leader_unreachable;
+    flag.store(is_unreachable, Ordering::Relaxed);
+}
+
+fn is_unreachable(shared: &Shared) -> bool {
+    let flag = &shared.takeover.is_leader_unreachable;
+    flag.load(Ordering::Relaxed)
+}
+
+async fn sleep_up_to(shared: &Shared, pause_max: Duration) {
+    let micros = shared.runtime.random.next_u64() % (pause_max.as_micros() as u64 + 1);
+    let pause = Duration::from_micros(micros);
+    shared.runtime.clock.sleep(pause).await;
 }
 
 async fn wait_for_break_or_silence(shared: &Shared) {
@@ -151,23 +214,30 @@ async fn try_to_take_over(shared: &Shared, leader: u64, term: u64) {
         return;
     }
     let (heard, is_silent) = (last_contact(shared), is_silent(shared));
-    let has_failed = is_silent || is_port_closed(shared, leader).await;
+    let is_unreachable = is_unreachable(shared);
+    let has_failed = is_silent || is_unreachable || is_port_closed(shared, leader).await;
     if !has_failed || !back(shared, own) {
         return;
     }
     let request = TakeoverRequest {
         term,
         last_entry: shared.consensus.last_entry().await,
-        is_port_closed: !is_silent,
+        is_port_closed: !is_silent && !is_unreachable,
     };
     let others = voters.iter().filter(|id| ![own, leader].contains(id));
     let others = others.copied().collect();
     let has_quorum = ask_voters(shared, others, voters.len() / 2, request).await;
-    if has_quorum && last_contact(shared) == heard && back(shared, own) {
+    let is_still_lost = is_unreachable || last_contact(shared) == heard;
+    if has_quorum && is_still_lost && back(shared, own) {
+        let reason = match (is_silent, is_unreachable) {
+            (true, _) => "silent",
+            (false, true) => "unreachable",
+            (false, false) => "port closed",
+        };
         tracing::info!(
             leader = format_args!("{leader:x}"),
             term,
-            reason = if is_silent { "silent" } else { "port closed" },
+            reason,
             "a quorum has lost the leader; starting an election"
         );
         return shared.consensus.take_over(leader, term).await;
@@ -210,8 +280,9 @@ async fn agrees(shared: &Shared, candidate: u64, request: TakeoverRequest) -> bo
     if known.term != request.term {
         return false;
     }
-    let has_failed =
-        is_silent(shared) || (request.is_port_closed && is_port_closed(shared, leader).await);
+    let has_failed = is_silent(shared)
+        || is_unreachable(shared)
+        || (request.is_port_closed && is_port_closed(shared, leader).await);
     has_failed
         && request.last_entry >= shared.consensus.last_entry().await
         && back(shared, candidate)
