@@ -11,6 +11,7 @@ use std::{
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use catena_app::auth::{AUTH_NOT_READY, Accounts, Authenticator, ProgramTokens, TOKEN_INVALID};
 use catena_client::{Remote, request};
+use framework::{Cluster, Setup, Target, wait_until};
 use futures_util::FutureExt;
 use ring::hmac;
 use serde_json::{Value, json};
@@ -140,6 +141,38 @@ async fn a_process_that_starts_without_the_store_accepts_no_revoked_token() {
                 .unwrap_err()
                 .is(&AUTH_NOT_READY)
         );
+    }
+}
+
+#[tokio::test]
+async fn a_member_without_a_quorum_supplies_the_revocations() {
+    let gateway = FullGateway::with_authentication().await;
+    let settings = gateway.set_access(json!([]));
+    let (revoked, valid) = (plain_token("test", "bob"), plain_token("test", "ann"));
+    let mut store = Cluster::start(Setup::new(Target::Catena, 3)).await.unwrap();
+    let kv = Arc::new(
+        Remote::builder(&[store.members[0].endpoint()])
+            .connect()
+            .unwrap(),
+    );
+    let programs = ProgramTokens::new(kv.clone(), "default");
+    programs.revoke_subject("bob").await.unwrap();
+    for member in &mut store.members[1..] {
+        member.kill().unwrap();
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    let outdated = dir.path().join("cache.revoked");
+    fs::write(&outdated, r#"{"generations": []}"#).unwrap();
+    for file in [None, Some(outdated)] {
+        let process = Authenticator::with_cache_file(kv.clone(), "default", file);
+        process.apply(settings.clone());
+        let refused = wait_until("the token is refused", STEP_TIMEOUT, async || {
+            let error = process.verify(&revoked).await.err()?;
+            error.is(&TOKEN_INVALID).then_some(())
+        });
+        refused.await.unwrap();
+        process.verify(&valid).await.unwrap();
     }
 }
 

@@ -6,8 +6,8 @@ use catena_middleware::Reason;
 pub static AUTH_NOT_READY: Reason = Reason::new(
     503,
     "AUTH_NOT_READY",
-    "认证配置尚未加载",
-    "the settings for authentication are not loaded yet",
+    "认证配置或令牌吊销列表尚未加载",
+    "the settings for authentication, or the revoked tokens, are not loaded yet",
 );
 
 /// A handler needs the sender of the request, but its program does not check tokens.

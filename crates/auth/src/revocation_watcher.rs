@@ -10,7 +10,7 @@ use std::{
 use catena_client::{
     Backoff, Kv, Result, Watcher,
     follow::{Follower, async_trait, follow},
-    pb::{Event, EventType, RangeRequest, WatchCreateRequest},
+    pb::{Event, EventType, RangeRequest, RangeResponse, WatchCreateRequest},
     request,
 };
 use catena_runtime::{SystemDisk, replace_file};
@@ -22,17 +22,20 @@ use tracing::{debug, warn};
 
 use crate::{
     revocations::{RevocationId, generation},
-    revoked_ids::RevokedIds,
+    revoked_ids::{Generations, RevokedIds},
 };
 
 /// Pauses before the revocations are read again after a failure.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
-/// The pause while no revocations are known. It is short, because requests wait for the next attempt.
+/// The pause until a member has answered. It is short, because requests may wait for the next attempt.
 const FIRST_READ_PAUSE: Duration = Duration::from_millis(250);
 
 /// The shortest time between two writes of the cache file.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause before a failed write is repeated.
+const FAILED_WRITE_PAUSE: Duration = Duration::from_secs(10);
 
 /// The content of the cache file, as JSON.
 #[derive(Deserialize, Serialize)]
@@ -60,9 +63,8 @@ impl RevocationWatcher {
         {
             warn!(path = %path.display(), %error, "cannot read the cache file of revoked tokens");
         }
-        if !self.revoked.is_loaded() {
-            self.read_without_quorum().await;
-        }
+        self.read_without_quorum().await;
+        self.changed.notify_one();
         let saving = keep_saved(cache_file, self.revoked.clone(), self.changed.clone());
         tokio::join!(saving, follow(&mut self, BACKOFF));
     }
@@ -71,11 +73,12 @@ impl RevocationWatcher {
         let path = path.to_owned();
         let bytes = spawn_blocking(move || std::fs::read(path)).await??;
         let content: CacheContent = serde_json::from_slice(&bytes)?;
-        let ids = content.generations.into_iter().collect();
-        self.revoked.replace(ids, &Default::default());
+        self.revoked
+            .merge(content.generations.into_iter().collect());
         Ok(())
     }
 
+    /// Adds the revocations of any member to those of the cache file, since either can be newer.
     /// Retries until a member answers.
     async fn read_without_quorum(&self) {
         let request = RangeRequest {
@@ -83,14 +86,18 @@ impl RevocationWatcher {
             ..request::get_prefix(self.prefix.clone())
         };
         let mut reported = None;
-        while let Err(error) = self.read(request.clone()).await {
+        loop {
+            let error = match self.kv.range(request.clone()).await {
+                Ok(response) => return self.revoked.merge(self.generations(&response)),
+                Err(error) => error,
+            };
             let kind = Some(std::mem::discriminant(&error));
             if reported != kind {
-                warn!(
-                    %error,
-                    prefix = self.prefix,
-                    "cannot read the revoked tokens from the store; meanwhile, requests with a token get 503"
-                );
+                let consequence = match self.revoked.is_loaded() {
+                    true => "using an older copy",
+                    false => "meanwhile, requests with a token get 503",
+                };
+                warn!(%error, prefix = self.prefix, "cannot read the revoked tokens from the store; {consequence}");
                 reported = kind;
             }
             sleep(FIRST_READ_PAUSE).await;
@@ -98,14 +105,22 @@ impl RevocationWatcher {
     }
 
     /// Replaces the copy in memory, and returns the revision of the store.
-    async fn read(&self, request: RangeRequest) -> Result<i64> {
+    async fn read(&self) -> Result<i64> {
         let previous = self.revoked.snapshot();
-        let response = self.kv.range(request).await?;
-        let entries = response.kvs.iter().map(|kv| kv.view());
-        let ids = entries.filter_map(|kv| Some((self.parse(&kv.key)?, generation(&kv.value))));
-        self.revoked.replace(ids.collect(), &previous);
+        let response = self
+            .kv
+            .range(request::get_prefix(self.prefix.clone()))
+            .await?;
+        self.revoked.replace(self.generations(&response), &previous);
         self.changed.notify_one();
         Ok(response.header.unwrap_or_default().revision)
+    }
+
+    fn generations(&self, response: &RangeResponse) -> Generations {
+        let entries = response.kvs.iter().map(|kv| kv.view());
+        entries
+            .filter_map(|kv| Some((self.parse(&kv.key)?, generation(&kv.value))))
+            .collect()
     }
 
     fn parse(&self, key: &[u8]) -> Option<RevocationId> {
@@ -116,7 +131,7 @@ impl RevocationWatcher {
 #[async_trait]
 impl Follower for RevocationWatcher {
     async fn start(&mut self) -> Result<Watcher> {
-        let revision = self.read(request::get_prefix(self.prefix.clone())).await?;
+        let revision = self.read().await?;
         self.first_read.cancel();
         self.is_first_read = false;
         let request = WatchCreateRequest {
@@ -160,6 +175,8 @@ async fn keep_saved(path: Option<PathBuf>, revoked: Arc<RevokedIds>, changed: Ar
         changed.notified().await;
         if let Err(error) = save(path.clone(), &revoked).await {
             warn!(path = %path.display(), %error, "cannot write the cache file of revoked tokens");
+            changed.notify_one();
+            sleep(FAILED_WRITE_PAUSE).await;
         }
         sleep(WRITE_INTERVAL).await;
     }

@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use crate::{Identity, open_streams::OpenStreams, revocations::RevocationId};
 
 /// The generation of each revocation.
-type Generations = HashMap<RevocationId, u64>;
+pub(crate) type Generations = HashMap<RevocationId, u64>;
 
 /// The ids of revoked tokens and sessions. A new id ends the open streams of its token or session.
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl RevokedIds {
         is_revoked
     }
 
-    /// Whether [`replace`](Self::replace) was called. Until then, any token may be revoked.
+    /// Whether [`merge`](Self::merge) or [`replace`](Self::replace) was called. Until then, any token may be revoked.
     pub(crate) fn is_loaded(&self) -> bool {
         self.is_loaded.load(Ordering::Acquire)
     }
@@ -84,6 +84,19 @@ impl RevokedIds {
     /// A copy of all ids.
     pub(crate) fn snapshot(&self) -> Generations {
         self.ids.read().clone()
+    }
+
+    /// Adds the ids of a copy that may be out of date. No known revocation ends.
+    pub(crate) fn merge(&self, ids: Generations) {
+        let mut known = self.ids.write();
+        for (&id, &generation) in &ids {
+            let highest = known.entry(id).or_default();
+            *highest = generation.max(*highest);
+        }
+        self.advance_version();
+        drop(known);
+        self.is_loaded.store(true, Ordering::Release);
+        self.streams.end(ids);
     }
 
     /// Replaces the ids with those that were read from the store, and ends the streams that they revoke.
@@ -165,6 +178,15 @@ mod tests {
         revoked.insert(id("new"), 1);
         revoked.replace(HashMap::from([(id("stored"), 1)]), &previous);
         let expected = HashMap::from([(id("new"), 1), (id("stored"), 1)]);
+        assert_eq!(revoked.snapshot(), expected);
+    }
+
+    #[test]
+    fn an_older_copy_ends_no_revocation() {
+        let revoked = RevokedIds::default();
+        revoked.merge(HashMap::from([(id("a"), 2), (id("b"), 1), (id("c"), 1)]));
+        revoked.merge(HashMap::from([(id("a"), 1), (id("b"), 2)]));
+        let expected = HashMap::from([(id("a"), 2), (id("b"), 2), (id("c"), 1)]);
         assert_eq!(revoked.snapshot(), expected);
     }
 
