@@ -1,13 +1,17 @@
 //! REST calls of gRPC services that the gateway knows only by reflection, and finds in the
 //! registry.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 
 use axum::{
     Router,
     body::Body,
     http::Request as HttpRequest,
-    routing::{MethodRouter, get},
+    routing::{MethodRouter, any},
 };
 use catena_api::example::{
     Message, UserRequest, UserResponse,
@@ -33,6 +37,9 @@ use crate::fixture::http_client::{Client, VERSIONS, Version};
 /// Time limit for any step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The calls for the user `flaky`, of which the first two fail.
+static FLAKY_CALLS: AtomicU32 = AtomicU32::new(0);
+
 pub(crate) struct Users;
 
 #[tonic::async_trait]
@@ -43,7 +50,10 @@ impl UserService for Users {
     ) -> Result<Response<UserResponse>, Status> {
         let authorization = request.metadata().get("authorization").cloned();
         let name = match request.into_inner().user_id.as_str() {
-            "7" => Some("Alice".to_owned()),
+            "flaky" if FLAKY_CALLS.fetch_add(1, Ordering::Relaxed) < 2 => {
+                return Err(Status::unavailable("not now"));
+            }
+            "7" | "flaky" => Some("Alice".to_owned()),
             // The sender of the request.
             "me" => authorization.map(|value| value.to_str().unwrap().to_owned()),
             _ => None,
@@ -143,7 +153,7 @@ fn route(transcoder: &Transcoder, method: &str) -> MethodRouter {
         service: "shop".to_owned(),
         method: method.to_owned(),
     };
-    get(async move |request: HttpRequest<Body>| transcoder.call(&target, &[], request).await)
+    any(async move |request: HttpRequest<Body>| transcoder.call(&target, &[], request).await)
 }
 
 /// Reads until a text has arrived.
@@ -185,6 +195,18 @@ async fn method_of_a_registered_service_is_called() {
             (unknown.status, unknown.reason().as_str()),
             (404, "USER_NOT_FOUND")
         );
+    }
+    fixture.app.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_get_is_retried_and_a_post_is_not() {
+    let fixture = Fixture::start().await;
+    let mut client = Client::connect(Version::Http1, fixture.gateway).await;
+    for (method, status, calls) in [("POST", 503, 1), ("GET", 200, 3)] {
+        let response = client.call(method, "/shop/user?userId=flaky", None).await;
+        let found = (response.status, FLAKY_CALLS.load(Ordering::Relaxed));
+        assert_eq!(found, (status, calls), "{method}");
     }
     fixture.app.shut_down().await;
 }

@@ -8,8 +8,11 @@ use std::convert::Infallible;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use catena_middleware::{
-    Deadline, Error, RequestContext, Transport, deadline::GRPC_TIMEOUT, error::table,
-    protocol::grpc_status, reasons,
+    Deadline, Error, RequestContext, Transport,
+    deadline::GRPC_TIMEOUT,
+    error::table,
+    protocol::{TranscodedGet, grpc_status},
+    reasons,
 };
 use catena_util::task::spawn;
 use futures_util::{
@@ -49,9 +52,10 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// Calls a method that receives and returns one message.
+    /// Calls a method that receives and returns one message, for a request with `http_method`.
     pub(super) fn unary(
         transport: &Transport,
+        http_method: &Method,
         path: &Uri,
         mut metadata: HeaderMap,
         message: &[u8],
@@ -59,7 +63,11 @@ impl Call {
         if Deadline::current().is_none() {
             metadata.insert(GRPC_TIMEOUT, HeaderValue::from_static(CALL_TIMEOUT));
         }
-        Self::with_message(transport, path, metadata, message)
+        let mut request = Request::new(Body::new(Full::new(with_prefix(message))));
+        if http_method == Method::GET {
+            request.extensions_mut().insert(TranscodedGet);
+        }
+        Self::new(transport, path, metadata, request)
     }
 
     /// Calls a method that receives one message.
@@ -73,7 +81,7 @@ impl Call {
             transport,
             path,
             metadata,
-            Body::new(Full::new(with_prefix(message))),
+            Request::new(Body::new(Full::new(with_prefix(message)))),
         )
     }
 
@@ -90,17 +98,21 @@ impl Call {
             transport,
             path,
             metadata,
-            Body::new(StreamBody::new(frames)),
+            Request::new(Body::new(StreamBody::new(frames))),
         )
     }
 
-    fn new(transport: &Transport, path: &Uri, mut metadata: HeaderMap, body: Body) -> Self {
+    fn new(
+        transport: &Transport,
+        path: &Uri,
+        mut metadata: HeaderMap,
+        mut request: Request<Body>,
+    ) -> Self {
         metadata.insert(header::TE, HeaderValue::from_static("trailers"));
         metadata.insert(
             header::CONTENT_TYPE,
             HeaderValue::from_static("application/grpc"),
         );
-        let mut request = Request::new(body);
         *request.method_mut() = Method::POST;
         *request.version_mut() = Version::HTTP_2;
         *request.uri_mut() = path.clone();

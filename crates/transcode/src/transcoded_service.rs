@@ -77,7 +77,13 @@ impl TranscodedService {
             .convert(&self.transport, |types| fields.message(&body, types));
         let message = message.await?;
         if !binding.method.is_server_streaming() {
-            let call = Call::unary(&self.transport, &binding.path, metadata, &message);
+            let call = Call::unary(
+                &self.transport,
+                &head.method,
+                &binding.path,
+                metadata,
+                &message,
+            );
             return format.respond(call).await;
         }
         let (closing, permit) = (self.closing.clone(), long_requests::acquire_permit()?);

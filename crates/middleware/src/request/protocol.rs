@@ -18,6 +18,11 @@ use crate::{
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
+/// An extension of a gRPC call that serves a `GET` request, and so may be repeated.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct TranscodedGet;
+
 /// The protocol of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {

@@ -1,6 +1,9 @@
 //! Decides whether a request can be repeated.
 
-use catena_middleware::{headers::contains, protocol::Protocol};
+use catena_middleware::{
+    headers::contains,
+    protocol::{Protocol, TranscodedGet},
+};
 use http::{HeaderName, Method, Request};
 
 use crate::settings::IdempotencyLevel;
@@ -30,6 +33,7 @@ pub(super) fn idempotency_level<B>(
         (Protocol::Http, method) if IDEMPOTENT_METHODS.contains(method) => {
             IdempotencyLevel::Idempotent
         }
+        _ if request.extensions().get::<TranscodedGet>().is_some() => IdempotencyLevel::Idempotent,
         _ if contains(request.headers(), &IDEMPOTENCY_KEY) => IdempotencyLevel::Idempotent,
         _ => IdempotencyLevel::Unknown,
     };
