@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use catena_api::etcd::etcdserverpb::DefragmentRequest;
 use framework::{Cluster, Setup, Target, wait_until};
 
 use super::{
@@ -64,6 +65,9 @@ pub(crate) const CASES: &[Case] = &[
         .fresh(&[])
         .catena_only(),
     case!(full_disk_stops_the_member_without_loss)
+        .fresh(&[])
+        .catena_only(),
+    case!(defragmentation_is_refused_without_disk_space)
         .fresh(&[])
         .catena_only(),
 ];
@@ -245,5 +249,35 @@ async fn full_disk_stops_the_member_without_loss(f: &mut Fixture<'_>) -> Result<
         found == acknowledged || found == acknowledged + 1,
         "{found} of {acknowledged} acknowledged"
     );
+    Ok(())
+}
+
+async fn defragmentation_is_refused_without_disk_space(_: &mut Fixture<'_>) -> Result<()> {
+    let mut cluster = Cluster::prepare(Setup::new(Target::Catena, 1))?;
+    let Some(disk) = Tmpfs::mount(&cluster.members[0].data_dir(), 256)? else {
+        return Ok(());
+    };
+    cluster.start_all().await?;
+    let client = cluster.client(0)?;
+    for number in 0..20 {
+        client
+            .put(format!("k{number}"), vec![b'v'; 1 << 20])
+            .await?;
+    }
+    // A shutdown writes all data to the engine.
+    cluster.members[0].stop()?;
+    cluster.start_all().await?;
+    let client = cluster.client(0)?;
+    let defragment = async || client.maintenance().defragment(DefragmentRequest {}).await;
+
+    let filler = disk.fill(18 << 20)?;
+    let refusal = defragment().await.err().context("the copy cannot fit")?;
+    ensure!(
+        refusal.message().contains("MiB of free disk space"),
+        "{refusal}"
+    );
+    client.put("after", "the refusal").await?;
+    fs::remove_file(filler)?;
+    defragment().await?;
     Ok(())
 }
