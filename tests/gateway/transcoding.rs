@@ -203,8 +203,10 @@ async fn method_of_a_registered_service_is_called() {
 async fn a_get_is_retried_and_a_post_is_not() {
     let fixture = Fixture::start().await;
     let mut client = Client::connect(Version::Http1, fixture.gateway).await;
+    let path = "/shop/user?userId=flaky";
+    let headers = [("content-type", "application/json")];
     for (method, status, calls) in [("POST", 503, 1), ("GET", 200, 3)] {
-        let response = client.call(method, "/shop/user?userId=flaky", None).await;
+        let response = client.call_with(method, path, &headers, "").await;
         let found = (response.status, FLAKY_CALLS.load(Ordering::Relaxed));
         assert_eq!(found, (status, calls), "{method}");
     }
