@@ -244,6 +244,16 @@ impl Server {
         let _sender_lives = self.leader_losses.subscribe().changed().await;
     }
 
+    /// Waits briefly for a leader. A member knows none during a vote, and just after it returns from
+    /// a pause as the former leader. A refusal at that moment would end the watches of etcd's client.
+    pub(crate) async fn wait_for_election(&self) {
+        let mut leadership = self.leadership.clone();
+        let elected = async {
+            let _stopped = leadership.wait_for(|known| known.leader.is_some()).await;
+        };
+        self.with_timeout(2 * self.config.heartbeat, elected).await;
+    }
+
     /// Counts leader changes, and checks once per election timeout whether there is a leader. As in
     /// etcd, a leader that was lost and returns is counted again. Runs until the member stops.
     pub(crate) async fn track_leader(&self) {

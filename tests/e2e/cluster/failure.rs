@@ -5,11 +5,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use catena_api::{
     errors,
-    etcd::etcdserverpb::{MemberAddRequest, RangeRequest, WatchCreateRequest},
+    etcd::etcdserverpb::{MemberAddRequest, MoveLeaderRequest, RangeRequest, WatchCreateRequest},
 };
 use framework::{Cluster, WatchStream, http_get, message::get, wait_until};
 use serde_json::Value;
 use tokio::time::timeout;
+use tonic::metadata::MetadataValue;
 
 use crate::fixture::{Case, Fixture, case};
 
@@ -26,6 +27,10 @@ pub(crate) const CASES: &[Case] = &[
     case!(stopping_leader_transfers_leadership)
         .members(3)
         .fresh(&[]),
+    case!(a_vote_refuses_no_call_that_requires_a_leader)
+        .members(3)
+        .fresh(&["--heartbeat-interval=1000", "--election-timeout=5000"])
+        .catena_only(),
     case!(lease_survives_a_leader_failure).members(3).fresh(&[]),
     case!(log_is_json_without_errors).members(3).fresh(&[]),
     case!(periodic_compaction_removes_old_revisions).fresh(&[
@@ -33,6 +38,37 @@ pub(crate) const CASES: &[Case] = &[
         "--auto-compaction-retention=1s",
     ]),
 ];
+
+/// W10.
+async fn a_vote_refuses_no_call_that_requires_a_leader(f: &Fixture<'_>) -> Result<()> {
+    let leader = f.cluster.leader().await?;
+    let successor = f.cluster.client((leader + 1) % 3)?;
+    let target_id = successor
+        .status()
+        .await?
+        .header
+        .context("a header")?
+        .member_id;
+    let mut maintenance = f.cluster.client(leader)?.maintenance();
+    let refusal = async {
+        loop {
+            let mut request = tonic::Request::new(RangeRequest {
+                serializable: true,
+                ..get("k")
+            });
+            request
+                .metadata_mut()
+                .insert("hasleader", MetadataValue::from_static("true"));
+            if let Err(status) = successor.kv().range(request).await {
+                return status;
+            }
+        }
+    };
+    tokio::select! {
+        status = refusal => Err(status.into()),
+        moved = maintenance.move_leader(MoveLeaderRequest { target_id }) => Ok(moved.map(drop)?),
+    }
+}
 
 async fn minority_refuses_linearizable_requests(f: &mut Fixture<'_>) -> Result<()> {
     f.ok(&["put", "k", "v"])?;

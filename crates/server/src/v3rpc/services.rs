@@ -92,6 +92,9 @@ impl Services {
             };
             let rpc = &RPCS[index];
             let call = Call::start(self.server.clone(), index, request.headers());
+            if call.lacks_leader() {
+                Box::pin(self.server.wait_for_election()).await;
+            }
             let caller = Caller::new(request.headers(), request.extensions());
             let response = match self.admit(&call, &caller, request.headers()).await {
                 Ok(_write_permit) => match rpc.service {

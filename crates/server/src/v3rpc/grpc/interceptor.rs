@@ -124,6 +124,11 @@ impl Call {
         &RPCS[self.rpc_index]
     }
 
+    /// Whether the client requires a leader, and the member knows none.
+    pub(crate) fn lacks_leader(&self) -> bool {
+        self.requires_leader && self.server.leader().is_none()
+    }
+
     /// Rejects calls that must not reach the handler. The order of the checks is etcd's.
     pub(crate) fn check(&self, headers: &HeaderMap) -> Result<(), Status> {
         let (server, rpc) = (&self.server, self.rpc());
@@ -138,7 +143,7 @@ impl Call {
             },
         };
         server.metrics.rpc.client_request(rpc.kind, version);
-        if self.requires_leader && server.leader().is_none() {
+        if self.lacks_leader() {
             return Err(errors::NO_LEADER.into());
         }
         self.encoding.check(headers)
