@@ -1,5 +1,7 @@
 //! The content of a file: current, durable, and the changes in between.
 
+use std::sync::Arc;
+
 use super::Crash;
 use crate::sim::{Event, SimRng, count_event};
 
@@ -13,15 +15,19 @@ pub(super) enum Change {
 }
 
 impl Change {
-    fn apply(&self, content: &mut Vec<u8>) {
+    fn apply(&self, content: &mut Arc<Vec<u8>>) {
         match self {
+            // When a log is opened, its tail is written again.
+            Self::Write { offset, data }
+                if content.get(*offset..offset + data.len()) == Some(data) => {}
             Self::Write { offset, data } => {
+                let content = Arc::make_mut(content);
                 if content.len() < offset + data.len() {
                     content.resize(offset + data.len(), 0);
                 }
                 content[*offset..offset + data.len()].copy_from_slice(data);
             }
-            Self::SetLen(len) => content.resize(*len, 0),
+            Self::SetLen(len) => Arc::make_mut(content).resize(*len, 0),
         }
     }
 
@@ -57,10 +63,11 @@ impl Change {
     }
 }
 
+/// The bytes are copied on write, because the checks take hundreds of images in a run.
 #[derive(Default)]
 pub(super) struct FileContent {
-    pub(super) current: Vec<u8>,
-    pub(super) durable: Vec<u8>,
+    pub(super) current: Arc<Vec<u8>>,
+    pub(super) durable: Arc<Vec<u8>>,
     pending: Vec<Change>,
     pub(super) locked: bool,
 }

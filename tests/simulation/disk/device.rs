@@ -176,8 +176,8 @@ impl SimDisk {
         let state = self.state.lock();
         let content = state.current.get(path).and_then(Option::as_ref);
         let mut content = content.expect("the file exists").lock();
-        content.durable[byte] ^= 1 << bit;
-        content.current[byte] ^= 1 << bit;
+        Arc::make_mut(&mut content.durable)[byte] ^= 1 << bit;
+        Arc::make_mut(&mut content.current)[byte] ^= 1 << bit;
         sim::trace(|| {
             format!(
                 "{} disk: bit {bit} of byte {byte} of {path:?} rots",

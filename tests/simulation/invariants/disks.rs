@@ -192,14 +192,15 @@ impl Disks {
             position, commands, ..
         } in &log.entries
         {
-            let seen = (checksum(commands), before.map(|before| before.term));
+            let checksum = checksum(commands);
+            let seen = (checksum, before.map(|before| before.term));
             let known = *self.entries.entry(*position).or_insert(seen);
             assert!(
                 known == seen,
                 "simulation invariant 3: {position:?} on member {id:x} is {seen:?} and elsewhere {known:?}"
             );
             assert!(
-                !committed.contradicts(*position, commands),
+                !committed.contradicts(*position, checksum),
                 "simulation invariant 7: {position:?} on member {id:x} is not what was applied"
             );
             before = Some(*position);

@@ -138,10 +138,10 @@ impl Entries {
     }
 
     /// Whether an entry of a log differs from the applied one.
-    pub(super) fn contradicts(&self, position: Position, commands: &[u8]) -> bool {
-        self.committed.get(&position.index).is_some_and(|known| {
-            known.term == position.term && known.checksum != checksum(commands)
-        })
+    pub(super) fn contradicts(&self, position: Position, checksum: u32) -> bool {
+        self.committed
+            .get(&position.index)
+            .is_some_and(|known| known.term == position.term && known.checksum != checksum)
     }
 }
 

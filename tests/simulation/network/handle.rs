@@ -39,8 +39,8 @@ impl NetworkHandle {
         let (net, from) = (&self.net, self.from.member);
         let number = net.next_number();
         let trace_event = |what: &str, body: &Bytes| {
-            let (bytes, digest) = (body.len(), digest(body));
             sim::trace(|| {
+                let (bytes, digest) = (body.len(), digest(body));
                 format!(
                     "call {number} {from:x}>{to:x} method {method} {what}: {bytes} bytes {digest:08x}"
                 )

@@ -32,7 +32,7 @@ use super::{
     trace::{self, Retention, Trace},
 };
 
-/// One in this many seeds runs twice.
+/// One in this many of the default seeds runs twice, to check that the simulation is deterministic.
 const REPEATED_ONCE_IN: u64 = 10;
 
 /// After this many failures, no further seed starts.
@@ -76,15 +76,15 @@ pub(crate) fn with_seeds<F: Future<Output = ()>>(
     SeedRun::new(count).run(&scenario);
 }
 
-/// Like [`with_seeds`], but runs every tenth seed twice, and fails if one of the `expected` events
-/// never happened. Events are not checked if fewer than `count` seeds run.
+/// Like [`with_seeds`], but runs every tenth seed up to `count` twice, and fails if one of the
+/// `expected` events never happened. Events are not checked if fewer than `count` seeds run.
 pub(crate) fn with_seeds_and_coverage<F: Future<Output = ()>>(
     count: u64,
     expected: &[coverage::Event],
     scenario: impl Fn(SimRng) -> F + Sync,
 ) {
     let mut seed_run = SeedRun::new(cluster_seeds(count));
-    seed_run.repeated_once_in = Some(REPEATED_ONCE_IN);
+    seed_run.repeated_up_to = count;
     let complete = seed_run.end - seed_run.next.load(Ordering::Relaxed) >= count;
     seed_run.run(&scenario);
     let coverage = seed_run.coverage.into_inner();
@@ -101,7 +101,7 @@ struct SeedRun {
     test: &'static str,
     next: AtomicU64,
     end: u64,
-    repeated_once_in: Option<u64>,
+    repeated_up_to: u64,
     done: AtomicU64,
     failed: Mutex<Vec<u64>>,
     coverage: Mutex<Coverage>,
@@ -114,7 +114,7 @@ impl SeedRun {
             test: TEST.get(),
             next: AtomicU64::new(options.from),
             end: options.from + options.seeds.unwrap_or(count),
-            repeated_once_in: None,
+            repeated_up_to: 0,
             done: AtomicU64::new(0),
             failed: Mutex::default(),
             coverage: Mutex::default(),
@@ -161,17 +161,19 @@ impl SeedRun {
         if seed >= self.end || self.failed.lock().len() >= FAILURES_MAX {
             return false;
         }
-        let by_rule = self
-            .repeated_once_in
-            .is_some_and(|times| seed.is_multiple_of(times));
+        let by_rule = seed <= self.repeated_up_to && seed.is_multiple_of(REPEATED_ONCE_IN);
         let twice = by_rule || options().twice;
         let retention = match twice {
             _ if options().trace => Retention::Print,
             true => Retention::All,
-            false => Retention::Last,
+            false => Retention::Nothing,
         };
         let first = run(scenario, seed, retention);
         let mut failure = first.failure();
+        if retention == Retention::Nothing && failure.is_some() {
+            let traced = run(scenario, seed, Retention::Last).failure();
+            failure = traced.or_else(|| Some("only the first of two runs failed\n".to_owned()));
+        }
         if twice && failure.is_none() {
             let second = run(scenario, seed, Retention::All);
             failure = first.trace.difference(&second.trace).or(second.failure());

@@ -1,8 +1,8 @@
 //! The trace of a run has one line for each event, for comparing two runs of a seed and for
 //! reading.
 //!
-//! All events are hashed. All lines are kept only when two runs are compared or the trace is
-//! printed. The last lines are always kept for the failure message.
+//! Most runs have none, because formatting is slow. A failed seed is repeated for its last lines.
+//! All lines are kept only when two runs are compared or the trace is printed.
 
 use std::{
     cell::RefCell,
@@ -28,6 +28,8 @@ const LINE_BYTES_MAX: usize = 600;
 /// Which lines of a trace are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Retention {
+    /// No lines: events are not even formatted.
+    Nothing,
     /// The last lines.
     Last,
     /// All lines.
@@ -134,10 +136,11 @@ pub(crate) fn trace(what: impl FnOnce() -> String) {
         return;
     };
     count_step();
-    let what = what();
     CURRENT.with_borrow_mut(|trace| {
-        if let Some(trace) = trace {
-            trace.add(now.elapsed_since_start(), &what);
+        if let Some(trace) = trace
+            && trace.retention != Retention::Nothing
+        {
+            trace.add(now.elapsed_since_start(), &what());
         }
     });
 }
