@@ -123,6 +123,18 @@ async fn annotated_methods_are_served_unless_a_route_is_configured() {
 }
 
 #[tokio::test]
+async fn a_get_is_retried_and_a_post_is_not() {
+    let gateway = FullGateway::start().await;
+    let mut client = serve(&gateway).await;
+    for (method, path, body, status) in [
+        ("GET", "/v1/people/flaky1", None, 200),
+        ("POST", "/v1/people/flaky2:greet", Some("{}"), 503),
+    ] {
+        assert_eq!(client.call(method, path, body).await.status, status);
+    }
+}
+
+#[tokio::test]
 async fn the_rule_for_a_grpc_method_protects_its_rest_paths() {
     let gateway = FullGateway::with_authentication().await;
     let routes = json!([

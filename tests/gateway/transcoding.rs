@@ -1,11 +1,7 @@
 //! REST calls of gRPC services that the gateway knows only by reflection, and finds in the
 //! registry.
 
-use std::{
-    net::SocketAddr,
-    sync::atomic::{AtomicU32, Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use axum::{
     Router,
@@ -24,6 +20,7 @@ use catena_gateway::{
     transcode::{GrpcMethod, Transcoder},
 };
 use framework::{Cluster, Setup, Target, wait_until};
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -37,8 +34,8 @@ use crate::fixture::http_client::{Client, VERSIONS, Version};
 /// Time limit for any step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The calls for the user `flaky`, of which the first two fail.
-static FLAKY_CALLS: AtomicU32 = AtomicU32::new(0);
+/// The first call for a user whose id begins with `flaky` fails. These have had that call.
+static FLAKY_USERS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 pub(crate) struct Users;
 
@@ -50,10 +47,11 @@ impl UserService for Users {
     ) -> Result<Response<UserResponse>, Status> {
         let authorization = request.metadata().get("authorization").cloned();
         let name = match request.into_inner().user_id.as_str() {
-            "flaky" if FLAKY_CALLS.fetch_add(1, Ordering::Relaxed) < 2 => {
-                return Err(Status::unavailable("not now"));
-            }
-            "7" | "flaky" => Some("Alice".to_owned()),
+            id if id.starts_with("flaky") => match FLAKY_USERS.lock().insert(id.to_owned()) {
+                true => return Err(Status::unavailable("not now")),
+                false => Some("Bob".to_owned()),
+            },
+            "7" => Some("Alice".to_owned()),
             // The sender of the request.
             "me" => authorization.map(|value| value.to_str().unwrap().to_owned()),
             _ => None,
@@ -200,15 +198,12 @@ async fn method_of_a_registered_service_is_called() {
 }
 
 #[tokio::test]
-async fn a_get_is_retried_and_a_post_is_not() {
+async fn a_get_of_a_method_without_an_annotation_is_not_retried() {
     let fixture = Fixture::start().await;
     let mut client = Client::connect(Version::Http1, fixture.gateway).await;
-    let path = "/shop/user?userId=flaky";
-    let headers = [("content-type", "application/json")];
-    for (method, status, calls) in [("POST", 503, 1), ("GET", 200, 3)] {
-        let response = client.call_with(method, path, &headers, "").await;
-        let found = (response.status, FLAKY_CALLS.load(Ordering::Relaxed));
-        assert_eq!(found, (status, calls), "{method}");
+    for status in [503, 200] {
+        let response = client.call("GET", "/shop/user?userId=flaky", None).await;
+        assert_eq!(response.status, status);
     }
     fixture.app.shut_down().await;
 }

@@ -11,7 +11,7 @@ use catena_middleware::{
     Deadline, Error, RequestContext, Transport,
     deadline::GRPC_TIMEOUT,
     error::table,
-    protocol::{TranscodedGet, grpc_status},
+    protocol::{AnnotatedGet, grpc_status},
     reasons,
 };
 use catena_util::task::spawn;
@@ -52,20 +52,20 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// Calls a method that receives and returns one message, for a request with `http_method`.
+    /// Calls a method that receives and returns one message.
     pub(super) fn unary(
         transport: &Transport,
-        http_method: &Method,
         path: &Uri,
         mut metadata: HeaderMap,
         message: &[u8],
+        annotated_get: Option<AnnotatedGet>,
     ) -> Self {
         if Deadline::current().is_none() {
             metadata.insert(GRPC_TIMEOUT, HeaderValue::from_static(CALL_TIMEOUT));
         }
         let mut request = Request::new(Body::new(Full::new(with_prefix(message))));
-        if http_method == Method::GET {
-            request.extensions_mut().insert(TranscodedGet);
+        if let Some(marker) = annotated_get {
+            request.extensions_mut().insert(marker);
         }
         Self::new(transport, path, metadata, request)
     }

@@ -18,10 +18,10 @@ use crate::{
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// An extension of a gRPC call that serves a `GET` request, and so may be repeated.
+/// An extension of a gRPC call whose method is annotated for `GET`, and so may be repeated.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
-pub struct TranscodedGet;
+pub struct AnnotatedGet;
 
 /// The protocol of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::{convert::Infallible, future::ready, sync::Arc};
 use bytes::Bytes;
 use catena_middleware::{Error, Outbound, Transport, error::Result, reasons};
 use futures_util::stream;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use prost::Message;
@@ -49,10 +49,10 @@ async fn call(bytes: &'static [u8], trailers: Trailers) -> Result<Bytes> {
     let path = Uri::from_static("/shop.Orders/Echo");
     let mut call = Call::unary(
         &service(bytes, trailers),
-        &Method::POST,
         &path,
         HeaderMap::new(),
         &[],
+        None,
     );
     call.only_message().await.map_err(Error::from)
 }

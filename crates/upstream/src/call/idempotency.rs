@@ -2,7 +2,7 @@
 
 use catena_middleware::{
     headers::contains,
-    protocol::{Protocol, TranscodedGet},
+    protocol::{AnnotatedGet, Protocol},
 };
 use http::{HeaderName, Method, Request};
 
@@ -33,7 +33,7 @@ pub(super) fn idempotency_level<B>(
         (Protocol::Http, method) if IDEMPOTENT_METHODS.contains(method) => {
             IdempotencyLevel::Idempotent
         }
-        _ if request.extensions().get::<TranscodedGet>().is_some() => IdempotencyLevel::Idempotent,
+        _ if request.extensions().get::<AnnotatedGet>().is_some() => IdempotencyLevel::Idempotent,
         _ if contains(request.headers(), &IDEMPOTENCY_KEY) => IdempotencyLevel::Idempotent,
         _ => IdempotencyLevel::Unknown,
     };
