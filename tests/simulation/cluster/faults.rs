@@ -357,7 +357,7 @@ impl Faults {
         let corrupted = ids.iter().any(|id| self.cluster.is_corrupted(*id));
         // With two voters, the damaged one is not a minority: entries that only these two had
         // acknowledged could be lost.
-        if corrupted || self.cluster.invariants().voters() < 3 {
+        if corrupted || self.cluster.invariants().staying_voters() < 3 {
             return;
         }
         let id = *self.rng.pick(&ids);

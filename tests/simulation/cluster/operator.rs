@@ -126,8 +126,13 @@ impl Operator {
     }
 
     async fn shrink(&self) {
-        let id = *self.rng.pick(&self.cluster.ids());
-        self.remove(id).await;
+        let ids = self.cluster.ids();
+        let id = *self.rng.pick(&ids);
+        // The replacement of a damaged member needs a quorum of the others.
+        let is_damaged = ids.iter().any(|id| self.cluster.is_corrupted(*id));
+        if !is_damaged || self.cluster.invariants().staying_voters() > 3 {
+            self.remove(id).await;
+        }
     }
 
     /// Replaces a member whose disk is damaged.

@@ -177,7 +177,10 @@ impl SimDisk {
         let content = state.current.get(path).and_then(Option::as_ref);
         let mut content = content.expect("the file exists").lock();
         Arc::make_mut(&mut content.durable)[byte] ^= 1 << bit;
-        Arc::make_mut(&mut content.current)[byte] ^= 1 << bit;
+        // The file may have been truncated since its last sync.
+        if let Some(current) = Arc::make_mut(&mut content.current).get_mut(byte) {
+            *current ^= 1 << bit;
+        }
         sim::trace(|| {
             format!(
                 "{} disk: bit {bit} of byte {byte} of {path:?} rots",

@@ -71,9 +71,10 @@ impl Invariants {
         !self.0.entries.lock().voters().contains(&id)
     }
 
-    /// The number of voters according to the last applied configuration.
-    pub(crate) fn voters(&self) -> usize {
-        self.0.entries.lock().voters().len()
+    /// The number of voters whose removal the operator has never requested.
+    pub(crate) fn staying_voters(&self) -> usize {
+        let entries = self.0.entries.lock();
+        entries.voters().difference(&entries.leaving).count()
     }
 
     /// The number of terms that had a leader.

@@ -174,7 +174,14 @@ impl Run {
         let applied = || {
             let running = cluster.running();
             let applied: Vec<_> = running.iter().map(|process| process.state()).collect();
-            running.len() == cluster.ids().len() && applied.windows(2).all(|two| two[0] == two[1])
+            // A removal whose outcome was unknown can still take effect.
+            let runs_or_was_removed = |id: &u64| {
+                running.iter().any(|process| {
+                    process.id == *id || process.node.reader().members().removed.contains(id)
+                })
+            };
+            cluster.ids().iter().all(runs_or_was_removed)
+                && applied.windows(2).all(|two| two[0] == two[1])
         };
         let what = "all members have applied the same";
         cluster.wait_until(what, left(), applied).await;
@@ -187,8 +194,8 @@ impl Run {
         if !over() {
             count_event(Event::LeaseExpired);
         }
-        let what = "leases that are not renewed have ended";
-        cluster.wait_until(what, leases, over).await;
+        let expiry = "leases that are not renewed have ended";
+        cluster.wait_until(expiry, leases, over).await;
         cluster.wait_until(what, RECOVERY, applied).await;
         let witnessed = || {
             let mut running = cluster.running().into_iter();
