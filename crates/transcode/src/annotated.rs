@@ -95,7 +95,7 @@ impl AnnotatedRoute {
         if let Some(field) = rule.path.field_names().find(is_missing) {
             return Err(format!("{} has no field {field:?}", input.full_name()));
         }
-        let binding = Binding::new(method.clone(), Some(&rule.bodies), types.clone())?;
+        let binding = Binding::of_rule(method.clone(), &rule, types.clone())?;
         if let Some(own) = own_paths
             .iter()
             .find(|own| rule.path.parameters(own).is_some())

@@ -13,7 +13,7 @@ use super::{
     schema::{
         any_types::AnyTypes,
         fields::{WellKnown, find, single_message},
-        http_rule::{Bodies, method_name},
+        http_rule::{Bodies, HttpRule, method_name},
     },
 };
 
@@ -44,6 +44,8 @@ pub struct Binding {
     pub(super) body: BodyTarget,
     /// Whether the rules of `google/api/http.proto` apply. Otherwise, the query can set any field.
     pub(super) follows_annotation: bool,
+    /// Whether the annotation is for `GET` alone. Other routes can call a method with `GET` even if it changes data.
+    pub(super) is_annotated_get: bool,
     /// The field that is sent as the response; the whole message if `None`.
     pub(super) response_field: Option<FieldDescriptor>,
     /// Whether the body of a request is a `google.api.HttpBody`.
@@ -76,6 +78,18 @@ pub(super) enum BodyTarget {
 }
 
 impl Binding {
+    /// The binding for a rule of the method's annotation.
+    pub(super) fn of_rule(
+        method: MethodDescriptor,
+        rule: &HttpRule,
+        types: Arc<AnyTypes>,
+    ) -> Result<Self, String> {
+        Ok(Self {
+            is_annotated_get: rule.http_method == "GET",
+            ..Self::new(method, Some(&rule.bodies), types)?
+        })
+    }
+
     /// `bodies` are those of the annotation; `None` for a route that names the method. Fails if they
     /// name a field that does not exist.
     pub(super) fn new(
@@ -144,6 +158,7 @@ impl Binding {
             requires_idempotency_key: key == Some(KEY_REQUIRED),
             path: path.map_err(|_invalid| "the name of the method is invalid")?,
             follows_annotation: bodies.is_some() && !is_websocket,
+            is_annotated_get: false,
             takes_http_body,
             returns_http_body: is_http_body(&sent),
             update_mask: only_field_mask(&input).filter(|_| has_resource),

@@ -12,7 +12,7 @@ use catena_middleware::{
     protocol::AnnotatedGet,
     websocket::Upgrade,
 };
-use http::{Method, Request, request::Parts};
+use http::{Request, request::Parts};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -78,14 +78,12 @@ impl TranscodedService {
             .convert(&self.transport, |types| fields.message(&body, types));
         let message = message.await?;
         if !binding.method.is_server_streaming() {
-            // A route that names a gRPC method can call it with `GET` even if it changes data.
-            let is_annotated_get = binding.follows_annotation && head.method == Method::GET;
             let call = Call::unary(
                 &self.transport,
                 &binding.path,
                 metadata,
                 &message,
-                is_annotated_get.then_some(AnnotatedGet),
+                binding.is_annotated_get.then_some(AnnotatedGet),
             );
             return format.respond(call).await;
         }

@@ -70,7 +70,7 @@ impl Methods {
                 );
             }
         };
-        match Binding::new(method.clone(), Some(&rule.bodies), types.clone()) {
+        match Binding::of_rule(method.clone(), &rule, types.clone()) {
             Ok(binding) => self.routes.push(MethodRoute {
                 label: rule.path.to_string().into(),
                 binding: Arc::new(binding),

@@ -11,7 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     super::{
-        WEBSOCKET_REQUIRED, binding::Binding, schema::http_rule::Bodies,
+        WEBSOCKET_REQUIRED,
+        binding::Binding,
+        schema::{http_rule::Bodies, methods::Methods},
         transcoded_service::TranscodedService,
     },
     server::{Reflection, start},
@@ -183,4 +185,17 @@ async fn response_begins_before_the_first_message() {
 async fn client_streams_need_a_websocket() {
     let error = call("Talk", None, empty(get(""))).await;
     assert!(error.unwrap_err().is(&WEBSOCKET_REQUIRED));
+}
+
+#[test]
+fn only_an_annotation_for_get_makes_a_call_repeatable() {
+    let methods = Methods::new(super::descriptors::pool());
+    let mut rule = methods.rules().next().unwrap().clone();
+    let named = methods.get(&rule.grpc_method).unwrap();
+    assert!(!named.is_annotated_get);
+    for (http_method, expected) in [("GET", true), ("*", false), ("POST", false)] {
+        rule.http_method = http_method.to_owned();
+        let binding = Binding::of_rule(named.method.clone(), &rule, named.types.clone()).unwrap();
+        assert_eq!(binding.is_annotated_get, expected, "{http_method}");
+    }
 }
