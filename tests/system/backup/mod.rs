@@ -4,7 +4,7 @@ pub(crate) mod arrangements;
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use framework::{RunningTool, Tool, ToolOutput, case, catena_binary, free_port, http_get};
 use tokio::task::spawn_blocking;
 
@@ -22,6 +22,7 @@ use crate::{
 
 pub(crate) const CASES: &[Case] = &[
     case!(full_store_can_be_saved),
+    case!(forgotten_lock_does_not_stop_the_schedule),
     case!(lost_machine_of_the_orders_fails_the_backup_until_it_is_restored),
     case!(backup_under_load_is_restored_on_new_addresses),
 ];
@@ -93,6 +94,18 @@ impl Machine {
                 .filter(|it| it.contains(part))
         };
         poll(&format!("`{args}` prints {part:?}"), output).await
+    }
+
+    /// The first of them may have begun before the call.
+    async fn wait_for_two_backups(&self, running: &RunningTool) -> Result<()> {
+        for _ in 0..2 {
+            let last = self.backups().pop();
+            let is_saved = async || (self.backups().pop() > last).then_some(());
+            poll("a further backup", is_saved)
+                .await
+                .with_context(|| running.output())?;
+        }
+        Ok(())
     }
 
     fn restore(&self, args: &[&str]) -> Result<ToolOutput> {
@@ -293,32 +306,40 @@ async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
             break;
         }
     }
-    let both_kinds_are_saved = async || {
-        for _ in 0..2 {
-            let last = machine.backups().pop();
-            poll("a further backup", async || {
-                (machine.backups().pop() > last).then_some(())
-            })
-            .await?;
-        }
+    let both_kinds_are_saved = async |running: &RunningTool| {
+        machine.wait_for_two_backups(running).await?;
         machine
             .wait_for(&format!("backup {}", chain.path("")), "orders.db")
             .await
     };
-    both_kinds_are_saved().await?;
+    both_kinds_are_saved(&running).await?;
     // After a restart, the service gets no lease. With this quota, the member cannot clear its alarm.
     running.terminate().await?;
     let mut smaller = machine.clone();
     smaller
         .args
         .push("--quota-backend-bytes=1000000".to_owned());
-    let _running = smaller.start()?;
+    let running = smaller.start()?;
     machine
         .wait_for("etcdctl lease list", "found 0 leases")
         .await?;
-    both_kinds_are_saved().await?;
+    both_kinds_are_saved(&running).await?;
     machine
         .wait_for("etcdctl alarm list", "NOSPACE")
         .await
         .map(drop)
+}
+
+/// The service holds its lock without knowing it if that write has filled the store.
+async fn forgotten_lock_does_not_stop_the_schedule(chain: &Chain) -> Result<()> {
+    let [machine] = machines(chain, ["127.0.0.1"], "--backup-interval=1s");
+    let running = machine.start()?;
+    machine.wait_for("backup ls", ".tar.gz").await?;
+    let keys = "/observe/v1/default/backups";
+    let get = format!("etcdctl get --prefix {keys}/instances/ -w json");
+    let found: serde_json::Value = serde_json::from_str(&machine.wait_for(&get, "lease").await?)?;
+    let lease = found["kvs"][0]["lease"].as_i64().context("no lease")?;
+    let put = format!("etcdctl put {keys}/lock held --lease={lease:x}");
+    machine.catena(&put).await?.ok()?;
+    machine.wait_for_two_backups(&running).await
 }

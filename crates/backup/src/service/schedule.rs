@@ -18,7 +18,10 @@ use catena_api::errors::NO_SPACE;
 use catena_app::{Discovery, ServiceName};
 use catena_client::{
     Error, Session, SessionOptions, cadence,
-    pb::{PutRequest, TxnRequest},
+    pb::{
+        Compare, PutRequest, TxnRequest,
+        compare::{CompareResult, CompareTarget, TargetUnion},
+    },
     request::{self, Operation},
 };
 use catena_collector::health::backups::{
@@ -200,14 +203,16 @@ impl Scheduler {
         let Some(interval_ms) = self.own.interval_ms else {
             return announced;
         };
-        let reports = self.keys.read().await?;
+        let mut reports = self.keys.read().await?;
+        // A full store still lists the files that this instance has deleted.
+        reports.instances.insert(self.id(), self.own.clone());
         let saved = async {
-            if !self.should_save(&reports, &databases, interval_ms) || !self.lock(lease).await? {
+            if !self.should_save(&reports, &databases, interval_ms) {
                 return Ok(());
             }
             let saved = async {
                 // Another instance may have saved one before this one got the lock.
-                if self.keys.read().await?.schedule == reports.schedule {
+                if self.lock(lease).await? && self.keys.read().await?.schedule == reports.schedule {
                     let schedule = self
                         .save(reports.schedule.clone(), &databases, interval_ms)
                         .await?;
@@ -217,7 +222,7 @@ impl Scheduler {
                 anyhow::Ok(())
             };
             let saved = saved.await;
-            self.delete(LOCK).await.and(saved)
+            self.unlock(lease).await.and(saved)
         };
         let saved = saved.await;
         let maintained = self.maintain(&reports).await;
@@ -293,6 +298,26 @@ impl Scheduler {
             failure: Vec::new(),
         };
         Ok(self.saver.app.kv().txn(txn).await?.succeeded)
+    }
+
+    /// Releases the lock if `lease` holds it. That is possible after an error of [`Self::lock`]: the write
+    /// that fills a store gets NOSPACE, but takes effect.
+    async fn unlock(&self, lease: i64) -> Result<()> {
+        let key = self.keys.key(LOCK);
+        let is_own = Compare {
+            result: CompareResult::Equal.into(),
+            target: CompareTarget::Lease.into(),
+            key: key.clone().into(),
+            target_union: Some(TargetUnion::Lease(lease)),
+            ..Compare::default()
+        };
+        let txn = TxnRequest {
+            compare: vec![is_own],
+            success: vec![request::delete(key).op()],
+            failure: Vec::new(),
+        };
+        self.saver.app.kv().txn(txn).await?;
+        Ok(())
     }
 
     /// Saves a backup, and returns the new schedule.
