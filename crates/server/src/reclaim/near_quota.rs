@@ -12,6 +12,7 @@
 
 use std::sync::Arc;
 
+use catena_api::etcd::etcdserverpb as pb;
 use catena_store::backend::Engine;
 
 use super::steps;
@@ -30,6 +31,7 @@ pub(crate) async fn run(server: Arc<Server>) {
     server.reached(StartStage::Ready).await;
     // The smallest size since the last round.
     let mut smallest = 0;
+    let mut last_in_use = server.reader.sizes().in_use;
     let mut failing = None;
     loop {
         let size = server.size_for_quota();
@@ -38,10 +40,17 @@ pub(crate) async fn run(server: Arc<Server>) {
             reclaim(&server, quota, &mut failing)
                 .await
                 .map(|size| smallest = size)
+        } else if is_full(&server) {
+            // The files cannot grow any more, so the space that is freed in them counts as growth.
+            let compacted = compact_down_to(&server, in_use_max(&server, quota)).await;
+            let freed = last_in_use.saturating_sub(server.reader.sizes().in_use);
+            smallest = smallest.saturating_sub(freed);
+            compacted
         } else {
             failing = None;
             steps::clear_no_space(&server, |id| id == server.node.member_id()).await
         };
+        last_in_use = server.reader.sizes().in_use;
         steps::pause(&server, size, done).await;
     }
 }
@@ -53,13 +62,23 @@ fn next_round_at(smallest: u64, quota: u64) -> u64 {
     smallest + (room / 2).max(steps::margin(quota))
 }
 
-/// One round. Returns the size after it, or `None` after a failure, which is logged.
-async fn reclaim(server: &Server, quota: u64, failing: &mut Option<GaugeGuard>) -> Option<u64> {
-    let in_use_max = match server.config.engine {
+/// Whether the store refuses writes, and this member has no room.
+fn is_full(server: &Server) -> bool {
+    let is_no_space = |alarm: &pb::AlarmMember| alarm.alarm() == pb::AlarmType::Nospace;
+    !steps::has_room(server) && server.reader.alarms().iter().any(is_no_space)
+}
+
+/// The size of the data that a round aims at.
+fn in_use_max(server: &Server, quota: u64) -> u64 {
+    match server.config.engine {
         Engine::Sled => quota / 4 / SLED_OVERHEAD,
         Engine::Redb | Engine::Memory => quota / 4,
-    };
-    compact_down_to(server, in_use_max).await?;
+    }
+}
+
+/// One round. Returns the size after it, or `None` after a failure, which is logged.
+async fn reclaim(server: &Server, quota: u64, failing: &mut Option<GaugeGuard>) -> Option<u64> {
+    compact_down_to(server, in_use_max(server, quota)).await?;
     loop {
         steps::defragment(server, failing).await?;
         let sizes = server.reader.sizes();

@@ -39,6 +39,12 @@ pub(super) fn margin(quota: u64) -> u64 {
     quota.div_ceil(100)
 }
 
+/// Whether this member is more than the [`margin`] below its quota.
+pub(super) fn has_room(server: &Server) -> bool {
+    let is_below = |quota| server.size_for_quota() + margin(quota) < quota;
+    server.config.quota().is_none_or(is_below)
+}
+
 /// Defragments. `failing` is the task's share of the gauge that raises an alert; a task keeps it
 /// until it needs no defragmentation any more.
 pub(super) async fn defragment(server: &Server, failing: &mut Option<GaugeGuard>) -> Option<()> {
@@ -59,8 +65,7 @@ pub(super) async fn clear_no_space(
     server: &Server,
     is_selected: impl Fn(u64) -> bool,
 ) -> Option<()> {
-    let has_room = |quota| server.size_for_quota() + margin(quota) < quota;
-    if !server.config.quota().is_none_or(has_room) {
+    if !has_room(server) {
         return Some(());
     }
     for alarm in server.reader.alarms() {

@@ -103,6 +103,38 @@ async fn a_member_that_history_has_filled_accepts_writes_again() {
 }
 
 #[tokio::test]
+async fn a_full_member_accepts_writes_after_keys_are_deleted() {
+    let fixture = MemberFixture::start_with(|config| config.engine = Engine::Redb).await;
+    let value = "v".repeat(VALUE_BYTES);
+    for number in 0..=QUOTA_BYTES as usize / VALUE_BYTES {
+        fixture.put(&format!("large{number}"), &value).await;
+    }
+    let dir = fixture.stop().await;
+    let mut fixture = MemberFixture::start_in(dir, |config| {
+        (config.engine, config.quota_bytes) = (Engine::Redb, QUOTA_BYTES)
+    })
+    .await;
+    assert!(fixture.kv().put(put("large", "1")).await.is_err());
+    fixture.member.compact_near_quota();
+    // The first round finds nothing to free.
+    with_timeout(async {
+        let none = "etcd_disk_backend_defrag_duration_seconds_count 0";
+        while crate::http::get(&fixture, "/metrics")
+            .await
+            .1
+            .contains(none)
+        {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+    let all = request::delete_prefix("large");
+    fixture.member.kv().delete_range(all).await.unwrap();
+    wait_for_room(&fixture).await;
+    fixture.put("large", &value).await;
+}
+
+#[tokio::test]
 async fn alarm_that_is_raised_after_a_round_is_cleared() {
     let mut fixture = start(Engine::Redb).await;
     fixture.member.compact_near_quota();
