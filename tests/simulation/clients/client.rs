@@ -13,7 +13,7 @@ use futures_util::future::{self, Either};
 use parking_lot::Mutex;
 use tonic::Status;
 
-use super::users::propose_put;
+use super::{WitnessProgress, users::propose_put};
 use crate::{
     cluster::{Cluster, Process, name, now_ns},
     sim::{self, Event, SimRng, count_event},
@@ -47,6 +47,7 @@ impl SharedWorkload {
 pub(crate) async fn run_client(
     cluster: Cluster,
     workload: SharedWorkload,
+    seen: WitnessProgress,
     rng: SimRng,
     done: impl Fn() -> bool + Send + 'static,
 ) {
@@ -61,6 +62,11 @@ pub(crate) async fn run_client(
             continue;
         }
         let request = workload.0.lock().next(number);
+        // The history cannot be validated if a revision is compacted before any witness has received it.
+        if matches!(&request.args, Args::Compact(compact) if compact.revision > seen.highest() + 1)
+        {
+            continue;
+        }
         let Some(ended) = execute_and_record(&cluster, &rng, (number, id), None, request).await
         else {
             continue;

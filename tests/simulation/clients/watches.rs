@@ -28,6 +28,11 @@ impl WitnessProgress {
     pub(crate) fn revision(&self, id: u64) -> i64 {
         self.0.lock().get(&id).copied().unwrap_or(0)
     }
+
+    /// The last revision that any witness has received.
+    pub(super) fn highest(&self) -> i64 {
+        self.0.lock().values().copied().max().unwrap_or(0)
+    }
 }
 
 /// A watch whose events are recorded.

@@ -113,6 +113,7 @@ impl Run {
             sim::spawn(run_client(
                 self.cluster.clone(),
                 load.clone(),
+                self.seen.clone(),
                 rng.fork(),
                 self.done(),
             ));
