@@ -8,6 +8,7 @@
 //!   [`Load`], plain HTTP;
 //! - [`programs`]: etcd's own programs and others, installed once into `target/peers`, and [`Tool`]
 //!   to run them;
+//! - `machine`: disks, networks and system calls with faults, on Linux;
 //! - [`wait_until`]: waits for a condition; tests use it instead of a fixed sleep.
 //!
 //! Every process and directory is owned by a value. Dropping a [`Cluster`] kills its members and
@@ -15,7 +16,10 @@
 //! printed.
 
 pub mod client;
+mod files;
 mod git;
+#[cfg(target_os = "linux")]
+pub mod machine;
 pub mod members;
 pub mod programs;
 pub mod suite;
@@ -25,6 +29,7 @@ pub use client::{
     Client, HttpResponse, Load, NacosClient, WatchStream, format_events, http_get, http_request,
     http_request_with, http_send, message, prefix_end, verify_acknowledged,
 };
+pub use files::{copy_dir, put_back};
 pub use git::{commit, git};
 pub use members::{
     Authority, Cluster, CpuQuota, Member, Migration, Pair, Placement, Security, Setup, Target,

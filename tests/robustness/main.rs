@@ -34,7 +34,6 @@ mod arguments;
 mod fault;
 mod fault_record;
 mod load;
-mod machine;
 mod plan;
 mod process;
 mod run;
@@ -45,6 +44,7 @@ mod users;
 use std::{fs, iter, panic::resume_unwind, path::PathBuf, process::ExitCode, sync::Arc, thread};
 
 use anyhow::{Result, bail};
+use framework::machine;
 use framework::{Suite, programs::target_dir, skip};
 use parking_lot::Mutex;
 

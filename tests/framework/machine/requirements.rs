@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use framework::programs::MissingProgram;
+use crate::programs::MissingProgram;
 
 /// Programs that faults need, with their packages in Debian.
 const PROGRAMS: [(&str, &str); 10] = [
@@ -21,7 +21,7 @@ const PROGRAMS: [(&str, &str); 10] = [
 const FOLDERS: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 
 /// Returns what is missing to inject faults: root privileges, or a program.
-pub(crate) fn missing() -> Option<MissingProgram> {
+pub fn missing() -> Option<MissingProgram> {
     if !rustix::process::geteuid().is_root() {
         return Some(MissingProgram::new(
             "mounts and network namespaces",

@@ -7,8 +7,8 @@ use std::{
     time::Duration,
 };
 
+use crate::wait_until;
 use anyhow::{Context, Result, ensure};
-use framework::wait_until;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::names::next_number;
@@ -20,7 +20,7 @@ const CHANGED: [&str; 2] = ["(INJECTED)", "(DELAYED)"];
 
 /// strace attached to a process. Dropping it detaches strace.
 #[derive(Debug)]
-pub(crate) struct SyscallInjection {
+pub struct SyscallInjection {
     child: Child,
     output: PathBuf,
 }
@@ -28,7 +28,7 @@ pub(crate) struct SyscallInjection {
 impl SyscallInjection {
     /// Attaches strace to all threads of a process. `what` is the part of `-e inject=CALLS:…` after
     /// the colon.
-    pub(crate) async fn attach(dir: &Path, pid: u32, calls: &str, what: &str) -> Result<Self> {
+    pub async fn attach(dir: &Path, pid: u32, calls: &str, what: &str) -> Result<Self> {
         let output = dir.join(format!("strace-{}", next_number()));
         let child = Command::new("strace")
             .args(["-f", "-qq", "-o"])
@@ -53,7 +53,7 @@ impl SyscallInjection {
     }
 
     /// Number of modified calls.
-    pub(crate) fn changed(&self) -> usize {
+    pub fn changed(&self) -> usize {
         fs::read_to_string(&self.output).map_or(0, |text| {
             let changed = |line: &&str| CHANGED.iter().any(|mark| line.contains(mark));
             text.lines().filter(changed).count()
@@ -61,7 +61,7 @@ impl SyscallInjection {
     }
 
     /// Waits until calls have been modified.
-    pub(crate) async fn wait_for_calls(&self, calls: usize, within: Duration) -> Result<()> {
+    pub async fn wait_for_calls(&self, calls: usize, within: Duration) -> Result<()> {
         wait_until("a system call is changed", within, async || {
             (self.changed() >= calls).then_some(())
         })
@@ -69,7 +69,7 @@ impl SyscallInjection {
     }
 
     /// Detaches strace and returns the number of modified calls; fails if there were none.
-    pub(crate) async fn detach(mut self) -> Result<usize> {
+    pub async fn detach(mut self) -> Result<usize> {
         self.interrupt();
         wait_until("strace ends", ATTACHED_TIMEOUT, async || {
             self.child.try_wait().transpose()

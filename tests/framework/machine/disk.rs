@@ -27,13 +27,13 @@ const BALLAST: &str = "ballast";
 /// An XFS file system on a loop device, created by `tools/powercut.sh`. Dropping it unmounts and
 /// removes it.
 #[derive(Debug)]
-pub(crate) struct Disk {
+pub struct Disk {
     dir: PathBuf,
 }
 
 impl Disk {
     /// Creates and mounts a disk. The directory must not exist.
-    pub(crate) async fn make(dir: &Path) -> Result<Self> {
+    pub async fn make(dir: &Path) -> Result<Self> {
         let disk = Self {
             dir: dir.to_owned(),
         };
@@ -42,36 +42,36 @@ impl Disk {
     }
 
     /// The mount point.
-    pub(crate) fn mounted(&self) -> PathBuf {
+    pub fn mounted(&self) -> PathBuf {
         self.dir.join("mnt")
     }
 
     /// Cuts the power, then kills the process. Nothing is written in between.
-    pub(crate) async fn cut(&self, pid: u32) -> Result<()> {
+    pub async fn cut(&self, pid: u32) -> Result<()> {
         self.tool("cut", &[&pid.to_string()]).await?;
         Ok(())
     }
 
     /// Restores the power. Everything that was not synced is lost.
-    pub(crate) async fn remount(&self) -> Result<()> {
+    pub async fn remount(&self) -> Result<()> {
         self.tool("remount", &[]).await?;
         Ok(())
     }
 
     /// Blocks all writes for some seconds, and returns after that.
-    pub(crate) async fn stall(&self, seconds: u32) -> Result<()> {
+    pub async fn stall(&self, seconds: u32) -> Result<()> {
         self.tool("stall", &[&seconds.to_string()]).await?;
         Ok(())
     }
 
     /// The state that the script reports, such as `mounted` or `cut`.
-    pub(crate) async fn status(&self) -> Result<String> {
+    pub async fn status(&self) -> Result<String> {
         Ok(self.tool("status", &[]).await?.trim().to_owned())
     }
 
     /// Fills the disk except for a small rest. A full file system releases reserved space, so this
     /// must be repeated while the disk is to stay full.
-    pub(crate) async fn fill(&self) -> Result<()> {
+    pub async fn fill(&self) -> Result<()> {
         let bytes = self.free_bytes().await?.saturating_sub(LEFT_BYTES);
         if bytes > 0 {
             let ballast = self.mounted().join(format!("{BALLAST}{}", next_number()));
@@ -88,7 +88,7 @@ impl Disk {
     }
 
     /// Removes the files of [`Disk::fill`].
-    pub(crate) fn empty(&self) -> Result<()> {
+    pub fn empty(&self) -> Result<()> {
         for entry in fs::read_dir(self.mounted())? {
             let entry = entry?;
             if entry.file_name().to_string_lossy().starts_with(BALLAST) {
@@ -99,7 +99,7 @@ impl Disk {
     }
 
     /// Free space in bytes.
-    pub(crate) async fn free_bytes(&self) -> Result<u64> {
+    pub async fn free_bytes(&self) -> Result<u64> {
         let mount = self.mounted();
         let args = ["stat", "-f", "-c", "%a %S"].map(AsRef::as_ref);
         let printed = run(&[&args, &[mount.as_os_str()][..]].concat()).await?;

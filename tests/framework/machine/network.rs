@@ -22,13 +22,13 @@ pub(super) const OWNERS: u32 = 1_000_000;
 
 /// A virtual network with faults. Dropping it removes it.
 #[derive(Debug)]
-pub(crate) struct Network {
+pub struct Network {
     name: String,
 }
 
 impl Network {
     /// Creates the network.
-    pub(crate) async fn up() -> Result<Self> {
+    pub async fn up() -> Result<Self> {
         // The script allows ten characters.
         let name = format!("f{}x{}", process::id() % OWNERS, next_number() % 100);
         let net = Self { name };
@@ -37,12 +37,12 @@ impl Network {
     }
 
     /// The host of the member with this index.
-    pub(crate) fn host_of(index: usize) -> String {
+    pub fn host_of(index: usize) -> String {
         (index + 1).to_string()
     }
 
     /// The address of a host.
-    pub(crate) fn address(host: &str) -> String {
+    pub fn address(host: &str) -> String {
         match host {
             CLIENT => format!("{NET}.100"),
             number => format!("{NET}.{number}"),
@@ -50,13 +50,13 @@ impl Network {
     }
 
     /// The command that runs a program on a host by replacing itself.
-    pub(crate) fn launcher(&self, host: &str) -> Vec<String> {
+    pub fn launcher(&self, host: &str) -> Vec<String> {
         let space = format!("--net=/run/netns/{}{host}", self.name);
         vec!["nsenter".to_owned(), space, "--".to_owned()]
     }
 
     /// Moves the calling thread to the host of the clients, where all its new sockets belong.
-    pub(crate) fn enter(&self) -> Result<()> {
+    pub fn enter(&self) -> Result<()> {
         let path = format!("/run/netns/{}{CLIENT}", self.name);
         let file = File::open(&path).with_context(|| path)?;
         move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
@@ -64,13 +64,13 @@ impl Network {
     }
 
     /// Adds a fault, by arguments of the script.
-    pub(crate) async fn fault(&self, words: &[&str]) -> Result<()> {
+    pub async fn fault(&self, words: &[&str]) -> Result<()> {
         self.tool(words).await?;
         Ok(())
     }
 
     /// The rules of all faults with their packet counters, one rule per line.
-    pub(crate) async fn counters(&self) -> Result<Vec<String>> {
+    pub async fn counters(&self) -> Result<Vec<String>> {
         let status = self.tool(&["status"]).await?;
         let rules = status
             .lines()
@@ -80,7 +80,7 @@ impl Network {
     }
 
     /// The state of a host's link, such as `UP` or `DOWN`.
-    pub(crate) async fn link(&self, host: &str) -> Result<String> {
+    pub async fn link(&self, host: &str) -> Result<String> {
         let status = self.tool(&["status"]).await?;
         let line = status.lines().find(|line| line.starts_with(host));
         let state = line.and_then(|line| line.split_whitespace().nth(2));
@@ -88,7 +88,7 @@ impl Network {
     }
 
     /// Number of packets that a host's bandwidth limit has delayed or dropped.
-    pub(crate) async fn overlimits(&self, host: &str) -> Result<u64> {
+    pub async fn overlimits(&self, host: &str) -> Result<u64> {
         let mut args = self.launcher(host);
         args.extend(["tc", "-s", "qdisc", "show", "dev", "eth0", "root"].map(str::to_owned));
         let printed = run(&args).await?;
@@ -101,7 +101,7 @@ impl Network {
     }
 
     /// Removes all faults.
-    pub(crate) async fn heal(&self) -> Result<()> {
+    pub async fn heal(&self) -> Result<()> {
         self.fault(&["heal"]).await
     }
 

@@ -23,7 +23,7 @@ const NAMESPACES: &str = "/run/netns";
 
 /// Lists what this process has left: mounts, loop devices, network namespaces, processes and
 /// control groups. Empty if every guard was dropped.
-pub(crate) async fn leaked() -> Vec<String> {
+pub async fn leaked() -> Vec<String> {
     let mark = format!("{NAME_PREFIX}{}-", process::id());
     let namespaces = format!("f{}x", process::id() % OWNERS);
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
@@ -45,7 +45,7 @@ pub(crate) async fn leaked() -> Vec<String> {
 }
 
 /// Removes what killed test processes have left. Members first, since they may use everything else.
-pub(crate) fn remove_stale() {
+pub fn remove_stale() {
     for (pid, owner) in members() {
         eprintln!("killing process {pid}, a member that process {owner} left");
         // The process may have ended since.

@@ -10,10 +10,10 @@ use anyhow::{Context, Result};
 use tempfile::TempDir;
 
 /// Prefix of the names of directories and control groups that test processes create.
-pub(crate) const NAME_PREFIX: &str = "catena-test-";
+pub(super) const NAME_PREFIX: &str = "catena-test-";
 
 /// Creates the directory of a run, which is removed when the value is dropped.
-pub(crate) fn work_dir() -> Result<TempDir> {
+pub fn work_dir() -> Result<TempDir> {
     let prefix = format!("{NAME_PREFIX}{}-", process::id());
     let dir = tempfile::Builder::new().prefix(&prefix).tempdir();
     dir.context("cannot create the directory of the run")
@@ -27,5 +27,5 @@ pub(super) fn next_number() -> u32 {
 
 /// The path of a script.
 pub(super) fn tool(name: &str) -> PathBuf {
-    framework::root().join("tests/robustness/tools").join(name)
+    crate::root().join("tests/robustness/tools").join(name)
 }
