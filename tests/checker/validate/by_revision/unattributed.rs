@@ -35,7 +35,16 @@ pub(super) fn attribute(context: &mut Context<'_>) {
     let mut open = Vec::new();
     for revision in free(context) {
         match expired(context, revision) {
-            Some((lease, known_ns, None)) => context.leases.record_end(lease, revision, known_ns),
+            Some((lease, known_ns, None)) => {
+                // A delete of the lease's last keys looks like its end, but leaves it alive.
+                let may_be_delete = candidates.iter().any(|operation| {
+                    !matches!(operation.args, Args::LeaseRevoke(_))
+                        && explains(context, operation, revision)
+                });
+                if !may_be_delete {
+                    context.leases.record_end(lease, revision, known_ns);
+                }
+            }
             Some((_, _, Some(_))) | None => open.push(revision),
         }
     }
