@@ -18,9 +18,18 @@ def wait_for_members(name, count):
     eventually("catena etcdctl get kept | grep yes")
 
 
+def delete_pods(selection):
+    """Waits by id: kubectl can wait for ever if a new pod takes the name of a deleted one (Kubernetes issue 135562)."""
+    list_ids = "kubectl get pod --no-headers -o custom-columns=ID:.metadata.uid"
+    old_ids = "|".join(shell(f"{list_ids} {selection}").split())
+    shell(f"kubectl delete --wait=false pod {selection}")
+    eventually(f"! {list_ids} | grep -E '{old_ids}'")
+
+
 def lose_volumes(name, ordinals):
     pods = [f"{name}-{ordinal}" for ordinal in ordinals]
-    shell(f"kubectl delete --wait=false pvc {' '.join('data-' + pod for pod in pods)}; kubectl delete pod {' '.join(pods)}")
+    shell(f"kubectl delete --wait=false pvc {' '.join('data-' + pod for pod in pods)}")
+    delete_pods(" ".join(pods))
 
 
 def heal_and_scale(name, counts):
@@ -35,7 +44,8 @@ def heal_and_scale(name, counts):
 
 
 def restore(name, backup, count=3):
-    shell(f"kubectl annotate --overwrite configmap {name} catena/restore={backup} && kubectl delete pod -l app.kubernetes.io/name={name}")
+    shell(f"kubectl annotate --overwrite configmap {name} catena/restore={backup}")
+    delete_pods(f"-l app.kubernetes.io/name={name}")
     wait_for_members(name, count)
     assert "catena/restore" not in shell(f"kubectl get configmap {name} -o yaml")
     return json.loads(eventually("catena etcdctl get kept -w json"))["header"]["revision"]
@@ -83,7 +93,8 @@ def manifests_share_the_design_of_the_chart():
     eventually("catena etcdctl del kept")
     # A restore that only one pod can read changes nothing.
     shell("""install -m 644 b.tar.gz volumes/$(kubectl get pvc data-catena-store-0 -o jsonpath='{.metadata.uid}')
-        kubectl annotate configmap catena-store catena/restore=/data/b.tar.gz; kubectl delete pod --all""")
+        kubectl annotate configmap catena-store catena/restore=/data/b.tar.gz""")
+    delete_pods("-l app.kubernetes.io/name=catena-store")
     eventually("grep 'waiting until all pods' catena-store-0.log")
     shell("kubectl annotate configmap catena-store catena/restore-")
     assert eventually("catena etcdctl get kept") == ""
@@ -95,7 +106,8 @@ def manifests_share_the_design_of_the_chart():
     wait_for_members("catena-store", 3)
 
     lose_volumes("catena-store", [0, 1])
-    shell("kubectl annotate configmap catena-store catena/force-new-cluster=catena-store-2; kubectl delete pod catena-store-2")
+    shell("kubectl annotate configmap catena-store catena/force-new-cluster=catena-store-2")
+    delete_pods("catena-store-2")
     wait_for_members("catena-store", 3)
 
 
