@@ -25,31 +25,44 @@ impl ScanCursor {
         view: &dyn View,
         bytes_max: usize,
     ) -> Result<Option<ScanChunk>, Fatal> {
+        let mut pairs = Vec::new();
+        let bucket = self.visit_next(view, bytes_max, |_, key, value| {
+            pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+        })?;
+        Ok(bucket.map(|bucket| (bucket, pairs)))
+    }
+
+    /// Like [`ScanCursor::next`], without copying the pairs. Returns the bucket of the chunk.
+    pub(super) fn visit_next(
+        &mut self,
+        view: &dyn View,
+        bytes_max: usize,
+        mut visit: impl FnMut(Bucket, &[u8], &[u8]),
+    ) -> Result<Option<Bucket>, Fatal> {
         while let Some(&bucket) = Bucket::ALL.get(self.bucket) {
-            let mut pairs = Vec::new();
+            let mut is_empty = true;
             let mut bytes = 0;
+            let mut next_from = None;
             view.scan(bucket, &self.from, None, &mut |key, value| {
-                pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+                visit(bucket, key, value);
+                is_empty = false;
                 bytes += key.len() + value.len();
                 if bytes < bytes_max {
-                    Visit::Continue
-                } else {
-                    Visit::Stop
+                    return Visit::Continue;
                 }
+                // The smallest key after this one.
+                next_from = Some([key, &[0]].concat());
+                Visit::Stop
             })?;
-            self.from.clear();
-            match pairs.last() {
-                Some((last, _)) if bytes >= bytes_max => {
-                    self.from.extend_from_slice(last);
-                    // The smallest key after `last`.
-                    self.from.push(0);
-                }
-                // The end of the bucket. The scan continues with the next bucket without looking
-                // for new pairs, otherwise it might never catch up with a writer that appends.
-                _ => self.bucket += 1,
+
+            // At the end of a bucket, the scan does not look for new pairs. Otherwise it might never
+            // catch up with a writer that appends.
+            if next_from.is_none() {
+                self.bucket += 1;
             }
-            if !pairs.is_empty() {
-                return Ok(Some((bucket, pairs)));
+            self.from = next_from.unwrap_or_default();
+            if !is_empty {
+                return Ok(Some(bucket));
             }
         }
         Ok(None)

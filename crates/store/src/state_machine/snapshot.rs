@@ -53,8 +53,13 @@ impl Snapshot {
     }
 
     /// Whether the record belongs to the snapshot. A record that the last compaction drops does
-    /// not, even if it is not deleted yet.
-    fn contains_record(&self, record_key: &[u8], record: RecordRef<'_>) -> bool {
+    /// not, even if it is not deleted yet. Only while the compaction runs, this needs the index.
+    fn contains_record(
+        &self,
+        record_key: &[u8],
+        record: RecordRef<'_>,
+        is_compacting: bool,
+    ) -> bool {
         let metadata = &self.state.metadata;
         let Some((revision, _)) = Revision::parse(record_key) else {
             return true;
@@ -62,7 +67,8 @@ impl Snapshot {
         // The open layer grows while the snapshot is read. Records above the revision of the
         // snapshot were applied later.
         revision.main <= metadata.revision
-            && (revision.main > metadata.compacted
+            && (!is_compacting
+                || revision.main > metadata.compacted
                 || metadata
                     .index
                     .is_kept(record.key(), revision, metadata.compacted))
@@ -89,9 +95,14 @@ impl View for Snapshot {
     ) -> Result<(), Fatal> {
         if bucket == Bucket::Key {
             let records = &self.state.records;
-            return records.scan_keys(from, to, &mut |key, record| match self
-                .contains_record(key, record)
-            {
+            let finished =
+                meta_bucket::MetaBucket::read(records.engine.view())?.finished_compaction;
+            let is_compacting = finished != self.state.metadata.compacted;
+            return records.scan_keys(from, to, &mut |key, record| match self.contains_record(
+                key,
+                record,
+                is_compacting,
+            ) {
                 true => visit(key, record.bytes()),
                 false => Visit::Continue,
             });

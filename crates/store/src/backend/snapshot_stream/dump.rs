@@ -6,10 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::frame::{FOOTER, FORMAT, HEADER, PAYLOAD_BYTES_MAX, RECORDS, frame};
 use crate::{
-    backend::{
-        View,
-        scan_cursor::{ScanChunk, ScanCursor},
-    },
+    backend::{View, scan_cursor::ScanCursor},
     error::Fatal,
 };
 
@@ -57,10 +54,7 @@ impl Dump {
             return Ok(Some(frame(HEADER, &[&[FORMAT], &meta[..]])));
         }
         while self.pending.len() < PAYLOAD_BYTES_MAX && !self.scanned {
-            match self.cursor.next(self.view.as_ref(), PAYLOAD_BYTES_MAX)? {
-                Some(chunk) => self.push(chunk),
-                None => self.scanned = true,
-            }
+            self.read_chunk()?;
         }
         if !self.pending.is_empty() {
             let payload = self
@@ -81,14 +75,21 @@ impl Dump {
         )))
     }
 
-    fn push(&mut self, (bucket, pairs): ScanChunk) {
-        for (key, value) in pairs {
-            self.pending.put_u8(bucket.tag());
-            self.pending.put_u32_le(key.len() as u32);
-            self.pending.put_u32_le(value.len() as u32);
-            self.pending.put_slice(&key);
-            self.pending.put_slice(&value);
-            self.records += 1;
-        }
+    /// Reads only what the next frame lacks, so that little has to move when the buffer is reused.
+    fn read_chunk(&mut self) -> Result<(), Fatal> {
+        let missing = PAYLOAD_BYTES_MAX - self.pending.len();
+        self.pending.reserve(missing);
+        let read = self
+            .cursor
+            .visit_next(self.view.as_ref(), missing, |bucket, key, value| {
+                self.pending.put_u8(bucket.tag());
+                self.pending.put_u32_le(key.len() as u32);
+                self.pending.put_u32_le(value.len() as u32);
+                self.pending.put_slice(key);
+                self.pending.put_slice(value);
+                self.records += 1;
+            })?;
+        self.scanned = read.is_none();
+        Ok(())
     }
 }
