@@ -41,6 +41,14 @@ tests:
       - {series: 'catena_server_client_certificate_expiry_timestamp_seconds{job="bad", client="a"}', values: 9000+0x70}
       - {series: 'catena_server_healed_timestamp_seconds{job="good"}', values: 1+0x70}
       - {series: 'catena_server_healed_timestamp_seconds{job="bad"}', values: 3000+0x70}
+      - {series: 'catena_server_stalled_seconds{job="good"}', values: 0+0x70}
+      - {series: 'catena_server_stalled_seconds{job="bad"}', values: 60+0x70}
+      - {series: 'catena_server_sync_age_seconds{job="good"}', values: 0+0x70}
+      - {series: 'catena_server_sync_age_seconds{job="bad"}', values: 60+0x70}
+      - {series: 'catena_server_rollback_age_seconds{job="good"}', values: -1+0x70}
+      - {series: 'catena_server_rollback_age_seconds{job="bad"}', values: 60+0x70}
+      - {series: 'catena_server_hashes_differ{job="good"}', values: 0+0x70}
+      - {series: 'catena_server_hashes_differ{job="bad"}', values: 1+0x70}
       - {series: 'catena_acme_overdue{job="good"}', values: 0+0x70}
       - {series: 'catena_acme_overdue{job="bad"}', values: 1+0x70}
       - {series: 'catena_server_defrag_failing{job="good"}', values: 0+0x70}
@@ -96,6 +104,26 @@ tests:
         exp_alerts:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations: {summary: "A member has replaced its lost or damaged data: check its disk"}
+      - alertname: CatenaStalled
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations: {summary: A member applies no writes although some wait}
+      - alertname: CatenaMemberDisk
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: The disk of a member hangs or is slow}
+      - alertname: CatenaRollback
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations: {summary: A member has returned with an earlier state of its disk}
+      - alertname: CatenaHashes
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations: {summary: The members have different keys}
       - alertname: CatenaAcme
         eval_time: 70m
         exp_alerts:

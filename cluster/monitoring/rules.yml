@@ -91,6 +91,22 @@ groups:
           time() - catena_server_healed_timestamp_seconds < 3600
         labels: {severity: warning}
         annotations: {summary: "A member has replaced its lost or damaged data: check its disk"}
+      - alert: CatenaStalled
+        expr: catena_server_stalled_seconds > 20
+        labels: {severity: critical}
+        annotations: {summary: "A member applies no writes although some wait"}
+      - alert: CatenaMemberDisk
+        expr: catena_server_sync_age_seconds > 20 or min_over_time(catena_server_disk_slow[1m]) == 1
+        labels: {severity: warning}
+        annotations: {summary: "The disk of a member hangs or is slow"}
+      - alert: CatenaRollback
+        expr: catena_server_rollback_age_seconds >= 0 < 3600
+        labels: {severity: warning}
+        annotations: {summary: "A member has returned with an earlier state of its disk"}
+      - alert: CatenaHashes
+        expr: min_over_time(catena_server_hashes_differ[3m]) == 1
+        labels: {severity: critical}
+        annotations: {summary: "The members have different keys"}
       - alert: CatenaAcme
         expr: >-
           catena_acme_overdue == 1

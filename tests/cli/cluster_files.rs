@@ -274,8 +274,17 @@ fn move_keeps_comments_orders_and_the_settings_of_each_machine() {
 
 #[test]
 fn directory_of_0_4_0_keeps_its_settings_and_keys() {
+    check_directory_of("466cad8e");
+}
+
+#[test]
+fn directory_of_0_5_0_keeps_its_settings_and_keys() {
+    check_directory_of("8333ee83");
+}
+
+fn check_directory_of(commit: &str) {
     let cluster = Cluster(tempfile::tempdir().unwrap());
-    let archive = framework::root().join("tests/upgrade/cluster/466cad8e.tar.gz");
+    let archive = framework::root().join(format!("tests/upgrade/cluster/{commit}.tar.gz"));
     let mut tar = Command::new("tar");
     succeed(tar.current_dir(cluster.0.path()).arg("-xzf").arg(archive));
     let kept = [

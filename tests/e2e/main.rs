@@ -69,6 +69,7 @@ const CASES: &[(&[Case], &[Etcdctl])] = &[
     (damage::log_directory::CASES, &[Etcdctl::Catena]),
     (damage::lost_quorum::CASES, &[Etcdctl::Catena]),
     (damage::restore::CASES, &[Etcdctl::Catena]),
+    (damage::rollback::CASES, &[Etcdctl::Catena]),
     (damage::wiped::CASES, &[Etcdctl::Catena]),
     (cluster::upgrade::CASES, &[Etcdctl::Catena]),
     (etcdctl::operations::CASES, EVERY),

@@ -11,7 +11,8 @@ use crate::{
 
 /// The plans of CI: number of members, and faults that are injected one after another. The longest
 /// runs come first.
-const CI: [(usize, &[&str]); 25] = [
+const CI: [(usize, &[&str]); 26] = [
+    (3, &["rollback-each", "rollback-then-failover"]),
     (3, &["heal", "volumes-away"]),
     (3, &["replace", "add-and-remove"]),
     (3, &["away-until-snapshot"]),
@@ -21,7 +22,10 @@ const CI: [(usize, &[&str]); 25] = [
     (3, &["powercut-one"]),
     (3, &["powercut-all"]),
     (3, &["powercut-slow-fsync"]),
-    (3, &["partition-leader", "partition-bridge"]),
+    (
+        3,
+        &["partition-leader", "partition-bridge", "leader-filtered"],
+    ),
     (3, &["partition-oneway", "partition-follower"]),
     (3, &["packet-loss", "packet-duplication"]),
     (3, &["slow-link", "link-down", "connections-refused"]),

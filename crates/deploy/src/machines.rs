@@ -100,7 +100,10 @@ pub(crate) async fn replace(old: &Host, new: &Host, options: &Options) -> Result
              If the machine still has data of the store, first run there:\n  \
              mv {STATE_DIR}/data {STATE_DIR}/data.old\n\n"
         ),
-        false => format!("replaced {old} by {new}, which gets its data from the others\n\n"),
+        false => format!(
+            "replaced {old} by {new}, which gets its data from the others. If {new} has the disk of {old}, \
+             move {STATE_DIR}/data away before its start.\n\n"
+        ),
     };
     let programs = plan.folders.iter().filter(|it| !it.is_machine());
     for Folder { unit, .. } in programs.filter(|it| it.host == *old && old != new) {

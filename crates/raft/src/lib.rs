@@ -34,6 +34,8 @@
 //!   *Learners* receive the log and do not vote. New members begin as learners.
 //! - **Leadership transfer.** A leader that is about to stop asks a follower with a complete log to
 //!   start an election at once, so that the cluster need not wait for an election timeout.
+//! - **Rollbacks.** Raft assumes that no disk forgets. The module `history` detects members that
+//!   return with an earlier state of their disk.
 //!
 //! # Example: a write
 //!
@@ -94,6 +96,8 @@ mod batch_delay;
 mod consensus;
 mod data_dir;
 mod error;
+mod health;
+mod history;
 mod leadership;
 mod log_retention;
 mod members;
@@ -112,6 +116,8 @@ pub use error::{
     CallError, LinearizableReadError, MemberError, MoveError, ProposeError, Remedy, StartError,
     StopCause,
 };
+pub use health::{Health, Rollback};
+pub use history::Introducer;
 pub use members::{
     id,
     level::{ClusterLevel, Holdout, LEVEL, LevelError},

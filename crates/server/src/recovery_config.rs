@@ -19,6 +19,9 @@ pub struct RecoveryConfig {
     /// `--compact-hash-check-time`, with the feature gate `CompactHashCheck`: how often a leader
     /// compares the hashes that compactions have computed.
     pub compaction_check: Option<Duration>,
+    /// With `--auto-heal`: the member regularly compares its data with that of the others, and stops
+    /// if a majority differs from it. This raises no alarm, so the others continue.
+    pub self_check: bool,
     /// The command that rebuilds this member, without `--endpoints`. A corrupt member logs it.
     pub rebuild_command: Option<String>,
 }

@@ -106,8 +106,10 @@ mod record;
 mod recovery;
 mod segment;
 mod shared;
+mod timer;
 mod wal;
 
 pub use error::Error;
 pub use record::Record;
+pub use timer::OperationTimer;
 pub use wal::{Observer, Options, RecoverySummary, TornTail, Wal};

@@ -12,7 +12,7 @@ use catena_runtime::Runtime;
 use tokio::sync::oneshot;
 
 use crate::{
-    Error, Record,
+    Error, OperationTimer, Record,
     append::{SharedWriter, Writer},
     read::{Cache, ReadBuffer},
     recovery,
@@ -103,6 +103,7 @@ pub struct TornTail {
 pub struct Wal {
     shared: Arc<Shared>,
     writer: Arc<SharedWriter>,
+    write_timer: OperationTimer,
     _close_on_drop: Arc<CloseOnDrop>,
 }
 
@@ -146,6 +147,7 @@ impl Wal {
         let shared = Arc::new(shared);
         let files = (recovered.segments, recovered.tail, recovered.lock);
         let writer = Writer::new(runtime, shared.clone(), dir.to_owned(), options, files)?;
+        let write_timer = writer.timer.clone();
         let writer = Arc::new(SharedWriter::new(writer));
         let (thread_writer, thread_shared) = (writer.clone(), shared.clone());
         let run = async move { thread_writer.run(&thread_shared).await };
@@ -154,6 +156,7 @@ impl Wal {
         let wal = Self {
             shared,
             writer,
+            write_timer,
             _close_on_drop: close_on_drop,
         };
         Ok((wal, summary))
@@ -297,6 +300,11 @@ impl Wal {
     /// The last commit position, which may not be durable yet.
     pub fn commit(&self) -> Option<Bytes> {
         self.shared.state.lock().log_state.commit.clone()
+    }
+
+    /// The durations of writes, including their syncs.
+    pub fn write_timer(&self) -> &OperationTimer {
+        &self.write_timer
     }
 
     /// The error that ended the log, if it has failed.

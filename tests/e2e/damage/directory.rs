@@ -4,7 +4,7 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context, Result, ensure};
-use framework::{Cluster, Setup, Target, programs::Release, wait_until};
+use framework::{Cluster, Setup, Target, copy_dir, programs::Release, wait_until};
 
 use super::{
     advice::{Report, run_advice},
@@ -32,20 +32,6 @@ pub(crate) const CASES: &[Case] = &[
     case!(directory_in_use_is_refused).fresh(&[]).catena_only(),
 ];
 
-/// Copies a directory recursively.
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let to = to.join(entry.file_name());
-        match entry.file_type()?.is_dir() {
-            true => copy(&entry.path(), &to)?,
-            false => drop(fs::copy(entry.path(), to)?),
-        }
-    }
-    Ok(())
-}
-
 /// Starts the member at `index` on a copy of the data directory `foreign`, which it must refuse,
 /// and then on its own again.
 async fn check_foreign_directory(
@@ -57,7 +43,7 @@ async fn check_foreign_directory(
     let own = f.cluster.members[index].data_dir();
     let moved_away = own.with_extension("own");
     fs::rename(&own, &moved_away)?;
-    copy(foreign, &own)?;
+    copy_dir(foreign, &own)?;
     let report = start_refused(f, index, expected).await?;
     ensure!(
         report.next.contains("its own directory with --data-dir"),
@@ -120,7 +106,7 @@ async fn directory_of_an_etcd_is_imported_as_advised(f: &mut Fixture<'_>) -> Res
     f.cluster.members[0].stop()?;
     let dir = f.cluster.members[0].data_dir();
     fs::remove_dir_all(&dir)?;
-    copy(&etcd.members[0].data_dir(), &dir)?;
+    copy_dir(&etcd.members[0].data_dir(), &dir)?;
     let database = dir.join("member/snap/db");
     let before = fs::read(&database)?;
     let report = start_refused(f, 0, &["member/snap/db", "an etcd"]).await?;

@@ -29,6 +29,14 @@ pub(crate) const CASES: &[Case] = &[
         .members(3)
         .fresh(&["--auto-heal", "--corrupt-check-time=100ms"])
         .catena_only(),
+    case!(member_in_the_minority_heals_without_an_alarm)
+        .members(3)
+        .fresh(FLAGS)
+        .catena_only(),
+    case!(log_disk_that_is_mounted_late_heals)
+        .members(3)
+        .fresh(FLAGS)
+        .catena_only(),
     case!(wiped_majority_founds_no_cluster)
         .members(3)
         .fresh(FLAGS)
@@ -54,7 +62,7 @@ async fn start_until(member: &mut Member, text: &str) -> Result<()> {
     .await
 }
 
-async fn start_fails(member: &mut Member, text: &str) -> Result<()> {
+pub(super) async fn start_fails(member: &mut Member, text: &str) -> Result<()> {
     start_until(member, text).await?;
     ensure!(member.wait_exit().await?.code() == Some(1));
     Ok(())
@@ -132,6 +140,53 @@ async fn damaged_member_heals_three_times_a_day(f: &mut Fixture<'_>) -> Result<(
 async fn corrupt_member_heals(f: &mut Fixture<'_>) -> Result<()> {
     corrupt_first_member(f, &[]).await?;
     heal(f, 0).await
+}
+
+/// M11.
+async fn member_in_the_minority_heals_without_an_alarm(f: &mut Fixture<'_>) -> Result<()> {
+    corrupt_first_member(f, &[]).await?;
+    heal(f, 0).await?;
+    let members = &f.cluster.members;
+    ensure!(
+        members[0]
+            .data_dir()
+            .join("member.damaged/diverged")
+            .exists()
+    );
+    ensure!(
+        !members[0]
+            .log()
+            .contains("this member has the alarm CORRUPT")
+    );
+    ensure!(
+        members[1..]
+            .iter()
+            .all(|member| !member.log().contains(HEALED))
+    );
+    Ok(())
+}
+
+/// M8.
+async fn log_disk_that_is_mounted_late_heals(f: &mut Fixture<'_>) -> Result<()> {
+    let index = kill_follower(f).await?;
+    let dir = f.cluster.members[index].data_dir();
+    let [mount, disk] = ["mount", "disk"].map(|name| dir.with_file_name(name));
+    fs::rename(dir.join("member/wal"), &mount)?;
+    f.cluster.members[index].add_flag(&format!("--wal-dir={}", mount.display()));
+    check_recovered(f).await?;
+
+    f.cluster.members[index].kill()?;
+    fs::rename(&mount, &disk)?;
+    heal(f, index).await?;
+
+    // The log of a member that still exists is never moved aside.
+    f.cluster.members[index].kill()?;
+    let other = f.cluster.members[(index + 1) % 3].data_dir();
+    fs::copy(other.join("member/wal/owner"), mount.join("owner"))?;
+    start_fails(&mut f.cluster.members[index], "belongs to another member").await?;
+
+    framework::put_back(&disk, &mount)?;
+    heal(f, index).await
 }
 
 /// M8.

@@ -14,5 +14,6 @@ pub(crate) mod log_directory;
 pub(crate) mod lost_quorum;
 mod recovery;
 pub(crate) mod restore;
+pub(crate) mod rollback;
 mod tmpfs;
 pub(crate) mod wiped;

@@ -185,7 +185,7 @@ async fn lost_quorum_is_reported(f: &mut Fixture<'_>) -> Result<()> {
     let lost = found.is_some_and(|(line, remedy)| {
         line.starts_with("FAIL")
             && line.contains("1 of 3 members answer")
-            && remedy.contains("a majority of the members must run")
+            && remedy.contains("otherwise start their members")
     });
     ensure!(lost, "{output}");
     Ok(())

@@ -7,6 +7,7 @@
 //! | `power` | power loss of one or all members, also with slow syncs; a disk that ignores syncs |
 //! | `disk` | full, slow or blocked disks; one failed sync |
 //! | `corruption` | a flipped bit in a file |
+//! | `rollback` | a member that returns with an earlier copy of its data directory |
 //! | `network` | partitions, one-way cuts, packet loss and duplication, slow links, resets |
 //! | `lease` | a lease that is not renewed while the leader is killed |
 //! | `clock` | jumps of the wall clock |
@@ -25,6 +26,7 @@ mod membership;
 mod network;
 mod pause;
 mod power;
+mod rollback;
 mod upgrade;
 
 use definition::fault;
@@ -39,6 +41,7 @@ pub(crate) fn all() -> Vec<Fault> {
         power::FAULTS,
         disk::FAULTS,
         corruption::FAULTS,
+        rollback::FAULTS,
         network::FAULTS,
         lease::FAULTS,
         clock::FAULTS,

@@ -17,6 +17,7 @@ pub(super) const FAULTS: &[Fault] = &[
     fault!("packet-duplication", Hosts, twice).needs_majority(),
     fault!("connections-refused", Hosts, refused).needs_majority(),
     fault!("leader-refused", Hosts, leader_refused).needs_majority(),
+    fault!("leader-filtered", Hosts, leader_filtered).needs_majority(),
     fault!("slow-link", Hosts, slow_link).needs_majority(),
 ];
 
@@ -85,6 +86,15 @@ async fn oneway(testbed: &mut Testbed) -> Result<()> {
         testbed.wait_for_operations(50).await?;
     }
     Ok(())
+}
+
+/// Drops the calls to the leader's peer port, while its own connections work.
+async fn leader_filtered(testbed: &mut Testbed) -> Result<()> {
+    let index = testbed.leader().await?;
+    let url = testbed.cluster.members[index].peer_url();
+    let (_, port) = url.rsplit_once(':').context("a peer URL has a port")?;
+    let filter = ["filter", &Network::host_of(index), port];
+    cut(testbed, "leader-filtered", &[index], &[&filter]).await
 }
 
 /// Cuts all links.

@@ -35,7 +35,7 @@ const CHECKS: [&str; 3] = [
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn previous_release() -> Result<PathBuf> {
-    build("466cad8e")
+    build("8333ee83")
 }
 
 fn release_of_level_0() -> Result<PathBuf> {

@@ -7,12 +7,12 @@ use std::{
     time::Duration,
 };
 
-use catena_raft::{StartError, StopCause};
-use catena_store::Member;
+use catena_raft::{Observer, StartError, StopCause};
+use catena_store::{Member, Position};
 use checker::history::{ProcessEvent, ProcessRecord, Recorder};
 use parking_lot::Mutex;
 
-use super::{DATA_DIR, Process, Settings};
+use super::{DATA_DIR, Process, Settings, rollback::FirstContact};
 use crate::{
     disk::{Crash, SimDisk},
     invariants::Invariants,
@@ -34,6 +34,9 @@ struct Host {
     may_stop: usize,
     /// Whether a bit on its disk was flipped.
     corrupted: bool,
+    /// The last entry that it may have acknowledged before a rollback of its disk.
+    forgotten: Option<Position>,
+    first_contact: Option<FirstContact>,
     /// Whether it was removed. It never starts again.
     removed: bool,
 }
@@ -48,6 +51,10 @@ struct Inner {
     /// Members that exited without a reason.
     unexpected_exits: Mutex<Vec<String>>,
 }
+
+struct Unobserved;
+
+impl Observer for Unobserved {}
 
 /// The cluster. Cheap to clone.
 #[derive(Clone)]
@@ -108,6 +115,8 @@ impl Cluster {
             starting: false,
             may_stop: 0,
             corrupted: false,
+            forgotten: None,
+            first_contact: None,
             removed: false,
         };
         self.0.hosts.lock().insert(id, host);
@@ -134,7 +143,12 @@ impl Cluster {
         let store = self.settings().store.clone();
         let observer = self.0.invariants.observer(id, self.disk(id), store);
         let process = (id, process_number);
-        let started = Process::start(self, process, runtime, initial, observer.clone()).await;
+        let checks: Arc<dyn Observer> = if self.settings().may_lose_writes {
+            Arc::new(Unobserved)
+        } else {
+            observer.clone()
+        };
+        let started = Process::start(self, process, runtime, initial, checks).await;
         if self.with(id, |host| host.process_number) != process_number {
             return None;
         }
@@ -149,6 +163,10 @@ impl Cluster {
         observer.started(process.node.reader());
         self.with(id, |host| {
             host.process = Some(process.clone());
+            // A faulty disk may have failed to save it.
+            if host.may_stop == 0 {
+                host.first_contact = None;
+            }
             host.starting = false;
         });
         let (cluster, node) = (self.clone(), process.node.clone());
@@ -250,6 +268,41 @@ impl Cluster {
     /// Whether a bit on the disk of a member was flipped.
     pub(crate) fn is_corrupted(&self, id: u64) -> bool {
         self.with(id, |host| host.corrupted)
+    }
+
+    /// A snapshot of the disk of a member.
+    pub(crate) fn image(&self, id: u64) -> SimDisk {
+        self.disk(id).image(Path::new(DATA_DIR))
+    }
+
+    /// Ends a member, and puts its disk back. It may have acknowledged entries up to `forgotten`.
+    pub(crate) fn roll_back(&self, id: u64, image: &SimDisk, forgotten: Option<Position>) {
+        sim::trace(|| format!("member {id:x} is rolled back from {forgotten:?}"));
+        self.crash(id, Crash::Power);
+        self.disk(id).revert_to(image);
+        self.with(id, |host| host.forgotten = forgotten);
+        self.0.invariants.forget(id);
+    }
+
+    pub(crate) fn forgotten(&self, id: u64) -> Option<Position> {
+        self.with(id, |host| host.forgotten)
+    }
+
+    pub(super) fn set_first_contact(&self, id: u64, contact: FirstContact) {
+        self.with(id, |host| host.first_contact = Some(contact));
+    }
+
+    /// The report that a member has still to save. Later starts must rely on what it has saved.
+    pub(super) fn first_contact(&self, id: u64) -> Option<FirstContact> {
+        self.with(id, |host| host.first_contact.clone())
+    }
+
+    /// Whether a member has a flipped bit, or has not caught up after a rollback.
+    pub(crate) fn has_damaged_member(&self) -> bool {
+        self.ids().into_iter().any(|id| {
+            let applied = self.process(id).and_then(|process| process.state().0);
+            self.is_corrupted(id) || applied < self.forgotten(id)
+        })
     }
 
     /// Ends a member that was removed, for good.

@@ -17,6 +17,7 @@ use serde_json::{Value as Json, json};
 use super::{
     Cluster, Operator, name, now_ns,
     process::{DATA_DIR, ENGINE_DIR, LOG_DIR},
+    rollback::try_to_roll_back,
 };
 use crate::{
     disk::{Crash, Latency},
@@ -35,6 +36,10 @@ const UNSYNCED_CHECKS: usize = 200;
 
 /// Pause between two of these checks.
 const UNSYNCED_CHECK_INTERVAL: Duration = Duration::from_micros(50);
+
+/// How often, and at which interval, a rollback looks for its moment.
+const ROLLBACK_ATTEMPTS: usize = 30;
+const ROLLBACK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Maximum free space of a full disk.
 const ROOM_BYTES_MAX: u64 = 64 << 10;
@@ -91,7 +96,7 @@ impl Faults {
     }
 
     async fn inject_one(&self) {
-        match self.rng.below(29) {
+        match self.rng.below(34) {
             0..5 => self.crash(vec![self.target()]).await,
             5 => self.crash(self.cluster.ids()).await,
             6..10 => self.pause().await,
@@ -116,6 +121,8 @@ impl Faults {
                     .await;
             }
             26..28 => self.reject_links().await,
+            28..32 => self.roll_back().await,
+            32 => self.drop_calls().await,
             _ => self.flip_bit().await,
         }
     }
@@ -277,6 +284,61 @@ impl Faults {
         self.record_end("rejected links", &[id], "links changed", links);
     }
 
+    /// Drops all calls to a member, while its own calls succeed.
+    async fn drop_calls(&self) {
+        let id = self.target();
+        let others = self.others(id);
+        if others.is_empty() {
+            return;
+        }
+        let filter = |is_filtered| {
+            for other in &others {
+                self.cluster
+                    .net()
+                    .set(*other, id, |link| link.filtered = is_filtered);
+            }
+        };
+        self.record_start("dropped calls", &[id]);
+        filter(true);
+        self.wait().await;
+        self.wait().await;
+        filter(false);
+        self.record_end("dropped calls", &[id], "links changed", json!(others.len()));
+    }
+
+    /// Takes a snapshot of a disk, and puts the disk back to it later.
+    async fn roll_back(&self) {
+        let id = *self.rng.pick(&self.cluster.ids());
+        // An image of a sole voter needs no votes, and serves its old data at once.
+        let Some(process) = self
+            .cluster
+            .process(id)
+            .filter(|_| self.cluster.settings().members > 1)
+        else {
+            return;
+        };
+        let image = self.cluster.image(id);
+        let entries = process.node.status().last_index;
+        drop(process);
+
+        self.wait().await;
+        for _ in 0..ROLLBACK_ATTEMPTS {
+            if try_to_roll_back(&self.cluster, id, &image, entries).await {
+                count_event(Event::RolledBack);
+                self.record_start("rollback", &[id]);
+                // The loss matters most if the leader fails before it has sent the entries again.
+                let leader = self
+                    .cluster
+                    .leader()
+                    .map(|leader| leader.id)
+                    .filter(|_| self.rng.once_in(2));
+                self.crash([id].into_iter().chain(leader).collect()).await;
+                return self.record_end("rollback", &[id], "disks changed", json!(1));
+            }
+            sim::sleep(ROLLBACK_PAUSE).await;
+        }
+    }
+
     /// Changes one direction of a link.
     async fn change_link(&self, fault: &str, change: fn(&mut Link)) {
         let from = self.target();
@@ -354,7 +416,7 @@ impl Faults {
     /// responses are checked like all others.
     async fn flip_bit(&self) {
         let ids = self.cluster.ids();
-        let corrupted = ids.iter().any(|id| self.cluster.is_corrupted(*id));
+        let corrupted = self.cluster.has_damaged_member();
         // With two voters, the damaged one is not a minority: entries that only these two had
         // acknowledged could be lost.
         if corrupted || self.cluster.invariants().staying_voters() < 3 {

@@ -10,6 +10,7 @@ mod faults;
 mod operator;
 mod pause;
 mod process;
+mod rollback;
 mod settings;
 
 pub(crate) use control::{Cluster, name, now_ns};

@@ -129,8 +129,7 @@ impl Operator {
         let ids = self.cluster.ids();
         let id = *self.rng.pick(&ids);
         // The replacement of a damaged member needs a quorum of the others.
-        let is_damaged = ids.iter().any(|id| self.cluster.is_corrupted(*id));
-        if !is_damaged || self.cluster.invariants().staying_voters() > 3 {
+        if !self.cluster.has_damaged_member() || self.cluster.invariants().staying_voters() > 3 {
             self.remove(id).await;
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use catena_raft::{Config, Node, Observer, StartError, identity};
+use catena_raft::{Config, Introducer, Node, Observer, StartError, identity};
 use catena_runtime::Runtime;
 use catena_server::MemberCore;
 use catena_store::{Member, Position, backend::Engine};
@@ -43,6 +43,7 @@ pub(crate) struct Process {
     pub(crate) process_number: u64,
     pub(crate) node: Node,
     pub(crate) core: MemberCore,
+    pub(super) introducer: Introducer,
     runtime: Runtime,
     pause: PauseControl,
 }
@@ -83,20 +84,27 @@ impl Process {
             observer,
             ..Config::new(DATA_DIR, identity)
         };
-        let network = cluster.net().port(id);
+        let introducer = config.introducer.clone();
+        let network = cluster.net().port(id, introducer.clone());
         let start = Node::start_on::<Sim>(runtime.clone(), network, config);
         let node = pause.wrap("start", start).await?;
+        if let Some(contact) = cluster.first_contact(id) {
+            contact.deliver(&node).await;
+        }
         let service = PausableService {
             inner: node.service(),
             pause: pause.clone(),
         };
-        cluster.net().attach(id, Arc::new(service));
+        if cluster.process_number(id) == process_number {
+            cluster.net().attach(id, Arc::new(service));
+        }
         let server = settings.server(&name(id));
         let core = MemberCore::open(server, runtime.clone(), node.clone());
         Ok(Self {
             id,
             process_number,
             node,
+            introducer,
             core: core.expect("the metrics of a new member are not registered yet"),
             runtime,
             pause,

@@ -15,6 +15,8 @@ pub(crate) struct Settings {
     pub(crate) heartbeat: Duration,
     pub(crate) election: Duration,
     pub(crate) pre_vote: bool,
+    /// Whether the run has a loss that Raft cannot survive, so that the invariants do not hold.
+    pub(crate) may_lose_writes: bool,
     /// Number of proposals after which the log is purged, and the number that is kept.
     pub(crate) log_proposals: (u64, u64),
     pub(crate) segment_bytes: u64,
@@ -46,6 +48,7 @@ impl Settings {
             heartbeat: millis(&[50, 100, 150]),
             election: millis(&[500, 1000, 1500]),
             pre_vote: !rng.once_in(5),
+            may_lose_writes: false,
             log_proposals: (proposals, keep.max(1)),
             segment_bytes: *rng.pick(&[2 << 10, 8 << 10, 32 << 10, 1 << 20]),
             cache_bytes: *rng.pick(&[0, 2 << 10, 64 << 10]),

@@ -246,6 +246,15 @@ impl SimDisk {
 }
 
 impl SimDisk {
+    /// Replaces all files by those of an image. No process may use the disk.
+    pub(crate) fn revert_to(&self, image: &Self) {
+        let files = image.image(Path::new("/")).state.into_inner().durable;
+        let mut state = self.state.lock();
+        state.pending.clear();
+        state.current.clone_from(&files);
+        state.durable = files;
+    }
+
     /// A copy of the disk with what would be left of one directory after a power loss now.
     pub(crate) fn image(&self, dir: &Path) -> Self {
         let state = self.state.lock();

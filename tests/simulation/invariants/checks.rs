@@ -77,6 +77,17 @@ impl Invariants {
         entries.voters().difference(&entries.leaving).count()
     }
 
+    /// Forgets the votes and the durable state of a member whose disk was put back.
+    pub(crate) fn forget(&self, id: u64) {
+        self.0.votes.lock().forget(id);
+        self.0.disks.lock().forget(id);
+    }
+
+    /// The highest term in which a member has voted.
+    pub(crate) fn highest_term(&self) -> u64 {
+        self.0.votes.lock().highest_term()
+    }
+
     /// The number of terms that had a leader.
     pub(crate) fn led_terms(&self) -> usize {
         self.0.votes.lock().elected.len()

@@ -42,7 +42,8 @@ struct Durable {
 }
 
 /// The durable logs of the members. Members with a corrupted disk count as if they had every entry,
-/// because what they acknowledged was durable once.
+/// because what they acknowledged was durable once. So do members that have not caught up after a
+/// rollback.
 #[derive(Default)]
 struct DurableLogs {
     readable: BTreeMap<u64, LogContents>,
@@ -62,7 +63,12 @@ impl DurableLogs {
                 continue;
             }
             match durable_log(&cluster.disk(id)) {
-                Ok(log) => drop(logs.readable.insert(id, log)),
+                Ok(log) => {
+                    if log.last() < cluster.forgotten(id) {
+                        logs.corrupted.insert(id);
+                    }
+                    logs.readable.insert(id, log);
+                }
                 Err(error) => {
                     panic!(
                         "simulation invariant 11: after a power cut member {id:x} would not start: {error}"
@@ -242,6 +248,11 @@ impl Disks {
             led,
         };
         self.durable.insert(id, now);
+    }
+
+    pub(super) fn forget(&mut self, id: u64) {
+        self.durable.remove(&id);
+        self.engines.remove(&id);
     }
 
     /// Records that the engine of a member has made an entry durable.

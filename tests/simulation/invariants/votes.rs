@@ -18,6 +18,15 @@ pub(super) struct Votes {
 }
 
 impl Votes {
+    pub(super) fn forget(&mut self, voter: u64) {
+        self.terms.remove(&voter);
+        self.cast.retain(|(id, _), _| *id != voter);
+    }
+
+    pub(super) fn highest_term(&self) -> u64 {
+        self.terms.values().copied().max().unwrap_or(0)
+    }
+
     pub(super) fn record(&mut self, voter: u64, vote: VoteRecord) {
         let VoteRecord {
             term,

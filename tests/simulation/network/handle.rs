@@ -3,20 +3,28 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use catena_raft::Introducer;
 use catena_runtime::{BoxFuture, Duplex, NetError, Network, Service};
 use futures_util::future::{self, Either};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{
     links::{ProcessId, SimNetwork},
     stream::Stream,
 };
-use crate::sim::{self, Event, count_event, digest};
+use crate::{
+    clients::with_timeout,
+    sim::{self, Event, count_event, digest},
+};
 
 /// The connection of one process to the network.
 pub(super) struct NetworkHandle {
     pub(super) net: SimNetwork,
     pub(super) from: ProcessId,
+    pub(super) introducer: Introducer,
+    /// The processes with which this one has a connection.
+    pub(super) introduced: Mutex<Vec<ProcessId>>,
 }
 
 fn unreachable(why: &str) -> NetError {
@@ -30,12 +38,36 @@ pub(super) fn lost(why: &str) -> NetError {
 /// Methods that may be delivered twice: votes, pre-votes, heartbeats and takeovers.
 const DUPLICATED_METHODS: [u32; 4] = [1, 2, 4, 14];
 
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
+
 /// Longest delay of a duplicate.
 const DUPLICATE_MICROS_MAX: u64 = 3_000_000;
 
 impl NetworkHandle {
+    /// Exchanges reports with a process before the first message to it, as a new connection does.
+    /// Returns the only process that may receive the message.
+    async fn introduce(&self, to: u64) -> Result<Option<ProcessId>, NetError> {
+        let peer = self.net.serving(to).map(|(peer, _)| peer);
+        if peer.is_some_and(|peer| !self.introduced.lock().contains(&peer)) {
+            let call = |method, body| self.exchange((to, peer), method, body);
+            let introduced =
+                with_timeout(CONNECT_TIMEOUT, self.introducer.introduce(to, false, call));
+            match introduced.await {
+                Some(Ok(())) => self.introduced.lock().extend(peer),
+                Some(Err(refused @ NetError::Refused(_))) => return Err(refused),
+                Some(Err(_)) | None => return Err(unreachable("no handshake")),
+            }
+        }
+        Ok(peer)
+    }
+
     /// Sends a request and waits for the response.
-    async fn exchange(&self, to: u64, method: u32, body: Bytes) -> Result<Bytes, NetError> {
+    async fn exchange(
+        &self,
+        (to, peer): (u64, Option<ProcessId>),
+        method: u32,
+        body: Bytes,
+    ) -> Result<Bytes, NetError> {
         let (net, from) = (&self.net, self.from.member);
         let number = net.next_number();
         let trace_event = |what: &str, body: &Bytes| {
@@ -52,7 +84,10 @@ impl NetworkHandle {
             return future::pending().await;
         }
         net.record_arrival(from, to, number);
-        let Some((end, service)) = net.accepting(from, to) else {
+        let Some((end, service)) = net
+            .accepting(from, to)
+            .filter(|(end, _)| Some(*end) == peer)
+        else {
             count_event(Event::CallUnreachable);
             return Err(unreachable("connection refused"));
         };
@@ -110,7 +145,10 @@ impl Network for NetworkHandle {
             if !self.net.is_alive(self.from) {
                 return Err(unreachable("this process has crashed"));
             }
-            let exchange = std::pin::pin!(self.exchange(to, method, body));
+            let exchange = std::pin::pin!(async {
+                let peer = self.introduce(to).await?;
+                self.exchange((to, peer), method, body).await
+            });
             let timeout = std::pin::pin!(sim::sleep(timeout));
             match future::select(exchange, timeout).await {
                 Either::Left((answer, _)) => answer,
@@ -125,10 +163,14 @@ impl Network for NetworkHandle {
     fn stream(&self, to: u64, method: u32) -> BoxFuture<'_, Result<Duplex, NetError>> {
         Box::pin(async move {
             let net = &self.net;
+            let peer = self.introduce(to).await?;
             if !net.connect(self.from, to).await || !net.transmit(self.from, to).await {
                 return Err(unreachable("connection timed out"));
             }
-            let Some((end, service)) = net.accepting(self.from.member, to) else {
+            let Some((end, service)) = net
+                .accepting(self.from.member, to)
+                .filter(|(end, _)| Some(*end) == peer)
+            else {
                 return Err(unreachable("connection refused"));
             };
             let (ours, theirs) = Stream::open(net, (self.from, end), method);

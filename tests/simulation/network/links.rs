@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use catena_raft::Introducer;
 use catena_runtime::{Network, Service};
 use parking_lot::Mutex;
 
@@ -84,12 +85,14 @@ impl SimNetwork {
     }
 
     /// Connects the process of `member` that is about to start.
-    pub(crate) fn port(&self, member: u64) -> Arc<dyn Network> {
+    pub(crate) fn port(&self, member: u64, introducer: Introducer) -> Arc<dyn Network> {
         let mut state = self.state.lock();
         let process = state.processes.entry(member).or_default();
         *process += 1;
         Arc::new(NetworkHandle {
             net: self.clone(),
+            introducer,
+            introduced: Mutex::default(),
             from: ProcessId {
                 member,
                 process: *process,
@@ -225,7 +228,7 @@ impl SimNetwork {
     }
 
     /// The running process of a member, with its service.
-    fn serving(&self, member: u64) -> Option<(ProcessId, Arc<dyn Service>)> {
+    pub(super) fn serving(&self, member: u64) -> Option<(ProcessId, Arc<dyn Service>)> {
         let state = self.state.lock();
         let service = state.attached.get(&member)?.service.clone();
         let process = *state.processes.get(&member)?;

@@ -24,6 +24,7 @@ pub(crate) enum Event {
     DiskStalled,
     Rot,
     EngineRot,
+    RolledBack,
     // Network.
     MessageCut,
     OneWayCut,
@@ -73,7 +74,7 @@ pub(crate) enum Event {
 }
 
 /// The events of a cluster under all faults.
-pub(crate) const FAULT_EVENTS: [Event; 49] = [
+pub(crate) const FAULT_EVENTS: [Event; 50] = [
     Event::Kill,
     Event::PowerCut,
     Event::ReorderedPowerCut,
@@ -90,6 +91,7 @@ pub(crate) const FAULT_EVENTS: [Event; 49] = [
     Event::DiskStalled,
     Event::Rot,
     Event::EngineRot,
+    Event::RolledBack,
     Event::MessageCut,
     Event::OneWayCut,
     Event::Partition,

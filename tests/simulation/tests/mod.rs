@@ -6,6 +6,9 @@ mod engine;
 mod failover;
 mod leader_change;
 mod network;
+mod partial_failures;
+mod rollback;
+mod scene;
 mod sim;
 mod stale_reads;
 mod wal;
@@ -38,6 +41,16 @@ pub(crate) const CASES: &[Case] = cases! {
         a_follower_keeps_its_leader_over_a_pause,
         a_write_that_a_snapshot_contains_is_not_resent,
         renewals_of_a_rejected_leader_hold;
+    partial_failures:
+        no_request_fails_when_calls_to_a_busy_leader_are_dropped,
+        a_leader_whose_disk_hangs_hands_over,
+        slow_disks_on_all_members_depose_no_leader,
+        a_leader_that_cannot_commit_reports_it;
+    rollback:
+        each_member_catches_up_after_a_rollback,
+        a_rolled_back_member_elects_no_outdated_log,
+        a_running_member_keeps_an_outdated_log_from_winning,
+        only_the_member_with_another_history_stops;
     leader_change:
         a_new_leader_serves_no_stale_read;
     wal:

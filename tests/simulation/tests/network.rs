@@ -37,8 +37,8 @@ impl Service for Echo {
 
 fn pair(rng: &SimRng) -> (SimNetwork, Arc<dyn Network>) {
     let net = SimNetwork::new(rng);
-    let port = net.port(1);
-    net.port(2);
+    let port = net.port(1, Default::default());
+    net.port(2, Default::default());
     net.attach(2, Arc::new(Echo));
     (net, port)
 }

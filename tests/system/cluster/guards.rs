@@ -53,6 +53,9 @@ async fn keys_are_replaced(site: &Site) -> Result<()> {
                 "no answer from 10.0.0.2",
             )
             .await?;
+            // M3: the machine notices its lock-out, although no member accepts its connections.
+            site.succeeds("ssh root@10.0.0.2 ls /var/lib/catena-member/data/member/locked-out")
+                .await?;
         }
         if let Some((_, commands)) = steps.split_once("other:\n") {
             site.succeeds(commands).await?;

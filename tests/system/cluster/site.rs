@@ -184,7 +184,7 @@ impl Site {
             let machines = out
                 .stdout
                 .lines()
-                .filter(|it| it.starts_with("ok") && it.contains(" member "));
+                .filter(|it| it.split_whitespace().take(2).eq(["ok", "member"]));
             let machines = machines.count().to_string();
             out.code == 0
                 && has(&[

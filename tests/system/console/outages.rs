@@ -32,7 +32,7 @@ async fn pages_stay_readable_without_a_quorum(chain: &mut Chain) -> Result<()> {
     survivor.get("/").await?;
     chain.store.members[1].kill()?;
 
-    console.wait_for("keys", "has no quorum").await?;
+    console.wait_for("keys", "cannot reach a quorum").await?;
     for (page, text) in [
         ("", "voter"),
         ("services", "catena-console"),

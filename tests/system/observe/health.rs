@@ -134,7 +134,7 @@ async fn secure_cluster_reports_a_dead_member_and_a_lost_quorum(chain: &Chain) -
     wait_for_status(&admin, 1, &["ok quorum", "failure member 127.0.0.3"]).await?;
 
     second.signal(Signal::STOP)?;
-    let lost = "no quorum; 1 of 3 members answer (not 127.0.0.";
+    let lost = "or a majority is down; 1 of 3 members answer (not 127.0.0.";
     notified(&webhook, "firing", lost).await?;
     let checks = [
         "failure quorum",
@@ -147,7 +147,7 @@ async fn secure_cluster_reports_a_dead_member_and_a_lost_quorum(chain: &Chain) -
     let _third = start(3)?;
     // An alert has the last finding of its check, which can be that the member has no leader yet.
     notified(&webhook, "resolved", "store 127.0.0.3: ").await?;
-    notified(&webhook, "resolved", "no quorum").await?;
+    notified(&webhook, "resolved", "members answer").await?;
     wait_for_status(&admin, 0, &healthy).await.map(drop)
 }
 

@@ -21,7 +21,7 @@ pub(crate) const CASES: &[Case] = &[
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// Metrics that exist only with some settings, so that the generated reference can lack them.
-const OPTIONAL: [&str; 12] = [
+const OPTIONAL: [&str; 17] = [
     "catena_acme_overdue",
     "catena_certificate_expiry_timestamp_seconds",
     "catena_disk_free_bytes",
@@ -31,7 +31,12 @@ const OPTIONAL: [&str; 12] = [
     "catena_queue_size_bytes",
     "catena_server_client_certificate_expiry_timestamp_seconds",
     "catena_server_defrag_failing",
+    "catena_server_disk_slow",
+    "catena_server_hashes_differ",
     "catena_server_healed_timestamp_seconds",
+    "catena_server_rollback_age_seconds",
+    "catena_server_stalled_seconds",
+    "catena_server_sync_age_seconds",
     "catena_store_quota_bytes",
     "catena_store_size_bytes",
 ];

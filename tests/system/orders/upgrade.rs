@@ -14,7 +14,9 @@ use crate::{
 pub(crate) const CASES: &[Case] = &[
     case!(open_orders_of_0_3_0_are_completed),
     case!(open_orders_of_0_4_0_are_completed),
+    case!(open_orders_of_0_5_0_are_completed),
     case!(backup_of_0_4_0_is_restored),
+    case!(backup_of_0_5_0_is_restored),
 ];
 
 /// M6
@@ -30,8 +32,23 @@ async fn open_orders_of_0_4_0_are_completed(chain: &mut Chain) -> Result<()> {
 }
 
 /// M6
+async fn open_orders_of_0_5_0_are_completed(chain: &mut Chain) -> Result<()> {
+    install_data(chain, "8333ee83")?;
+    complete_orders(chain).await
+}
+
+/// M6
 async fn backup_of_0_4_0_is_restored(chain: &mut Chain) -> Result<()> {
-    unpack(chain, "466cad8e", &["backup.tar.gz", "time"])?;
+    restore_backup(chain, "466cad8e").await
+}
+
+/// M6
+async fn backup_of_0_5_0_is_restored(chain: &mut Chain) -> Result<()> {
+    restore_backup(chain, "8333ee83").await
+}
+
+async fn restore_backup(chain: &mut Chain, commit: &str) -> Result<()> {
+    unpack(chain, commit, &["backup.tar.gz", "time"])?;
     chain.store.members[0].wipe()?;
     let mut args = vec![
         "backup".to_owned(),

@@ -115,6 +115,7 @@ impl RemoteProbe {
             quorum,
             members: Vec::from_iter(self.members.iter().map(|it| judge(it, &replies))),
             stray_endpoints: replies.iter().filter_map(stray).collect(),
+            split: find_split(&replies),
         }
     }
 
@@ -144,6 +145,20 @@ impl RemoteProbe {
         }
         join_all(replies).await
     }
+}
+
+/// Two URLs with a quorum each, of which one does not count the other as a member.
+fn find_split(replies: &[Reply]) -> Option<[String; 2]> {
+    let serving = || {
+        replies
+            .iter()
+            .filter(|reply| reply.quorum == Quorum::Confirmed && !reply.members.is_empty())
+    };
+    serving().find_map(|one| {
+        let id = one.id()?;
+        let other = serving().find(|other| other.members.iter().all(|member| member.id != id))?;
+        Some([one.url.clone(), other.url.clone()])
+    })
 }
 
 /// The reply of a member, or else the failure at one of its URLs.

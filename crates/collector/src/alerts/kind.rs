@@ -26,7 +26,7 @@ pub enum AlertKind {
     Certificate,
     /// A member of the store does not work.
     Member,
-    /// The store has no quorum.
+    /// The store has no quorum, or this machine cannot reach it.
     Quorum,
     /// A service has lost all instances.
     Service,
@@ -80,7 +80,7 @@ impl AlertKind {
             Self::Lag => ("lag", ("lag", "消费积压"), &[]),
             Self::Certificate => ("certificate", ("certificate", "证书"), &[Lasting]),
             Self::Member => ("member", ("member does not work", "成员故障"), &[Outage, Lasting]),
-            Self::Quorum => ("quorum", ("no quorum", "失去多数派"), &[Outage]),
+            Self::Quorum => ("quorum", ("quorum unavailable", "多数派不可用"), &[Outage]),
             Self::Service => ("service", ("no instance", "没有可用实例"), &[Outage, NeedsDisk]),
             Self::Backup => ("backup", ("backup has failed", "备份失败"), &[Outage, Lasting, NeedsDisk]),
         }

@@ -19,6 +19,8 @@ pub mod backups;
 mod check;
 mod list;
 pub(crate) mod processes;
+mod progress;
+mod quorum;
 mod receivers;
 pub(crate) mod roster;
 pub(crate) mod services;
@@ -28,4 +30,5 @@ mod tests;
 
 pub use check::{Check, State};
 pub use list::{list, lost_services, summary};
+pub use progress::Progress;
 pub use store::{Answer, Contact, MemberState, Quorum, StoreHealth, StoreState};

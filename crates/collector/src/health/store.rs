@@ -5,27 +5,28 @@ use std::collections::BTreeMap;
 use catena_exporter::Metric;
 use tokio::sync::watch;
 
-use super::{Check, State};
-use crate::alerts::{AlertKind, REACHED, STORE, time};
+use super::{Check, Progress, State};
+use crate::alerts::{AlertKind, REACHED, STORE, span, time};
 
 /// The share of the quota above which a store gets a warning. Members that compact by themselves
 /// stay below it.
 const QUOTA_WARNING: f64 = 0.7;
 
-/// A member that has healed raises an alert for a short time, and has a warning for a day.
+/// A member that has healed, or has returned with an old disk, raises an alert for a short time, and
+/// has a warning for a day.
 const HEALED_ALERT_MS: i64 = 60_000;
 const HEALED_WARNING_MS: i64 = 86_400_000;
 
-const FIND_CAUSE: &str = "its log has the cause; check its disk, and delete member.damaged in its data directory if that exists";
+const FIND_CAUSE: &str = "its log has the cause; check its disk. Keep member.damaged in its data directory until you are sure that no \
+    write is missing (docs/store/rollbacks.md)";
+const FIND_ROLLBACK: &str = "find out what has put its disk back; a rollback while another member is down can lose writes \
+    (docs/store/rollbacks.md)";
+const COMPARE_HASHES: &str = "start all members, so that a majority can decide; the log of this member names those that differ";
 const START_MEMBER: &str = "start the member there, or read its log and check the network; if its data is lost, or from another \
     backup, replace it with `catena cluster replace HOST` or `catena rebuild`";
+const FIND_MEMBER: &str = "start the member there, or read its log and check the network";
 const CORRECT_ENDPOINT: &str = "start the member there, open its port in the firewall, or correct --endpoints, and for TLS --cacert, \
     --cert and --key; `catena up` and `catena dev` start a store on this machine";
-const START_STORE: &str =
-    "start the store, or correct --endpoints, and for TLS --cacert, --cert and --key";
-const RESTORE_QUORUM: &str = "a majority of the members must run and reach each other: start the others, or check the network. If the \
-    majority is lost for good, continue with one member (--force-new-cluster), or restore a backup";
-const LOG_IN: &str = "the store requires a valid login: write the endpoints as https://USER:PASSWORD@HOST:PORT in CATENA_ENDPOINTS";
 const COMPACT: &str = "a full store refuses writes: start the members with --auto-compaction-retention 1h, or run `etcdctl compaction \
     REVISION`; then run `etcdctl defrag --cluster`. If the live data needs the space, raise --quota-backend-bytes";
 const MAKE_ROOM: &str =
@@ -45,6 +46,8 @@ pub struct StoreState {
     pub members: Vec<MemberState>,
     /// The endpoints that do not answer and belong to no member, each with its error.
     pub stray_endpoints: Vec<(String, String)>,
+    /// Two URLs that serve linearizable reads, although one does not list the other as a member.
+    pub split: Option<[String; 2]>,
 }
 
 /// The result of a linearizable read, from the least to the most conclusive.
@@ -112,6 +115,12 @@ pub struct Answer {
     pub client_expiries: Vec<(String, f64)>,
     /// When it has replaced its data, in seconds since 1970.
     pub healed: Option<f64>,
+    /// Whether its replaced data differed from that of the majority.
+    pub keeps_other_history: bool,
+    /// Whether it has found other keys on another member.
+    pub has_hash_mismatch: bool,
+    /// Whether it does its work.
+    pub progress: Progress,
 }
 
 impl Answer {
@@ -149,16 +158,19 @@ impl Answer {
                 .filter_map(|sample| Some((sample.labels.get("client")?.clone(), sample.value)))
                 .collect(),
             healed: value("catena_server_healed_timestamp_seconds"),
+            keeps_other_history: set("catena_server_keeps_other_history").next().is_some(),
+            has_hash_mismatch: set("catena_server_hashes_differ").next().is_some(),
+            progress: Progress::from_gauges(value),
         }
     }
 }
 
 impl MemberState {
-    fn title(&self) -> &str {
+    pub(super) fn title(&self) -> &str {
         self.name.as_ref().unwrap_or(&self.address)
     }
 
-    fn answer(&self) -> Option<&Answer> {
+    pub(super) fn answer(&self) -> Option<&Answer> {
         match &self.contact {
             Contact::Answers(answer) => Some(answer),
             _ => None,
@@ -171,9 +183,20 @@ impl MemberState {
             |detail: String| Check::of_alert(AlertKind::Member, (STORE, self.title()), detail);
         let ask_directly =
             "add an address of this member that this machine can reach to --endpoints";
+        if let Some(answer) = self.answer().filter(|answer| !answer.is_corrupt)
+            && let Some((fault, advice)) = answer.progress.fault()
+        {
+            return check(format!("answers at {address}, but {fault}"))
+                .with(State::Failure, advice);
+        }
         match &self.contact {
             Contact::Fails(error) if self.name.is_none() => {
                 check(format!("does not answer: {error}")).with(State::Failure, CORRECT_ENDPOINT)
+            }
+            // This machine may be the broken one, so it must not advise replacing the others.
+            Contact::Fails(error) if !has_quorum => {
+                check(format!("does not answer at {address}: {error}"))
+                    .with(State::Failure, FIND_MEMBER)
             }
             Contact::Fails(error) => check(format!("does not answer at {address}: {error}"))
                 .with(State::Failure, START_MEMBER),
@@ -192,10 +215,14 @@ impl MemberState {
                 };
                 check(format!("answers at {address}, but has no leader")).with(
                     state,
-                    "check that it reaches the peer ports of the other members",
+                    "check that it and the other members reach each other's peer ports",
                 )
             }
             Contact::Answers(answer) if answer.is_leader => check(format!("leader at {address}")),
+            Contact::Answers(answer) if answer.progress.is_far_behind() => {
+                check(format!("catches up at {address}"))
+                    .with(State::Warning, "wait before you stop another member")
+            }
             Contact::Answers(_) if self.is_learner => check(format!("learner at {address}")),
             Contact::Answers(_) => check(format!("answers at {address}")),
         }
@@ -205,9 +232,15 @@ impl MemberState {
 impl StoreState {
     /// The checks of the quorum, of each member, and of their limits.
     pub fn checks(&self, now_ms: i64) -> Vec<Check> {
-        let has_quorum = self.quorum == Quorum::Confirmed;
         let mut checks = vec![self.check_quorum()];
-        checks.extend(self.members.iter().map(|it| it.check(has_quorum)));
+        for member in &self.members {
+            let mut check = member.check(self.has_quorum());
+            // An alert shows only this check.
+            if check.state == State::Failure {
+                check.detail += &self.reserve();
+            }
+            checks.push(check);
+        }
         for (endpoint, error) in &self.stray_endpoints {
             let check = Check::new("endpoint", endpoint, format!("does not answer: {error}"));
             let advice = "no member has this URL: correct it, or remove it from --endpoints";
@@ -234,11 +267,18 @@ impl StoreState {
                 );
                 checks.push(check.with(State::Failure, MAKE_ROOM));
             }
-            checks.extend(
-                answer
-                    .healed
-                    .and_then(|time| check_healing(place.1, time, now_ms)),
-            );
+            checks.extend(check_healing(place.1, answer, now_ms));
+            if answer.has_hash_mismatch {
+                let keys = format!("{} keys", place.1);
+                let check = Check::of_alert(
+                    AlertKind::Member,
+                    (STORE, &keys),
+                    "differ from those of another member",
+                );
+                checks.push(check.with(State::Failure, COMPARE_HASHES).critical());
+            }
+            let rollback = answer.progress.rollback_seconds;
+            checks.extend(rollback.and_then(|seconds| check_rollback(place.1, seconds)));
             checks.extend(answer.disk.map(|usage| Check::disk(place, usage)));
             checks.extend(
                 answer
@@ -278,35 +318,8 @@ impl StoreState {
         all.min_by(|a, b| (a.1 - a.0).total_cmp(&(b.1 - b.0)))
     }
 
-    fn answers(&self) -> impl Iterator<Item = &Answer> {
+    pub(super) fn answers(&self) -> impl Iterator<Item = &Answer> {
         self.members.iter().filter_map(MemberState::answer)
-    }
-
-    fn check_quorum(&self) -> Check {
-        let check = |detail: String| Check::of_alert(AlertKind::Quorum, (STORE, ""), detail);
-        let silent = self.members.iter().filter(|it| it.answer().is_none());
-        let silent = Vec::from_iter(silent.map(MemberState::title));
-        let all = self.members.len();
-        let are_listed = self.members.iter().all(|it| it.name.is_some());
-        let noun = if are_listed { "members" } else { "endpoints" };
-        let mut count = format!("{} of {all} {noun} answer", all - silent.len());
-        if !silent.is_empty() {
-            count += &format!(" (not {})", silent.join(", "));
-        }
-        match &self.quorum {
-            Quorum::Confirmed => check(format!("the store serves linearizable reads; {count}")),
-            Quorum::Lost if silent.len() == all => {
-                check("no member of the store answers".to_owned()).with(State::Failure, START_STORE)
-            }
-            Quorum::Lost => {
-                check(format!("no quorum; {count}")).with(State::Failure, RESTORE_QUORUM)
-            }
-            Quorum::Refused(error) => {
-                check(format!("the store refuses a read: {error}")).with(State::Unknown, LOG_IN)
-            }
-            Quorum::Unknown => check("the members have not been asked yet".to_owned())
-                .with(State::Unknown, "try again in a few seconds"),
-        }
     }
 
     fn check_quota(&self) -> Option<Check> {
@@ -336,13 +349,33 @@ impl StoreState {
     }
 }
 
-fn check_healing(member: &str, healed_secs: f64, now_ms: i64) -> Option<Check> {
-    let healed_ms = (healed_secs * 1e3) as i64;
+fn check_rollback(member: &str, age_secs: f64) -> Option<Check> {
+    let age_ms = (age_secs * 1e3) as i64;
+    let detail = format!("was put back to an earlier state {} ago", span(age_secs));
+    let check = Check {
+        alerts_as_warning: age_ms < HEALED_ALERT_MS,
+        ..Check::of_alert(
+            AlertKind::Member,
+            (STORE, &format!("{member} disk")),
+            detail,
+        )
+    };
+    (age_ms < HEALED_WARNING_MS).then(|| check.with(State::Warning, FIND_ROLLBACK))
+}
+
+fn check_healing(member: &str, answer: &Answer, now_ms: i64) -> Option<Check> {
+    let healed_ms = (answer.healed? * 1e3) as i64;
+    let cause = if answer.keeps_other_history {
+        "differed from the majority's, so acknowledged writes may be lost"
+    } else {
+        "was lost or damaged"
+    };
     let detail = format!(
-        "was lost or damaged; the member has replaced itself at {}",
+        "{cause}; the member has replaced itself at {}",
         time(healed_ms)
     );
     let check = Check {
+        is_critical: answer.keeps_other_history,
         alerts_as_warning: now_ms - healed_ms < HEALED_ALERT_MS,
         ..Check::of_alert(
             AlertKind::Member,

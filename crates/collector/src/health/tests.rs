@@ -43,6 +43,17 @@ fn each_fault_of_a_member_is_found_and_has_advice() {
         ("etcd_server_has_leader 0", "Failure member m2"),
         ("catena_server_audit_log_failing 1", "Failure member m2 audit log"),
         ("catena_server_defrag_failing 1", "Failure member m2 database"),
+        ("catena_server_disk_slow 1", "Failure member m2"),
+        ("catena_server_sync_age_seconds 2", ""),
+        ("catena_server_lag_entries 3", ""),
+        ("catena_server_lag_entries 9000", "Warning member m2"),
+        ("catena_server_lag_entries 3\ncatena_server_stalled_seconds 30", "Failure member m2"),
+        ("catena_server_leader_unreachable 1", "Failure member m2"),
+        ("catena_server_hashes_differ 1", "Failure member m2 keys"),
+        ("catena_server_rollback_pending 1", "Failure member m2"),
+        ("catena_server_rollback_age_seconds -1", ""),
+        ("catena_server_rollback_age_seconds 0", "Warning member m2 disk"),
+        ("catena_server_rollback_age_seconds 90000", ""),
         (&alarm("CORRUPT", "a"), "Failure member m2"),
         (&alarm("CORRUPT", "b"), ""),
         (&alarm("NOSPACE", "b"), "Failure quota store"),
@@ -63,6 +74,54 @@ fn each_fault_of_a_member_is_found_and_has_advice() {
             all.iter()
                 .all(|it| it.advice.is_empty() == (it.state == State::Ok))
         );
+    }
+}
+
+/// A8.
+#[test]
+fn quorum_is_ok_exactly_while_writes_can_commit() {
+    use {
+        Quorum::{Confirmed, Lost},
+        State::{Failure, Ok, Warning},
+    };
+
+    let leads = Some("etcd_server_is_leader 1");
+    let follows = Some("");
+    let stalls = Some("etcd_server_is_leader 1\ncatena_server_stalled_seconds 9");
+    let hangs = Some("catena_server_sync_age_seconds 30");
+    let alone = Some("etcd_server_has_leader 0");
+    let cases = [
+        (
+            Confirmed,
+            [leads, follows, follows],
+            Ok,
+            "one healthy member",
+        ),
+        (Confirmed, [leads, follows, hangs], Ok, "no healthy member"),
+        (Confirmed, [leads, follows, None], Ok, "no healthy member"),
+        (Confirmed, [leads, stalls, follows], Ok, "serves"),
+        (Confirmed, [stalls, hangs, None], Failure, "do not commit"),
+        (Confirmed, [leads, hangs, hangs], Failure, "do not commit"),
+        (Lost, [alone, leads, follows], Warning, "is cut off from"),
+        (Lost, [alone, None, follows], Warning, "is cut off from"),
+        (Lost, [alone, None, None], Failure, "is cut off, or"),
+        (Lost, [alone, alone, None], Failure, "no quorum"),
+        (Lost, [alone, hangs, None], Failure, "no quorum"),
+    ];
+    for (quorum, gauges, state, text) in cases {
+        let members = gauges.map(|gauges| match gauges {
+            Some(gauges) => member("m", gauges),
+            None => MemberState {
+                contact: Contact::Fails("no answer".to_owned()),
+                ..member("m", "")
+            },
+        });
+        let check = &checks(quorum, members.into())[0];
+        assert!(
+            check.state == state && check.detail.contains(text),
+            "{gauges:?}: {check:?}"
+        );
+        assert!(!check.advice.contains("restore") && !check.advice.contains("force"));
     }
 }
 

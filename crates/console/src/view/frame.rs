@@ -39,8 +39,8 @@ impl Frame<'_> {
                         div #quorum role="status" {
                             @if !self.has_quorum {
                                 p.problem { (t(
-                                    "The store has no quorum or cannot be reached. Data may be out of date, and nothing can be changed.",
-                                    "存储没有法定多数或无法连接。数据可能已过时，且无法变更。",
+                                    "This machine cannot reach a quorum of the store. Data may be out of date, and nothing can be changed.",
+                                    "本机无法连接存储的法定多数。数据可能已过时，且无法变更。",
                                 )) }
                             }
                         }

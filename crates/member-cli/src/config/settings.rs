@@ -156,6 +156,7 @@ fn recovery(values: &FlagValues, server: &ServerConfig) -> RecoveryConfig {
     config.force_new_cluster = values.bool("force-new-cluster");
     config.initial_check = gates["InitialCorruptCheck"];
     config.periodic_check = interval("corrupt-check-time");
+    config.self_check = values.bool("auto-heal") && config.periodic_check.is_none();
     config.compaction_check =
         interval("compact-hash-check-time").filter(|_| gates["CompactHashCheck"]);
     config.rebuild_command = Some(crate::rebuild::command_line(&server.data_dir));

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use catena_raft::{Remedy, identity, wal_dir};
+use catena_raft::{Remedy, identity, transport::REPLACED_CLUSTER, wal_dir};
 use catena_runtime::{Disk, SystemDisk, replace_file};
 use catena_terminal::humanized;
 use catena_util::since_1970;
@@ -42,6 +42,8 @@ pub(super) struct Damage {
     pub(super) cause: String,
     /// The ids of their cluster and member, if they can be read.
     pub(super) ids: Option<(u64, u64)>,
+    /// The member id in the log directory, if the data directory has another one.
+    pub(super) log_owner: Option<u64>,
 }
 
 pub(super) enum Contents {
@@ -80,16 +82,37 @@ impl Directory {
             Err(error) if error.remedy() == Remedy::Replace => cause = Some(error.to_string()),
             Err(_reported_by_the_start) => return Ok(Contents::Present),
         }
+        let mut log_owner = None;
         if let Some(dir) = &self.wal_dir {
             if ids.is_none() {
                 ids = wal_dir::owner(&SystemDisk, dir)?;
                 cause = cause.or(ids.map(|_| "the log has outlived its data directory".to_owned()));
             } else if wal_dir::is_lost(&SystemDisk, &self.path, dir)? {
                 cause = Some(format!("the log in {} is missing", dir.display()));
+            } else if let Ok(Some((cluster_id, owner))) = wal_dir::owner(&SystemDisk, dir)
+                && ids.is_some_and(|(own_cluster, own)| own_cluster == cluster_id && own != owner)
+            {
+                // The member may have healed while one of its two disks was not mounted.
+                cause = Some(format!(
+                    "the log in {} belongs to member {owner:x}",
+                    dir.display()
+                ));
+                log_owner = Some(owner);
             }
         }
+        // The leader would refuse the ids of the old cluster as foreign files.
+        if cause
+            .as_ref()
+            .is_some_and(|cause| cause.contains(REPLACED_CLUSTER))
+        {
+            ids = None;
+        }
         Ok(match (cause, ids) {
-            (Some(cause), ids) => Contents::Damaged(Damage { cause, ids }),
+            (Some(cause), ids) => Contents::Damaged(Damage {
+                cause,
+                ids,
+                log_owner,
+            }),
             (None, Some(_)) => Contents::Present,
             (None, None) => Contents::Empty,
         })
@@ -136,6 +159,12 @@ impl Directory {
         times
             .filter(|time| time.abs_diff(since_1970().as_secs()) < DAY_SECS)
             .collect()
+    }
+
+    /// Whether files that were moved aside have data that differs from the cluster's.
+    pub(super) fn keeps_other_history(&self) -> bool {
+        let mut entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
+        entries.any(|entry| entry.path().join("diverged").exists())
     }
 
     pub(super) fn record_replacement(&self) -> Result<()> {

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use catena_api::etcd::etcdserverpb as pb;
 use catena_client::cadence;
 use catena_raft::{
     Node, Place, PlaceRequest, founding, id,
     identity::{self, Identity},
-    transport,
+    transport::{self, rejoin::WaitingMember},
 };
 use catena_runtime::{Runtime, SystemDisk};
 use catena_server::{InitialState, Member, MemberOptions, Remedy, ServerConfig, StopReason};
@@ -34,6 +34,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause after the marker could not be written.
 const MARKER_RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// With one election timeout added, the longest pause between two calls of a cluster to a member that
+/// is down.
+const CALL_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Heals one member.
 #[derive(Clone, Debug)]
@@ -68,7 +72,11 @@ impl Healer {
             && self.marker.is_retired(own.cluster_id).await
         {
             let cause = "the data is from before a restore".to_owned();
-            contents = Contents::Damaged(Damage { cause, ids: None });
+            contents = Contents::Damaged(Damage {
+                cause,
+                ids: None,
+                log_owner: None,
+            });
         }
         match contents {
             Contents::Present => Ok(()),
@@ -96,17 +104,18 @@ impl Healer {
             others: self.other_urls(founding),
             founder: may_found.then(|| self.as_founder()).transpose()?,
             is_empty: damage.is_none(),
+            log_owner: damage.and_then(|damage| damage.log_owner),
             request: PlaceRequest {
                 peer_urls: self.config.advertise_peer.clone(),
                 new_id: Runtime::system().random.next_u64(),
                 old_ids: damage.and_then(|damage| damage.ids),
             },
         };
+        let waiting = WaitingMember::from(applicant.standing());
         let answering =
-            catena_server::listen_while_waiting(&self.config, options, applicant.standing())
-                .await?;
+            catena_server::listen_while_waiting(&self.config, options, waiting.clone()).await?;
         let admission = tokio::select! {
-            admission = applicant.wait() => admission?,
+            admission = self.wait_for_admission(&applicant, &waiting) => admission?,
             () = answering => unreachable!("it never completes"),
         };
         match admission {
@@ -119,6 +128,32 @@ impl Healer {
             Admission::Granted(place) => self.take_place(place, damage),
             Admission::DataAppeared => Ok(()),
         }
+    }
+
+    /// The only founder of a cluster has nobody to ask. But its cluster may have grown, so it first
+    /// listens for the calls of other members.
+    async fn wait_for_admission(
+        &self,
+        applicant: &Applicant<'_>,
+        waiting: &WaitingMember,
+    ) -> Result<Admission> {
+        if let Some((own, _)) = &applicant.founder
+            && applicant.others.is_empty()
+            && !applicant.has_marker
+        {
+            tokio::time::sleep(CALL_PAUSE_MAX + self.config.election).await;
+            if waiting.is_called() {
+                // The next start must not found a cluster either, even if the others are down then.
+                self.marker
+                    .record_founding(&self.config.token, own.cluster_id)
+                    .await?;
+                bail!(
+                    "this member has no data, but a running cluster calls it: list all members in \
+                     --initial-cluster, and start it again to heal"
+                );
+            }
+        }
+        applicant.wait().await
     }
 
     async fn read_marker(&self) -> Result<Option<Founding>> {
@@ -186,7 +221,14 @@ impl Healer {
     /// Starts the tasks of a running member.
     pub(crate) fn attach(&self, member: &mut Member) {
         let healed = self.directory.recent_replacements().pop();
+        let keeps_other_history = self.directory.keeps_other_history();
         member.add_metrics(Box::new(move |text| {
+            write_samples(
+                text,
+                "catena_server_keeps_other_history",
+                "1 if the member has moved files aside whose data differed from the majority's.",
+                keeps_other_history.then_some(([], 1)),
+            );
             write_samples(
                 text,
                 "catena_server_healed_timestamp_seconds",

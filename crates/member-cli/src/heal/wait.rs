@@ -36,6 +36,8 @@ pub(super) struct Applicant<'a> {
     pub(super) founder: Option<(Identity, Vec<u64>)>,
     pub(super) has_marker: bool,
     pub(super) is_empty: bool,
+    /// The member id in the log directory, if the data directory has another one.
+    pub(super) log_owner: Option<u64>,
     pub(super) request: PlaceRequest,
 }
 
@@ -52,6 +54,8 @@ struct Obstacle {
     /// What each other member has said, or why it has not answered.
     details: Vec<String>,
     may_be_first_start: bool,
+    /// Whether so many members report the loss of their data that the rest is no quorum.
+    is_majority_lost: bool,
 }
 
 impl Applicant<'_> {
@@ -106,7 +110,12 @@ impl Applicant<'_> {
             return Ok(Admission::Founder(*own, others));
         }
         let is_founder = |standing: &Standing| matches!(standing, Standing::Founder(_));
+        let without_data = 1 + standings
+            .iter()
+            .filter(|standing| !matches!(standing, Standing::Running(_)))
+            .count();
         let mut obstacle = Obstacle {
+            is_majority_lost: 2 * without_data > self.others.len(),
             refusal: PlaceError::NoQuorum,
             details: Vec::new(),
             may_be_first_start: is_founder(&self.standing()) && standings.iter().all(is_founder),
@@ -128,10 +137,28 @@ impl Applicant<'_> {
         standing: &Result<Standing, NoAnswer>,
     ) -> Option<Result<Place, PlaceError>> {
         match standing {
-            Ok(Standing::Running(_)) => rejoin::ask_place(url, self.tls, &self.request).await.ok(),
+            Ok(Standing::Running(_)) => {
+                if self.has_log_of_another_member().await? {
+                    return Some(Err(PlaceError::ForeignFiles));
+                }
+                rejoin::ask_place(url, self.tls, &self.request).await.ok()
+            }
             Err(NoAnswer::OldRelease(_)) if self.is_empty => self.added_place().await.map(Ok),
             Ok(_) | Err(_) => None,
         }
+    }
+
+    /// The leader checks only the id in the data directory. `None` if no member answers.
+    async fn has_log_of_another_member(&self) -> Option<bool> {
+        let Some(owner) = self.log_owner else {
+            return Some(false);
+        };
+        let own = &self.request.peer_urls;
+        let cluster = transport::discover(&self.others, own, self.tls, DISCOVER_TIMEOUT)
+            .await
+            .ok()?;
+        let listed = cluster.members.iter().find(|member| member.id == owner);
+        Some(listed.is_some() && listed != cluster.member_at(own))
     }
 
     /// A leader of 0.4.0 grants no places, but a member that was just added can join without one.
@@ -178,12 +205,19 @@ impl Applicant<'_> {
         };
         let next = match refusal {
             _ if self.others.is_empty() => bail!(
-                "this member has no usable data, and knows no other member: restore a backup or a snapshot{start_anew}"
+                "this member has no usable data, and knows no other member: if the cluster has others, list all members in --initial-cluster; \
+                 otherwise restore a backup or a snapshot{start_anew}"
             ),
             PlaceError::NoQuorum if obstacle.may_be_first_start => {
                 let reason =
                     "a cluster is founded only when all its first members run and have no data";
                 return Ok((reason.to_owned(), "start the other members".to_owned()));
+            }
+            // The others may work well without this member, so the advice must not be a restore.
+            PlaceError::NoQuorum if !obstacle.is_majority_lost => {
+                let reason = "this member reaches no leader that has a quorum without it";
+                let next = "start the other members, and check that this machine reaches their peer ports (docs/store/recovery.md)";
+                return Ok((reason.to_owned(), next.to_owned()));
             }
             PlaceError::NoQuorum if matches!(marker, Marker::ConfigMap(_)) => format!(
                 "start the pods that have data. If a majority has lost its volumes, restore a backup, or continue with one pod (docs/store/helm.md){start_anew}"
@@ -207,7 +241,7 @@ impl Applicant<'_> {
                 self.healer.config.name,
                 self.request.peer_urls.join(",")
             ),
-            PlaceError::ForeignFiles => bail!("{refusal}: check --data-dir"),
+            PlaceError::ForeignFiles => bail!("{refusal}: check --data-dir and --wal-dir"),
             PlaceError::ForeignCertificate => {
                 bail!("{refusal}, so it cannot heal: add that host to the certificate")
             }

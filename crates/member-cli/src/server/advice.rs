@@ -76,9 +76,12 @@ pub async fn advice_for(
         Remedy::OtherDirectory if config.data_dir.join(ETCD_DATABASE).exists() => {
             import_from_etcd(config, wal_dir)
         }
-        Remedy::OtherDirectory => "give this member its own directory with --data-dir; this directory belongs to another member, \
-                                   which must start from it under its own name and URLs"
-            .to_owned(),
+        Remedy::OtherDirectory => format!(
+            "give this member its own directory with --data-dir; this directory belongs to another member, which must start from it \
+             under its own name and URLs. If that member was removed or replaced, as when this machine got a new address, run `{}`, \
+             then start this member again",
+            rename_command(&config.data_dir.join("member"))
+        ),
         Remedy::OtherVersion => format!(
             "this is {PROGRAM} {}: start the member with the version that wrote the directory, or a newer one; `{PROGRAM} version` \
              prints the version of a program",
@@ -92,7 +95,7 @@ async fn replace(config: &ServerConfig, tls: &TlsFlags, wal_dir: Option<&Path>) 
     let others = peers_of_others(config);
     if others.is_empty() {
         return format!(
-            "{}; if the cluster has other members, list them in --initial-cluster and start again to see the commands for that",
+            "if the cluster has other members, list them in --initial-cluster and start again to see the commands for that; otherwise {}",
             restore(config, wal_dir)
         );
     }
@@ -106,7 +109,7 @@ async fn replace(config: &ServerConfig, tls: &TlsFlags, wal_dir: Option<&Path>) 
     {
         Ok(cluster) => rejoin(config, wal_dir, &cluster),
         Err(_) => format!(
-            "no member answers at {}: if a majority of the members can run, start them, then start this one again to see how to replace \
+            "no member answers at {}: check the network of this machine; if a majority of the members can run, start them, then start this one again to see how to replace \
              it; if the majority is lost, create a new cluster from a snapshot, on each member: {}",
             others.join(","),
             restore(config, wal_dir)
@@ -129,6 +132,10 @@ fn rejoin(config: &ServerConfig, wal_dir: Option<&Path>, cluster: &ClusterInfo) 
         .flat_map(|member| &member.client_urls)
         .map(String::as_str)
         .collect();
+    if endpoints.is_empty() && cluster.members.iter().any(|member| member.is_learner) {
+        return "only learners have the data: start one of them with --force-new-cluster, and add this \
+                member to it without its data (docs/store/recovery.md)".to_owned();
+    }
     let certificates = match endpoints.iter().any(|url| url.starts_with("https:")) {
         true => {
             "; in a cluster from catena cluster init, use catena cluster replace instead; for TLS, add --cacert, --cert and --key"

@@ -6,6 +6,7 @@ mod discovery;
 mod expiry;
 mod help;
 mod initial_cluster;
+mod lock_out;
 mod log;
 pub mod open_ports;
 mod renewal;

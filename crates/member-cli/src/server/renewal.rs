@@ -8,11 +8,14 @@ use catena_server::{Member, MemberTls};
 use catena_telemetry::metrics::write_samples;
 use catena_tls::{Peers, Summary};
 
+use super::lock_out::LockOut;
+
 /// How long after the end of its certificate a client is still reported.
 const EXPIRED_SECS_MAX: i64 = 7 * 24 * 60 * 60;
 
 pub(super) struct Renewal {
     keeper: Keeper,
+    lock_out: LockOut,
     peers: Arc<Peers>,
     /// The common name of members, which report their own certificates.
     own_name: String,
@@ -20,7 +23,7 @@ pub(super) struct Renewal {
 
 impl Renewal {
     /// Applies the lock-outs, so it comes before the member listens.
-    pub(super) fn open(file: &Path, tls: &MemberTls) -> Result<Self> {
+    pub(super) fn open(file: &Path, data_dir: &Path, tls: &MemberTls) -> Result<Self> {
         let settings = tls.peer.settings().clone();
         let files = settings.identity.zip(settings.authorities);
         let (identity, authority) =
@@ -37,6 +40,7 @@ impl Renewal {
         tls.peer.track(peers.clone());
         Ok(Self {
             keeper,
+            lock_out: LockOut::open(data_dir, &own, &tls.peer)?,
             peers,
             own_name: own.names.common_name,
         })
@@ -45,10 +49,12 @@ impl Renewal {
     pub(super) fn attach(self, member: &mut Member) {
         let Self {
             keeper,
+            lock_out,
             peers,
             own_name,
         } = self;
         member.run_in_background("renewal", Box::pin(keeper.run(member.kv())));
+        member.run_in_background("lock-out", Box::pin(lock_out.watch(member.node().clone())));
         member.add_metrics(Box::new(move |text| {
             let seen = peers.expiries(now() - EXPIRED_SECS_MAX);
             let clients = seen.iter().filter(|(name, _)| *name != own_name);

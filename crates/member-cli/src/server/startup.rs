@@ -57,7 +57,7 @@ pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
     settings.tls.log(&config);
     let renewal = settings
         .renewals_file
-        .map(|file| Renewal::open(&file, &options.tls))
+        .map(|file| Renewal::open(&file, &config.data_dir, &options.tls))
         .transpose()?;
     if let Some(healer) = &healer {
         Box::pin(healer.prepare(&options)).await?;

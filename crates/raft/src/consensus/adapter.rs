@@ -24,9 +24,10 @@ use openraft::{
 use super::{ChangeOutcome, Configuration, Consensus, ReadIndexError, WriteOutcome, rpc_handler};
 use crate::{
     Leadership, PeerStatus, Role, Status,
+    history::Acknowledged,
     leadership::LeaderContact,
     runtime::timeout,
-    storage::{EntryApplier, StateMachineHandle},
+    storage::{EntryApplier, StateMachineHandle, position},
     types::{
         self, CommittedLeaderId, EncodedBatch, LogId, Membership, Payload, Peer, StoredMembership,
         TypeConfig, Vote,
@@ -43,6 +44,10 @@ pub(crate) struct OpenraftAdapter<C: TypeConfig> {
     /// After this time without a message from the leader, a follower reports no leader. After this
     /// time without an answer from a quorum, a leader no longer reports itself as leader.
     pub(crate) contact_timeout: Duration,
+    /// How long the answer to a heartbeat waits for the sync of earlier entries.
+    pub(crate) heartbeat_wait: Duration,
+    /// A member whose sync takes longer answers no heartbeat, because it is of no use to its leader.
+    pub(crate) sync_wait_max: Duration,
     /// How long the receiver of a snapshot waits for the next part.
     pub(crate) snapshot_timeout: Duration,
 }
@@ -393,6 +398,16 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
                 Err(fatal) => fatal.to_string(),
                 Ok(()) => "core ended".to_owned(),
             }
+        })
+    }
+
+    fn matched(&self, id: u64) -> Option<Acknowledged> {
+        self.metrics(|metrics| {
+            let entry = metrics.replication.as_ref()?.get(&id)?.as_ref()?;
+            Some(Acknowledged::Matched {
+                term: metrics.current_term,
+                entry: position(entry),
+            })
         })
     }
 

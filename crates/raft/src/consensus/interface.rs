@@ -10,6 +10,7 @@ use catena_runtime::{BoxFuture, Duplex, NetError, watch};
 
 use crate::{
     Leadership, Status,
+    history::Acknowledged,
     types::{EncodedBatch, LogId, Peer, Vote},
 };
 
@@ -110,6 +111,9 @@ pub(crate) trait Consensus: Send + Sync + 'static {
 
     /// Completes with the reason when consensus has stopped.
     fn stopped(&self) -> BoxFuture<'static, String>;
+
+    /// The last entry that a member has acknowledged to this leader.
+    fn matched(&self, id: u64) -> Option<Acknowledged>;
 
     /// The latest configuration.
     fn configuration(&self) -> Configuration;

@@ -17,11 +17,15 @@ use openraft::{
 };
 use tokio::sync::mpsc;
 
-use super::OpenraftAdapter;
+use super::{
+    OpenraftAdapter,
+    leader_check::{check_heartbeat, check_leader},
+};
 use crate::{
+    history::HistoryGuard,
     leadership::LeaderContact,
     runtime::{blocking, timeout},
-    storage::SnapshotData,
+    storage::{SnapshotData, position},
     types::{SnapshotMeta, TypeConfig, Vote},
     wire::{
         self, AppendResponse, DecodeError, SnapshotHead, SnapshotResponse, TransferRequest,
@@ -60,6 +64,9 @@ pub(crate) async fn handle_call<C: TypeConfig>(
                 .map_err(|error| refused(&error))?;
             check_sender(from, request.vote.leader_id.voted_for)
                 .map_err(|error| refused(&error))?;
+            if let Some(denial) = deny_outdated_log(adapter, &request) {
+                return Ok(wire::encode_message(&denial));
+            }
             let answer = match method {
                 method::VOTE => adapter.raft.vote(request).await,
                 _ => adapter.raft.pre_vote(request).await,
@@ -79,24 +86,68 @@ pub(crate) async fn handle_call<C: TypeConfig>(
                 &answer.map_err(stopped)?,
             )))
         }
-        method::HEARTBEAT => {
-            let leader_contact = &adapter.applier.leader_contact;
-            let request =
-                append_request::<C>(leader_contact, from, body).map_err(|error| refused(&error))?;
-            let (prev, last) = (request.prev_log_id, last_log_id(&request));
-            let answer = adapter
-                .raft
-                .append_entries(request)
-                .await
-                .map_err(stopped)?;
-            if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                adapter.accepted_heartbeat.record();
-            }
-            let result = answer.into_stream_result(prev, last);
-            Ok(wire::encode_message(&AppendResponse::new(&result)))
-        }
+        method::HEARTBEAT => Ok(wire::encode_message(&heartbeat(adapter, from, body).await?)),
         other => Err(NetError::Refused(method::unknown_method_refusal(other))),
     }
+}
+
+/// openraft compares a candidate only with this member's log, which may have lost entries.
+fn deny_outdated_log<C: TypeConfig>(
+    adapter: &OpenraftAdapter<C>,
+    request: &openraft::raft::VoteRequest<C>,
+) -> Option<VoteResponse> {
+    let history = &adapter.applier.history;
+    let order = history.order();
+    let last = request.last_log_id.as_ref().map(position);
+    if last < order.last() || history.may_lead(last) {
+        return None;
+    }
+    let vote = order.vote.unwrap_or_else(|| Vote::new(0, adapter.id));
+    Some(VoteResponse::new(&openraft::raft::VoteResponse::<C>::new(
+        vote, None, false,
+    )))
+}
+
+async fn heartbeat<C: TypeConfig>(
+    adapter: &OpenraftAdapter<C>,
+    from: u64,
+    body: Bytes,
+) -> Result<AppendResponse, NetError> {
+    let applier = &adapter.applier;
+    let request = append_request::<C>(&applier.history, &applier.leader_contact, from, body).await;
+    let request = request.map_err(|error| refused(&error))?;
+    check_heartbeat(applier, &request)
+        .await
+        .map_err(|error| refused(&error))?;
+
+    let vote = request.vote;
+    let (prev, last) = (request.prev_log_id, last_log_id(&request));
+    let answer = adapter.raft.append_entries(request);
+    pin_mut!(answer);
+    // openraft answers after all earlier entries are synced. With slow disks on all members, the
+    // leader would lose its quorum. The answer to a heartbeat commits nothing, so it may come first.
+    let may_answer_early = || {
+        let order = applier.history.order();
+        order.vote == Some(vote)
+            && prev == last
+            && order.last() >= prev.as_ref().map(position)
+            && applier.wal.write_timer().running() < adapter.sync_wait_max
+    };
+    let answer = match timeout(
+        applier.runtime.clock.as_ref(),
+        adapter.heartbeat_wait,
+        answer.as_mut(),
+    )
+    .await
+    {
+        Some(answer) => answer.map_err(stopped)?,
+        None if may_answer_early() => AppendEntriesResponse::Success,
+        None => answer.await.map_err(stopped)?,
+    };
+    if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        adapter.accepted_heartbeat.record();
+    }
+    Ok(AppendResponse::new(&answer.into_stream_result(prev, last)))
 }
 
 fn last_log_id<C: TypeConfig>(request: &AppendEntriesRequest<C>) -> Option<crate::types::LogId> {
@@ -104,14 +155,23 @@ fn last_log_id<C: TypeConfig>(request: &AppendEntriesRequest<C>) -> Option<crate
     last.or(request.prev_log_id)
 }
 
-/// Decodes an append request and records the contact with the leader.
-fn append_request<C: TypeConfig>(
+/// Decodes and checks an append request, and records the contact with the leader.
+async fn append_request<C: TypeConfig>(
+    history: &HistoryGuard,
     leader_contact: &LeaderContact,
     from: u64,
     body: Bytes,
 ) -> Result<AppendEntriesRequest<C>, DecodeError> {
     let request = wire::decode_append_request::<C>(body)?;
     check_sender(from, request.vote.leader_id.voted_for)?;
+    let first = request.entries.first().map(|entry| entry.log_id);
+    let named = [
+        request.prev_log_id,
+        first,
+        last_log_id(&request),
+        request.leader_commit,
+    ];
+    check_leader(history, request.vote, &named).await?;
     leader_contact.record();
     Ok(request)
 }
@@ -131,19 +191,19 @@ pub(crate) async fn receive_entries<C: TypeConfig>(
     // openraft polls this stream from a task of its own, which may outlive this function. So the
     // stream must not keep the store open.
     let requests = stream::unfold(
-        (rx, leader_contact),
-        move |(mut rx, leader_contact)| async move {
+        (rx, leader_contact, adapter.applier.history.clone()),
+        move |(mut rx, leader_contact, history)| async move {
             let Some(Ok(frame)) = rx.recv().await else {
                 leader_contact.record_break();
                 return None;
             };
-            match append_request::<C>(&leader_contact, from, frame) {
-                Ok(request) => Some((request, (rx, leader_contact))),
+            match append_request::<C>(&history, &leader_contact, from, frame).await {
+                Ok(request) => Some((request, (rx, leader_contact, history))),
                 Err(error) => {
                     tracing::warn!(
                         from = format_args!("{from:x}"),
                         %error,
-                        "malformed entries from peer"
+                        "refused entries from peer"
                     );
                     None
                 }
@@ -202,6 +262,7 @@ async fn receive<C: TypeConfig>(
             "another snapshot is being received, or the engine is being defragmented".to_owned(),
         );
     };
+    let _receiving = adapter.applier.snapshot_timer.begin();
     let staged = adapter
         .applier
         .stage()
@@ -221,7 +282,7 @@ async fn receive<C: TypeConfig>(
         loader = returned;
         pushed.map_err(|error| error.to_string())?;
         if let (None, Some(meta)) = (&head, loader.meta()) {
-            let checked = check_head(adapter, from, meta);
+            let checked = check_head(adapter, from, meta).await;
             head = Some(checked.map_err(|error| format!("snapshot {error}"))?);
         }
         send(&duplex, &SnapshotResponse::Received).await?;
@@ -290,7 +351,7 @@ async fn send(duplex: &Duplex, answer: &SnapshotResponse) -> Result<(), String> 
 }
 
 /// Decodes the head of a snapshot and checks everything on which openraft would panic.
-fn check_head<C: TypeConfig>(
+async fn check_head<C: TypeConfig>(
     adapter: &OpenraftAdapter<C>,
     from: u64,
     head: &[u8],
@@ -306,6 +367,7 @@ fn check_head<C: TypeConfig>(
     if last.leader_id.term > vote.leader_id.term {
         return Err(DecodeError::Invalid("has a higher term than its sender"));
     }
+    check_leader(&adapter.applier.history, vote, &[Some(last)]).await?;
     let committed = adapter.committed();
     if committed.is_some_and(|committed| last > committed && last.index <= committed.index) {
         return Err(DecodeError::Invalid("contradicts committed entries"));

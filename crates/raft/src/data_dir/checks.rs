@@ -11,7 +11,7 @@ use catena_store::{Member, Position};
 use catena_wal::RecoverySummary;
 
 use super::{DataDirPaths, identity::Identity};
-use crate::{ExpectedMember, Remedy, StartError};
+use crate::{ExpectedMember, Remedy, StartError, history::LogOrder};
 
 /// File name extension of log segments.
 const SEGMENT: &str = ".wal";
@@ -100,6 +100,23 @@ pub(crate) fn check_log_matches_engine(
         return Err(refuse(
             &paths.snap(),
             "the applied state is missing, and the log for it was purged",
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses a log from an earlier term than the engine, as after the rollback of only the log's disk.
+pub(crate) fn check_vote_covers_engine(
+    paths: &DataDirPaths,
+    order: &LogOrder,
+) -> Result<(), StartError> {
+    if order
+        .applied
+        .is_some_and(|applied| applied.term > order.term())
+    {
+        return Err(refuse(
+            &paths.wal(),
+            "the log is older than the applied state",
         ));
     }
     Ok(())

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     Remedy, StartError,
+    history::HistoryGuard,
     proposals::batch::{self, BatchId},
     runtime::blocking,
     storage::{log_id, stored_membership},
@@ -53,6 +54,7 @@ pub(crate) async fn force(
     own: u64,
     wal: &Wal,
     store: &Store,
+    guard: &HistoryGuard,
 ) -> Result<(), StartError> {
     let disk = runtime.disk.as_ref();
     if disk.exists(&paths.forced()) {
@@ -63,6 +65,7 @@ pub(crate) async fn force(
         );
         return Ok(());
     }
+    guard.check_may_force()?;
     let stored = stored_membership(store.membership()).map_err(malformed)?;
     let mut history = History::default();
     history.configure(stored.membership());

@@ -7,6 +7,10 @@
 //! <data-dir>/member/peers        incarnations of the other members
 //! <data-dir>/member/wal-dir      the path of the log, if it is elsewhere
 //! <data-dir>/member/forced       `--force-new-cluster` has no effect at the next start
+//! <data-dir>/member/restored     the directory was created from a snapshot file
+//! <data-dir>/member/terms        the terms of the applied entries
+//! <data-dir>/member/rollback     the vote floor after a return with an earlier state of the disk
+//! <data-dir>/member/diverged     why the member must not start with this data
 //! ```
 
 pub(crate) mod checks;

@@ -53,6 +53,22 @@ impl DataDirPaths {
         self.member.join("forced")
     }
 
+    pub(crate) fn restored(&self) -> PathBuf {
+        self.member.join("restored")
+    }
+
+    pub(crate) fn terms(&self) -> PathBuf {
+        self.member.join("terms")
+    }
+
+    pub(crate) fn rollback(&self) -> PathBuf {
+        self.member.join("rollback")
+    }
+
+    pub(crate) fn diverged(&self) -> PathBuf {
+        self.member.join("diverged")
+    }
+
     pub(crate) fn snap(&self) -> PathBuf {
         self.member.join("snap")
     }

@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// The term of the restored state, as in etcd.
-const TERM: u64 = 1;
+pub(crate) const TERM: u64 = 1;
 
 /// What to restore, and for which member.
 #[derive(Clone, Debug)]
@@ -131,6 +131,7 @@ pub async fn restore(
     .await?;
     // A flag that is left from an earlier recovery must not remove the new members.
     force_new_cluster::create_marker(disk, &paths)?;
+    small_file::replace(disk, &paths.restored(), b"")?;
     // The file may have users and roles, which an older version would ignore.
     identity::write(disk, &dir, &identity, LEVEL)?;
     Ok(())

@@ -6,7 +6,9 @@
 //!   ones. So a broken connection makes the follower try a new one.
 //! - **It is silent** for the election timeout, as after a power loss or in a partition.
 //! - **It is unreachable**: it sends heartbeats, but answers no call, as behind a firewall that drops
-//!   incoming connections. Its followers could then serve no request.
+//!   incoming connections. Its followers could then serve no request. They report this in their
+//!   responses, and the leader hands over (`crate::health`). That is more reliable than an election
+//!   while the log still grows, so they take over only if a second probe fails too.
 //!
 //! One follower can be wrong: a firewall may reject only its link. So it first asks the other voters,
 //! as in a pre-vote. A voter agrees if it finds the leader failed too, and if the candidate's log is
@@ -28,13 +30,14 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicU32, Ordering},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
 use catena_runtime::NetError;
+use catena_store::Position;
 use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
 use parking_lot::Mutex;
 
@@ -44,11 +47,11 @@ use crate::{
     wire::{self, TakeoverRequest, method},
 };
 
-/// The election timeouts between two probes of a leader that answers.
-const PROBE_INTERVAL_ELECTIONS: u32 = 3;
+/// The calls of one probe. They overlap, so that neither one lost call nor slow answers fail it.
+const PROBE_CALLS: u32 = 3;
 
-/// A leader is unreachable after this many failed probes in a row. Each takes an election timeout.
-const FAILED_PROBES_MAX: u32 = 3;
+/// The followers replace a leader after this many failed probes in a row.
+const FAILED_PROBES_MAX: u32 = 2;
 
 /// The state of a member's takeovers.
 pub(crate) struct Takeover {
@@ -56,7 +59,7 @@ pub(crate) struct Takeover {
     started: Duration,
     /// The candidate that this member backs, which may be itself, and until when.
     backed: Mutex<Option<(u64, Duration)>>,
-    is_leader_unreachable: AtomicBool,
+    failed_probes: AtomicU32,
 }
 
 impl Takeover {
@@ -64,8 +67,13 @@ impl Takeover {
         Self {
             started,
             backed: Mutex::default(),
-            is_leader_unreachable: AtomicBool::new(false),
+            failed_probes: AtomicU32::new(0),
         }
+    }
+
+    /// Whether the leader sends heartbeats, but has not answered the last probe.
+    pub(crate) fn is_leader_unreachable(&self) -> bool {
+        self.failed_probes.load(Ordering::Relaxed) > 0
     }
 }
 
@@ -74,7 +82,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut leadership = shared.leadership.clone();
     loop {
         let known = *leadership.borrow_and_update();
-        set_unreachable(&shared, false);
+        shared.takeover.failed_probes.store(0, Ordering::Relaxed);
         let watch = async {
             let LeaderLocation::Remote(leader) = shared.locate(known) else {
                 return std::future::pending().await;
@@ -112,24 +120,16 @@ async fn watch_leader(shared: &Shared, leader: u64, term: u64) {
 
 /// Calls the leader at intervals, and tries to take over while it is unreachable.
 async fn probe_leader(shared: &Shared, leader: u64, term: u64) {
-    let (clock, election) = (shared.runtime.clock.as_ref(), shared.settings.election);
-    let mut failures = 0_u32;
+    let failures = &shared.takeover.failed_probes;
     loop {
-        if failures == 0 {
-            clock.sleep(PROBE_INTERVAL_ELECTIONS * election).await;
+        if !shared.takeover.is_leader_unreachable() {
+            shared.runtime.clock.sleep(shared.settings.election).await;
         }
-        let end = shared.now() + election;
-        let probe = shared
-            .network
-            .call(leader, method::GET_VOTE, Bytes::new(), election);
-        // Failures during a partition must not count against a leader that returns from it.
-        if matches!(probe.await, Ok(_) | Err(NetError::Refused(_))) || is_silent(shared) {
-            failures = 0;
+        if probe_fails(shared, leader).await {
+            failures.fetch_add(1, Ordering::Relaxed);
         } else {
-            failures = failures.saturating_add(1);
-            clock.sleep(end.saturating_sub(shared.now())).await;
+            failures.store(0, Ordering::Relaxed);
         }
-        set_unreachable(shared, failures >= FAILED_PROBES_MAX);
         if is_unreachable(shared) {
             sleep_up_to(shared, shared.settings.heartbeat).await;
             try_to_take_over(shared, leader, term).await;
@@ -137,14 +137,38 @@ async fn probe_leader(shared: &Shared, leader: u64, term: u64) {
     }
 }
 
-fn set_unreachable(shared: &Shared, is_unreachable: bool) {
-    let flag = &shared.takeover.is_leader_unreachable;
-    flag.store(is_unreachable, Ordering::Relaxed);
+/// Whether the leader answers no call for 1.2 election timeouts, although it is heard all the time.
+async fn probe_fails(shared: &Shared, leader: u64) -> bool {
+    let step = shared.settings.election * 2 / 5;
+    let mut calls = FuturesUnordered::new();
+    for _ in 0..PROBE_CALLS {
+        let began = shared.now();
+        calls.push(
+            shared
+                .network
+                .call(leader, method::GET_VOTE, Bytes::new(), PROBE_CALLS * step),
+        );
+        let answer = async {
+            while let Some(answer) = calls.next().await {
+                if matches!(answer, Ok(_) | Err(NetError::Refused(_))) {
+                    return;
+                }
+            }
+            std::future::pending().await
+        };
+        let is_answered = timeout(shared.runtime.clock.as_ref(), step, answer)
+            .await
+            .is_some();
+        // Failures during a partition must not count against a leader that returns from it.
+        if is_answered || last_contact(shared) < began {
+            return false;
+        }
+    }
+    true
 }
 
 fn is_unreachable(shared: &Shared) -> bool {
-    let flag = &shared.takeover.is_leader_unreachable;
-    flag.load(Ordering::Relaxed)
+    shared.takeover.failed_probes.load(Ordering::Relaxed) >= FAILED_PROBES_MAX
 }
 
 async fn sleep_up_to(shared: &Shared, pause_max: Duration) {
@@ -210,7 +234,8 @@ fn back(shared: &Shared, candidate: u64) -> bool {
 async fn try_to_take_over(shared: &Shared, leader: u64, term: u64) {
     let own = shared.identity.member_id;
     let voters = shared.consensus.configuration().voters;
-    if !voters.contains(&own) {
+    let history = &shared.applier.history;
+    if !voters.contains(&own) || !history.may_lead(history.order().last()) {
         return;
     }
     let (heard, is_silent) = (last_contact(shared), is_silent(shared));
@@ -283,7 +308,11 @@ async fn agrees(shared: &Shared, candidate: u64, request: TakeoverRequest) -> bo
     let has_failed = is_silent(shared)
         || is_unreachable(shared)
         || (request.is_port_closed && is_port_closed(shared, leader).await);
+    let last = request
+        .last_entry
+        .map(|(term, index)| Position { term, index });
     has_failed
+        && shared.applier.history.may_lead(last)
         && request.last_entry >= shared.consensus.last_entry().await
         && back(shared, candidate)
 }

@@ -1,7 +1,8 @@
 //! Leadership transfer (section 3.10 of Ongaro's dissertation on Raft).
 //!
-//! A leader hands leadership to another voter when an operator asks for it ([`move_leader`]), and
-//! before it stops ([`before_stop`]), so that the cluster need not wait for an election timeout:
+//! A leader hands leadership to another voter when an operator asks for it ([`move_leader`]), when it
+//! cannot do its work ([`hand_over`]), and before it stops ([`before_stop`]), so that the cluster
+//! need not wait for an election timeout:
 //!
 //! 1. The hook of [`Node::before_transfer`](crate::Node::before_transfer) runs. It can still write
 //!    through the log.
@@ -90,7 +91,7 @@ pub(crate) async fn before_stop(shared: &Shared, limit: Duration) {
     // When the whole cluster stops, the successor may stop before it takes over. Then the next one
     // is tried.
     let mut stopped = Vec::new();
-    while let Some(to) = best_successor(shared, &stopped) {
+    while let Some(to) = best_successor(shared, |id| !stopped.contains(&id)) {
         tokio::select! {
             biased;
             transferred = transfer_within(shared, to, limit) => {
@@ -103,6 +104,22 @@ pub(crate) async fn before_stop(shared: &Shared, limit: Duration) {
             () = wait_until_unreachable(shared, to) => stopped.push(to),
         }
     }
+}
+
+/// Transfers leadership to one of `successors`, if this member leads. The hook does not run: this
+/// leader may have missed lease renewals, so it must not record the remaining times.
+pub(crate) async fn hand_over(shared: &Shared, successors: &[u64], reason: &str) {
+    // While openraft waits for the disk to save a later vote, it still reports this member as leader.
+    let term = shared.applier.history.order().term();
+    if shared.leadership.borrow().led_term() != Some(term) {
+        return;
+    }
+    let Some(to) = best_successor(shared, |id| successors.contains(&id)) else {
+        return;
+    };
+    tracing::warn!(reason, "this leader hands over to another member");
+    // With such a fault, this member may never hear of its successor.
+    let _may_time_out = transfer_within(shared, to, shared.settings.election).await;
 }
 
 /// Completes when no connection to a member can be established.
@@ -134,16 +151,13 @@ async fn run_hook(shared: &Shared, hook: Option<TransferHook>) {
 }
 
 /// The reachable voter that lacks the fewest entries. Among equals, the one that answered last.
-/// Members in `stopped` are left out.
-fn best_successor(shared: &Shared, stopped: &[u64]) -> Option<u64> {
+fn best_successor(shared: &Shared, is_eligible: impl Fn(u64) -> bool) -> Option<u64> {
     let voters = shared.consensus.configuration().voters;
     let status = shared.consensus.status();
     // Right after an election, no voter has answered yet. Such a voter counts as reachable.
     let is_reachable = |peer: &&PeerStatus| {
         let silent = peer.silent.unwrap_or_default();
-        voters.contains(&peer.id)
-            && !stopped.contains(&peer.id)
-            && silent < shared.settings.election
+        voters.contains(&peer.id) && is_eligible(peer.id) && silent < shared.settings.election
     };
     let best = status
         .peers

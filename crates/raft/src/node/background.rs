@@ -7,7 +7,8 @@ use catena_store::Member;
 
 use super::{LeaderLocation, Shared};
 use crate::{
-    StopCause,
+    StopCause, health,
+    history::report,
     leadership::takeover,
     log_retention, members,
     proposals::{self, ProposalReceiver},
@@ -42,6 +43,8 @@ pub(super) fn background(
         ),
         ("leader", Box::pin(shared.clone().track_leader())),
         ("takeover", Box::pin(takeover::run(shared.clone()))),
+        ("reports", Box::pin(report::run(shared.clone()))),
+        ("health", Box::pin(health::run(shared.clone()))),
         ("log failure", Box::pin(stop_on_log_failure(shared.clone()))),
         (
             "consensus failure",

@@ -6,7 +6,9 @@ use catena_store::backend::Engine;
 use catena_tls::TlsContext;
 
 use super::{NoopObserver, Observer};
-use crate::{ClusterLevel, StartError, data_dir::identity::Identity, transport::AddressBook};
+use crate::{
+    ClusterLevel, Introducer, StartError, data_dir::identity::Identity, transport::AddressBook,
+};
 
 /// Default of [`Config::request_timeout`], as in etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,6 +82,8 @@ pub struct Config {
     pub tls: TlsContext,
     /// The level of the cluster. The member updates it, the transport reads it.
     pub level: ClusterLevel,
+    /// The network calls it for each new connection. The member attaches itself when it starts.
+    pub introducer: Introducer,
     /// Receives events, for metrics.
     pub observer: Arc<dyn Observer>,
 }
@@ -111,6 +115,7 @@ impl Config {
             addresses: AddressBook::default(),
             tls: TlsContext::default(),
             level: ClusterLevel::default(),
+            introducer: Introducer::default(),
             observer: Arc::new(NoopObserver),
         }
     }
@@ -138,8 +143,8 @@ impl Config {
             quorum_loss_probe_interval: Some(2 * election),
             // As in etcd: a leader that restarts must win an election again.
             enable_leader_restore: Some(false),
-            // A member that lost its data is refused by its incarnation; see [`crate::transport`].
-            allow_log_reversion: None,
+            // A member that has lost entries gets them again. `crate::history` restricts its votes.
+            allow_log_reversion: Some(true),
             // Requests are bounded by bytes where entries are read. These limits are high enough
             // not to matter.
             max_payload_entries: 4096,

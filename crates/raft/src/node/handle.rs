@@ -9,14 +9,15 @@ use parking_lot::Mutex;
 
 use super::{Config, Leadership, Shared, Status, peer_service::PeerService, start};
 use crate::{
-    CallError, LevelError, LinearizableReadError, MemberError, MoveError, Place, PlaceError,
-    PlaceRequest, ProposeError, Remedy, StartError, StopCause,
+    CallError, Health, LevelError, LinearizableReadError, MemberError, MoveError, Place,
+    PlaceError, PlaceRequest, ProposeError, Remedy, StartError, StopCause,
+    history::Side,
     leadership::transfer,
     members::{self, id, level, replacement},
     proposals::{self, ProposalQueue},
     read_index::{self, ReadIndexQueue, ThreadReadQueue},
     types::{TokioTypeConfig, TypeConfig},
-    wire::{MemberRequest, method},
+    wire::MemberRequest,
 };
 
 /// The lowest method number for [`Node::register_handler`].
@@ -83,12 +84,7 @@ impl Node {
 
     /// Stops this member if the refusal of a peer says that it was removed or has lost its data.
     pub(crate) fn stop_if_refused(&self, refusal: String) {
-        let shared = &self.inner.shared;
-        if method::is_removed_refusal(&refusal) {
-            shared.applier.removed.notify_one();
-        } else if method::is_data_loss_refusal(&refusal) {
-            shared.stop.set(StopCause::Refused(refusal));
-        }
+        self.inner.shared.stop_if_refused(&refusal);
     }
 
     /// Stops this member, because its data is wrong.
@@ -98,6 +94,40 @@ impl Node {
             .shared
             .stop
             .set(StopCause::Store { what, remedy });
+    }
+
+    /// Stops this member because its data differs from that of a majority, and keeps it from starting
+    /// with this data again.
+    pub async fn stop_as_diverged(&self, cause: &str) {
+        self.inner
+            .shared
+            .applier
+            .history
+            .stop_as_diverged(cause)
+            .await;
+    }
+
+    /// Stops this member with a message that says what to do.
+    pub fn stop_with_advice(&self, what: String) {
+        let remedy = Remedy::SEE_MESSAGE;
+        self.inner
+            .shared
+            .stop
+            .set(StopCause::Store { what, remedy });
+    }
+
+    pub(crate) fn side(&self) -> Side {
+        Side::of(&self.inner.shared)
+    }
+
+    /// Whether this member makes progress.
+    pub fn health(&self) -> Health {
+        self.inner.shared.health()
+    }
+
+    /// Whether this member leads, and may have missed requests of its followers in the last seconds.
+    pub fn may_be_unreachable(&self) -> bool {
+        self.inner.shared.may_be_unreachable()
     }
 
     /// The service that answers the other members.

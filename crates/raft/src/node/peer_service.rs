@@ -7,6 +7,7 @@ use catena_runtime::{BoxFuture, Duplex, NetError, Service};
 
 use super::{CUSTOM_METHOD_MIN, Shared};
 use crate::{
+    history::report,
     leadership::takeover,
     members, proposals,
     read_index::ReadIndexQueue,
@@ -14,7 +15,7 @@ use crate::{
 };
 
 /// Dispatches calls and streams by method. A removed member is refused, unless it transfers its
-/// leadership.
+/// leadership. A member with another history may only send reports.
 pub(crate) struct PeerService {
     pub(crate) shared: Arc<Shared>,
     pub(crate) reads: Arc<ReadIndexQueue>,
@@ -28,7 +29,17 @@ impl Service for PeerService {
             if method != method::TRANSFER {
                 self.shared.check_not_removed(from)?;
             }
+            if method != method::REPORT {
+                self.shared.check_same_history(from)?;
+            }
+            self.shared.incoming_call.record();
+
             match method {
+                method::REPORT => report::answer(&self.shared, from, &body).await,
+                method::VOTE | method::PRE_VOTE => {
+                    report::wait_for_first_round(&self.shared).await;
+                    self.shared.consensus.answer(from, method, body).await
+                }
                 method::PROPOSE | method::PROPOSE_IN_TERM => {
                     let is_fenced = method == method::PROPOSE_IN_TERM;
                     let answer = proposals::forwarded(&self.shared, from, is_fenced, body).await;
@@ -39,7 +50,7 @@ impl Service for PeerService {
                     Ok(wire::encode_message(&answer))
                 }
                 method::TAKEOVER => takeover::answer(&self.shared, from, &body).await,
-                method::GET_VOTE => Ok(self.shared.applier.wal.vote().unwrap_or_default()),
+                method::GET_VOTE => Ok(self.shared.current_vote()),
                 method::MEMBERS => members::forwarded(&self.shared, &body).await,
                 method::LEVEL => members::level::answer(&self.shared, &body).await,
                 CUSTOM_METHOD_MIN.. => self.shared.call_handler(from, method, body).await,
@@ -49,7 +60,9 @@ impl Service for PeerService {
     }
 
     fn stream(&self, from: u64, method: u32, stream: Duplex) -> BoxFuture<'static, ()> {
-        if self.shared.check_not_removed(from).is_err() {
+        if self.shared.check_not_removed(from).is_err()
+            || self.shared.check_same_history(from).is_err()
+        {
             return Box::pin(std::future::ready(()));
         }
         match method {

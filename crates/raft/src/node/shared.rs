@@ -17,10 +17,12 @@ use tokio::sync::Semaphore;
 
 use super::{Handler, Leadership, StopSignal};
 use crate::{
-    CallError, ClusterLevel,
+    CallError, ClusterLevel, StopCause,
     consensus::Consensus,
     data_dir::identity::Identity,
-    leadership::{takeover::Takeover, transfer::TransferHook},
+    health::Monitor,
+    history::{PeerKind, report::Reports},
+    leadership::{LeaderContact, takeover::Takeover, transfer::TransferHook},
     runtime::timeout,
     storage::EntryApplier,
     wire::method,
@@ -62,6 +64,10 @@ pub(crate) struct Shared {
     /// When the current leader became known, in nanoseconds of the clock.
     pub(crate) leader_since: AtomicU64,
     pub(crate) takeover: Takeover,
+    /// When another member has last called this one.
+    pub(crate) incoming_call: LeaderContact,
+    pub(crate) reports: Reports,
+    pub(crate) monitor: Monitor,
 }
 
 /// Where the leader is.
@@ -207,6 +213,40 @@ impl Shared {
             Some(handler) => handler.call(from, body).await,
             None => Err(NetError::Refused(method::unknown_method_refusal(method))),
         }
+    }
+
+    /// Stops this member if the refusal of a peer says that it was removed or has lost its data.
+    pub(crate) fn stop_if_refused(&self, refusal: &str) {
+        if method::is_removed_refusal(refusal) {
+            self.applier.removed.notify_one();
+        } else if method::is_data_loss_refusal(refusal) {
+            self.stop.set(StopCause::Refused(refusal.to_owned()));
+        }
+    }
+
+    /// The other voters and learners.
+    pub(crate) fn peer_ids(&self) -> Vec<u64> {
+        let ids = self.consensus.configuration().peers.into_keys();
+        ids.filter(|id| *id != self.identity.member_id).collect()
+    }
+
+    /// The encoded vote with which this member confirms a leader for a read. It is empty if that
+    /// leader is known to have a successor.
+    pub(crate) fn current_vote(&self) -> Bytes {
+        if self.applier.history.is_vote_outdated() {
+            return Bytes::new();
+        }
+        self.applier.wal.vote().unwrap_or_default()
+    }
+
+    /// Refuses a member that has applied other entries than this one.
+    pub(crate) fn check_same_history(&self, peer: u64) -> Result<(), NetError> {
+        if self.applier.history.peer_kind(peer) == Some(PeerKind::OtherHistory) {
+            let own = self.identity.member_id;
+            let text = format!("the members {own:x} and {peer:x} have different histories");
+            return Err(NetError::Refused(text));
+        }
+        Ok(())
     }
 
     /// Refuses members that were removed.

@@ -20,13 +20,17 @@ use crate::{
     Remedy, StartError,
     consensus::{Consensus, OpenraftAdapter},
     data_dir::{DataDirPaths, checks, force_new_cluster, founding, identity},
+    health::Monitor,
+    history::{HistoryGuard, records, report::Reports},
     leadership::{LeaderContact, takeover::Takeover},
     log_retention::{LogBounds, LogMeter},
     proposals::ProposalQueue,
     read_index::ReadIndexQueue,
     replication::{CatchUpLimiter, RaftClientFactory},
     runtime::blocking,
-    storage::{EngineRequest, EntryApplier, EntryApplierParts, LogStorage, StateMachineHandle},
+    storage::{
+        EngineRequest, EntryApplier, EntryApplierParts, LogStorage, StateMachineHandle, read_order,
+    },
     types::TypeConfig,
 };
 
@@ -65,6 +69,7 @@ pub(crate) async fn start<C: TypeConfig>(
         heartbeat_answers: applier.heartbeat_answers.clone(),
         snapshot_tracker: applier.snapshot_tracker.clone(),
         catch_up: catch_up.clone(),
+        history: applier.history.clone(),
         stall_timeout: 2 * config.election,
         heartbeat_timeout: config.election / 2,
     };
@@ -76,6 +81,7 @@ pub(crate) async fn start<C: TypeConfig>(
             runtime.clone(),
             applier.wal.clone(),
             applier.single_member.clone(),
+            applier.history.clone(),
             catch_up,
             config.observer.clone(),
         ),
@@ -89,6 +95,8 @@ pub(crate) async fn start<C: TypeConfig>(
         id: config.identity.member_id,
         accepted_heartbeat: LeaderContact::new(applier.runtime.clock.clone()),
         contact_timeout: 2 * config.election,
+        heartbeat_wait: config.heartbeat / 2,
+        sync_wait_max: config.total_request_timeout(),
         snapshot_timeout: openraft_config.install_snapshot_timeout(),
     });
     // openraft publishes the recovered configuration when its task has begun to run. It answers
@@ -120,7 +128,11 @@ pub(crate) async fn start<C: TypeConfig>(
         transfer_hook: Mutex::default(),
         leader_since: AtomicU64::new(0),
         takeover: Takeover::new(runtime.clock.now()),
+        incoming_call: LeaderContact::new(runtime.clock.clone()),
+        reports: Reports::new(),
+        monitor: Monitor::default(),
     });
+    config.introducer.attach(&shared);
     let (proposals, proposal_receiver) = ProposalQueue::new();
     let (reads, pending_reads) = ReadIndexQueue::new();
     for (name, task) in background(&shared, proposal_receiver, pending_reads, config.initial) {
@@ -166,6 +178,7 @@ async fn open(
     stop: StopSignal,
 ) -> Result<(Arc<EntryApplier>, mpsc::Receiver<EngineRequest>), StartError> {
     let paths = DataDirPaths::new(&config.data_dir).with_wal_dir(config.wal_dir.as_deref());
+    records::check_not_diverged(runtime.disk.as_ref(), &paths)?;
     checks::check_log(runtime.disk.as_ref(), &paths)?;
     founding::finish(runtime.disk.as_ref(), &paths)?;
     let (wal, recovered) = {
@@ -196,10 +209,18 @@ async fn open(
         checks::check_owner(&paths, &config.identity, &members.present, expected)?;
     }
     let own = config.identity.member_id;
-    match config.force_new_cluster {
-        true => force_new_cluster::force(runtime, &paths, own, &wal, &store).await?,
-        false => force_new_cluster::delete_marker(runtime.disk.as_ref(), &paths)?,
+    let open_history = || {
+        let order = read_order(&wal, store.applied())?;
+        checks::check_vote_covers_engine(&paths, &order)?;
+        HistoryGuard::open(runtime.clone(), paths.clone(), stop.clone(), order)
+    };
+    if config.force_new_cluster {
+        force_new_cluster::force(runtime, &paths, own, &wal, &store, &open_history()?).await?;
+    } else {
+        force_new_cluster::delete_marker(runtime.disk.as_ref(), &paths)?;
     }
+    let history = Arc::new(open_history()?);
+
     let bounds = LogBounds {
         proposals_max: config.log_proposals_max,
         bytes_max: config.log_bytes_max,
@@ -212,6 +233,7 @@ async fn open(
         wal,
         store,
         stop,
+        history,
         member_id: own,
         addresses: config.addresses.clone(),
         meter: LogMeter::new(bounds, applied_entries),

@@ -94,7 +94,7 @@ async fn quorum_read_index(
             })
         }
         LeaderLocation::Remote(leader) => {
-            let vote = shared.applier.wal.vote().unwrap_or_default();
+            let vote = shared.current_vote();
             let call = shared
                 .network
                 .call(leader, method::READ_INDEX, vote, ROUND_TIMEOUT);

@@ -27,6 +27,10 @@ use crate::{
 /// much in 64 ms, and each follower may need this much memory.
 const UNANSWERED_BYTES_MAX: usize = 8 << 20;
 
+/// A follower that answers heartbeats may be waiting for a slow disk, and gets this many times the
+/// stall timeout.
+const SLOW_DISK_FACTOR: u32 = 4;
+
 /// The result of one append request.
 pub(super) type Answer<C> = Result<StreamAppendResult<C>, RPCError<C>>;
 
@@ -225,7 +229,17 @@ impl<S> AppendPipeline<'_, S> {
         let now = self.factory.runtime.clock.now();
         let oldest = self.unanswered.front().map_or(now, |(_, sent)| *sent);
         let age = now.saturating_sub(oldest);
-        let left = self.factory.stall_timeout.saturating_sub(age);
+        let timeout = self.factory.stall_timeout;
+        let is_alive = self
+            .factory
+            .heartbeat_answers
+            .has_answered_since(self.to, now.saturating_sub(timeout / 2));
+        let limit = if is_alive {
+            SLOW_DISK_FACTOR * timeout
+        } else {
+            timeout
+        };
+        let left = limit.saturating_sub(age).min(timeout);
         self.stall_check = self.factory.runtime.clock.sleep(left);
         left.is_zero()
     }

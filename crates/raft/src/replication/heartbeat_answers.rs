@@ -34,6 +34,14 @@ impl HeartbeatAnswers {
         *last = answered.max(*last);
     }
 
+    /// Whether a member has answered a heartbeat that was sent after `time`.
+    pub(super) fn has_answered_since(&self, member: u64, time: Duration) -> bool {
+        self.0
+            .lock()
+            .get(&member)
+            .is_some_and(|last| last.sent > time)
+    }
+
     /// The members that have answered a heartbeat of `term` that was sent less than `limit` ago.
     pub(crate) fn within(&self, limit: Duration, term: u64, now: Duration) -> BTreeSet<u64> {
         let is_recent = |heartbeat: &AnsweredHeartbeat| {

@@ -25,12 +25,13 @@ use tokio::sync::Notify;
 use super::{CatchUpLimiter, CommitNotify, HeartbeatAnswers, append_stream, send_snapshot};
 use crate::{
     StopCause,
+    history::HistoryGuard,
     log_retention::SnapshotTracker,
     node::StopSignal,
-    storage::SnapshotData,
+    storage::{SnapshotData, position},
     transport::AddressBook,
-    types::{CommittedLeaderId, Peer, TypeConfig, Vote},
-    wire::{self, AppendResponse, method},
+    types::{CommittedLeaderId, LogId, Peer, TypeConfig, Vote},
+    wire::{self, AppendResponse, WireType, method},
 };
 
 /// Creates clients. openraft creates one for each vote, so this is cheap.
@@ -40,6 +41,7 @@ pub(crate) struct RaftClientFactory {
     pub(crate) runtime: Runtime,
     pub(crate) addresses: AddressBook,
     pub(crate) stop: StopSignal,
+    pub(crate) history: Arc<HistoryGuard>,
     /// Signals that another member has refused this one because it was removed.
     pub(crate) removed: Arc<Notify>,
     /// Followers that need the commit index at once.
@@ -156,6 +158,25 @@ impl RaftClient {
         wire::decode_message(&answer).map_err(|error| RaftClientFactory::bad_answer::<C>(&error))
     }
 
+    /// Requests a vote or a pre-vote. Every kind of election passes through here, so a member with an
+    /// outdated log cannot win any.
+    async fn request_vote<C: TypeConfig>(
+        &self,
+        method: u32,
+        request: &VoteRequest<C>,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<C>, RPCError<C>> {
+        let last = request.last_log_id.as_ref().map(position);
+        if !self.factory.history.may_lead(last) {
+            return Ok(VoteResponse::new(Vote::new(0, self.to), None, false));
+        }
+        let request = wire::VoteRequest::new(request);
+        self.request::<C, wire::VoteResponse>(method, &request, option.hard_ttl())
+            .await?
+            .into_openraft()
+            .map_err(|error| RaftClientFactory::bad_answer::<C>(&error))
+    }
+
     /// Sends a heartbeat and waits for an answer, perhaps to an earlier heartbeat.
     ///
     /// openraft drops this future after one heartbeat interval. Between distant members, an answer
@@ -167,11 +188,18 @@ impl RaftClient {
         let call = self.heartbeat_call(request);
         let unanswered = self.unanswered_heartbeats.get_mut();
         unanswered.push(call);
+        // openraft takes a conflict for one at this request's entry, and panics if there is none.
+        let is_late_conflict = |answer: &AppendResponse| match answer {
+            AppendResponse::Conflict(at) => LogId::from_wire(*at).ok() != request.prev_log_id,
+            AppendResponse::Matched(_) | AppendResponse::HigherVote(_) => false,
+        };
         let mut answer = Err(NetError::Timeout);
         while answer.is_err()
             && let Some(next) = unanswered.next().await
         {
-            answer = next;
+            if !next.as_ref().is_ok_and(is_late_conflict) {
+                answer = next;
+            }
         }
         // Removes the other calls that have ended. They must not delay later answers.
         while let Some(Some(_)) = unanswered.next().now_or_never() {}
@@ -230,11 +258,7 @@ impl<C: TypeConfig> RaftNetworkV2<C> for RaftClient {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        let request = wire::VoteRequest::new(&request);
-        self.request::<C, wire::VoteResponse>(method::VOTE, &request, option.hard_ttl())
-            .await?
-            .into_openraft()
-            .map_err(|error| RaftClientFactory::bad_answer::<C>(&error))
+        self.request_vote(method::VOTE, &request, &option).await
     }
 
     async fn pre_vote(
@@ -242,11 +266,7 @@ impl<C: TypeConfig> RaftNetworkV2<C> for RaftClient {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        let request = wire::VoteRequest::new(&request);
-        self.request::<C, wire::VoteResponse>(method::PRE_VOTE, &request, option.hard_ttl())
-            .await?
-            .into_openraft()
-            .map_err(|error| RaftClientFactory::bad_answer::<C>(&error))
+        self.request_vote(method::PRE_VOTE, &request, &option).await
     }
 
     async fn full_snapshot(
@@ -316,6 +336,7 @@ mod tests {
             network: Arc::new(network),
             addresses: AddressBook::default(),
             stop: StopSignal::new(),
+            history: HistoryGuard::lenient(tempfile::tempdir().unwrap().path()),
             removed: Arc::default(),
             commit_notify: Arc::default(),
             heartbeat_answers: Arc::default(),
@@ -326,6 +347,33 @@ mod tests {
             runtime,
         };
         factory.client(2, &Peer::default(), Purpose::Heartbeats)
+    }
+
+    #[test]
+    fn conflict_of_an_earlier_heartbeat_is_dropped() {
+        let (answer, answered) = oneshot::channel();
+        let mut client = heartbeat_client(SlowNetwork(Mutex::new(Some(answered))));
+        let heartbeat = |prev_log_id| AppendEntriesRequest::<TokioTypeConfig> {
+            vote: Vote::new_committed(7, 1),
+            prev_log_id,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        let lost = wire::log_id(7, 9);
+        assert!(
+            client
+                .heartbeat(&heartbeat(Some(lost)))
+                .now_or_never()
+                .is_none()
+        );
+        let conflict = wire::encode_message(&AppendResponse::Conflict(lost.to_wire()));
+        answer.send(conflict).expect("the call goes on");
+
+        let after_reset = client.heartbeat(&heartbeat(None)).now_or_never();
+        assert!(
+            after_reset.is_none(),
+            "a late conflict counts: {after_reset:?}"
+        );
     }
 
     /// The round trip between distant members takes longer than the heartbeat interval.

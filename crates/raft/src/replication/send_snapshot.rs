@@ -23,8 +23,8 @@ use crate::{
 };
 
 /// Maximum number of frames, of at most 1 MiB each, that are sent and not answered. The receiver
-/// writes them as they arrive.
-const UNANSWERED_FRAMES_MAX: usize = 4;
+/// writes them in batches of 8 MiB, and the next batch should arrive meanwhile.
+const UNANSWERED_FRAMES_MAX: usize = 12;
 
 /// Sends a snapshot until it is installed, the follower is silent for `idle_timeout`, or `cancel`
 /// completes.

@@ -247,6 +247,10 @@ impl EntryApplier {
     }
 
     async fn write(&self, frozen: FrozenBatch, last: Option<&LogId>) -> io::Result<()> {
+        let _flushing = self.flush_timer.begin();
+        let saved = self.history.save_terms().await;
+        saved.map_err(|error| self.fail(error.to_string(), error.remedy()))?;
+
         let flusher = self.store.lock().flusher();
         let clock = &self.runtime.clock;
         let began = clock.now();
@@ -275,6 +279,7 @@ impl EntryApplier {
         let durable = durable.map_err(|error| self.invalid_membership(error))?;
         if let Some(last) = durable.last {
             self.meter.lock().installed(last.index);
+            self.history.record_applied(position(&last), None);
         }
         self.durable.send_replace(durable);
         self.engine_flushed.notify_waiters();

@@ -9,7 +9,7 @@ use catena_store::{
     Command, Entry as StoreEntry, Fatal, MemberChange, Outcome, Reader, Request, Store,
     backend::{Backend, Engine},
 };
-use catena_wal::Wal;
+use catena_wal::{OperationTimer, Wal};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 
@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     AppliedEntry, Observer, Remedy, StopCause,
+    history::HistoryGuard,
     leadership::LeaderContact,
     log_retention::{LogMeter, SnapshotTracker},
     members::{SingleMember, id},
@@ -44,6 +45,11 @@ pub(crate) struct EntryApplier {
     pub(crate) reader: Reader,
     pub(crate) pending: PendingBatches,
     pub(crate) stop: StopSignal,
+    pub(crate) history: Arc<HistoryGuard>,
+    /// Times the flushes of the engine.
+    pub(crate) flush_timer: OperationTimer,
+    /// Times the snapshots that this member receives.
+    pub(crate) snapshot_timer: OperationTimer,
     pub(super) store: Mutex<Store>,
     member_id: u64,
     addresses: AddressBook,
@@ -94,6 +100,7 @@ pub(crate) struct EntryApplierParts {
     pub(crate) wal: Wal,
     pub(crate) store: Store,
     pub(crate) stop: StopSignal,
+    pub(crate) history: Arc<HistoryGuard>,
     pub(crate) member_id: u64,
     pub(crate) addresses: AddressBook,
     pub(crate) meter: LogMeter,
@@ -121,6 +128,9 @@ impl EntryApplier {
             reader: parts.store.reader(),
             pending: PendingBatches::new(proposer_id),
             stop: parts.stop,
+            history: parts.history,
+            flush_timer: OperationTimer::new(parts.runtime.clock.clone()),
+            snapshot_timer: OperationTimer::new(parts.runtime.clock.clone()),
             store: Mutex::new(parts.store),
             member_id: parts.member_id,
             addresses: parts.addresses,
@@ -163,6 +173,11 @@ impl EntryApplier {
     /// What the engine has made durable.
     pub(crate) fn durable(&self) -> DurableState {
         self.durable.borrow().clone()
+    }
+
+    /// Changes with each flush of the engine.
+    pub(crate) fn watch_durable(&self) -> watch::Receiver<DurableState> {
+        self.durable.subscribe()
     }
 
     /// The term of the last applied entry. When it changes, all waiting clients of earlier entries
@@ -281,6 +296,7 @@ impl EntryApplier {
         };
         let removed = commands.iter().any(removes_this_member);
         let count = commands.len();
+        self.record_in_history(entry, batch_id)?;
         let outcomes = self
             .execute(StoreEntry {
                 position: position(&entry.log_id),
@@ -312,6 +328,14 @@ impl EntryApplier {
             self.log_full.notify_one();
         }
         Ok(count)
+    }
+
+    fn record_in_history(&self, entry: &Entry, batch_id: Option<batch::BatchId>) -> io::Result<()> {
+        let entry = position(&entry.log_id);
+        self.history.advance(|order| order.apply(entry))?;
+        self.history
+            .record_applied(entry, batch_id.map(|id| id.proposer_id ^ id.seq));
+        Ok(())
     }
 
     /// Executes the commands of an entry. If they may take long, the other tasks of this thread

@@ -1,4 +1,5 @@
-//! Reads the log of a stopped member from its files, for tests that check what a disk has kept.
+//! Reads the log of a member that does not run: for its start, and for tests that check what a disk
+//! has kept.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -10,6 +11,7 @@ use catena_wal::Wal;
 use crate::{
     StartError, VoteRecord,
     data_dir::DataDirPaths,
+    history::LogOrder,
     storage::position,
     types::{LogId, Vote},
     wire,
@@ -46,7 +48,10 @@ impl LogContents {
         let (wal, recovered) = Wal::open(runtime, &dir, catena_wal::Options::default())?;
         let mut contents = Self {
             vote: recovered.vote.as_deref().map(vote_record).transpose()?,
-            purged: recovered.purge.map(|(_, mark)| purged(&mark)).transpose()?,
+            purged: recovered
+                .purge
+                .map(|(_, mark)| decode_position(&mark))
+                .transpose()?,
             entries: Vec::new(),
         };
         let end = recovered.last.map_or(0, |last| last + 1);
@@ -81,6 +86,31 @@ impl LogContents {
     }
 }
 
+/// How far a log that was just opened has come. Blocks in disk calls.
+pub(crate) fn read_order(wal: &Wal, applied: Option<Position>) -> Result<LogOrder, StartError> {
+    let mut appended = wal
+        .purged()
+        .map(|(_, mark)| decode_position(&mark))
+        .transpose()?;
+    if let Some(last) = wal.bounds().1
+        && let Some((index, data)) = wal.read(last, last + 1, 0)?.pop()
+    {
+        appended = Some(logged(index, data)?.position);
+    }
+    let vote = wal.vote().map(|vote| wire::decode(&vote));
+    let commit = wal.commit().filter(|commit| !commit.is_empty());
+    Ok(LogOrder {
+        vote: vote.transpose().map_err(malformed)?,
+        appended,
+        committed: commit
+            .as_deref()
+            .map(decode_position)
+            .transpose()?
+            .max(applied),
+        applied,
+    })
+}
+
 impl VoteRecord {
     pub(crate) fn of(vote: &Vote) -> Self {
         Self {
@@ -100,7 +130,7 @@ fn vote_record(vote: &[u8]) -> Result<VoteRecord, StartError> {
     Ok(VoteRecord::of(&vote))
 }
 
-fn purged(mark: &[u8]) -> Result<Position, StartError> {
+fn decode_position(mark: &[u8]) -> Result<Position, StartError> {
     let log_id: LogId = wire::decode(mark).map_err(malformed)?;
     Ok(position(&log_id))
 }

@@ -20,8 +20,10 @@ use openraft::{
 };
 use tokio::sync::oneshot;
 
+use super::position;
 use crate::{
     Observer, VoteRecord,
+    history::HistoryGuard,
     members::SingleMember,
     replication::{CatchUpLimiter, Throttle},
     runtime::blocking,
@@ -46,6 +48,7 @@ pub(crate) struct LogStorage {
     runtime: Runtime,
     wal: Wal,
     single_member: Arc<SingleMember>,
+    history: Arc<HistoryGuard>,
     catch_up: Arc<CatchUpLimiter>,
     /// Throttles the entries that this clone reads from files for a member that is far behind.
     throttle: Throttle,
@@ -57,6 +60,7 @@ impl LogStorage {
         runtime: Runtime,
         wal: Wal,
         single_member: Arc<SingleMember>,
+        history: Arc<HistoryGuard>,
         catch_up: Arc<CatchUpLimiter>,
         observer: Arc<dyn Observer>,
     ) -> Self {
@@ -65,6 +69,7 @@ impl LogStorage {
             runtime,
             wal,
             single_member,
+            history,
             catch_up,
             throttle,
             observer,
@@ -254,6 +259,7 @@ impl<C: TypeConfig> RaftLogStorage<C> for LogStorage {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.history.advance(|order| order.save_vote(*vote))?;
         let (done, synced) = oneshot::channel();
         let record = Record::Vote(wire::encode(vote));
         self.append_records(vec![record], |result| {
@@ -270,6 +276,8 @@ impl<C: TypeConfig> RaftLogStorage<C> for LogStorage {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.history
+            .advance(|order| order.commit(committed.as_ref().map(position)))?;
         let commit = match committed {
             Some(committed) => wire::encode(&committed),
             None => Bytes::new(),
@@ -290,16 +298,16 @@ impl<C: TypeConfig> RaftLogStorage<C> for LogStorage {
         I::IntoIter: Send,
     {
         let mut bytes = 0;
-        let records: Vec<Record> = entries
-            .into_iter()
-            .inspect(|entry| self.single_member.before_append(entry))
-            .map(|entry| {
-                let data = encode_entry(&entry);
-                bytes += data.len();
-                let index = entry.log_id.index;
-                Record::Entry { index, data }
-            })
-            .collect();
+        let mut records = Vec::new();
+        for entry in entries {
+            self.history
+                .advance(|order| order.append(position(&entry.log_id)))?;
+            self.single_member.before_append(&entry);
+            let data = encode_entry(&entry);
+            bytes += data.len();
+            let index = entry.log_id.index;
+            records.push(Record::Entry { index, data });
+        }
         self.catch_up.record_append(bytes);
         let done = |result: Result<_, _>| callback.io_completed(result.map_err(io_error));
         if self.writes_inline(bytes) {
@@ -310,11 +318,14 @@ impl<C: TypeConfig> RaftLogStorage<C> for LogStorage {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.history
+            .advance(|order| order.truncate_after(last.as_ref().map(position)))?;
         let keep_to = last.map(|last| last.index);
         self.append_detached(Record::Truncate { keep_to }).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        self.history.record_purge(position(&upto));
         self.append_detached(Record::Purge {
             upto: upto.index,
             mark: wire::encode(&upto),
@@ -364,6 +375,7 @@ mod tests {
             runtime,
             wal,
             single_member,
+            HistoryGuard::lenient(dir),
             catch_up,
             Arc::new(NoopObserver),
         )

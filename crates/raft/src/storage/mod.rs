@@ -29,6 +29,7 @@ mod tests;
 pub(crate) use convert::{log_id, position, stored_membership};
 pub(crate) use engine_flush::EngineRequest;
 pub(crate) use entry_applier::{EntryApplier, EntryApplierParts};
+pub(crate) use log_contents::read_order;
 pub(crate) use log_storage::LogStorage;
 pub(crate) use snapshot::SnapshotData;
 pub(crate) use state_machine_handle::StateMachineHandle;

@@ -39,15 +39,25 @@ impl Transport {
             let call = |id: &u64| self.call(*id, method::GET_VOTE, Bytes::new(), CALL_TIMEOUT);
             let calls: Vec<_> = ids.iter().map(call).collect();
             let answers = join_all(calls).await;
+            let mut of_other_cluster = Vec::new();
             for (id, answer) in ids.into_iter().zip(answers) {
                 log_as_etcd(id, &answer, &mut logged);
                 match answer {
                     Ok(_) => greeted.extend([id]),
+                    Err(NetError::Refused(text)) if text.starts_with(CLUSTER_MISMATCH) => {
+                        of_other_cluster.push(id)
+                    }
                     Err(NetError::Refused(text)) => node.stop_if_refused(text),
                     Err(_) => {}
                 }
             }
+            self.shared.stop_if_replaced(&node, &of_other_cluster).await;
+
             self.shared.runtime.clock.sleep(PAUSE).await;
+            // The others may have been restored meanwhile.
+            if node.leadership().borrow().leader.is_none() {
+                greeted.clear();
+            }
             if node.reader().applied().is_none() {
                 greeted.clear();
                 self.learn_addresses().await;

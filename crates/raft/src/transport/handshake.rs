@@ -70,6 +70,16 @@ impl HandshakeService {
                 Err(Status::failed_precondition(method::data_loss_refusal(from)))
             }
             IncarnationCheck::Unknown if !is_listed() => Ok(()),
+            // A stale incarnation would block the caller's own restore. So a restored member records
+            // only the peers that accept its calls.
+            IncarnationCheck::Unknown if self.shared.restored.is_some() => {
+                if self.shared.has_missed_restore(&self.node, from).await {
+                    return Err(Status::failed_precondition(method::missed_restore_refusal(
+                        from,
+                    )));
+                }
+                Ok(())
+            }
             IncarnationCheck::Unknown => self.shared.record_incarnation(from, incarnation).await,
         }
     }

@@ -11,6 +11,7 @@
 //! carries, so a call that reaches another process is refused. A member that was removed, or has
 //! lost its data, is refused with a text that names the commands to run. The member stops when it
 //! reads this text. Each member makes a handshake with all others, even if Raft does not call them.
+//! After the handshake, the two members compare their histories; see [`crate::Introducer`].
 //!
 //! A member connects with TLS if the peer URL has the scheme `https` or `unixs`.
 //!
@@ -27,7 +28,9 @@ mod level;
 mod network;
 mod peer_connection;
 pub mod rejoin;
+mod restored;
 mod reused_stream;
+
 mod server;
 mod sessions;
 mod status;
@@ -37,6 +40,7 @@ use std::time::Duration;
 pub use address_book::AddressBook;
 pub use discovery::{ClusterInfo, discover};
 pub use network::Transport;
+pub use restored::REPLACED_CLUSTER;
 
 /// The version of the peer protocol in a cluster of level 0. Each level adds one.
 const PROTOCOL_VERSION: u32 = 1;

@@ -12,9 +12,10 @@ use super::{
     dial::is_refused,
     incarnations::Incarnations,
     peer_connection::{PeerConnection, TrafficClass},
+    restored::Restored,
 };
 use crate::{
-    ClusterLevel, Config, ExpectedMember, Observer, StartError,
+    ClusterLevel, Config, ExpectedMember, Introducer, Observer, StartError,
     data_dir::{DataDirPaths, identity::Identity},
 };
 
@@ -33,6 +34,8 @@ pub(super) struct TransportShared {
     pub(super) tls: TlsContext,
     pub(super) level: ClusterLevel,
     pub(super) incarnations: Incarnations,
+    pub(super) introducer: Introducer,
+    pub(super) restored: Option<Restored>,
     pub(super) handshakes: HandshakeCounts,
     pub(super) observer: Arc<dyn Observer>,
 }
@@ -55,8 +58,12 @@ impl HandshakeCounts {
 impl Transport {
     /// Creates the transport of the member with these settings.
     pub fn new(runtime: Runtime, config: &Config) -> Result<Arc<Self>, StartError> {
-        let file = DataDirPaths::new(&config.data_dir).peers();
-        let incarnations = Incarnations::open(runtime.disk.clone(), file)?;
+        let paths = DataDirPaths::new(&config.data_dir);
+        let incarnations = Incarnations::open(runtime.disk.clone(), paths.peers())?;
+        let restored = runtime
+            .disk
+            .exists(&paths.restored())
+            .then(Restored::default);
         Ok(Arc::new(Self {
             shared: Arc::new(TransportShared {
                 runtime,
@@ -66,6 +73,8 @@ impl Transport {
                 tls: config.tls.clone(),
                 level: config.level.clone(),
                 incarnations,
+                introducer: config.introducer.clone(),
+                restored,
                 handshakes: HandshakeCounts::default(),
                 observer: config.observer.clone(),
             }),

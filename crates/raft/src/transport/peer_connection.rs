@@ -51,8 +51,11 @@ use super::{
 };
 use crate::{CUSTOM_METHOD_MIN, runtime::timeout, wire::method};
 
-/// Longest time to connect to one URL, including the handshake.
-const CONNECT_MAX: Duration = Duration::from_secs(1);
+/// Longest time to open a socket.
+const SOCKET_MAX: Duration = Duration::from_secs(1);
+
+/// Longest time to connect to one URL, including the handshake and the reports.
+const CONNECT_MAX: Duration = Duration::from_millis(1500);
 
 /// The same with TLS, which needs more round trips. The peer may also resolve the names in the
 /// certificate of this member.
@@ -88,6 +91,7 @@ impl TrafficClass {
             | method::PRE_VOTE
             | method::TRANSFER
             | method::TAKEOVER
+            | method::REPORT
             | method::HEARTBEAT
             | method::READ_INDEX
             | method::GET_VOTE
@@ -400,7 +404,7 @@ impl Inner {
                 .keep_alive_timeout(KEEPALIVE)
                 .keep_alive_while_idle(true)
         };
-        let channel = dial(url, &self.shared.tls, CONNECT_MAX, configure).await?;
+        let channel = dial(url, &self.shared.tls, SOCKET_MAX, configure).await?;
         let own = self.shared.identity;
         let hello = HelloRequest {
             protocol_version: PROTOCOL_VERSION + self.shared.level.get(),
@@ -418,26 +422,53 @@ impl Inner {
             }
             _ => from_status(&status),
         });
-        let answer = answer?.into_inner();
-        self.check_incarnation(answer.incarnation).await?;
+        let answer = match answer {
+            Err(NetError::Refused(text)) if self.shared.ignores_refusal(self.to, &text) => {
+                return Err(NetError::Refused(format!(
+                    "{url} has data from before the restore"
+                )));
+            }
+            answer => answer?.into_inner(),
+        };
         let session = MetadataValue::try_from(answer.session)
             .map_err(|_| NetError::Refused("peer returned an invalid session id".to_owned()))?;
         let client = PeerClient::new(channel)
             .max_decoding_message_size(FRAME_BYTES_MAX)
             .max_encoding_message_size(FRAME_BYTES_MAX);
-        Ok(OpenConnection {
+        let connection = OpenConnection {
             url: url.to_owned(),
             client,
             session,
             streams: ReusedStreams::default(),
             silent_calls: AtomicU32::new(0),
-        })
+        };
+        self.check_peer(&connection, answer.incarnation).await?;
+        Ok(connection)
     }
 
-    /// Refuses a peer that has lost its data. Otherwise it could receive entries under an id that
-    /// has acknowledged others before.
-    async fn check_incarnation(&self, incarnation: u64) -> Result<(), NetError> {
-        match self.shared.incarnations.check(self.to, incarnation) {
+    /// Refuses a peer that has another history, or has lost its data. Otherwise it could receive
+    /// entries under an id that has acknowledged others before.
+    async fn check_peer(
+        &self,
+        connection: &OpenConnection,
+        incarnation: u64,
+    ) -> Result<(), NetError> {
+        let check = self.shared.incarnations.check(self.to, incarnation);
+        let call = |method, body| async move {
+            let answer = connection.call(Frame { method, body }).await;
+            // The call that waits for this connection has certainly not been sent.
+            answer.map_err(|status| match from_status(&status) {
+                refused @ NetError::Refused(_) => refused,
+                error => NetError::Unreachable(error.to_string()),
+            })
+        };
+        let is_stranger = check == IncarnationCheck::Differs;
+        self.shared
+            .introducer
+            .introduce(self.to, is_stranger, call)
+            .await?;
+
+        match check {
             IncarnationCheck::Matches => Ok(()),
             // Without the prefix, this member would conclude that it was refused itself, and stop.
             IncarnationCheck::Differs => Err(NetError::Refused(format!(

@@ -1,9 +1,16 @@
 //! The calls of a member that has no identity: for [founding](crate::founding), and for a [`Place`].
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use catena_api::peer::{
-    Frame,
+    DiscoverRequest, DiscoverResponse, Frame, HelloRequest, HelloResponse,
+    door_server::{Door, DoorServer},
     rejoin_client::RejoinClient,
     rejoin_server::{Rejoin, RejoinServer},
 };
@@ -12,7 +19,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tonic::{Code, Request, Response, Status, service::Routes, transport::Uri};
 
 use super::{dial::dial, level, network::TransportShared, server::HANDSHAKE_BYTES_MAX};
-use crate::{Node, Place, PlaceError, PlaceRequest, founding::Standing, wire};
+use crate::{Node, Place, PlaceError, PlaceRequest, founding::Standing, history::Side, wire};
 
 /// Timeout of a connection, and of a whole call, during which the leader commits an entry.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,6 +45,7 @@ enum Question {
     /// With the id of the founder that asks.
     Standing(u64),
     Place(PlaceRequest),
+    Side,
 }
 
 /// Asks a member whether it has data.
@@ -52,6 +60,11 @@ pub async fn ask_place(
     request: &PlaceRequest,
 ) -> Result<Result<Place, PlaceError>, NoAnswer> {
     ask(url, tls, &Question::Place(request.clone())).await
+}
+
+/// Asks a member of another cluster whether that cluster has replaced this one.
+pub(super) async fn ask_side(url: &str, tls: &TlsContext) -> Result<Side, NoAnswer> {
+    ask(url, tls, &Question::Side).await
 }
 
 async fn ask<T: DeserializeOwned>(
@@ -83,9 +96,48 @@ async fn ask<T: DeserializeOwned>(
     answer.unwrap_or_else(|_elapsed| Err(failed("no answer")))
 }
 
-/// What a member without an identity serves on its peer ports.
-pub fn routes_while_waiting(standing: Standing) -> Routes {
-    Routes::new(RejoinService::Waiting(standing).into_server())
+/// A member without an identity, as its peer ports see it. Clones share the state.
+#[derive(Clone)]
+pub struct WaitingMember {
+    standing: Standing,
+    is_called: Arc<AtomicBool>,
+}
+
+impl From<Standing> for WaitingMember {
+    fn from(standing: Standing) -> Self {
+        Self {
+            standing,
+            is_called: Arc::default(),
+        }
+    }
+}
+
+impl WaitingMember {
+    /// What it serves on its peer ports.
+    pub fn routes(self) -> Routes {
+        Routes::new(RejoinService::Waiting(self.standing).into_server())
+            .add_service(DoorServer::new(self).max_decoding_message_size(HANDSHAKE_BYTES_MAX))
+    }
+
+    /// Whether a running cluster has tried to reach one of its members at this address.
+    pub fn is_called(&self) -> bool {
+        self.is_called.load(Ordering::Relaxed)
+    }
+}
+
+#[tonic::async_trait]
+impl Door for WaitingMember {
+    async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
+        self.is_called.store(true, Ordering::Relaxed);
+        Err(Status::unimplemented("this member has no data"))
+    }
+
+    async fn discover(
+        &self,
+        _: Request<DiscoverRequest>,
+    ) -> Result<Response<DiscoverResponse>, Status> {
+        Err(Status::unimplemented("this member has no data"))
+    }
 }
 
 /// Implements the gRPC service `Rejoin`.
@@ -143,6 +195,10 @@ impl Rejoin for RejoinService {
         let question = wire::decode_message(&request.get_ref().body);
         let body = match question.map_err(|error| Status::invalid_argument(error.to_string()))? {
             Question::Standing(founder) => wire::encode_message(&self.standing(founder)),
+            Question::Side => wire::encode_message(&match self {
+                Self::Running(_, node) => node.side(),
+                Self::Waiting(_) => Side::default(),
+            }),
             Question::Place(request) => {
                 wire::encode_message(&self.place(&request, names.as_deref()).await)
             }

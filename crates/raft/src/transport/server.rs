@@ -40,6 +40,9 @@ const STREAMS_MAX: u32 = 256;
 /// connection is closed (CVE-2023-44487). This is h2's default.
 const RESET_STREAMS_MAX: usize = 20;
 
+/// Largest HTTP/2 frame. With the default of 16 KiB, a snapshot needs 16 times as many system calls.
+const HTTP2_FRAME_BYTES_MAX: u32 = 256 << 10;
+
 /// Largest header list of a call: it has a session id and a method.
 const HEADER_LIST_BYTES_MAX: u32 = 4 << 10;
 
@@ -82,6 +85,7 @@ impl Transport {
         Server::builder()
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_frame_size(HTTP2_FRAME_BYTES_MAX)
             .max_concurrent_streams(STREAMS_MAX)
             .http2_max_pending_accept_reset_streams(Some(RESET_STREAMS_MAX))
             .http2_max_header_list_size(HEADER_LIST_BYTES_MAX)

@@ -20,6 +20,8 @@ pub(super) fn from_status(status: &Status) -> NetError {
     match status.code() {
         Code::FailedPrecondition => NetError::Refused(status.message().to_owned()),
         Code::DeadlineExceeded | Code::Cancelled => NetError::Timeout,
+        // A member that waits for its data has taken over the port.
+        Code::Unimplemented => NetError::Unreachable("the member is not running".to_owned()),
         _ if is_unknown_session(status) => NetError::Unreachable(status.message().to_owned()),
         Code::Unavailable if is_connect_error(status) => {
             NetError::Unreachable(status.message().to_owned())

@@ -28,6 +28,8 @@ pub(crate) const CALLS: u32 = 12;
 pub(crate) const PROPOSE_IN_TERM: u32 = 13;
 /// Asks a voter whether the sender may replace a failed leader. 0.4.0 does not know this method.
 pub(crate) const TAKEOVER: u32 = 14;
+/// Exchanges reports on the history and the disks of two members. 0.5.0 does not know this method.
+pub(crate) const REPORT: u32 = 15;
 
 /// The beginning of the text with which all versions refuse a method that they do not have.
 const UNKNOWN_METHOD: &str = "unknown method";
@@ -53,6 +55,15 @@ pub(crate) fn data_loss_refusal(id: u64) -> String {
         "{DATA_LOSS}: {id:x} had another data directory before, with votes and entries that it \
          has acknowledged; rebuild it with Catena's `rebuild`, or remove it with `etcdctl member \
          remove {id:x}` and add it again"
+    )
+}
+
+/// The text for a member that has missed the restore of its cluster. It begins like
+/// [`data_loss_refusal`], so that 0.5.0 obeys it too.
+pub(crate) fn missed_restore_refusal(id: u64) -> String {
+    format!(
+        "{DATA_LOSS}: the cluster was restored from a snapshot, and {id:x} still has the data from \
+         before; rebuild it with Catena's `rebuild`, or restore the same snapshot on it"
     )
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catena_raft::{founding::Standing, transport::rejoin};
+use catena_raft::transport::rejoin::WaitingMember;
 use hyper::server::conn::http2;
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
@@ -23,7 +23,7 @@ const CONNECTIONS_MAX: usize = 64;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tells the other members the standing of this one. Never completes.
-pub(crate) async fn serve_while_waiting(port: Port, standing: Standing) {
+pub(crate) async fn serve_while_waiting(port: Port, member: WaitingMember) {
     let mut connections = JoinSet::new();
     loop {
         if connections.len() == CONNECTIONS_MAX {
@@ -31,7 +31,7 @@ pub(crate) async fn serve_while_waiting(port: Port, standing: Standing) {
         }
         match port.listener.accept().await {
             Ok(connection) => {
-                let served = serve(connection, port.security.clone(), standing);
+                let served = serve(connection, port.security.clone(), member.clone());
                 connections.spawn(timeout(CONNECTION_TIMEOUT, served));
             }
             Err(error) => {
@@ -42,11 +42,11 @@ pub(crate) async fn serve_while_waiting(port: Port, standing: Standing) {
     }
 }
 
-async fn serve(connection: Connection, security: Security, standing: Standing) {
+async fn serve(connection: Connection, security: Security, member: WaitingMember) {
     let remote_addr = connection.peer();
     match security.handshake(connection.into_stream()).await {
         Ok(opened) => {
-            let service = TowerToHyperService::new(rejoin::routes_while_waiting(standing));
+            let service = TowerToHyperService::new(member.routes());
             let served = http2::Builder::new(TokioExecutor::new())
                 .serve_connection(TokioIo::new(opened.stream), service);
             let _caller_reports_it = served.await;

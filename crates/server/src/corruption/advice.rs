@@ -28,7 +28,7 @@ pub(super) fn see_logs_of(ids: &[u64], members: &Members) -> String {
     let corrupt = ids.iter().filter_map(|id| members.present.get(id));
     let names = corrupt.map(|member| format!("{} ({:x})", member.name, member.id));
     format!(
-        "rebuild {}; a member with the alarm CORRUPT logs the command for that",
+        "rebuild {}, unless --auto-heal does so; a member with the alarm CORRUPT logs the command for that",
         names.collect::<Vec<_>>().join(" and ")
     )
 }

@@ -17,7 +17,7 @@ use crate::{RecoveryConfig, server::Server};
 
 /// How long the leader waits for a hash. A member reads its whole history for it, which can be many
 /// gigabytes.
-const HASH_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The member id of an alarm whose corrupt member is unknown, as in etcd.
 const UNKNOWN_MEMBER: u64 = 0;
@@ -30,6 +30,9 @@ pub(crate) fn spawn(server: &Arc<Server>, config: &RecoveryConfig) -> Vec<Task> 
         tracing::info!(?interval, "enabled corruption checking");
         let check = check_periodically(server.clone(), interval);
         tasks.push(server.spawn("corruption-check", check));
+    }
+    if config.self_check {
+        tasks.push(server.spawn("self-check", super::self_check::run(server.clone())));
     }
     if let Some(interval) = config.compaction_check {
         let check = check_compactions(server.clone(), interval);
@@ -148,7 +151,7 @@ async fn check(server: &Server, question: Question) -> usize {
 
 /// Returns the verdict, and logs the answers if they differ. Members that were removed during the
 /// check do not count, so that the alarm of a rebuilt member does not return.
-fn judge(server: &Server, question: Question, answers: &Fingerprints) -> Verdict {
+pub(super) fn judge(server: &Server, question: Question, answers: &Fingerprints) -> Verdict {
     let members = server.reader.members();
     let mut answers = answers.clone();
     answers.retain(|id, _| members.present.contains_key(id));

@@ -20,7 +20,7 @@ use crate::server::Server;
 const FINGERPRINT: u32 = CUSTOM_METHOD_MIN + 10;
 
 /// Maximum number of hashes that a member computes concurrently for others. Each hash reads the
-/// whole history. Only the leader and starting members request hashes.
+/// whole history.
 const CONCURRENT_HASHES_MAX: usize = 2;
 
 /// The part of the history that is compared.

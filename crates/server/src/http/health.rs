@@ -48,6 +48,15 @@ async fn check(server: &Server, excluded: &[&str], serializable: bool) -> Result
     if !serializable && server.leader().is_none() {
         return Err("RAFT NO LEADER".to_owned());
     }
+    // Liveness probes use `serializable`, and a restart repairs neither a disk nor a quorum.
+    if !serializable {
+        server
+            .probe_disk()
+            .map_err(|error| format!("DISK ERROR:{error}"))?;
+        if server.node.health().stalled >= server.config.request_timeout() {
+            return Err("RAFT NO PROGRESS".to_owned());
+        }
+    }
     let read = server.probe_read(serializable).await;
     read.map_err(|error| format!("RANGE ERROR:{error}"))
 }

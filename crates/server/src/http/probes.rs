@@ -32,6 +32,7 @@ enum Check {
     SerializableRead,
     LinearizableRead,
     NonLearner,
+    Disk,
 }
 
 pub(super) static LIVEZ: Probe = Probe {
@@ -48,6 +49,7 @@ pub(super) static READYZ: Probe = Probe {
         Check::SerializableRead,
         Check::LinearizableRead,
         Check::NonLearner,
+        Check::Disk,
     ],
 };
 
@@ -97,6 +99,8 @@ async fn answer(
             .metrics
             .count_check(probe.name, check.name(), result.is_ok());
         match result {
+            // etcd has no such check, and the report of a healthy member is the same as in etcd.
+            Ok(()) if *check == Check::Disk => {}
             Ok(()) => report.push_str(&format!("[+]{} ok\n", check.name())),
             Err(error) => {
                 healthy = false;
@@ -122,6 +126,7 @@ impl Check {
             Self::SerializableRead => "serializable_read",
             Self::LinearizableRead => "linearizable_read",
             Self::NonLearner => "non_learner",
+            Self::Disk => "disk",
         }
     }
 
@@ -139,11 +144,20 @@ impl Check {
             Self::LinearizableRead => server.probe_read(false).await,
             Self::NonLearner if server.is_learner() => Err("not supported for learner".to_owned()),
             Self::NonLearner => Ok(()),
+            Self::Disk => server.probe_disk(),
         }
     }
 }
 
 impl Server {
+    /// Fails only if clients are better served by the other members.
+    pub(super) fn probe_disk(&self) -> Result<(), String> {
+        if self.node.health().is_disk_faulty {
+            return Err("the disk hangs, or is much slower than the others".to_owned());
+        }
+        Ok(())
+    }
+
     /// Reads a key as a client would. The key usually does not exist.
     ///
     /// A restarted member can serve a linearizable read before the leader has contacted it, since

@@ -102,6 +102,10 @@ async fn check_leases(server: &Server) {
     let Some(term) = server.lessor.term() else {
         return;
     };
+    // The holders may be renewing their leases at followers that cannot reach this member.
+    if server.node.may_be_unreachable() {
+        return;
+    }
     let now = server.runtime.clock.now();
     let expired = server.lessor.expired(now, REVOKES_MAX);
     if !expired.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr, sync::Arc};
 
-use catena_raft::{founding::Standing, transport::Transport};
+use catena_raft::transport::{Transport, rejoin::WaitingMember};
 use catena_runtime::{BoxFuture, Runtime, Task};
 use catena_text::MemberUrl;
 use catena_tls::TlsContext;
@@ -100,12 +100,13 @@ async fn bind_all(
 pub async fn listen_while_waiting(
     config: &ServerConfig,
     options: &MemberOptions,
-    standing: Standing,
+    member: impl Into<WaitingMember>,
 ) -> Result<BoxFuture<'static, ()>, StartError> {
+    let member = member.into();
     let ports = Listeners::bind(config, options).await?.peers;
     let servers = ports
         .into_iter()
-        .map(|port| connection::serve_while_waiting(port, standing));
+        .map(|port| connection::serve_while_waiting(port, member.clone()));
     let servers = Vec::from_iter(servers);
     Ok(Box::pin(async {
         catena_util::task::join_all(servers).await;

@@ -5,6 +5,7 @@
 
 mod disk;
 mod gauge_guard;
+mod health;
 mod mvcc;
 mod observer;
 pub(crate) mod peer_gauges;

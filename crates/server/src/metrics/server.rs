@@ -43,6 +43,7 @@ pub(crate) struct ServerMetrics {
     defragment_duration: Histogram,
     defragments: IntGauge,
     defragments_failing: IntGauge,
+    pub(crate) hashes_differ: IntGauge,
     pub(super) proposals_pending: IntGauge,
     pub(super) state: StateMetrics,
     pub(crate) mvcc: MvccMetrics,
@@ -138,6 +139,10 @@ impl ServerMetrics {
             defragments_failing: r.gauge(
                 "catena_server_defrag_failing",
                 "Above 0 while an automatic defragmentation is due and fails, as on a full disk.",
+            )?,
+            hashes_differ: r.gauge(
+                "catena_server_hashes_differ",
+                "1 if the last comparison of --auto-heal has found different keys on the members.",
             )?,
             proposals_pending: r.gauge(
                 "etcd_server_proposals_pending",

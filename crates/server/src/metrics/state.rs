@@ -10,10 +10,12 @@ use catena_telemetry::metrics::{
 };
 use parking_lot::Mutex;
 
+use super::health::HealthMetrics;
 use crate::{server::Server, v3rpc::maintenance::minor};
 
 /// Gauges that are updated when `/metrics` is requested.
 pub(super) struct StateMetrics {
+    health: HealthMetrics,
     has_leader: IntGauge,
     is_leader: IntGauge,
     is_learner: IntGauge,
@@ -39,6 +41,7 @@ pub(super) struct StateMetrics {
 impl StateMetrics {
     pub(super) fn register(r: &Registry) -> Result<Self, Error> {
         Ok(Self {
+            health: HealthMetrics::register(r)?,
             has_leader: r.gauge(
                 "etcd_server_has_leader",
                 "Whether or not a leader exists. 1 is existence, 0 is not.",
@@ -153,6 +156,7 @@ impl Server {
         if let Some(version) = self.reader.cluster_version() {
             state.set_cluster_version(minor(&version));
         }
+        state.health.set(self.node.health());
         self.refresh_alarms(state);
         self.refresh_peers(state);
     }

@@ -3,7 +3,7 @@
 use std::{io, pin::Pin, sync::Arc};
 
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite},
     sync::Mutex,
     task::spawn_blocking,
 };
@@ -156,6 +156,20 @@ impl TlsContext {
                 Err(error) => Err(Refusal::of_handshake(&error, "the server")),
             }
         })
+    }
+
+    /// Whether a trusted server of HTTP/2 refuses the certificate of this client as revoked. In TLS 1.3,
+    /// the refusal arrives after the handshake, in place of the server's first bytes.
+    #[doc(hidden)]
+    pub async fn is_revoked_by(&self, host: &str, stream: Box<dyn Stream>) -> bool {
+        let Ok(mut stream) = self.connect(host, stream).await else {
+            return false;
+        };
+        let Err(error) = stream.read_u8().await else {
+            return false;
+        };
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+        cause == Some(&Error::AlertReceived(AlertDescription::CertificateRevoked))
     }
 
     /// Applies the lock-outs in `peers` to all later handshakes, and records their certificates there.

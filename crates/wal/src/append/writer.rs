@@ -7,7 +7,7 @@ use catena_runtime::{File, Runtime};
 
 use super::segment_worker::SegmentWorker;
 use crate::{
-    Error, Options, Record,
+    Error, OperationTimer, Options, Record,
     log_state::LogState,
     read::EntryPosition,
     record::{self, BatchHeader},
@@ -58,6 +58,8 @@ pub(crate) struct Writer {
     segment_is_empty: bool,
     /// Duration of the last sync.
     last_sync: Duration,
+    /// Times each batch, from its write to the end of its sync.
+    pub(crate) timer: OperationTimer,
     /// The lock file. It stays locked until the last write is done.
     lock: Arc<dyn File>,
 }
@@ -125,6 +127,7 @@ impl Writer {
             index_updates: Vec::new(),
             segment_is_empty: false,
             last_sync: Duration::ZERO,
+            timer: OperationTimer::new(runtime.clock.clone()),
             lock,
         };
         writer.delete_purged();
@@ -139,7 +142,9 @@ impl Writer {
 
     /// Writes all queued appends.
     pub(crate) async fn write_queued(&mut self) -> Result<(), Error> {
+        let timer = self.timer.clone();
         while let Some(appends) = self.shared.take_queued(BATCH_BYTES_MAX) {
+            let _writing = timer.begin();
             self.write_batch(appends).await?;
         }
         Ok(())

@@ -58,8 +58,12 @@ impl Failures {
         })
     }
 
+    /// Also true if only this machine is cut off.
     pub(super) fn lacks_quorum(&self) -> bool {
-        self.is_failing(&(AlertKind::Quorum, STORE.to_owned(), String::new()))
+        let key = (AlertKind::Quorum, STORE.to_owned(), String::new());
+        self.checks
+            .get(&key)
+            .is_some_and(|check| check.state != State::Ok)
     }
 
     /// The values and limits of the checks that have them.

@@ -48,6 +48,7 @@ impl StoreBuilder<TokioTypeConfig, LogStorage, StateMachineHandle, Guard> for Bu
             runtime,
             storage.wal,
             storage.applier.single_member.clone(),
+            storage.applier.history.clone(),
             Arc::new(catch_up),
             Arc::new(NoopObserver),
         );

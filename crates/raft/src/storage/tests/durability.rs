@@ -87,6 +87,7 @@ async fn a_vote_counts_once_it_is_durable() {
         runtime,
         wal.clone(),
         Arc::new(SingleMember::new(1)),
+        crate::history::HistoryGuard::lenient(dir.path()),
         Arc::new(catch_up),
         Arc::new(NoopObserver),
     );

@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 
 use super::{EngineRequest, EntryApplier, EntryApplierParts};
 use crate::{
+    history::HistoryGuard,
     log_retention::{LogBounds, LogMeter},
     node::{NoopObserver, StopSignal},
     transport::AddressBook,
@@ -48,6 +49,7 @@ pub(crate) fn open_storage(runtime: &Runtime, dir: &Path, engine: Engine) -> Tes
         wal: wal.clone(),
         store: Store::open(backend.clone(), Default::default()).unwrap(),
         stop: StopSignal::new(),
+        history: HistoryGuard::lenient(dir),
         member_id: 0,
         addresses: AddressBook::default(),
         meter: LogMeter::new(bounds, 0..0),
