@@ -36,6 +36,7 @@ mod wire;
 mod collector;
 mod histogram;
 mod orders;
+mod partial_failure;
 mod process;
 mod scratch;
 mod up;

@@ -18,7 +18,7 @@ use futures_util::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{machine::Machine, report::Spread, system::System};
+use crate::{machine::Machine, partial_failure, report::Spread, system::System};
 
 /// The number of writers, and of readers, on each member that survives.
 const WORKERS: usize = 4;
@@ -40,6 +40,9 @@ pub(crate) struct Failover {
     /// Number of rounds with a killed leader; a frozen one gets three times as many
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
+    /// Number of rounds for each partial failure, which need root; 0 leaves them out
+    #[arg(long, default_value_t = 10)]
+    partial_rounds: u32,
     /// Directory for the report
     #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
     output: PathBuf,
@@ -97,7 +100,7 @@ impl Failover {
                 )?;
             }
         }
-        let report = format!(
+        let mut report = format!(
             "# The loss of the leader
 
 Commit {commit}, {cpu} ({cores} cores).
@@ -110,6 +113,9 @@ Each round starts three members with default timeouts, and sends SIGKILL or SIGS
 write starts every {PAUSE:?} until one succeeds. The table has medians (lowest–highest).
 "
         );
+        if self.partial_rounds > 0 {
+            report += &partial_failure::measure(self.partial_rounds)?;
+        }
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("failover.md"), &report)?;
         println!("{report}\nwritten to {}", self.output.display());
