@@ -31,14 +31,15 @@ async fn ends(testbed: &mut Testbed) -> Result<()> {
     };
     run_operation(testbed, Args::LeaseGrant(grant), None).await?;
     let due_ns = testbed.endpoints.now_ns() + TTL_SECS.unsigned_abs() * 1_000_000_000;
-    let token = "the value of a lease";
+    // A run can have this fault twice, and tokens must be unique.
+    let token = format!("the value of a lease until {due_ns}");
     let put = Put {
         key: KEY.into(),
-        value: Value::Whole(token.into()),
+        value: Value::Whole(token.as_str().into()),
         lease: LEASE,
         ..Put::default()
     };
-    run_operation(testbed, Args::Put(put), Some(token.to_owned())).await?;
+    run_operation(testbed, Args::Put(put), Some(token)).await?;
     testbed.leader_killed_ns.push(testbed.endpoints.now_ns());
     let status = testbed.kill(leader).await?;
     testbed.restart(leader).await?;
