@@ -117,7 +117,7 @@ pub struct Answer {
     pub healed: Option<f64>,
     /// Whether its replaced data differed from that of the majority.
     pub keeps_other_history: bool,
-    /// Whether it has found other keys on another member.
+    /// Whether its hash differs from that of another member, and healing does not resolve this.
     pub has_hash_mismatch: bool,
     /// Whether it does its work.
     pub progress: Progress,

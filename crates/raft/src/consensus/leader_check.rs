@@ -26,7 +26,7 @@ pub(super) async fn check_leader(
         LeaderCheck::Pass if kind != Some(PeerKind::OtherHistory) => Ok(()),
         LeaderCheck::Outdated => Err(DecodeError::Invalid("is from a former leader")),
         LeaderCheck::Pass | LeaderCheck::OtherHistory => {
-            // The next report of a newer leader says whether it has a quorum.
+            // A leader that sends reports must first show in one that it has a quorum.
             if kind == Some(PeerKind::OldRelease) {
                 let cause = format!(
                     "the log of the leader {leader:x} lacks entries that this member has applied"

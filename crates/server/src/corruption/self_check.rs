@@ -50,13 +50,13 @@ pub(super) async fn run(server: Arc<Server>) {
         let verdict = check(&server).await;
         let took = clock.now().saturating_sub(began);
 
-        // A person is needed without a majority, and for a member that has not stopped by itself.
-        let (needs_person, factor) = match verdict {
+        // An operator must act if no majority agrees, or if a corrupt member has not stopped.
+        let (needs_operator, factor) = match verdict {
             Verdict::Consistent => (false, PAUSE_FACTOR),
             Verdict::Corrupt(_) => (verdict == previous, 1),
             Verdict::Undecided => (true, 1),
         };
-        server.metrics.hashes_differ.set(needs_person.into());
+        server.metrics.hashes_differ.set(needs_operator.into());
         pause = (took * factor).clamp(PAUSE_MIN, PAUSE_MAX);
         previous = verdict;
     }

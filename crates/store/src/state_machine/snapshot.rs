@@ -53,7 +53,7 @@ impl Snapshot {
     }
 
     /// Whether the record belongs to the snapshot. A record that the last compaction drops does
-    /// not, even if it is not deleted yet. Only while the compaction runs, this needs the index.
+    /// not, even if it is not deleted yet. The index is needed only while a compaction runs.
     fn contains_record(
         &self,
         record_key: &[u8],
