@@ -96,7 +96,7 @@ async fn wiped_majority_does_not_stop_the_last_member(f: &mut Fixture<'_>) -> Re
     f.cluster.start_all().await
 }
 
-async fn status_reports_two_clusters(f: &mut Fixture<'_>) -> Result<()> {
+async fn status_reports_two_clusters(f: &Fixture<'_>) -> Result<()> {
     let other = Cluster::start(Setup::new(Target::Catena, 1)).await?;
     let endpoints = format!(
         "--endpoints={},{}",

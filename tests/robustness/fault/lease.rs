@@ -35,7 +35,7 @@ async fn ends(testbed: &mut Testbed) -> Result<()> {
     let token = format!("the value of a lease until {due_ns}");
     let put = Put {
         key: KEY.into(),
-        value: Value::Whole(token.as_str().into()),
+        value: Value::Whole(token.clone().into()),
         lease: LEASE,
         ..Put::default()
     };
