@@ -19,9 +19,12 @@ pub(super) const FAULTS: &[Fault] = &[
 
 /// Number of short pauses.
 const SHORT: usize = 6;
-/// Duration of the CPU quota, and its size.
+/// Duration of the CPU quota.
 const QUOTA_MS: u64 = 6_000;
+/// The size of the quota. A member without peers needs so little CPU time in an optimised build
+/// that it would not use up the larger quota.
 const QUOTA_PERCENT: u64 = 20;
+const QUOTA_PERCENT_ALONE: u64 = 4;
 
 /// Suspends the leader for longer than an election, so that it resumes as a leader that was
 /// replaced.
@@ -37,13 +40,19 @@ async fn pause_follower(testbed: &mut Testbed) -> Result<()> {
     pause(testbed, "pause-follower", index, millis).await
 }
 
-/// Limits the leader to a fifth of a CPU: it is stopped again and again, for up to 0.1 s.
+/// Limits the leader to a part of a CPU: it is stopped again and again, for up to 0.1 s.
 async fn cpu_quota(testbed: &mut Testbed) -> Result<()> {
     let index = testbed.leader().await?;
-    let args = [("ms", json!(QUOTA_MS)), ("percent", json!(QUOTA_PERCENT))];
+    let percent = if testbed.size() == 1 {
+        QUOTA_PERCENT_ALONE
+    } else {
+        QUOTA_PERCENT
+    };
+
+    let args = [("ms", json!(QUOTA_MS)), ("percent", json!(percent))];
     let fault = testbed.begin_fault("cpu-quota", &[index], &args);
-    let quota = CpuQuota::new(&[testbed.pid(index)?], QUOTA_PERCENT)
-        .context("cannot create a control group")?;
+    let quota =
+        CpuQuota::new(&[testbed.pid(index)?], percent).context("cannot create a control group")?;
     testbed.sleep_ms(QUOTA_MS).await;
     let throttled = quota.throttled()?;
     drop(quota);
