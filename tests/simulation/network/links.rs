@@ -29,6 +29,10 @@ pub(crate) struct Link {
     pub(crate) filtered: bool,
     /// Delays all messages until the link is released.
     pub(crate) blocked: bool,
+    /// Delays only the frames of snapshots.
+    pub(crate) holds_snapshots: bool,
+    /// Damages some frames of snapshots.
+    pub(crate) damages_snapshots: bool,
     /// One message in this many is lost, none if 0. A stream sends it again.
     pub(crate) lost_once_in: u64,
     /// One call in this many is delivered twice, if the method allows it; none if 0.
@@ -44,6 +48,8 @@ impl Default for Link {
             rejected: false,
             filtered: false,
             blocked: false,
+            holds_snapshots: false,
+            damages_snapshots: true,
             lost_once_in: 0,
             duplicated_once_in: 0,
         }
@@ -63,6 +69,8 @@ pub(super) struct State {
     /// The number of the last process of each member. Messages of earlier ones are dropped.
     processes: BTreeMap<u64, u64>,
     pub(super) streams: Vec<Weak<Stream>>,
+    /// Number of snapshots that were begun, by receiver.
+    pub(super) snapshots: BTreeMap<u64, usize>,
     /// Number of messages sent, which numbers them.
     sent: u64,
     /// The highest number that has arrived on each link.
@@ -170,6 +178,12 @@ impl SimNetwork {
         streams
             .filter(|stream| stream.ends[1].member == member)
             .count()
+    }
+
+    /// Number of snapshots to a member that were begun.
+    pub(crate) fn snapshots_to(&self, member: u64) -> usize {
+        let state = self.state.lock();
+        state.snapshots.get(&member).copied().unwrap_or_default()
     }
 
     pub(super) fn link(&self, from: u64, to: u64) -> Link {

@@ -55,6 +55,9 @@ impl Stream {
         let mut state = net.state.lock();
         state.streams.retain(|stream| stream.strong_count() > 0);
         state.streams.push(Arc::downgrade(&stream));
+        if method == SNAPSHOT {
+            *state.snapshots.entry(other.member).or_default() += 1;
+        }
         drop(state);
         stream.clone().pump((one, other), from_one, to_other);
         stream.pump((other, one), from_other, to_one);
@@ -113,10 +116,12 @@ impl Stream {
     }
 
     /// Damages a frame of a snapshot at random.
-    fn corrupt(&self, (from, _): (ProcessId, ProcessId), frame: Bytes) -> Bytes {
+    fn corrupt(&self, (from, to): (ProcessId, ProcessId), frame: Bytes) -> Bytes {
         let is_read_from_disk = self.method == SNAPSHOT && from == self.ends[0];
+        let may_damage =
+            is_read_from_disk && self.net.link(from.member, to.member).damages_snapshots;
         let rng = &self.net.rng;
-        if !is_read_from_disk || frame.is_empty() || !rng.once_in(CORRUPTED_ONCE_IN) {
+        if !may_damage || frame.is_empty() || !rng.once_in(CORRUPTED_ONCE_IN) {
             return frame;
         }
         let mut frame = frame.to_vec();
@@ -145,7 +150,8 @@ impl Stream {
             // A blocked link delays the frame before it is sent, so the stream stays open for any
             // time.
             let link = self.net.link(from.member, to.member);
-            let across = !link.blocked && self.net.transmit(from, to.member).await;
+            let is_held = link.blocked || (link.holds_snapshots && self.method == SNAPSHOT);
+            let across = !is_held && self.net.transmit(from, to.member).await;
             if *self.broken.lock() {
                 return false;
             }
@@ -154,7 +160,7 @@ impl Stream {
                 return true;
             }
             let since = *stuck_since.get_or_insert_with(sim::now);
-            if link.blocked {
+            if is_held {
                 count_event(Event::MessageHeld);
             } else if sim::now() - since > BROKEN_AFTER {
                 self.break_with("the connection timed out");

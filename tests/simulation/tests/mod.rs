@@ -10,6 +10,7 @@ mod partial_failures;
 mod rollback;
 mod scene;
 mod sim;
+mod snapshot;
 mod stale_reads;
 mod wal;
 
@@ -51,6 +52,8 @@ pub(crate) const CASES: &[Case] = cases! {
         a_rolled_back_member_elects_no_outdated_log,
         a_running_member_keeps_an_outdated_log_from_winning,
         only_the_member_with_another_history_stops;
+    snapshot:
+        one_snapshot_is_enough_however_much_is_written_meanwhile;
     leader_change:
         a_new_leader_serves_no_stale_read;
     wal:

@@ -38,10 +38,6 @@ struct State {
     lost_requests: HashSet<(u64, u64)>,
     /// Answers on these links wait for a permit.
     delay: HashMap<(u64, u64), Arc<Semaphore>>,
-    /// Frames of snapshots to these members wait for a permit.
-    delayed_snapshots: HashMap<u64, Arc<Semaphore>>,
-    /// Snapshots that were started, by receiver.
-    snapshots: HashMap<u64, usize>,
     /// For each receiver: the number of the frame to damage in each of the next snapshots.
     frames_to_damage: HashMap<u64, VecDeque<usize>>,
 }
@@ -171,25 +167,6 @@ impl TestNetwork {
             .unwrap_or_default()
     }
 
-    /// Delays the snapshots to a member until they are released.
-    pub(crate) fn delay_snapshots(&self, to: u64) {
-        let no_permits = Arc::new(Semaphore::new(0));
-        self.state.lock().delayed_snapshots.insert(to, no_permits);
-    }
-
-    /// Releases the snapshots to a member.
-    pub(crate) fn release_snapshots(&self, to: u64) {
-        if let Some(delay) = self.state.lock().delayed_snapshots.remove(&to) {
-            delay.add_permits(Semaphore::MAX_PERMITS);
-        }
-    }
-
-    /// The number of snapshots to a member that were started.
-    pub(crate) fn snapshots(&self, to: u64) -> usize {
-        let snapshots = &self.state.lock().snapshots;
-        snapshots.get(&to).copied().unwrap_or_default()
-    }
-
     /// Flips a bit in one frame of each of the next snapshots to a member. `frames` has the number
     /// of that frame for each snapshot.
     pub(crate) fn damage_snapshots(&self, to: u64, frames: &[usize]) {
@@ -296,14 +273,12 @@ impl Network for MemberNetwork {
             let faults = match method {
                 SNAPSHOT => {
                     let mut state = self.network.state.lock();
-                    *state.snapshots.entry(to).or_default() += 1;
                     StreamFaults {
                         are_answers: false,
                         damage: state
                             .frames_to_damage
                             .get_mut(&to)
                             .and_then(VecDeque::pop_front),
-                        delay: state.delayed_snapshots.get(&to).cloned(),
                     }
                 }
                 _ => StreamFaults::default(),
@@ -339,8 +314,6 @@ struct StreamFaults {
     are_answers: bool,
     /// The number of the frame to damage.
     damage: Option<usize>,
-    /// Each frame waits for a permit.
-    delay: Option<Arc<Semaphore>>,
 }
 
 /// Flips a bit in the middle of a frame.
@@ -362,11 +335,9 @@ async fn carry(
 ) {
     let mut number = 0;
     while let Some(mut frame) = rx.recv().await {
-        let answer_delay = match faults.are_answers {
-            true => network.answer_delay(to, from),
-            false => None,
-        };
-        for delay in faults.delay.iter().chain(&answer_delay) {
+        if faults.are_answers
+            && let Some(delay) = network.answer_delay(to, from)
+        {
             delay
                 .acquire()
                 .await

@@ -1,7 +1,5 @@
 //! Followers that need purged entries and receive a snapshot.
 
-use std::time::Duration;
-
 use catena_raft::Config;
 use catena_store::backend::Engine;
 use framework::until;
@@ -78,34 +76,6 @@ async fn snapshot_that_is_damaged_on_its_way_is_not_installed() {
     .await;
     assert_eq!(cluster.network.still_to_damage(away), 0);
     cluster.wait_equal().await;
-    cluster.shutdown().await;
-}
-
-/// The log is purged several times while the snapshot is in flight, and still has the entries after
-/// the snapshot when it arrives.
-#[tokio::test]
-async fn one_snapshot_is_enough_however_much_is_written_meanwhile() {
-    fn steady(config: &mut Config) {
-        SHORT_LOG(config);
-        // A new leader would send a snapshot of its own.
-        config.election = Duration::from_secs(2);
-    }
-    let mut cluster = Cluster::new(3, steady).await;
-    let away = cluster.follower().await;
-    fall_behind(&mut cluster, away).await;
-    let leader = cluster.leader().await;
-    cluster.network.delay_snapshots(away);
-    cluster.start(away).await;
-    until("a snapshot in flight", || {
-        cluster.network.snapshots(away) > 0
-    })
-    .await;
-    for _ in 0..5 {
-        put_many(cluster.node(leader), 1000, "v").await;
-    }
-    cluster.network.release_snapshots(away);
-    cluster.wait_equal().await;
-    assert_eq!(cluster.network.snapshots(away), 1);
     cluster.shutdown().await;
 }
 
