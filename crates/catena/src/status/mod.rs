@@ -4,6 +4,7 @@ mod command;
 pub(crate) mod embedded;
 mod probe;
 mod remote;
+mod replies;
 
 pub(crate) use command::{Options, run};
 pub(crate) use remote::RemoteProbe;

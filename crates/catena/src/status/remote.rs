@@ -6,16 +6,20 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use anyhow::{Context, Result, ensure};
 use catena_api::etcd::etcdserverpb::{
     cluster_client::ClusterClient, maintenance_client::MaintenanceClient,
 };
 use catena_client::{Remote, Retry, pb};
-use catena_collector::health::{Answer, Contact, MemberState, Quorum, StoreState};
+use catena_collector::health::{Answer, Contact, Quorum, StoreState};
 use catena_text::without_user;
 use catena_util::task::join_all;
 use tokio::time::{Instant, timeout_at};
 
-use super::probe::{member_state, read_quorum};
+use super::{
+    probe::read_quorum,
+    replies::{Reply, best_member_list, find, store_state, with_status},
+};
 use crate::{
     doctor::http::{get, member_url},
     remote_store::RemoteStore,
@@ -34,28 +38,6 @@ pub(crate) struct RemoteProbe {
     members: Vec<pb::Member>,
 }
 
-/// What one URL has answered.
-struct Reply {
-    url: String,
-    contact: Contact,
-    quorum: Quorum,
-    members: Vec<pb::Member>,
-}
-
-impl Reply {
-    fn id(&self) -> Option<u64> {
-        match &self.contact {
-            Contact::Answers(answer) => answer.id,
-            _ => None,
-        }
-    }
-
-    fn is_at_url_of(&self, member: &pb::Member) -> bool {
-        let is_same = |url: &String| url.trim_end_matches('/') == self.url.trim_end_matches('/');
-        member.client_urls.iter().any(is_same)
-    }
-}
-
 impl RemoteProbe {
     pub(crate) fn new(store: RemoteStore, client: Remote) -> Self {
         Self {
@@ -68,61 +50,41 @@ impl RemoteProbe {
 
     /// Asks all members within `limit`.
     pub(crate) async fn read(&mut self, limit: Duration) -> StoreState {
-        let (begun, mut unused) = (Instant::now(), std::mem::take(&mut self.clients));
-        let endpoints = Vec::from_iter(self.store.endpoints.iter().map(|it| without_user(it)));
+        let begun = Instant::now();
+        let mut unused = std::mem::take(&mut self.clients);
+
+        let endpoints = self
+            .store
+            .endpoints
+            .iter()
+            .map(|endpoint| without_user(endpoint))
+            .collect();
         let mut replies = self
             .ask(endpoints, &mut unused, begun + limit * 2 / 3)
             .await;
-        // A member without a quorum may have an outdated list.
-        let lists = replies.iter().filter(|it| !it.members.is_empty());
-        if let Some(best) = lists.max_by(|a, b| a.quorum.cmp(&b.quorum)) {
-            self.members.clone_from(&best.members);
-            self.members.sort_by(|a, b| a.name.cmp(&b.name));
+        if let Some(members) = best_member_list(&replies) {
+            self.members = members;
         }
+
         let others = self
             .members
             .iter()
-            .filter(|it| find(&replies, it).is_none());
-        let others = Vec::from_iter(others.filter_map(|it| self.usable_url(it).cloned()));
+            .filter(|member| find(&replies, member).is_none())
+            .filter_map(|member| self.usable_url(member).cloned())
+            .collect();
         replies.extend(self.ask(others, &mut unused, begun + limit).await);
-        let quorum = match replies.iter().map(|it| it.quorum.clone()).max() {
+
+        let quorum = match replies.iter().map(|reply| reply.quorum.clone()).max() {
             None | Some(Quorum::Unknown) => read_quorum(&self.client, true, begun + limit).await,
             Some(quorum) => quorum,
         };
-        if self.members.is_empty() {
-            let member = |reply: Reply| MemberState {
-                name: None,
-                address: reply.url,
-                is_learner: false,
-                contact: reply.contact,
-            };
-            return StoreState {
-                quorum,
-                members: replies.into_iter().map(member).collect(),
-                ..StoreState::default()
-            };
-        }
-        // A member gets its URLs when it first starts.
-        let has_all_urls = self.members.iter().all(|it| !it.client_urls.is_empty());
-        let stray = |reply: &Reply| match &reply.contact {
-            _ if !has_all_urls => None,
-            Contact::Fails(error) if !self.members.iter().any(|it| reply.is_at_url_of(it)) => {
-                Some((reply.url.clone(), error.clone()))
-            }
-            _ => None,
-        };
-        StoreState {
-            quorum,
-            members: Vec::from_iter(self.members.iter().map(|it| judge(it, &replies))),
-            stray_endpoints: replies.iter().filter_map(stray).collect(),
-            split: find_split(&replies),
-        }
+        store_state(quorum, &self.members, &replies)
     }
 
     /// A password that the endpoints protect with TLS is not sent without it.
     fn usable_url<'a>(&self, member: &'a pb::Member) -> Option<&'a String> {
         let mut urls = member.client_urls.iter();
-        urls.find(|url| member_url(url).is_some_and(|it| it.is_tls == self.store.uses_tls()))
+        urls.find(|url| member_url(url).is_some_and(|url| url.is_tls == self.store.uses_tls()))
     }
 
     /// `known` has the clients of the last reading.
@@ -133,59 +95,18 @@ impl RemoteProbe {
         deadline: Instant,
     ) -> Vec<Reply> {
         let mut endpoints = self.store.endpoints.iter();
-        let user = endpoints.find_map(|it| Some(it.split_once("://")?.1.rsplit_once('@')?.0));
+        let user = endpoints.find_map(|url| Some(url.split_once("://")?.1.rsplit_once('@')?.0));
         let separator = user.map_or("://".to_owned(), |user| format!("://{user}@"));
         let mut replies = Vec::new();
         for url in urls {
             let member = self.store.member(&url.replacen("://", &separator, 1));
             let client = known.remove(&url).or_else(|| member.connect().ok());
             self.clients
-                .extend(client.clone().map(|it| (url.clone(), it)));
+                .extend(client.clone().map(|client| (url.clone(), client)));
             replies.push(ask(url, member, client, deadline));
         }
         join_all(replies).await
     }
-}
-
-/// Two URLs with a quorum each, of which one does not count the other as a member.
-fn find_split(replies: &[Reply]) -> Option<[String; 2]> {
-    let serving = || {
-        replies
-            .iter()
-            .filter(|reply| reply.quorum == Quorum::Confirmed && !reply.members.is_empty())
-    };
-    serving().find_map(|one| {
-        let id = one.id()?;
-        let other = serving().find(|other| other.members.iter().all(|member| member.id != id))?;
-        Some([one.url.clone(), other.url.clone()])
-    })
-}
-
-/// The reply of a member, or else the failure at one of its URLs.
-fn find<'a>(replies: &'a [Reply], member: &pb::Member) -> Option<&'a Reply> {
-    let own = replies.iter().find(|it| it.id() == Some(member.id));
-    own.or_else(|| {
-        replies
-            .iter()
-            .find(|it| it.id().is_none() && it.is_at_url_of(member))
-    })
-}
-
-fn judge(member: &pb::Member, replies: &[Reply]) -> MemberState {
-    let advertised = member.client_urls.first().map(String::as_str);
-    let (address, contact) = match find(replies, member) {
-        Some(reply) => (Some(reply.url.as_str()), reply.contact.clone()),
-        None if advertised.is_none() => (
-            None,
-            Contact::Fails("it has never joined this cluster".to_owned()),
-        ),
-        None => {
-            let reason =
-                "that URL leads to another member, or has another scheme than the endpoints";
-            (advertised, Contact::Impossible(reason))
-        }
-    };
-    member_state(member, address, contact)
 }
 
 async fn ask(url: String, member: RemoteStore, client: Option<Remote>, deadline: Instant) -> Reply {
@@ -198,17 +119,11 @@ async fn ask(url: String, member: RemoteStore, client: Option<Remote>, deadline:
             members: Vec::new(),
         };
     };
-    let metrics = async {
-        let url = member_url(&url).ok_or_else(|| NO_ANSWER.to_owned())?;
-        match timeout_at(deadline, get(format!("{url}/metrics"), &member.tls)).await {
-            Ok(Ok(response)) if response.status == 200 => Ok(Answer::from_metrics(&response.body)),
-            Ok(Ok(response)) => Err(format!("/metrics has the status {}", response.status)),
-            Ok(Err(error)) => Err(format!("{error:#}")),
-            Err(_elapsed) => Err(NO_ANSWER.to_owned()),
-        }
-    };
-    let (metrics, (status, quorum, members)) =
-        tokio::join!(metrics, ask_by_grpc(&client, deadline));
+
+    let (metrics, (status, quorum, members)) = tokio::join!(
+        ask_for_metrics(&url, &member, deadline),
+        ask_by_grpc(&client, deadline)
+    );
     let contact = match (metrics, status) {
         (metrics, Some(status)) => {
             Contact::Answers(with_status(metrics.unwrap_or_default(), &status))
@@ -216,7 +131,7 @@ async fn ask(url: String, member: RemoteStore, client: Option<Remote>, deadline:
         (Ok(answer), None) if answer.id.is_some() => Contact::Answers(answer),
         _ if quorum > Quorum::Lost => Contact::Answers(Answer::default()),
         (Ok(_), None) => Contact::Fails("another program listens there".to_owned()),
-        (Err(error), None) => Contact::Fails(error),
+        (Err(error), None) => Contact::Fails(format!("{error:#}")),
     };
     Reply {
         url,
@@ -224,6 +139,22 @@ async fn ask(url: String, member: RemoteStore, client: Option<Remote>, deadline:
         quorum,
         members,
     }
+}
+
+async fn ask_for_metrics(url: &str, member: &RemoteStore, deadline: Instant) -> Result<Answer> {
+    let url = member_url(url).context(NO_ANSWER)?;
+    let request = get(format!("{url}/metrics"), &member.tls);
+    let response = timeout_at(deadline, request)
+        .await
+        .ok()
+        .context(NO_ANSWER)??;
+
+    ensure!(
+        response.status == 200,
+        "/metrics has the status {}",
+        response.status
+    );
+    Ok(Answer::from_metrics(&response.body))
 }
 
 async fn ask_by_grpc(
@@ -245,31 +176,11 @@ async fn ask_by_grpc(
     let list = client.call(Retry::Always, request, |channel, request| async {
         ClusterClient::new(channel).member_list(request).await
     });
-    let has_leader = status.as_ref().is_none_or(|it| it.leader != 0);
+    let has_leader = status.as_ref().is_none_or(|status| status.leader != 0);
     let (quorum, list) = tokio::join!(
         read_quorum(client, has_leader, deadline),
         timeout_at(deadline, list)
     );
-    let members = list.ok().and_then(Result::ok).map(|it| it.members);
+    let members = list.ok().and_then(Result::ok).map(|list| list.members);
     (status, quorum, members.unwrap_or_default())
-}
-
-fn with_status(answer: Answer, status: &pb::StatusResponse) -> Answer {
-    let id = status.header.as_ref().map(|it| it.member_id);
-    let alarms = |kind: &'static str| status.errors.iter().filter(move |it| it.contains(kind));
-    let own = format!("memberID:{} ", id.unwrap_or_default());
-    Answer {
-        id,
-        has_leader: Some(status.leader != 0),
-        is_leader: id == Some(status.leader),
-        is_full: alarms("alarm:NOSPACE").next().is_some(),
-        is_corrupt: alarms("alarm:CORRUPT").any(|it| it.contains(&own)),
-        quota: match status.db_size_quota {
-            // A negative quota is no limit. Before 3.6, etcd has its quota only in its metrics.
-            ..0 => None,
-            0 => answer.quota,
-            quota => Some((status.db_size as f64, quota as f64)),
-        },
-        ..answer
-    }
 }

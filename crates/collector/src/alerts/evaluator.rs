@@ -37,7 +37,7 @@ use super::{
 };
 use crate::{
     KEY_ROOT,
-    health::{Check, StoreHealth, backups::Backups, roster::Roster, services},
+    health::{Check, StoreHealth, backups::Backups, roster::Roster},
     history::{History, Source},
 };
 
@@ -223,7 +223,8 @@ impl Alerts {
             // Read before the checks, so that they are not older than the closing of an incident.
             let incidents = self.record.get().incidents;
             let (mut checks, backups, ()) = tokio::join!(
-                services::check_and_record(&self.roster, &self.history.directory, STORE_TIMEOUT),
+                self.roster
+                    .check_and_record(&self.history.directory, STORE_TIMEOUT),
                 self.backups.checks(STORE_TIMEOUT),
                 self.coordinate(&mut conditions)
             );

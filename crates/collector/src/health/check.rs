@@ -87,7 +87,8 @@ impl Check {
     /// Sets the state. The advice is kept only if there is something to do.
     pub(crate) fn with(mut self, state: State, advice: impl Into<String>) -> Self {
         if state != State::Ok {
-            (self.state, self.advice) = (state, advice.into());
+            self.state = state;
+            self.advice = advice.into();
         }
         self
     }
@@ -105,7 +106,8 @@ impl Check {
             DISK_WARNING.. => State::Warning,
             _ => State::Ok,
         };
-        let (percent, free) = (100.0 * used / size, (size - used) / f64::from(1 << 20));
+        let percent = 100.0 * used / size;
+        let free = (size - used) / f64::from(1 << 20);
         let detail = format!("{percent:.0} % of the disk is used, {free:.0} MiB are free");
         let check = Self {
             usage: Some((used, size)),
@@ -116,7 +118,8 @@ impl Check {
 
     /// Checks the end of a certificate, in seconds since 1970.
     pub fn certificate(place: (&str, &str), expiry: f64, now_ms: i64) -> Self {
-        let (now, end) = (now_ms as f64 / 1000.0, time((expiry * 1e3) as i64));
+        let now = now_ms as f64 / 1000.0;
+        let end = time((expiry * 1e3) as i64);
         let (state, detail) = match expiry - now {
             ..=0.0 => (State::Failure, format!("has expired at {end}")),
             left => {

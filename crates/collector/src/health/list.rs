@@ -10,7 +10,7 @@ use tokio::{
     try_join,
 };
 
-use super::{Check, State, backups::Backups, processes, receivers, roster::Roster, services};
+use super::{Check, State, backups::Backups, processes, receivers, roster::Roster};
 use crate::{Client, alerts::Incident, client::cause};
 
 /// The order of the checks. Other checks come before the incidents.
@@ -23,12 +23,12 @@ const SERVICES_SHOWN: usize = 12;
 
 /// The services that have run, and have no instance that is up now.
 pub async fn lost_services(app: &App, limit: Duration) -> Vec<String> {
-    let checks = services::checks(&Roster::new(app), limit).await.into_iter();
-    Vec::from_iter(
-        checks
-            .filter(|it| it.state == State::Failure)
-            .map(|it| it.subject),
-    )
+    let checks = Roster::new(app).checks(limit).await;
+    checks
+        .into_iter()
+        .filter(|check| check.state == State::Failure)
+        .map(|check| check.subject)
+        .collect()
 }
 
 /// All checks and the open incidents, within `limit`. `store` has the checks of the store.
@@ -40,7 +40,7 @@ pub async fn list(
 ) -> Vec<Check> {
     let deadline = Instant::now() + limit;
     let others = async {
-        let mut checks = services::checks(&Roster::new(app), limit * 2 / 3).await;
+        let mut checks = Roster::new(app).checks(limit * 2 / 3).await;
         if checks
             .iter()
             .any(|it| [COLLECTOR, ""].contains(&it.subject.as_str()))
@@ -95,24 +95,34 @@ async fn of_receivers(collector: &Client, deadline: Instant) -> Vec<Check> {
 }
 
 fn open_incidents(incidents: &[Incident]) -> Vec<Check> {
-    let check = |incident: &Incident| {
-        let worst = incident.worst_alert().filter(|it| it.is_firing())?;
-        let (id, mut detail) = (incident.id, worst.to_string());
-        if let more @ 1.. = incident.alerts.iter().filter(|it| it.is_firing()).count() - 1 {
-            detail += &format!(" (and {more} more)");
-        }
-        let (state, detail) = match incident.is_silenced() {
-            true => (State::Warning, format!("silenced: {detail}")),
-            false => (State::Failure, detail),
-        };
-        let advice = "`catena ctl alerts show ID` has its alerts and likely causes";
-        Some(Check::new(INCIDENT, &id.to_string(), detail).with(state, advice))
-    };
-    let open = Vec::from_iter(incidents.iter().filter_map(check));
-    match open.is_empty() {
-        true => vec![Check::new(INCIDENT, "", "none is open")],
-        false => open,
+    let open: Vec<_> = incidents.iter().filter_map(check_incident).collect();
+    if open.is_empty() {
+        return vec![Check::new(INCIDENT, "", "none is open")];
     }
+    open
+}
+
+fn check_incident(incident: &Incident) -> Option<Check> {
+    let worst = incident.worst_alert().filter(|alert| alert.is_firing())?;
+    let firing = incident
+        .alerts
+        .iter()
+        .filter(|alert| alert.is_firing())
+        .count();
+
+    let mut detail = worst.to_string();
+    if firing > 1 {
+        detail += &format!(" (and {} more)", firing - 1);
+    }
+
+    let mut state = State::Failure;
+    if incident.is_silenced() {
+        state = State::Warning;
+        detail = format!("silenced: {detail}");
+    }
+
+    let advice = "`catena ctl alerts show ID` has its alerts and likely causes";
+    Some(Check::new(INCIDENT, &incident.id.to_string(), detail).with(state, advice))
 }
 
 /// Shortens a [`list`] to one screen. All members and problems stay. Of the other checks with one name,
@@ -128,12 +138,16 @@ pub fn summary(checks: &[Check]) -> Vec<Check> {
             "service" => SERVICES_SHOWN,
             _ => 1,
         };
-        let (mut good, bad): (Vec<_>, Vec<_>) =
-            group.iter().cloned().partition(|it| it.state == State::Ok);
+        let (mut good, bad): (Vec<_>, Vec<_>) = group
+            .iter()
+            .cloned()
+            .partition(|check| check.state == State::Ok);
         good.sort_by(|a, b| a.room().total_cmp(&b.room()));
         let hidden = good.len().saturating_sub(room);
         good.truncate(room);
-        if let (Some(last), 1..) = (good.last_mut(), hidden) {
+        if hidden > 0
+            && let Some(last) = good.last_mut()
+        {
             last.detail += &format!(" ({hidden} more are ok)");
         }
         shown.extend(bad.into_iter().chain(good));

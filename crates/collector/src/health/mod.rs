@@ -15,20 +15,25 @@
 //! places, and raises its alert when it has failed for two buckets. A new kind of alert is declared in
 //! `alerts/kind.rs`.
 
+mod answer;
 pub mod backups;
 mod check;
 mod list;
+mod listing;
+mod member;
 pub(crate) mod processes;
 mod progress;
 mod quorum;
 mod receivers;
 pub(crate) mod roster;
-pub(crate) mod services;
+mod services;
 mod store;
 #[cfg(test)]
 mod tests;
 
+pub use answer::Answer;
 pub use check::{Check, State};
 pub use list::{list, lost_services, summary};
+pub use member::{Contact, MemberState};
 pub use progress::Progress;
-pub use store::{Answer, Contact, MemberState, Quorum, StoreHealth, StoreState};
+pub use store::{Quorum, StoreHealth, StoreState};

@@ -44,7 +44,7 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
             let size = process.limit(metric, "catena_disk_size_bytes")?;
             let directory = metric.labels.get("directory");
             let place =
-                directory.map_or_else(|| machine.to_owned(), |it| format!("{machine}:{it}"));
+                directory.map_or_else(|| machine.to_owned(), |path| format!("{machine}:{path}"));
             Some(Check::disk((service, &place), (size - metric.value, size)))
         }
         "catena_acme_overdue" if metric.value > 0.0 => {
@@ -79,37 +79,104 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
 pub(super) fn lags(processes: &[ProcessReport], incidents: &[Incident]) -> Vec<Check> {
     let mut lags = BTreeMap::<(&str, &str), u64>::new();
     let metrics = processes.iter().flat_map(|process| &process.metrics);
-    for metric in metrics.filter(|it| it.name == "catena_queue_lag") {
+    for metric in metrics.filter(|metric| metric.name == "catena_queue_lag") {
         let label = |name: &str| metric.labels.get(name).map_or("", String::as_str);
         let lag = lags.entry((label("group"), label("topic"))).or_default();
         *lag = (*lag).max(metric.value as u64);
     }
     let mut lags = Vec::from_iter(lags);
-    lags.sort_by_key(|it| Reverse(it.1));
-    let check = |((group, topic), lag): ((&str, &str), u64)| {
-        let is_late = |it: &Alert| {
-            it.is_firing() && it.kind == AlertKind::Lag && it.service == group && it.route == topic
-        };
-        let is_late = incidents.iter().flat_map(|it| &it.alerts).any(is_late);
-        let state = if is_late { State::Warning } else { State::Ok };
-        Check::new(
-            "lag",
-            &format!("{group} {topic}"),
-            format!("{lag} messages wait"),
-        )
-        .with(
-            state,
-            "read the log of the consumer, or start more instances",
-        )
+    lags.sort_by_key(|(_, lag)| Reverse(*lag));
+    lags.into_iter()
+        .map(|((group, topic), lag)| check_lag(group, topic, lag, incidents))
+        .collect()
+}
+
+fn check_lag(group: &str, topic: &str, lag: u64, incidents: &[Incident]) -> Check {
+    let is_about_lag = |alert: &Alert| {
+        alert.kind == AlertKind::Lag && alert.service == group && alert.route == topic
     };
-    lags.into_iter().map(check).collect()
+    let mut alerts = incidents.iter().flat_map(|incident| &incident.alerts);
+    let is_late = alerts.any(|alert| alert.is_firing() && is_about_lag(alert));
+    let state = if is_late { State::Warning } else { State::Ok };
+
+    let subject = format!("{group} {topic}");
+    let advice = "read the log of the consumer, or start more instances";
+    Check::new("lag", &subject, format!("{lag} messages wait")).with(state, advice)
 }
 
 impl ProcessReport {
     /// The positive value of the gauge `name` that has the same labels as `metric`.
     pub(crate) fn limit(&self, metric: &Metric, name: &str) -> Option<f64> {
-        let is_limit = |it: &&Metric| it.name == name && it.labels == metric.labels;
+        let is_limit = |other: &&Metric| other.name == name && other.labels == metric.labels;
         let limit = self.metrics.iter().find(is_limit)?.value;
         (limit > 0.0).then_some(limit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FREE: &str = "catena_disk_free_bytes";
+    const SIZE: &str = "catena_disk_size_bytes";
+    const EXPIRY: &str = "catena_certificate_expiry_timestamp_seconds";
+
+    fn report(machine: &str, gauges: &[(&str, f64)]) -> ProcessReport {
+        let labels = [("service", "shop"), ("host", "shop.example")];
+        let metric = |&(name, value): &(&str, f64)| Metric {
+            name: name.to_owned(),
+            labels: labels
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+            value,
+        };
+
+        ProcessReport {
+            received_ms: 0,
+            instances: Vec::new(),
+            metrics: gauges.iter().map(metric).collect(),
+            machine: machine.to_owned(),
+            has_stopped: false,
+        }
+    }
+
+    fn states(reports: &[ProcessReport]) -> Vec<State> {
+        resources(reports, 1_000_000)
+            .iter()
+            .map(|check| check.state)
+            .collect()
+    }
+
+    #[test]
+    fn each_resource_fails_at_its_limit() {
+        let cases: [(&[(&str, f64)], _); _] = [
+            (&[(FREE, 50.0), (SIZE, 100.0)], Some(State::Ok)),
+            (&[(FREE, 5.0), (SIZE, 100.0)], Some(State::Warning)),
+            (&[(FREE, 0.0), (SIZE, 100.0)], Some(State::Failure)),
+            (&[(FREE, 0.0), (SIZE, 0.0)], None),
+            (&[(EXPIRY, 9e6)], Some(State::Ok)),
+            (&[(EXPIRY, 1001.0)], Some(State::Warning)),
+            (&[(EXPIRY, 1000.0)], Some(State::Failure)),
+            (&[("catena_acme_overdue", 0.0)], None),
+            (&[("catena_acme_overdue", 1.0)], Some(State::Failure)),
+            (&[("catena_buckets_unavailable", 3.0)], Some(State::Failure)),
+        ];
+        for (gauges, expected) in cases {
+            assert_eq!(
+                states(&[report("m1", gauges)]),
+                expected.as_slice(),
+                "{gauges:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn worst_report_of_each_machine_counts() {
+        let reports = [
+            report("m1", &[(EXPIRY, 9e6)]),
+            report("m1", &[(EXPIRY, 1.0)]),
+            report("m2", &[(EXPIRY, 9e6)]),
+        ];
+        assert_eq!(states(&reports), [State::Failure, State::Ok]);
     }
 }

@@ -9,30 +9,25 @@
 //! Gateways are not registered. Each has a record with a lease in the configuration centre, which
 //! stands for its registration here.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use catena_app::App;
 use catena_client::{
     Kv, Result,
-    pb::{KeyValueView, TxnRequest},
+    pb::TxnRequest,
     request::{self, Operation},
 };
-use catena_registry::{Endpoint, Status};
-use serde::Deserialize;
-use tokio::try_join;
+use catena_data::now_ms;
+use catena_registry::Status;
+use tokio::{time::timeout, try_join};
 use tonic::Code;
 
-use crate::{KEY_ROOT, directory::Registered};
-
-/// The name of the gateways in the roster and in the configuration centre.
-pub(super) const GATEWAY: &str = "gateway";
-
-/// The most machines that a key names, so that it rarely changes in a large service.
-const MACHINES_MAX: usize = 5;
+use super::{
+    Check,
+    listing::{GATEWAY, Keys, Listing},
+    services::{self, ReadError},
+};
+use crate::{KEY_ROOT, directory::Directory};
 
 /// The keys of the roster, of the registry and of the gateways.
 #[derive(Clone)]
@@ -41,70 +36,6 @@ pub(crate) struct Roster {
     prefix: String,
     registry_prefix: String,
     gateway_prefix: String,
-}
-
-/// What the store has about the services.
-pub(super) struct Listing {
-    pub(super) services: BTreeMap<String, Service>,
-    /// Whether the client has the right to read the records of the gateways.
-    pub(super) has_gateways: bool,
-    pub(super) registered: Vec<Registered>,
-}
-
-/// A service that has instances, or is in the roster.
-#[derive(Default)]
-pub(super) struct Service {
-    instances: Vec<Instance>,
-    /// Its value in the roster.
-    pub(super) machines: Option<String>,
-}
-
-struct Instance {
-    status: Status,
-    machine: String,
-    key: Bytes,
-    revision: i64,
-}
-
-/// The value of an instance in the native layout.
-#[derive(Deserialize)]
-struct NativeValue {
-    #[serde(default)]
-    status: Status,
-    #[serde(default)]
-    version: String,
-    endpoints: Vec<Endpoint>,
-}
-
-impl NativeValue {
-    fn into_registered(self, service: &str, id: &str) -> Registered {
-        Registered {
-            instance: catena_exporter::Instance {
-                service: service.to_owned(),
-                id: id.to_owned(),
-                version: self.version,
-                started_ms: 0,
-            },
-            addresses: self.endpoints.iter().map(Endpoint::address).collect(),
-            is_running: matches!(self.status, Status::Up | Status::Draining),
-        }
-    }
-}
-
-impl Service {
-    /// The status of each instance.
-    pub(super) fn statuses(&self) -> impl Iterator<Item = Status> {
-        self.instances.iter().map(|it| it.status)
-    }
-
-    fn add(&mut self, kv: &KeyValueView, status: Status, machine: &str) {
-        self.instances.push(Instance {
-            status,
-            machine: machine.to_owned(),
-            key: kv.key.clone(),
-            revision: kv.mod_revision,
-        });
-    }
 }
 
 impl Roster {
@@ -127,89 +58,85 @@ impl Roster {
     /// Whether an instance of the service is up.
     pub(crate) async fn is_up(&self, service: &str) -> Result<bool> {
         let found = self.read().await?.services.remove(service);
-        Ok(found.is_some_and(|it| it.statuses().any(|status| status == Status::Up)))
+        Ok(found.is_some_and(|service| service.statuses().any(|status| status == Status::Up)))
     }
 
-    pub(super) async fn read(&self) -> Result<Listing> {
-        let gateways = async {
-            match self.below(&self.gateway_prefix).await {
-                Err(error) if error.code() == Code::PermissionDenied => Ok(None),
-                found => found.map(Some),
-            }
-        };
-        let (roster, native, gateways) = try_join!(
+    /// One check for each service, or one without a subject if the store does not answer within `limit`.
+    pub(crate) async fn checks(&self, limit: Duration) -> Vec<Check> {
+        services::checks(self.read_within(limit).await)
+    }
+
+    /// Like [`checks`](Self::checks), and adds the services that are up to the roster, and all
+    /// instances to `directory`.
+    pub(crate) async fn check_and_record(
+        &self,
+        directory: &Directory,
+        limit: Duration,
+    ) -> Vec<Check> {
+        let mut listing = self.read_within(limit).await;
+        if let Ok(listing) = &mut listing {
+            directory.update(listing.registered.drain(..), now_ms());
+            // The checks of the store report a store that takes no writes.
+            let _repeated_later = timeout(limit, self.record(listing)).await;
+        }
+        services::checks(listing)
+    }
+
+    async fn read_within(&self, limit: Duration) -> std::result::Result<Listing, ReadError> {
+        match timeout(limit, self.read()).await {
+            Ok(listing) => Ok(listing?),
+            Err(_elapsed) => Err(ReadError::Timeout),
+        }
+    }
+
+    async fn read(&self) -> Result<Listing> {
+        let (roster, registry, gateways) = try_join!(
             self.below(&self.prefix),
             self.below(&self.registry_prefix),
-            gateways
+            self.read_gateways()
         )?;
-        let mut services = BTreeMap::<String, Service>::new();
-        for (name, kv) in roster {
-            services.entry(name).or_default().machines =
-                Some(String::from_utf8_lossy(&kv.value).into_owned());
-        }
-        let mut registered = Vec::new();
-        for (rest, kv) in native {
-            let value = serde_json::from_slice::<NativeValue>(&kv.value);
-            if let (Some((name, id)), Ok(value)) = (rest.rsplit_once('/'), value) {
-                let machine = value.endpoints.first().map_or("", |it| it.host.as_str());
-                let service = services.entry(name.to_owned()).or_default();
-                service.add(&kv, value.status, machine);
-                registered.push(value.into_registered(name, id));
-            }
-        }
-        for (id, kv) in gateways.iter().flatten() {
-            // The id is HOST-PORT.
-            let machine = id.rsplit_once('-').map_or(id.as_str(), |it| it.0);
-            let service = services.entry(GATEWAY.to_owned()).or_default();
-            service.add(kv, Status::Up, machine);
-        }
-        Ok(Listing {
-            services,
-            has_gateways: gateways.is_some(),
-            registered,
-        })
+        Ok(Listing::new(roster, registry, gateways))
     }
 
-    /// The keys with a prefix, each after the rest of its name.
-    async fn below(&self, prefix: &str) -> Result<Vec<(String, KeyValueView)>> {
-        let found = self
-            .kv
-            .range(request::get_prefix(prefix.to_owned()))
-            .await?;
-        let named = |kv: KeyValueView| {
-            let rest = str::from_utf8(kv.key.get(prefix.len()..)?).ok()?.to_owned();
-            Some((rest, kv))
-        };
-        Ok(found
-            .kvs
-            .iter()
-            .map(|it| it.view())
-            .filter_map(named)
-            .collect())
+    async fn read_gateways(&self) -> Result<Option<Keys>> {
+        match self.below(&self.gateway_prefix).await {
+            Err(error) if error.code() == Code::PermissionDenied => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    async fn below(&self, prefix: &str) -> Result<Keys> {
+        let range = request::get_prefix(prefix.to_owned());
+        let found = self.kv.range(range).await?;
+
+        let mut keys = Vec::new();
+        for encoded in &found.kvs {
+            let kv = encoded.view();
+            if let Some(rest) = kv.key.get(prefix.len()..)
+                && let Ok(rest) = str::from_utf8(rest)
+            {
+                keys.push((rest.to_owned(), kv));
+            }
+        }
+        Ok(keys)
     }
 
     /// Writes the machines of the services that are up, where they have changed.
-    pub(super) async fn record(&self, listing: &Listing) -> Result<()> {
+    async fn record(&self, listing: &Listing) -> Result<()> {
         for (name, service) in &listing.services {
-            let up = || {
-                service
-                    .instances
-                    .iter()
-                    .filter(|it| it.status == Status::Up)
+            let Some(update) = service.roster_update() else {
+                continue;
             };
-            let machines = BTreeSet::from_iter(up().map(|it| it.machine.as_str()));
-            let machines = Vec::from_iter(machines.into_iter().take(MACHINES_MAX)).join(", ");
-            if let Some(witness) = up().next()
-                && service.machines.as_ref() != Some(&machines)
-            {
-                // A collector that is behind must not bring back a service that was removed since.
-                let put = TxnRequest {
-                    compare: vec![request::modified_at(witness.key.clone(), witness.revision)],
-                    success: vec![request::put(format!("{}{name}", self.prefix), machines).op()],
-                    failure: Vec::new(),
-                };
-                self.kv.txn(put).await?;
-            }
+
+            // A collector that is behind must not bring back a service that was removed since.
+            let is_current = request::modified_at(update.witness_key, update.witness_revision);
+            let put = request::put(format!("{}{name}", self.prefix), update.machines);
+            let txn = TxnRequest {
+                compare: vec![is_current],
+                success: vec![put.op()],
+                failure: Vec::new(),
+            };
+            self.kv.txn(txn).await?;
         }
         Ok(())
     }

@@ -1,89 +1,170 @@
-//! The checks of the services: each one in the [`Roster`] must have an instance that is up.
+//! The checks of the services: each one in the roster must have an instance that is up.
 
-use std::time::Duration;
-
-use catena_data::now_ms;
 use catena_registry::Status;
-use tokio::time::timeout;
 
 use super::{
     Check, State,
-    roster::{GATEWAY, Listing, Roster, Service},
+    listing::{GATEWAY, Listing, Service},
 };
-use crate::{alerts::AlertKind, directory::Directory};
+use crate::alerts::AlertKind;
 
 const START: &str = "read its log, and start it; if it was removed on purpose, run `catena ctl alerts forget SERVICE`";
+const ASK_READYZ: &str = "`/readyz` of an instance says why it is not ready";
+const NEEDS_QUORUM: &str =
+    "this check needs a quorum, and the right to read the registry and the keys of the collector";
+const GRANT_GATEWAYS: &str = "grant the right to read /config-listener/; for a collector, run `catena ctl grant catena-collector` again";
 
-/// One check for each service, or one without a subject if the store does not answer within `limit`.
-pub(crate) async fn checks(roster: &Roster, limit: Duration) -> Vec<Check> {
-    compare(read(roster, limit).await)
+/// Why there is no [`Listing`].
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadError {
+    #[error("no answer")]
+    Timeout,
+    #[error(transparent)]
+    Store(#[from] catena_client::Error),
 }
 
-/// Like [`checks`], and adds the services that are up to the roster, and all instances to `directory`.
-pub(crate) async fn check_and_record(
-    roster: &Roster,
-    directory: &Directory,
-    limit: Duration,
-) -> Vec<Check> {
-    let mut listing = read(roster, limit).await;
-    if let Ok(listing) = &mut listing {
-        directory.update(listing.registered.drain(..), now_ms());
-        // The checks of the store report a store that takes no writes.
-        let _repeated_later = timeout(limit, roster.record(listing)).await;
-    }
-    compare(listing)
-}
-
-async fn read(roster: &Roster, limit: Duration) -> Result<Listing, String> {
-    match timeout(limit, roster.read()).await {
-        Ok(read) => read.map_err(|error| error.to_string()),
-        Err(_elapsed) => Err("no answer".to_owned()),
-    }
-}
-
-fn compare(listing: Result<Listing, String>) -> Vec<Check> {
-    let unknown = |service: &str, detail: String, advice: &str| {
-        Check::of_alert(AlertKind::Service, (service, ""), detail).with(State::Unknown, advice)
-    };
-    let mut listing = match listing {
+/// One check for each service, or one without a subject if the services are unknown.
+pub(super) fn checks(listing: Result<Listing, ReadError>) -> Vec<Check> {
+    let listing = match listing {
         Ok(listing) => listing,
         Err(error) => {
-            let advice = "this check needs a quorum, and the right to read the registry and the keys of the collector";
-            return vec![unknown(
-                "",
-                format!("cannot read the registry: {error}"),
-                advice,
-            )];
+            let check = about("", format!("cannot read the registry: {error}"));
+            return vec![check.with(State::Unknown, NEEDS_QUORUM)];
         }
     };
-    let gateways = (!listing.has_gateways).then(|| {
-        listing.services.remove(GATEWAY);
-        let detail = "no right to read the records of the gateways".to_owned();
-        let advice = "grant the right to read /config-listener/; for a collector, run `catena ctl grant catena-collector` again";
-        unknown(GATEWAY, detail, advice)
-    });
-    listing.services.iter().map(check).chain(gateways).collect()
+
+    let mut checks = Vec::new();
+    for (name, service) in &listing.services {
+        if name != GATEWAY || listing.has_gateways {
+            checks.push(check_service(name, service));
+        }
+    }
+
+    if !listing.has_gateways {
+        let check = about(GATEWAY, "no right to read the records of the gateways");
+        checks.push(check.with(State::Unknown, GRANT_GATEWAYS));
+    }
+    checks
 }
 
-fn check((name, service): (&String, &Service)) -> Check {
-    let count = |status: Status| service.statuses().filter(|it| *it == status).count();
-    let (up, down, all) = (
-        count(Status::Up),
-        count(Status::Down),
-        service.statuses().count(),
-    );
-    let check = |detail: String| Check::of_alert(AlertKind::Service, (name, ""), detail);
-    let counted = check(format!("{up} of {all} instances are up"));
-    let not_ready = "`/readyz` of an instance says why it is not ready";
-    match &service.machines {
-        Some(machines) if up == 0 => {
-            let start = START.replace("SERVICE", name);
-            let advice = if all == 0 { &start } else { not_ready };
-            check(format!("no instance is up; the last ran on {machines}"))
-                .with(State::Failure, advice)
+fn check_service(name: &str, service: &Service) -> Check {
+    let count = |wanted| {
+        service
+            .statuses()
+            .filter(|status| *status == wanted)
+            .count()
+    };
+    let up = count(Status::Up);
+    let down = count(Status::Down);
+    let all = service.statuses().count();
+
+    if up == 0
+        && let Some(machines) = &service.machines
+    {
+        let start = START.replace("SERVICE", name);
+        let advice = if all == 0 { &start } else { ASK_READYZ };
+        let detail = format!("no instance is up; the last ran on {machines}");
+        return about(name, detail).with(State::Failure, advice);
+    }
+
+    let state = if up == 0 && down > 0 {
+        State::Failure
+    } else if down > 0 || count(Status::Starting) == all {
+        State::Warning
+    } else {
+        State::Ok
+    };
+    about(name, format!("{up} of {all} instances are up")).with(state, ASK_READYZ)
+}
+
+fn about(service: &str, detail: impl Into<String>) -> Check {
+    Check::of_alert(AlertKind::Service, (service, ""), detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use catena_client::pb::KeyValueView;
+    use serde_json::json;
+
+    use super::*;
+
+    fn key(name: &str, value: &str) -> (String, KeyValueView) {
+        let kv = KeyValueView {
+            value: value.to_owned().into(),
+            ..KeyValueView::default()
+        };
+        (name.to_owned(), kv)
+    }
+
+    /// The service `shop`, with an instance on the machines m0, m1 and so on.
+    fn listing(in_roster: Option<&str>, statuses: &[Status]) -> Listing {
+        let roster = Vec::from_iter(in_roster.map(|machines| key("shop", machines)));
+
+        let mut registry = vec![key("shop/unreadable", "{")];
+        for (number, status) in statuses.iter().enumerate() {
+            let endpoint = format!("http://m{number}:80");
+            let endpoint: catena_registry::Endpoint = endpoint.parse().unwrap();
+            let value = json!({ "status": status, "endpoints": [endpoint] });
+            registry.push(key(&format!("shop/{number}"), &value.to_string()));
         }
-        None if up == 0 && down > 0 => counted.with(State::Failure, not_ready),
-        _ if down > 0 || count(Status::Starting) == all => counted.with(State::Warning, not_ready),
-        _ => counted,
+
+        Listing::new(roster, registry, Some(Vec::new()))
+    }
+
+    #[test]
+    fn service_that_has_run_needs_an_instance_that_is_up() {
+        use Status::{Down, Draining, Starting, Up};
+
+        let cases: [(_, &[Status], _, _); _] = [
+            (Some("m0"), &[Up], State::Ok, ""),
+            (Some("m0"), &[Up, Starting], State::Ok, ""),
+            (Some("m0"), &[Up, Down], State::Warning, "/readyz"),
+            (Some("m0"), &[Starting], State::Failure, "/readyz"),
+            (Some("m0"), &[Draining], State::Failure, "/readyz"),
+            (Some("m0"), &[], State::Failure, "alerts forget shop"),
+            (None, &[Starting], State::Warning, "/readyz"),
+            (None, &[Starting, Down], State::Failure, "/readyz"),
+        ];
+        for (in_roster, statuses, state, advice) in cases {
+            let found = checks(Ok(listing(in_roster, statuses)));
+            assert_eq!(found.len(), 1);
+            assert_eq!(found[0].state, state, "{in_roster:?} {statuses:?}");
+            assert!(found[0].advice.contains(advice), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn roster_keeps_the_machines_on_which_a_service_was_last_up() {
+        use Status::{Down, Up};
+
+        let cases: [(_, &[Status], _); _] = [
+            (None, &[Up], Some("m0")),
+            (None, &[Down], None),
+            (Some("m0"), &[Up], None),
+            (Some("m0"), &[], None),
+            (Some("m0"), &[Down, Up], Some("m1")),
+            (Some("m0"), &[Up; 7], Some("m0, m1, m2, m3, m4")),
+        ];
+        for (in_roster, statuses, expected) in cases {
+            let update = listing(in_roster, statuses).services["shop"].roster_update();
+            let machines = update.map(|update| update.machines);
+            assert_eq!(machines.as_deref(), expected, "{in_roster:?} {statuses:?}");
+        }
+    }
+
+    #[test]
+    fn unreadable_services_are_unknown_and_not_lost() {
+        let with_gateways =
+            |records| Ok(Listing::new(vec![key(GATEWAY, "m0")], Vec::new(), records));
+        let cases = [
+            (with_gateways(Some(vec![key("m0-8080", "")])), State::Ok),
+            (with_gateways(Some(Vec::new())), State::Failure),
+            (with_gateways(None), State::Unknown),
+            (Err(ReadError::Timeout), State::Unknown),
+        ];
+        for (listing, expected) in cases {
+            let states: Vec<_> = checks(listing).iter().map(|check| check.state).collect();
+            assert_eq!(states, [expected]);
+        }
     }
 }

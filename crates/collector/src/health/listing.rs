@@ -1,0 +1,161 @@
+//! [`Listing`]: the services that run or should run, made from the keys of the store.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use catena_client::pb::KeyValueView;
+use catena_registry::{Endpoint, Status};
+use serde::Deserialize;
+
+use crate::directory::Registered;
+
+/// The name of the gateways in the roster and in the configuration centre.
+pub(super) const GATEWAY: &str = "gateway";
+
+/// The most machines that a key names, so that it rarely changes in a large service.
+const MACHINES_MAX: usize = 5;
+
+/// The keys with a prefix, each after the rest of its name.
+pub(super) type Keys = Vec<(String, KeyValueView)>;
+
+/// What the store has about the services.
+pub(super) struct Listing {
+    pub(super) services: BTreeMap<String, Service>,
+    /// Whether the client has the right to read the records of the gateways.
+    pub(super) has_gateways: bool,
+    pub(super) registered: Vec<Registered>,
+}
+
+/// A service that has instances, or is in the roster.
+#[derive(Default)]
+pub(super) struct Service {
+    instances: Vec<Instance>,
+    /// Its value in the roster.
+    pub(super) machines: Option<String>,
+}
+
+/// A new value for a service's key in the roster.
+pub(super) struct RosterUpdate {
+    pub(super) machines: String,
+    /// The key of an instance that is up, and its revision. The update is valid while that key is
+    /// unchanged.
+    pub(super) witness_key: Bytes,
+    pub(super) witness_revision: i64,
+}
+
+struct Instance {
+    status: Status,
+    machine: String,
+    key: Bytes,
+    revision: i64,
+}
+
+/// The value of an instance in the native layout.
+#[derive(Deserialize)]
+struct NativeValue {
+    #[serde(default)]
+    status: Status,
+    #[serde(default)]
+    version: String,
+    endpoints: Vec<Endpoint>,
+}
+
+impl NativeValue {
+    fn into_registered(self, service: &str, id: &str) -> Registered {
+        Registered {
+            instance: catena_exporter::Instance {
+                service: service.to_owned(),
+                id: id.to_owned(),
+                version: self.version,
+                started_ms: 0,
+            },
+            addresses: self.endpoints.iter().map(Endpoint::address).collect(),
+            is_running: matches!(self.status, Status::Up | Status::Draining),
+        }
+    }
+}
+
+impl Service {
+    /// The status of each instance.
+    pub(super) fn statuses(&self) -> impl Iterator<Item = Status> {
+        self.instances.iter().map(|instance| instance.status)
+    }
+
+    /// Returns `None` if no instance is up, or if the roster has their machines already.
+    pub(super) fn roster_update(&self) -> Option<RosterUpdate> {
+        let up: Vec<_> = self
+            .instances
+            .iter()
+            .filter(|instance| instance.status == Status::Up)
+            .collect();
+        let witness = up.first()?;
+
+        let distinct: BTreeSet<_> = up
+            .iter()
+            .map(|instance| instance.machine.as_str())
+            .collect();
+        let named: Vec<_> = distinct.into_iter().take(MACHINES_MAX).collect();
+        let machines = named.join(", ");
+        if self.machines.as_ref() == Some(&machines) {
+            return None;
+        }
+
+        Some(RosterUpdate {
+            machines,
+            witness_key: witness.key.clone(),
+            witness_revision: witness.revision,
+        })
+    }
+
+    fn add(&mut self, kv: &KeyValueView, status: Status, machine: &str) {
+        self.instances.push(Instance {
+            status,
+            machine: machine.to_owned(),
+            key: kv.key.clone(),
+            revision: kv.mod_revision,
+        });
+    }
+}
+
+impl Listing {
+    /// `gateways` is `None` if the client may not read their records.
+    pub(super) fn new(roster: Keys, registry: Keys, gateways: Option<Keys>) -> Self {
+        let mut services = BTreeMap::<String, Service>::new();
+        for (name, kv) in roster {
+            let machines = String::from_utf8_lossy(&kv.value).into_owned();
+            services.entry(name).or_default().machines = Some(machines);
+        }
+
+        let mut registered = Vec::new();
+        for (rest, kv) in registry {
+            let Some((name, id)) = rest.rsplit_once('/') else {
+                continue;
+            };
+            let Ok(value) = serde_json::from_slice::<NativeValue>(&kv.value) else {
+                continue;
+            };
+
+            let machine = value
+                .endpoints
+                .first()
+                .map_or("", |endpoint| endpoint.host.as_str());
+            let service = services.entry(name.to_owned()).or_default();
+            service.add(&kv, value.status, machine);
+            registered.push(value.into_registered(name, id));
+        }
+
+        for (id, kv) in gateways.iter().flatten() {
+            let machine = id
+                .rsplit_once('-')
+                .map_or(id.as_str(), |(host, _port)| host);
+            let service = services.entry(GATEWAY.to_owned()).or_default();
+            service.add(kv, Status::Up, machine);
+        }
+
+        Self {
+            services,
+            has_gateways: gateways.is_some(),
+            registered,
+        }
+    }
+}
