@@ -66,6 +66,6 @@ pub use request::{
 };
 pub use state_machine::{
     Entry, Flusher, FrozenBatch, KvHash, Options, RangeStream, Reader, ReplacedState,
-    RestoredState, Snapshot, Store,
+    RestoredState, Snapshot, SnapshotLoader, Store,
 };
 pub use watch::{Delivery, DeliveryKind, Ready, WatchMemoryUsage, WatchQueueUsage, WatchStream};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catena_runtime::{Clock, Duplex, NetError};
-use catena_store::backend::{Loader, StagedEngine};
+use catena_store::{SnapshotLoader, backend::StagedEngine};
 use futures_util::{StreamExt, pin_mut, stream};
 use openraft::{
     raft::{AppendEntriesRequest, AppendEntriesResponse},
@@ -268,7 +268,7 @@ async fn receive<C: TypeConfig>(
         .stage()
         .await
         .map_err(|error| error.to_string())?;
-    let mut loader = Loader::new(staged.backend().clone());
+    let mut loader = SnapshotLoader::new(staged.backend().clone());
     let mut head: Option<(Vote, SnapshotMeta)> = None;
     loop {
         let frame = next_frame(adapter, &mut duplex).await?;
@@ -287,9 +287,9 @@ async fn receive<C: TypeConfig>(
         }
         send(&duplex, &SnapshotResponse::Received).await?;
     }
-    loader.finish().map_err(|error| error.to_string())?;
+
     let (vote, meta) = head.ok_or("the stream ended before the head of the snapshot")?;
-    let installing = install(adapter, staged, vote, meta.clone());
+    let installing = install(adapter, staged, loader, vote, meta.clone());
     let clock = adapter.applier.runtime.clock.as_ref();
     let interval = adapter.snapshot_timeout / 4;
     let vote = keep_sender_waiting(clock, interval, &duplex.tx, installing).await?;
@@ -298,14 +298,15 @@ async fn receive<C: TypeConfig>(
     Ok(meta)
 }
 
-/// Installs a snapshot that was received completely. Returns the current vote of this member.
+/// Installs a received snapshot if it is complete. Returns the current vote of this member.
 async fn install<C: TypeConfig>(
     adapter: &OpenraftAdapter<C>,
     staged: StagedEngine,
+    loader: SnapshotLoader,
     vote: Vote,
     meta: SnapshotMeta,
 ) -> Result<Vote, String> {
-    let ready = adapter.applier.prepare(staged).await;
+    let ready = adapter.applier.prepare(staged, loader).await;
     let snapshot = Snapshot {
         meta,
         snapshot: SnapshotData::Received(ready.map_err(|error| error.to_string())?),

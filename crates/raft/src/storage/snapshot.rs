@@ -3,8 +3,8 @@
 use std::{io, sync::Arc};
 
 use catena_store::{
-    RestoredState, Snapshot as StoreSnapshot, Store,
-    backend::{Dump, Loader, StagedEngine},
+    RestoredState, Snapshot as StoreSnapshot, SnapshotLoader,
+    backend::{Dump, StagedEngine},
 };
 use openraft::storage::{RaftSnapshotBuilder, Snapshot};
 
@@ -54,24 +54,25 @@ impl EntryApplier {
     ) -> io::Result<Box<PreparedSnapshot>> {
         let staged = self.stage().await?;
         let backend = staged.backend().clone();
-        blocking(&self.runtime, "copy snapshot", move || {
+        let loader = blocking(&self.runtime, "copy snapshot", move || {
             let mut dump = Dump::new(view, bytes::Bytes::new());
-            let mut load = Loader::new(backend);
+            let mut loader = SnapshotLoader::new(backend);
             while let Some(frame) = dump.next_frame().map_err(io::Error::other)? {
-                load.push(&frame).map_err(io::Error::other)?;
+                loader.push(&frame).map_err(io::Error::other)?;
             }
-            load.finish().map_err(io::Error::other)
+            io::Result::Ok(loader)
         })
         .await?;
-        self.prepare(staged).await
+        self.prepare(staged, loader).await
     }
 
-    /// Builds the in-memory state from a staged engine.
-    pub(crate) async fn prepare(&self, staged: StagedEngine) -> io::Result<Box<PreparedSnapshot>> {
-        let backend = staged.backend().clone();
-        let restored = blocking(&self.runtime, "prepare snapshot", move || {
-            Store::restore(backend)
-        });
+    /// Completes the in-memory state of a staged engine that `loader` has filled.
+    pub(crate) async fn prepare(
+        &self,
+        staged: StagedEngine,
+        loader: SnapshotLoader,
+    ) -> io::Result<Box<PreparedSnapshot>> {
+        let restored = blocking(&self.runtime, "prepare snapshot", move || loader.finish());
         let state = restored.await.map_err(io::Error::other)?;
         Ok(Box::new(PreparedSnapshot { staged, state }))
     }

@@ -11,6 +11,7 @@
 //! | `pending_batch.rs`, `flusher.rs` | the changes that are not in the storage engine yet, and writing them to it |
 //! | `meta_bucket.rs` | applied position, membership and compaction progress in the engine |
 //! | `restore.rs`, `restore_index.rs` | rebuilding the state from the engine at start |
+//! | `snapshot_loader.rs` | rebuilding the state from a snapshot while it is received |
 
 mod apply;
 mod flusher;
@@ -21,12 +22,14 @@ mod restore;
 mod restore_index;
 mod shared_state;
 mod snapshot;
+mod snapshot_loader;
 mod state;
 mod store;
 
 pub use flusher::{Flusher, FrozenBatch};
 pub use reader::{KvHash, RangeStream, Reader};
 pub use snapshot::Snapshot;
+pub use snapshot_loader::SnapshotLoader;
 pub use store::{Entry, Options, ReplacedState, RestoredState, Store};
 
 pub(crate) use shared_state::SharedState;

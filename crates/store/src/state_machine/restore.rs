@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     meta_bucket::{self, MetaBucket},
-    restore_index::{RestoredIndex, restore_index},
+    restore_index::RestoredIndex,
     state::Metadata,
 };
 use crate::{
@@ -25,14 +25,14 @@ pub(crate) struct InMemoryState {
     pub(crate) finished_compaction: i64,
 }
 
-/// Rebuilds the state. Reads all records once.
-pub(crate) fn restore_from(view: &dyn View) -> Result<InMemoryState, Fatal> {
+/// Rebuilds the state from the index of the keys and from the other buckets.
+pub(crate) fn restore_from(view: &dyn View, index: RestoredIndex) -> Result<InMemoryState, Fatal> {
     let meta = MetaBucket::read(view)?;
     let RestoredIndex {
         index,
         last_revision,
         mut attachments,
-    } = restore_index(view)?;
+    } = index;
     let mut leases = Leases::default();
     for_each_pair(view, Bucket::Lease, |_, value| leases.restore_record(value))?;
     // Revoking a lease deletes its keys, so every attached lease should exist. An imported file may

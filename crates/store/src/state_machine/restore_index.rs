@@ -63,11 +63,7 @@ fn restore_index_with(
             restorer.add_chunk(Chunk::read(view, chunks, number)?);
         }
     }
-    Ok(RestoredIndex {
-        index: restorer.index.build(),
-        last_revision: restorer.last_revision,
-        attachments: restorer.attachments,
-    })
+    Ok(restorer.finish())
 }
 
 /// The greatest main revision of a record, or 0. Negative revisions, which no store writes, are
@@ -185,13 +181,31 @@ impl Chunk {
 
 /// The state of the rebuild.
 #[derive(Default)]
-struct IndexRestorer {
+pub(super) struct IndexRestorer {
     index: IndexBuilder,
     last_revision: i64,
     attachments: Attachments,
 }
 
 impl IndexRestorer {
+    /// Adds one record. Records must come in the order of their keys.
+    pub(super) fn add_record(&mut self, record_key: &[u8], value: &[u8]) -> Result<(), Fatal> {
+        let mut chunk = Chunk::default();
+        chunk
+            .add_record(record_key, value)
+            .ok_or_else(|| Fatal::key(Bucket::Key, record_key))?;
+        self.add_chunk(chunk);
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> RestoredIndex {
+        RestoredIndex {
+            index: self.index.build(),
+            last_revision: self.last_revision,
+            attachments: self.attachments,
+        }
+    }
+
     fn add_chunk(&mut self, chunk: Chunk) {
         let mut start = 0;
         for summary in &chunk.summaries {

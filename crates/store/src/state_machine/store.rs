@@ -16,6 +16,7 @@ use super::{
     meta_bucket,
     pending_batch::PendingBatch,
     restore::{InMemoryState, restore_from},
+    restore_index::{RestoredIndex, restore_index},
     state::{Metadata, State},
 };
 use crate::{
@@ -81,6 +82,15 @@ pub struct RestoredState {
     memory: InMemoryState,
 }
 
+impl RestoredState {
+    /// `index` was built from the records in `backend`.
+    pub(super) fn new(backend: Arc<dyn Backend>, index: RestoredIndex) -> Result<Self, Fatal> {
+        let engine = EngineView::new(backend)?;
+        let memory = restore_from(engine.view(), index)?;
+        Ok(Self { engine, memory })
+    }
+}
+
 /// The state that an installed snapshot has replaced. Dropping it frees a whole key index, so it
 /// should be dropped on a thread that may block.
 pub struct ReplacedState {
@@ -93,7 +103,8 @@ impl Store {
     /// Opens a store on a storage engine and rebuilds the state in memory: key index, leases,
     /// members, alarms and users.
     pub fn open(backend: Arc<dyn Backend>, options: Options) -> Result<Self, Fatal> {
-        let RestoredState { engine, memory } = Self::restore(backend)?;
+        let index = restore_index(backend.view()?.as_ref())?;
+        let RestoredState { engine, memory } = RestoredState::new(backend, index)?;
         let metadata = memory.metadata.clone();
         let shared = SharedState::new(metadata, engine, memory.finished_compaction, &options);
         Ok(Self {
@@ -299,14 +310,6 @@ impl Store {
             Some(slice) => Ok(self.finish_compaction_slice(slice.scan()?)),
             None => Ok(false),
         }
-    }
-
-    /// Rebuilds the state that is stored in an engine. Reads all records once, so it must not run
-    /// on an async thread.
-    pub fn restore(backend: Arc<dyn Backend>) -> Result<RestoredState, Fatal> {
-        let engine = EngineView::new(backend)?;
-        let memory = restore_from(engine.view())?;
-        Ok(RestoredState { engine, memory })
     }
 
     /// Replaces the whole state by that of a snapshot from the leader. Readers see it at once.

@@ -22,22 +22,6 @@ pub(crate) struct MemoryEngine {
 struct MemoryView(Arc<Map>);
 
 impl MemoryEngine {
-    /// An engine with the pairs of a view, like that of a follower that has received a snapshot.
-    pub(crate) fn copy_of(view: &dyn View) -> Self {
-        let mut map = Map::new();
-        for bucket in Bucket::ALL {
-            let mut put = |key: &[u8], value: &[u8]| {
-                let pair = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-                map.insert((bucket, pair.0), pair.1);
-                Visit::Continue
-            };
-            view.scan(bucket, b"", None, &mut put).unwrap();
-        }
-        Self {
-            map: Mutex::new(Arc::new(map)),
-        }
-    }
-
     /// Number of pairs in a bucket.
     pub(crate) fn len(&self, bucket: Bucket) -> usize {
         let map = self.current();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use catena_store::{
     Command, Entry, Error, FrozenBatch, Identity, Options, Outcome, Position, Reader, Request,
-    Response, Store,
+    Response, SnapshotLoader, Store, backend::Dump,
 };
 
 use crate::memory_engine::MemoryEngine;
@@ -106,9 +106,14 @@ impl TestMember {
 
     /// Installs the snapshot of another member, like a follower that is too far behind for the log.
     pub(crate) fn install(&mut self, from: &TestMember) {
-        self.backend = Arc::new(MemoryEngine::copy_of(&from.reader().snapshot()));
-        let restored = Store::restore(self.backend.clone()).unwrap();
-        self.store.install(restored);
+        self.backend = Arc::default();
+        let mut dump = Dump::new(Arc::new(from.reader().snapshot()), Bytes::new());
+        let mut loader = SnapshotLoader::new(self.backend.clone());
+        while let Some(frame) = dump.next_frame().unwrap() {
+            loader.push(&frame).unwrap();
+        }
+
+        self.store.install(loader.finish().unwrap());
         self.next_index = from.next_index;
     }
 }

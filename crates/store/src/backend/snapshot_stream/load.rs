@@ -17,6 +17,9 @@ use crate::{
 /// unwritten data in the engine.
 const BATCH_BYTES: usize = 8 << 20;
 
+/// Gets the bucket, key and value of a record.
+type VisitRecord<'a> = dyn FnMut(Bucket, &[u8], &[u8]) -> Result<(), Fatal> + 'a;
+
 /// Why loading a stream failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
@@ -105,10 +108,19 @@ impl Loader {
 
     /// Loads the next frame.
     pub fn push(&mut self, frame: &[u8]) -> Result<(), LoadError> {
+        self.push_and_visit(frame, &mut |_, _, _| Ok(()))
+    }
+
+    /// Loads the next frame, and passes each record that it completes to `visit`, in order.
+    pub(crate) fn push_and_visit(
+        &mut self,
+        frame: &[u8],
+        visit: &mut VisitRecord<'_>,
+    ) -> Result<(), LoadError> {
         let (kind, payload) = self.open_frame(frame)?;
         match (kind, &self.meta, self.finished) {
             (HEADER, None, false) => self.header(payload)?,
-            (RECORDS, Some(_), false) => self.record_bytes(payload)?,
+            (RECORDS, Some(_), false) => self.record_bytes(payload, visit)?,
             (FOOTER, Some(_), false) => self.footer(payload)?,
             _ => return Err(self.malformed(format!("unexpected frame of kind {kind}"))),
         }
@@ -160,7 +172,11 @@ impl Loader {
         Ok(())
     }
 
-    fn record_bytes(&mut self, payload: &[u8]) -> Result<(), LoadError> {
+    fn record_bytes(
+        &mut self,
+        payload: &[u8],
+        visit: &mut VisitRecord<'_>,
+    ) -> Result<(), LoadError> {
         self.bytes += payload.len() as u64;
         self.crc = crc32c::crc32c_append(self.crc, payload);
         self.pending.extend_from_slice(payload);
@@ -171,6 +187,8 @@ impl Loader {
             }
             let mut record = self.pending.split_to(len).split_off(RECORD_HEAD).freeze();
             let key = record.split_to(key_len);
+            self.check_order(bucket, &key)?;
+            visit(bucket, &key, &record)?;
             self.take(bucket, key, record)?;
         }
         Ok(())
@@ -193,12 +211,16 @@ impl Loader {
         Ok(Some((bucket, key_len, value_len)))
     }
 
-    fn take(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), LoadError> {
+    fn check_order(&mut self, bucket: Bucket, key: &Bytes) -> Result<(), LoadError> {
         let position = (bucket, key.clone());
         if self.last.as_ref().is_some_and(|last| *last >= position) {
             return Err(self.malformed("records are out of order"));
         }
         self.last = Some(position);
+        Ok(())
+    }
+
+    fn take(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), LoadError> {
         self.records += 1;
         let change = Change::Put(bucket, key, value);
         self.batch_bytes += change.bytes();
