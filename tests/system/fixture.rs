@@ -175,24 +175,36 @@ impl Chain {
         tokio::task::spawn_blocking(move || tool.run(&args)).await?
     }
 
-    /// Runs `catena ctl` until it succeeds, because it can time out on a busy machine. Returns the
-    /// lines of its output, with single spaces between the columns.
+    /// Runs `catena ctl`, which must succeed. Returns the lines of its output, with single spaces
+    /// between the columns.
+    ///
+    /// A query is repeated, because its subject may arrive later. Any other command is repeated only
+    /// while its service has not started.
     pub(crate) async fn ctl(&self, args: &str) -> Result<Vec<String>> {
-        self.ctl_until(args, |_| true).await
+        if args.split(' ').take(2).any(|word| QUERIES.contains(&word)) {
+            return self.ctl_until(args, |_| true).await;
+        }
+
+        let command = format!("ctl {args}");
+        let output = poll(&command, async || match self.catena(&command).await {
+            Ok(output) if has_found_no_instance(&output) => None,
+            result => Some(result),
+        });
+        let stdout = output.await??.ok().context(command)?;
+        Ok(table_lines(&stdout))
     }
 
-    /// Like [`ctl`](Self::ctl), until the lines satisfy a condition.
+    /// Repeats `catena ctl` until it succeeds, and its lines satisfy a condition.
     pub(crate) async fn ctl_until(
         &self,
         args: &str,
         condition: impl Fn(&[String]) -> bool,
     ) -> Result<Vec<String>> {
         let (command, mut last) = (format!("ctl {args}"), None);
-        let columns = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         let result = poll(&command, async || {
             last = self.catena(&command).await.ok();
             let output = last.as_ref().filter(|output| output.code == 0)?;
-            let lines: Vec<String> = output.stdout.lines().map(columns).collect();
+            let lines = table_lines(&output.stdout);
             condition(&lines).then_some(lines)
         });
         let result = result.await;
@@ -227,4 +239,20 @@ impl Drop for Chain {
             eprintln!("{}", self.logs());
         }
     }
+}
+
+/// The subcommands of `ctl` that change nothing, and show what other processes report.
+const QUERIES: [&str; 8] = [
+    "ls", "scale", "shards", "show", "silences", "topics", "topology", "trace",
+];
+
+fn has_found_no_instance(output: &ToolOutput) -> bool {
+    ["no instance of the service", "NO_INSTANCE"]
+        .iter()
+        .any(|text| output.stderr.contains(text))
+}
+
+fn table_lines(stdout: &str) -> Vec<String> {
+    let with_single_spaces = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    stdout.lines().map(with_single_spaces).collect()
 }

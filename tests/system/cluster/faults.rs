@@ -16,24 +16,22 @@ const CHANGES: &str = "[settings]\nlabels.track = 'second'\nbackup.interval = '2
 pub(super) async fn survive(site: &Site) -> Result<()> {
     site.follow("Using the cluster").await?;
     site.follow("Clients of the store").await?;
-    site.succeeds(&format!("{AS_REPORTS} put /reports/1 kept"))
-        .await?;
-    let orders = confirmed_orders(site).await?;
+    site.succeeds(&format!("{AS_REPORTS} put /reports/1 kept"))?;
+    let orders = confirmed_orders(site)?;
     ensure!(!orders.is_empty());
 
     restart_in_turn(site).await?;
     nothing_is_lost(site, 1, &orders).await?;
 
     wait_for_scheduled_backup(site).await?;
-    site.succeeds("catena etcdctl put after backup").await?;
+    site.succeeds("catena etcdctl put after backup")?;
     replace_lost_machine(site).await?;
     nothing_is_lost(site, 4, &orders).await?;
-    site.prints("catena etcdctl get after", "backup").await?;
+    site.prints("catena etcdctl get after", "backup")?;
     place_orders(site, 4).await?;
 
-    let orders = confirmed_orders(site).await?;
-    site.succeeds("rm -f backup.tar.gz; catena backup backup.tar.gz")
-        .await?;
+    let orders = confirmed_orders(site)?;
+    site.succeeds("rm -f backup.tar.gz; catena backup backup.tar.gz")?;
     for machine in [2, 4] {
         destroy(site, machine)?;
     }
@@ -43,7 +41,7 @@ pub(super) async fn survive(site: &Site) -> Result<()> {
         out.code == 1 && out.stdout.contains("FAIL")
     })
     .await?;
-    site.prints("catena ctl audit", "the answer is incomplete")
+    site.wait_for_text("catena ctl audit", "the answer is incomplete")
         .await?;
     site.run("ssh root@10.0.0.1 systemctl disable --now catena-member")?
         .ok()?;
@@ -51,7 +49,7 @@ pub(super) async fn survive(site: &Site) -> Result<()> {
     site.follow("Restoring a backup").await?;
     site.wait_until_healthy().await?;
     nothing_is_lost(site, 12, &orders).await?;
-    site.prints(
+    site.wait_for_text(
         "timeout 10 catena etcdctl watch greeting --rev 2",
         "compacted",
     )
@@ -73,7 +71,7 @@ async fn restart_in_turn(site: &Site) -> Result<()> {
 /// Waits until a machine without orders has a backup that it does not have now.
 async fn wait_for_scheduled_backup(site: &Site) -> Result<()> {
     let list = "ssh root@10.0.0.1 'ls /var/lib/catena-member/backups/*.tar.gz'";
-    let before = site.succeeds(list).await?;
+    let before = site.wait_for_success(list).await?;
     let has_new = |out: &ToolOutput| out.stdout.lines().any(|name| !before.contains(name));
     site.repeat(list, has_new).await.map(drop)
 }
@@ -89,12 +87,11 @@ fn destroy(site: &Site, machine: usize) -> Result<()> {
 }
 
 async fn replace_lost_machine(site: &Site) -> Result<()> {
-    site.prints("catena cluster replace 10.0.0.3 10.0.0.4", "is running")
-        .await?;
+    site.prints("catena cluster replace 10.0.0.3 10.0.0.4", "is running")?;
     site.network.run("link 3 down")?;
     destroy(site, 3)?;
     site.notified("firing", &["\"member\"", "10.0.0.3"]).await?;
-    site.prints("catena ctl audit greeting", "its records are missing")
+    site.wait_for_text("catena ctl audit greeting", "its records are missing")
         .await?;
     let [replace, restore, start] = blocks("Replacing a machine")?[..] else {
         bail!("the section has other blocks");
@@ -119,14 +116,12 @@ async fn place_orders(site: &Site, machine: usize) -> Result<()> {
     let token = "$(catena ctl auth token demo --scope admin)";
     let demo =
         format!("catena demo --gateway https://10.0.0.{machine}:8080 --orders 2 --token {token}");
-    site.prints(&demo, "CONFIRMED").await.map(drop)
+    site.wait_for_text(&demo, "CONFIRMED").await.map(drop)
 }
 
 /// The ids of the confirmed orders.
-async fn confirmed_orders(site: &Site) -> Result<Vec<String>> {
-    let table = site
-        .succeeds("catena ctl order ls --state confirmed")
-        .await?;
+fn confirmed_orders(site: &Site) -> Result<Vec<String>> {
+    let table = site.succeeds("catena ctl order ls --state confirmed")?;
     let ids = table
         .lines()
         .skip(1)
@@ -135,20 +130,19 @@ async fn confirmed_orders(site: &Site) -> Result<Vec<String>> {
 }
 
 async fn nothing_is_lost(site: &Site, machine: usize, orders: &[String]) -> Result<()> {
-    site.prints("catena etcdctl get greeting", "hello").await?;
-    site.prints(&format!("{AS_REPORTS} get /reports/1"), "kept")
-        .await?;
-    site.prints(
+    site.prints("catena etcdctl get greeting", "hello")?;
+    site.prints(&format!("{AS_REPORTS} get /reports/1"), "kept")?;
+    site.wait_for_text(
         &format!("{CURL} https://10.0.0.{machine}:8080{LOGIN}"),
         "access_token",
     )
     .await?;
-    let found = confirmed_orders(site).await?;
+    let found = confirmed_orders(site)?;
     ensure!(
         orders.iter().all(|id| found.contains(id)),
         "{orders:?} became {found:?}"
     );
-    site.prints("catena ctl reconcile --dry-run", "findings: 0,")
+    site.wait_for_text("catena ctl reconcile --dry-run", "findings: 0,")
         .await
         .map(drop)
 }

@@ -21,7 +21,7 @@ pub(super) const WITH_TOKEN: &str =
     r#"-H "authorization: Bearer $(catena ctl auth token test --scope admin)""#;
 
 pub(super) async fn check(site: &Site) -> Result<()> {
-    site.prints("catena etcdctl auth status", "Status: true")
+    site.wait_for_text("catena etcdctl auth status", "Status: true")
         .await?;
     strangers_are_refused(site).await?;
     site.follow("Clients of the store").await?;
@@ -36,33 +36,33 @@ pub(super) async fn check(site: &Site) -> Result<()> {
 /// M9.
 async fn keys_are_replaced(site: &Site) -> Result<()> {
     let as_thief = AS_REPORTS.replace("catena-cluster", "stolen");
-    site.succeeds("cp -r catena-cluster stolen").await?;
+    site.succeeds("cp -r catena-cluster stolen")?;
     site.succeeds(&format!(
         "({as_thief} watch /reports/open --rev 1) >watched 2>&1 &"
-    ))
-    .await?;
-    site.prints("cat watched", "yes").await?;
+    ))?;
+    site.wait_for_text("cat watched", "yes").await?;
     for owner in ["client reports", "root", "machine 10.0.0.2", "program shop"] {
         let is_everywhere = |out: &ToolOutput| out.code == 0 && !out.stdout.contains("NOT YET");
         let steps = site
             .repeat(&format!("catena cluster rekey {owner}"), is_everywhere)
             .await?;
         if owner.starts_with("machine") {
-            site.prints(
+            site.wait_for_text(
                 "catena cluster lock-out machine 10.0.0.1",
                 "no answer from 10.0.0.2",
             )
             .await?;
             // M3: the machine notices its lock-out, although no member accepts its connections.
-            site.succeeds("ssh root@10.0.0.2 ls /var/lib/catena-member/data/member/locked-out")
-                .await?;
+            site.wait_for_success(
+                "ssh root@10.0.0.2 ls /var/lib/catena-member/data/member/locked-out",
+            )
+            .await?;
         }
         if let Some((_, commands)) = steps.split_once("other:\n") {
-            site.succeeds(commands).await?;
+            site.succeeds(commands)?;
         }
     }
-    site.succeeds(&format!("{AS_REPORTS} put /reports/open hidden"))
-        .await?;
+    site.succeeds(&format!("{AS_REPORTS} put /reports/open hidden"))?;
     for (files, port) in [
         ("admin/client", 2379),
         ("clients/reports/client", 2379),
@@ -74,13 +74,13 @@ async fn keys_are_replaced(site: &Site) -> Result<()> {
         );
         site.repeat(&call, is_refused_by_tls).await?;
     }
-    site.prints(
+    site.wait_for_text(
         &format!("{CURL} {WITH_TOKEN} https://10.0.0.2:8080/shop"),
         "open",
     )
     .await?;
     ensure!(
-        !site.succeeds("cat watched").await?.contains("hidden"),
+        !site.succeeds("cat watched")?.contains("hidden"),
         "an open connection has outlived its lock-out"
     );
     Ok(())
@@ -116,7 +116,7 @@ async fn strangers_are_refused(site: &Site) -> Result<()> {
         site.run(&format!("{CURL} http://10.0.0.3:{port}/readyz"))?
             .err()?;
     }
-    site.prints(&format!("{CURL} https://10.0.0.3:8080/users"), "error: 401")
+    site.wait_for_text(&format!("{CURL} https://10.0.0.3:8080/users"), "error: 401")
         .await?;
     for (path, status) in [
         ("50051/example.UserService/GetUser", 16),
@@ -127,17 +127,15 @@ async fn strangers_are_refused(site: &Site) -> Result<()> {
         let call = format!(
             r"printf '\0\0\0\0\0' | {CURL} -i -H 'content-type: application/grpc' --data-binary @- https://10.0.0.3:{path}"
         );
-        site.prints(&call, &format!("grpc-status: {status}"))
+        site.wait_for_text(&call, &format!("grpc-status: {status}"))
             .await?;
     }
     Ok(())
 }
 
 async fn rights_are_limited(site: &Site) -> Result<()> {
-    site.succeeds(&format!("{AS_REPORTS} put /reports/open yes"))
-        .await?;
-    site.prints(&format!("{AS_REPORTS} get greeting"), "permission denied")
-        .await?;
+    site.succeeds(&format!("{AS_REPORTS} put /reports/open yes"))?;
+    site.prints(&format!("{AS_REPORTS} get greeting"), "permission denied")?;
     let to_peer_port = |files: &str| {
         let files = format!("catena-cluster/{files}");
         format!("{CURL} --cert {files}.pem --key {files}.key https://10.0.0.1:2380/version")
@@ -158,17 +156,16 @@ pub(super) async fn program_is_called_only_through_gateways(site: &Site) -> Resu
         site.path("10.0.0.2/opt/shop.py"),
         blocks("Your own programs")?[1],
     )?;
-    site.succeeds("catena ctl grant shop --no-password --discover stock")
-        .await?;
+    site.succeeds("catena ctl grant shop --no-password --discover stock")?;
     site.follow("Your own programs").await?;
-    site.prints("catena etcdctl role get shop~default", "stock/")
+    site.wait_for_text("catena etcdctl role get shop~default", "stock/")
         .await?;
-    site.prints(
+    site.wait_for_text(
         &format!("{CURL} {WITH_TOKEN} https://10.0.0.1:8080/shop"),
         "open",
     )
     .await?;
-    site.prints(&format!("{CURL} https://10.0.0.1:8080/shop"), "error: 401")
+    site.wait_for_text(&format!("{CURL} https://10.0.0.1:8080/shop"), "error: 401")
         .await?;
     site.repeat(
         &format!("{CURL} https://10.0.0.2:5000/shop"),
@@ -180,7 +177,6 @@ pub(super) async fn program_is_called_only_through_gateways(site: &Site) -> Resu
         &format!("{as_shop} get /auth/ --prefix"),
         "permission denied",
     )
-    .await
     .map(drop)
 }
 
@@ -196,7 +192,7 @@ async fn renewed_certificate_is_served(site: &Site) -> Result<()> {
         let line = format!(
             "{CURL} --cert {own}.pem --key {own}.key -w '%{{certs}}' https://10.0.0.3:{port}/version"
         );
-        site.prints(&line, new.trim()).await?;
+        site.wait_for_text(&line, new.trim()).await?;
     }
     Ok(())
 }
@@ -205,7 +201,7 @@ async fn machine_joins_and_leaves(site: &Site) -> Result<()> {
     // The running machines need a new folder only for the change that was waiting.
     let change = r#"printf '[machines."10.0.0.2"]\nzone = "b"\n' >> catena-cluster/cluster.toml"#;
     site.run(change)?.ok()?;
-    let steps = site.succeeds("catena cluster add 10.0.0.5").await?;
+    let steps = site.succeeds("catena cluster add 10.0.0.5")?;
     ensure!(
         steps.matches("systemctl restart catena-member").count() == 1,
         "{steps}"
@@ -213,8 +209,8 @@ async fn machine_joins_and_leaves(site: &Site) -> Result<()> {
     // Two of three votes are a quorum; two of four would not be.
     site.run("ssh root@10.0.0.1 systemctl kill catena-member")?
         .ok()?;
-    site.succeeds("catena etcdctl put beside learner").await?;
-    site.prints(
+    site.succeeds("catena etcdctl put beside learner")?;
+    site.wait_for_text(
         "catena cluster replace 10.0.0.1",
         "10.0.0.5:2380 has never started",
     )
@@ -225,31 +221,24 @@ async fn machine_joins_and_leaves(site: &Site) -> Result<()> {
     // After a failure, `add` finds the member that it has added.
     site.run("rm -r catena-cluster/machines/10.0.0.5")?.ok()?;
     site.follow("Adding a machine").await?;
-    site.prints(
+    site.wait_for_text(
         &format!("{CURL} {WITH_TOKEN} https://10.0.0.5:8080/shop"),
         "open",
     )
     .await?;
-    site.prints(
+    site.wait_for_text(
         "ETCDCTL_ENDPOINTS=https://10.0.0.5:2379 catena etcdctl get beside",
         "learner",
     )
     .await?;
-    site.prints("echo $CATENA_ENDPOINTS", "10.0.0.5").await?;
-    site.run("mv catena-cluster/machines/10.0.0.2 away")?.ok()?;
-    site.prints("catena cluster add 10.0.0.2", "is a member already")
+    site.wait_for_text("echo $CATENA_ENDPOINTS", "10.0.0.5")
         .await?;
+    site.run("mv catena-cluster/machines/10.0.0.2 away")?.ok()?;
+    site.prints("catena cluster add 10.0.0.2", "is a member already")?;
     site.run("mv away catena-cluster/machines/10.0.0.2")?.ok()?;
 
-    site.prints("catena cluster remove 10.0.0.3", "has the orders")
-        .await?;
+    site.prints("catena cluster remove 10.0.0.3", "has the orders")?;
     site.follow("Removing a machine").await?;
-    ensure!(
-        site.succeeds("catena etcdctl member list")
-            .await?
-            .lines()
-            .count()
-            == 3
-    );
+    ensure!(site.succeeds("catena etcdctl member list")?.lines().count() == 3);
     site.wait_until_healthy().await
 }

@@ -73,9 +73,10 @@ pub(super) async fn follow(site: &Site) -> Result<()> {
         let curl = format!(
             "curl --cacert root.pem --connect-to ::10.0.0.{machine}: https://api.example.com"
         );
-        site.prints(&format!("{curl}/products"), "coffee").await?;
+        site.wait_for_text(&format!("{curl}/products"), "coffee")
+            .await?;
         let api = site
-            .prints(&format!("{curl}/openapi.json"), "/auth/login")
+            .wait_for_text(&format!("{curl}/openapi.json"), "/auth/login")
             .await?;
         ensure!(!api.contains("/users") && !api.contains("/orders"), "{api}");
     }
@@ -88,7 +89,7 @@ pub(super) async fn follow(site: &Site) -> Result<()> {
     ensure!(output.stdout.contains("script: passed"), "{output:?}");
     ensure!(pebble.orders() == 2, "{}", pebble.process.output());
     let logged = r#""user":"alice","host":"api.example.com","method":"GET","path":"/me""#;
-    site.prints("cat */var/lib/catena-member/access.log", logged)
+    site.wait_for_text("cat */var/lib/catena-member/access.log", logged)
         .await?;
 
     let [single, commands] = blocks("On one machine")?;

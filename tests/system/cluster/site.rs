@@ -21,6 +21,9 @@ const PAGE: &str = include_str!("../../../docs/operations/secure-cluster.md");
 /// The machines of the page that are not 1, 2 and 3, each with its namespace.
 const FURTHER_MACHINES: [(usize, usize); 5] = [(4, 1), (5, 2), (11, 1), (12, 2), (13, 3)];
 
+/// The comment with which the manual marks a command that may fail for a while.
+const WAIT_COMMENT: &str = "# repeat until";
+
 const WEBHOOK_PORT: u16 = 9095;
 
 pub(super) const CURL: &str =
@@ -45,6 +48,11 @@ pub(super) struct Site {
 
 fn with_real_addresses(text: &str) -> String {
     text.replace("10.0.0.", address(0).trim_end_matches('0'))
+}
+
+fn has_text(output: &ToolOutput, text: &str) -> bool {
+    let text = with_real_addresses(text);
+    output.stdout.contains(&text) || output.stderr.contains(&text)
 }
 
 /// The fenced blocks of a section of the page, without their first lines.
@@ -139,26 +147,46 @@ impl Site {
         Ok(output.await.with_context(|| format!("{last:?}"))?.stdout)
     }
 
-    /// An attempt that was interrupted by an election may have had its effect.
-    pub(super) async fn succeeds(&self, command: &str) -> Result<String> {
-        let is_done = |out: &ToolOutput| out.code == 0 || out.stderr.contains("already exists");
-        self.repeat(command, is_done).await
+    /// Runs a command once. Returns its standard output.
+    pub(super) fn succeeds(&self, command: &str) -> Result<String> {
+        self.run(command)?
+            .ok()
+            .with_context(|| format!("$ {command}"))
     }
 
-    pub(super) async fn prints(&self, command: &str, text: &str) -> Result<String> {
-        let text = with_real_addresses(text);
-        let has_text = |out: &ToolOutput| out.stdout.contains(&text) || out.stderr.contains(&text);
-        self.repeat(command, has_text).await
+    /// Runs a command once, and expects a text in its output or in its error.
+    pub(super) fn prints(&self, command: &str, text: &str) -> Result<String> {
+        let output = self.run(command)?;
+        ensure!(
+            has_text(&output, text),
+            "$ {command}\nlacks {text:?}: {output:?}"
+        );
+        Ok(output.stdout)
     }
 
-    /// Runs the commands of a block. A loop is one command.
+    pub(super) async fn wait_for_success(&self, command: &str) -> Result<String> {
+        self.repeat(command, |output| output.code == 0).await
+    }
+
+    pub(super) async fn wait_for_text(&self, command: &str, text: &str) -> Result<String> {
+        self.repeat(command, |output| has_text(output, text)).await
+    }
+
+    /// Runs the commands of a block, each once unless it has [`WAIT_COMMENT`]. A loop is one command.
     pub(super) async fn run_block(&self, block: &str) -> Result<()> {
         let mut command = String::new();
         for line in block.lines() {
             command = command + line + "\n";
-            if !command.starts_with("for ") || line == "done" {
-                self.succeeds(&std::mem::take(&mut command)).await?;
+            if command.starts_with("for ") && line != "done" {
+                continue;
             }
+
+            if line.contains(WAIT_COMMENT) {
+                self.wait_for_success(&command).await?;
+            } else {
+                self.succeeds(&command)?;
+            }
+            command.clear();
         }
         ensure!(command.is_empty(), "a loop has no end: {command}");
         Ok(())

@@ -8,7 +8,7 @@ use super::{
     client::{Console, between, with_fields},
     start_alone,
 };
-use crate::{Case, fixture::Chain, poll};
+use crate::{Case, fixture::Chain};
 
 pub(super) const CASES: &[Case] = &[
     case!(a_key_is_edited_and_keeps_its_lease_and_secrets),
@@ -211,26 +211,21 @@ async fn changes_work_with_the_rights_of_grant_on_etcd(_: &mut Chain) -> Result<
 
 async fn change_with_limited_rights(store: &Cluster) -> Result<()> {
     let (endpoint, catena) = (store.endpoints(), || Tool::new(framework::catena_binary()));
-    let etcdctl = async |user: &str, command: &str| {
+    let etcdctl = |user: &str, command: &str| {
         let line = format!("etcdctl --endpoints {endpoint} {user} {command}");
         let args = Vec::from_iter(line.split_whitespace());
-        poll(command, async || catena().run(&args).ok()?.ok().ok()).await
+        catena().run(&args)?.ok()
     };
-    let grant = catena().env("CATENA_ENDPOINTS", &endpoint);
-    let grant = async || {
-        grant
-            .run_with_input(&["ctl", "grant", "catena-console"], "secret\n")
-            .ok()?
-            .ok()
-            .ok()
-    };
-    poll("the console has a user", grant).await?;
+    catena()
+        .env("CATENA_ENDPOINTS", &endpoint)
+        .run_with_input(&["ctl", "grant", "catena-console"], "secret\n")?
+        .ok()?;
     for command in [
         "user add root:secret",
         "user grant-role root root",
         "auth enable",
     ] {
-        etcdctl("", command).await?;
+        etcdctl("", command)?;
     }
     let (user, address) = (
         "catena-console~default",
@@ -265,7 +260,7 @@ async fn change_with_limited_rights(store: &Cluster) -> Result<()> {
         "role grant-permission console-keys readwrite /shop/ --prefix",
         &format!("user grant-role {user} console-keys"),
     ] {
-        etcdctl("--user root:secret", command).await?;
+        etcdctl("--user root:secret", command)?;
     }
     console.change(put).await?;
     assert_eq!(edit(&console, "/shop/motd", "").await?.1, "hello");

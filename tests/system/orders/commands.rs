@@ -69,7 +69,7 @@ async fn an_instance_that_lacks_a_shard_is_not_ready(chain: &mut Chain) -> Resul
     chain.set("order-shards", &chain.sqlite("shard2"));
     chain.add("order2", &["order"])?;
     // Only the new instance accepts the command.
-    chain.ctl("order move 5 --to 2").await?;
+    chain.ctl_until("order move 5 --to 2", |_| true).await?;
     poll("the old instance is not ready", async || {
         let ready = http_get(chain.address("all", "order"), "/readyz")
             .await
