@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use catena_api::errors;
 use catena_app::{
     App, Settings,
-    module::{config_center, global_store::why_read_only, parse},
+    module::{command_author, config_center, global_store::why_read_only, parse},
 };
 use catena_client::{Kv, Remote, request};
 use catena_member_cli::remote_store::{PERMISSION_DENIED, RemoteStore, TlsFiles};
@@ -132,7 +132,7 @@ pub async fn run(mut options: CtlOptions) -> Result<ExitCode> {
             registry.close().await;
         }
         Resource::Config(command) => {
-            let author = config::verified_author(&store, &options.tls).await?;
+            let author = command_author(&store, options.tls.cert.as_ref()).await?;
             // A namespace of Nacos can have a name that services cannot use.
             let app =
                 App::with_store(kv.clone(), Settings::new("catena").namespace(&namespace)).ok();

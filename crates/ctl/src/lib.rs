@@ -19,5 +19,4 @@ mod svc;
 pub use auth::AUTH_VARIABLE;
 use catena_terminal::{print, print_to_reader, print_to_stderr};
 pub use command::{CtlOptions, run};
-pub use config::{print_content, verified_author};
 pub use grant::grant_to_certificate;

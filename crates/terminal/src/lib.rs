@@ -7,6 +7,6 @@ mod program;
 mod table;
 
 pub use hidden_input::HiddenInput;
-pub use output::{lost_output, print, print_to_reader, print_to_stderr};
+pub use output::{lost_output, print, print_content, print_to_reader, print_to_stderr};
 pub use program::{PROGRAM, ProgramName};
 pub use table::{Table, humanized};

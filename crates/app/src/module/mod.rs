@@ -17,6 +17,7 @@
 //!
 //! `tests/module/notes` is a small example.
 
+mod author;
 pub mod built_in;
 mod documents;
 pub mod election;
@@ -34,6 +35,7 @@ mod shared_key;
 mod table;
 mod visitors;
 
+pub use author::{AuthStatusError, command_author};
 pub use catena_config::{Reader, Result as DocumentResult};
 pub use clap;
 pub use documents::{Documents, config_center, verified_author};

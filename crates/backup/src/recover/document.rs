@@ -4,11 +4,11 @@
 use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, Result};
-use catena_app::module::{Module, config_center, main_name};
+use catena_app::module::{Module, command_author, config_center, main_name};
 use catena_client::{Kv, request};
 use catena_member_cli::snapshot;
 use catena_registry::config::{Change, DocumentName, ExpectedVersion, Meta};
-use catena_terminal::print;
+use catena_terminal::{print, print_content};
 use similar::TextDiff;
 
 use super::{RecoverOptions, command::NOT_APPLIED};
@@ -39,7 +39,7 @@ pub(super) async fn recover(
     let content =
         saved(&content_key)?.with_context(|| format!("the backup has no document {name}"))?;
     if options.show {
-        return catena_ctl::print_content(&content);
+        return Ok(print_content(&content)?);
     }
     let address = options.connection.store()?;
     let store = address.connect()?;
@@ -58,7 +58,7 @@ pub(super) async fn recover(
         .unified_diff()
         .header("the store", origin)
         .to_string();
-    catena_ctl::print_content(difference.as_bytes())?;
+    print_content(difference.as_bytes())?;
     if !options.apply {
         print(NOT_APPLIED);
         return Ok(());
@@ -70,7 +70,7 @@ pub(super) async fn recover(
         author: std::env::var("USER").unwrap_or_default(),
         comment: format!("from {origin}"),
     };
-    let author = catena_ctl::verified_author(&store, &address.tls).await?;
+    let author = command_author(&store, address.tls.cert.as_ref()).await?;
     let center = config_center(Arc::new(store), modules, None).acting_as(author);
     let published = center.publish(&name, change, ExpectedVersion::Any).await?;
     print(&format!("{name}: version {}", published.version));

@@ -1,7 +1,7 @@
 //! Subcommands for documents and their versions.
 
 use std::{
-    io::{self, IsTerminal, Read, Write},
+    io::{self, Read},
     path::{Path, PathBuf},
     pin::pin,
     time::Duration,
@@ -14,6 +14,7 @@ use catena_registry::config::{
     center::{FOREIGN_BYTES_MAX, HistoryEntry},
 };
 use catena_telemetry::log::timestamp;
+use catena_terminal::print_content;
 use catena_text::printable;
 
 use super::{archive, gray, schema, seal, verdict};
@@ -315,32 +316,7 @@ async fn get(center: &ConfigCenter, name: &DocumentName, version: Option<u64>) -
         Some(version) => center.version(name, version).await?,
         None => center.get(name).await?.revision,
     };
-    print_content(&document.content)
-}
-
-/// Writes stored content to standard output. A file or a pipe gets it byte for byte, and a terminal
-/// gets it with control characters escaped.
-pub fn print_content(content: &[u8]) -> Result<()> {
-    let mut out = io::stdout();
-    let written = match out.is_terminal() {
-        true => out.write_all(printable_lines(content).as_bytes()),
-        false => out.write_all(content),
-    };
-    written
-        .and_then(|()| out.flush())
-        .context("cannot write to standard output")
-}
-
-/// Escapes control characters other than tabs and line ends.
-fn printable_lines(content: &[u8]) -> String {
-    let text = String::from_utf8_lossy(content).replace("\r\n", "\n");
-    let mut shown = String::new();
-    for part in text.split_inclusive(['\n', '\t']) {
-        let words = part.trim_end_matches(['\n', '\t']);
-        shown.push_str(&printable(words));
-        shown.push_str(&part[words.len()..]);
-    }
-    shown
+    Ok(print_content(&document.content)?)
 }
 
 /// Prints one line for each instance and document.
@@ -498,12 +474,6 @@ fn row(cells: [&str; 5]) -> [String; 5] {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_terminal_gets_tabs_and_line_ends_but_no_other_control_characters() {
-        let shown = printable_lines(b"a:\t1\r\n\n\x1b[2Jb\rc\x9b");
-        assert_eq!(shown, "a:\t1\n\n\\u{1b}[2Jb\\rc\u{fffd}");
-    }
 
     #[test]
     fn documents_are_read_as_utf_8() {

@@ -2,14 +2,11 @@
 //! them.
 
 mod archive;
-mod author;
 mod document;
 mod gray;
 mod schema;
 mod seal;
 mod verdict;
 
-pub use author::verified_author;
-pub use document::print_content;
 pub(crate) use document::{Command, run};
 pub(crate) use seal::run as run_without_store;

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use catena_registry::config::{ConfigCenter, DocumentName, center::schema::SCHEMA_BYTES_MAX};
+use catena_terminal::print_content;
 
-use super::document::{DocumentArgs, print_content, read_input};
+use super::document::{DocumentArgs, read_input};
 
 /// Subcommands of `catena ctl config schema`.
 #[derive(clap::Subcommand, Clone, Debug)]

@@ -1,20 +1,29 @@
-//! The identity with which the command changes documents.
+//! The identity with which a command changes documents.
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
-use catena_api::etcd::etcdserverpb::{AuthStatusRequest, auth_client::AuthClient};
+use catena_api::{
+    errors::PERMISSION_DENIED,
+    etcd::etcdserverpb::{AuthStatusRequest, auth_client::AuthClient},
+};
 use catena_client::{Remote, Retry};
-use catena_member_cli::remote_store::{PERMISSION_DENIED, TlsFiles};
-use catena_registry::config::center::VerifiedAuthor;
+use catena_config::center::VerifiedAuthor;
+
+/// The store has not answered.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot ask the store whether it has authentication")]
+pub struct AuthStatusError(#[source] catena_client::Error);
 
 /// The user or the certificate that the store has accepted. A store without authentication accepts
 /// any password, so nobody is verified there.
-pub async fn verified_author(store: &Remote, tls: &TlsFiles) -> Result<Option<VerifiedAuthor>> {
+pub async fn command_author(
+    store: &Remote,
+    certificate: &Path,
+) -> Result<Option<VerifiedAuthor>, AuthStatusError> {
     // As in the store, a password takes precedence over a certificate.
     let author = match store.user_name() {
         Some(name) => Some(VerifiedAuthor::StoreUser(name.to_owned())),
-        None => common_name(Path::new(&tls.cert)).map(VerifiedAuthor::Certificate),
+        None => common_name(certificate).map(VerifiedAuthor::Certificate),
     };
     if author.is_none() {
         return Ok(None);
@@ -27,10 +36,10 @@ pub async fn verified_author(store: &Remote, tls: &TlsFiles) -> Result<Option<Ve
     let has_authentication = match status.await {
         Ok(status) => status.enabled,
         Err(error) if error.is_transient() => {
-            return Err(error).context("cannot ask the store whether it has authentication");
+            return Err(AuthStatusError(error));
         }
         // Some versions of etcd answer only `root`, and 3.4 lacks the method.
-        Err(error) => error.to_string() == PERMISSION_DENIED,
+        Err(error) => error.is(PERMISSION_DENIED),
     };
     Ok(author.filter(|_| has_authentication))
 }
