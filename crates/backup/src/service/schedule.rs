@@ -15,15 +15,8 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use catena_api::errors::NO_SPACE;
-use catena_app::{Discovery, ServiceName};
-use catena_client::{
-    Error, Session, SessionOptions, cadence,
-    pb::{
-        Compare, PutRequest, TxnRequest,
-        compare::{CompareResult, CompareTarget, TargetUnion},
-    },
-    request::{self, Operation},
-};
+use catena_app::{Discovery, ServiceName, module::election::LeaderLock};
+use catena_client::{Error, Session, SessionOptions, cadence, pb::PutRequest, request};
 use catena_collector::health::backups::{
     Backups, INSTANCES, Instance, PROBLEMS, Problem, Reports, SCHEDULE, SERVICE, Schedule,
 };
@@ -212,7 +205,9 @@ impl Scheduler {
             }
             let saved = async {
                 // Another instance may have saved one before this one got the lock.
-                if self.lock(lease).await? && self.keys.read().await?.schedule == reports.schedule {
+                if self.lock().try_acquire(lease, &self.id()).await?
+                    && self.keys.read().await?.schedule == reports.schedule
+                {
                     let schedule = self
                         .save(reports.schedule.clone(), &databases, interval_ms)
                         .await?;
@@ -222,7 +217,8 @@ impl Scheduler {
                 anyhow::Ok(())
             };
             let saved = saved.await;
-            self.unlock(lease).await.and(saved)
+            self.lock().release(lease).await?;
+            saved
         };
         let saved = saved.await;
         let maintained = self.maintain(&reports).await;
@@ -286,38 +282,8 @@ impl Scheduler {
             && file_name(now, true) != schedule.file
     }
 
-    async fn lock(&self, lease: i64) -> Result<bool> {
-        let key = self.keys.key(LOCK);
-        let put = PutRequest {
-            lease,
-            ..request::put(key.clone(), self.id())
-        };
-        let txn = TxnRequest {
-            compare: vec![request::absent(key)],
-            success: vec![put.op()],
-            failure: Vec::new(),
-        };
-        Ok(self.saver.app.kv().txn(txn).await?.succeeded)
-    }
-
-    /// Releases the lock if `lease` holds it. That is possible after an error of [`Self::lock`]: the write
-    /// that fills a store gets NOSPACE, but takes effect.
-    async fn unlock(&self, lease: i64) -> Result<()> {
-        let key = self.keys.key(LOCK);
-        let is_own = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Lease.into(),
-            key: key.clone().into(),
-            target_union: Some(TargetUnion::Lease(lease)),
-            ..Compare::default()
-        };
-        let txn = TxnRequest {
-            compare: vec![is_own],
-            success: vec![request::delete(key).op()],
-            failure: Vec::new(),
-        };
-        self.saver.app.kv().txn(txn).await?;
-        Ok(())
+    fn lock(&self) -> LeaderLock {
+        LeaderLock::new(self.saver.app.kv(), self.keys.key(LOCK))
     }
 
     /// Saves a backup, and returns the new schedule.

@@ -4,9 +4,12 @@
 //!
 //! | the collector | keeps incidents and notifies |
 //! |---|---|
-//! | holds the [`Lease`] | yes |
+//! | holds the [`LeaderLock`] | yes |
 //! | sees another holder | no |
 //! | cannot use the store | yes, because it may be the last one alive |
+//!
+//! Any collector takes a free lock, so health checks alert even if no report arrives. The collector
+//! that gets the reports takes the lock from a holder that gets none.
 
 use std::{
     sync::{
@@ -16,7 +19,10 @@ use std::{
     time::Duration,
 };
 
-use catena_app::App;
+use catena_app::{
+    App,
+    module::election::{Bid, LeaderLock, Lease},
+};
 use catena_client::cadence;
 use catena_config::{AppName, ConfigCenter, SHARED};
 use catena_data::{Database, now_ms};
@@ -30,7 +36,6 @@ use super::{
     detect::detector::Detector,
     diagnose::causes::Publication,
     file::File,
-    lease::Lease,
     record::Record,
     replica::{Replica, STORE_TIMEOUT},
     silences::Silences,
@@ -44,6 +49,19 @@ use crate::{
 /// The shortest and the longest pause between two evaluations.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// The time after which another collector replaces one that has died or hangs. It is longer than an
+/// evaluation in which the store does not answer.
+const LEASE_TTL_SECS: i64 = 10;
+
+const WITH_REPORTS: Bid = Bid {
+    value: "with reports",
+    preempts: true,
+};
+const WITHOUT_REPORTS: Bid = Bid {
+    value: "without reports",
+    preempts: false,
+};
 
 /// A collector acts alone after it has not been able to use the store for longer than an election takes.
 const ALONE_AFTER: Duration = Duration::from_secs(5);
@@ -60,6 +78,7 @@ pub(crate) struct Alerts {
     pub(super) record: Replica<Record>,
     pub(super) receivers: Vec<Receiver>,
     silences: Replica<Silences>,
+    lock: LeaderLock,
     lease: Lease,
     roster: Roster,
     backups: Backups,
@@ -115,7 +134,8 @@ impl Alerts {
         Self {
             record: Replica::open(app.kv(), key("incidents"), file.clone(), record).await,
             silences: Replica::open(app.kv(), key("silences"), file, silences).await,
-            lease: Lease::new(app.kv(), key("lease")),
+            lock: LeaderLock::new(app.kv(), key("lease")),
+            lease: Lease::new(app.kv(), LEASE_TTL_SECS),
             roster: Roster::new(app),
             backups: Backups::new(app),
             history,
@@ -201,7 +221,7 @@ impl Alerts {
     pub(crate) async fn stop(&self) {
         let stop = async {
             let _lost_otherwise = self.record.sync().await;
-            self.lease.release().await;
+            self.lease.revoke().await;
         };
         let _expires_otherwise = timeout(SHORT_TIMEOUT, stop).await;
     }
@@ -246,8 +266,13 @@ impl Alerts {
     /// Exchanges incidents and silences with the store, and decides the role of this collector.
     async fn coordinate(&self, conditions: &mut Conditions) {
         let has_reports = !self.history.processes(now_ms()).is_empty();
+        let bid = if has_reports {
+            WITH_REPORTS
+        } else {
+            WITHOUT_REPORTS
+        };
         let (claim, record, silences) = tokio::join!(
-            timeout(STORE_TIMEOUT, self.lease.claim(has_reports)),
+            timeout(STORE_TIMEOUT, self.lock.campaign(&self.lease, bid)),
             self.record.sync(),
             self.silences.sync(),
         );

@@ -17,7 +17,6 @@ mod diagnose;
 mod evaluator;
 mod file;
 mod kind;
-mod lease;
 mod model;
 mod record;
 mod replica;

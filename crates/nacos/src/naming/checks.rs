@@ -9,9 +9,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use catena_app::module::election::{Bid, LeaderLock, Lease};
 use catena_client::{
     cadence,
-    pb::{PutRequest, RangeRequest, RequestOp},
+    pb::{RangeRequest, RequestOp},
     request::{self, Operation},
 };
 use catena_middleware::{error::Error, web_client::WebClient};
@@ -149,11 +150,12 @@ type Missing = HashMap<i64, Instant>;
 impl Naming {
     /// Never completes.
     pub(crate) async fn run_checks(self) {
-        let (mut lease, mut missing) = (0, Missing::new());
+        let lease = Lease::new(self.app.kv(), LEASE_TTL_SECS);
+        let mut missing = Missing::new();
         loop {
             cadence::pause(ROUND_PAUSE).await;
             let mut still_missing = Missing::new();
-            let services = log_failure(self.own_services(&mut lease).await);
+            let services = log_failure(self.own_services(&lease).await);
             for result in join_all(Vec::from_iter(
                 services.iter().map(|it| self.visit(&it.0, it.1, &missing)),
             ))
@@ -166,45 +168,27 @@ impl Naming {
     }
 
     /// The marked services that this gateway checks, with the revisions of their marks.
-    async fn own_services(&self, lease: &mut i64) -> Result<Vec<(Service, i64)>> {
-        let (kv, mut marked) = (self.app.kv(), BTreeMap::<String, Vec<_>>::new());
-        for pair in records::read(
-            &*kv,
-            RangeRequest {
-                serializable: true,
-                ..request::get_prefix(CHECKED)
-            },
-        )
-        .await?
-        {
+    async fn own_services(&self, lease: &Lease) -> Result<Vec<(Service, i64)>> {
+        let marks = RangeRequest {
+            serializable: true,
+            ..request::get_prefix(CHECKED)
+        };
+        let mut marked = BTreeMap::<String, Vec<_>>::new();
+        for pair in records::read(&*self.app.kv(), marks).await? {
             if let Some((namespace, name)) = records::name(&pair, CHECKED).split_once('/')
                 && let Ok(service) = Service::parse(namespace.to_owned(), "", name, Api::Http)
             {
-                marked
-                    .entry(namespace.to_owned())
-                    .or_default()
-                    .push((service, pair.mod_revision));
+                let services = marked.entry(namespace.to_owned()).or_default();
+                services.push((service, pair.mod_revision));
             }
         }
-        if !marked.is_empty() && (*lease == 0 || kv.lease_renew(*lease).await?.ttl <= 0) {
-            *lease = kv.lease_grant(request::grant(LEASE_TTL_SECS)).await?.id;
-        }
+
+        // The gateway may have no rights in one namespace, which must not stop the others.
         let mut own = Vec::new();
         for (namespace, services) in marked {
-            let key = service_key(&namespace, ".checker");
-            let claim = PutRequest {
-                lease: *lease,
-                ..request::put(key.clone(), "")
-            };
-            let is_own = match records::read(&*kv, request::get(key.clone()))
-                .await?
-                .first()
-            {
-                Some(holder) => holder.lease == *lease,
-                // The gateway may have no rights in this namespace.
-                None => log_failure(records::write_if(&*kv, &key, 0, vec![claim.op()]).await),
-            };
-            if is_own {
+            let lock = LeaderLock::new(self.app.kv(), service_key(&namespace, ".checker"));
+            let leads = lock.campaign(lease, Bid::default()).await;
+            if log_failure(leads.map_err(Into::into)) {
                 own.extend(services);
             }
         }
