@@ -15,7 +15,6 @@ use catena_app::{
     module::{Module, parse, table},
 };
 use catena_client::Remote;
-use catena_collector::health::backups::{Backups, Instance};
 use catena_member_cli::remote_store::{RemoteStore, TlsFiles};
 use catena_terminal::{humanized, print, print_to_stderr};
 use catena_text::{printable, trim};
@@ -31,6 +30,7 @@ use crate::{
     contents,
     databases::Databases,
     directory::{self, file_name, work_folder},
+    records::{Instance, Records},
     save::{Snapshots, Sources},
     service::{Client, EXPORTS, full_store},
     source::{BucketOption, IN_BUCKET, Source},
@@ -439,7 +439,7 @@ async fn list_bucket(bucket: &Bucket) -> Result<ExitCode> {
 
 async fn list_machines(connection: &Connection) -> Result<ExitCode> {
     let (app, _) = connection.open()?;
-    let reports = Backups::new(&app).read().await.context(NO_STORE)?;
+    let reports = Records::new(&app).read().await.context(NO_STORE)?;
     let files = BTreeMap::from_iter(reports.instances.values().flat_map(|it| &it.files));
     let mut rows = vec![["FILE", "SIZE", "MACHINES"].map(str::to_owned)];
     rows.extend(files.into_iter().map(|(name, bytes)| {

@@ -10,11 +10,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use catena_collector::alerts::time;
 use catena_terminal::humanized;
 use catena_util::{now_ms, private};
 use tempfile::TempDir;
-
-use crate::archive::time;
 
 const START: &str = "catena-";
 const END: &str = ".tar.gz";

@@ -12,6 +12,7 @@
 //! | `save` | creates a backup |
 //! | `directory` | the backups of a machine, their retention, and the free space |
 //! | `service` | the built-in service: its schedule, its routes and their client |
+//! | `records`, `health` | the keys of the service in the store, and the checks that follow from them |
 //! | `bucket` | encrypted copies in a bucket with the API of S3 |
 //! | `source` | reads a backup from a file or from the bucket |
 //! | `command`, `restore`, `recover` | `catena backup` |
@@ -22,6 +23,8 @@ mod command;
 mod contents;
 mod databases;
 mod directory;
+mod health;
+mod records;
 mod recover;
 mod restore;
 mod save;
@@ -32,6 +35,7 @@ mod sqlite;
 use catena_util::task::spawn_blocking;
 
 pub use command::{Connection, UploadOptions, fetch, list, save_to, upload, verify};
+pub use records::Records;
 pub use recover::{RecoverOptions, recover};
 pub use restore::{Machine, RestoreOptions, restore, restore_pod};
 pub use save::Snapshots;

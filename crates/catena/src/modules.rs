@@ -1,8 +1,12 @@
 //! The list of built-in services. The commands know nothing else about them.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use catena_app::module::{Module, Offer, Values};
+use catena_app::{
+    App,
+    module::{Module, Offer, Values},
+};
+use catena_collector::health::DeclaredChecks;
 use catena_ctl::modules::install;
 pub(crate) use catena_ctl::modules::names;
 
@@ -47,4 +51,9 @@ pub(crate) fn started(values: &Values) -> Vec<&'static dyn Module> {
 pub(crate) fn local() -> &'static [&'static dyn Module] {
     static LOCAL: OnceLock<Vec<&'static dyn Module>> = OnceLock::new();
     LOCAL.get_or_init(|| all().iter().copied().filter(|it| it.is_local()).collect())
+}
+
+/// The health checks that built-in services declare.
+pub(crate) fn declared_checks(app: &App) -> DeclaredChecks {
+    DeclaredChecks(vec![Arc::new(catena_backup::Records::new(app))])
 }

@@ -252,7 +252,9 @@ async fn start_alerts(
     database: Option<Database>,
 ) -> Result<Arc<Alerts>, StartError> {
     let (app, settings) = (context.app(), &context.settings);
-    let alerts = Arc::new(Alerts::open(app, history.clone(), database, receivers(settings)?).await);
+    let receivers = receivers(settings)?;
+    let declared = context.argument()?;
+    let alerts = Arc::new(Alerts::open(app, history.clone(), database, receivers, declared).await);
     let stopped = alerts.clone();
     context.after_shutdown(async move { stopped.stop().await });
     context.spawn(alerts.clone().evaluate(app.clone(), context.argument()?));

@@ -3,7 +3,7 @@
 use std::{fmt::Display, sync::Arc, time::Duration};
 
 use catena_app::{App, StartError, module::Context};
-use catena_collector::Client;
+use catena_collector::{Client, health::DeclaredChecks};
 use catena_middleware::{Error, Result};
 use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
@@ -24,6 +24,7 @@ pub(crate) struct Console {
     pub(crate) app: App,
     pub(crate) store: Store,
     pub(crate) collector: Client,
+    pub(crate) declared_checks: DeclaredChecks,
     pub(crate) chain: Chain,
     pub(crate) gateway: Gateway,
     pub(crate) renewals: Renewals,
@@ -42,6 +43,7 @@ impl Console {
                 context.argument()?,
             ),
             collector: Client::new(app),
+            declared_checks: context.argument()?,
             chain: Chain::new(app),
             gateway: Gateway::new(&context.settings).map_err(StartError::Setting)?,
             renewals: Renewals::default(),

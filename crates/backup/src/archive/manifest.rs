@@ -1,8 +1,8 @@
 //! [`Manifest`]: the description of a backup.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{collections::BTreeMap, fmt};
 
-use catena_telemetry::log::timestamp;
+use catena_collector::alerts::time;
 use catena_terminal::humanized;
 use catena_text::printable;
 use serde::{Deserialize, Serialize};
@@ -57,12 +57,6 @@ impl Manifest {
         (!services.is_empty())
             .then(|| format!("the backup lacks the SQLite databases of {services}"))
     }
-}
-
-/// A time in RFC 3339, with whole seconds.
-pub(crate) fn time(time_ms: i64) -> String {
-    let exact = timestamp(Duration::from_millis(time_ms.max(0).cast_unsigned()));
-    format!("{}Z", exact.split('.').next().unwrap_or_default())
 }
 
 impl fmt::Display for Manifest {

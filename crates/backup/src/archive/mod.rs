@@ -13,4 +13,4 @@ mod tar;
 mod tests;
 
 pub(crate) use file::{check_contents, describe, pack, unpack};
-pub(crate) use manifest::{Entry, FORMAT, Manifest, STORE_FILE, time};
+pub(crate) use manifest::{Entry, FORMAT, Manifest, STORE_FILE};

@@ -4,11 +4,12 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
 use catena_app::module::Module;
+use catena_collector::alerts::time;
 use catena_terminal::print_to_stderr;
 
 use super::{document, keys};
 use crate::{
-    archive::{STORE_FILE, time},
+    archive::STORE_FILE,
     command::{Connection, until_interrupted},
     directory::work_folder,
     source::Source,

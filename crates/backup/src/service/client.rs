@@ -5,7 +5,6 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use catena_app::{App, Discovery, ServiceName};
-use catena_collector::health::backups::SERVICE;
 use catena_middleware::web_client::{WebClient, WebOptions};
 use catena_registry::{Endpoint, channel::Roots};
 use catena_tls::{Trust, read_identity};
@@ -20,6 +19,7 @@ use super::{
     module::{KEY_HEADER, key},
     routes::{Outcome, PART_BYTES},
 };
+use crate::records::SERVICE;
 
 /// The time limit of all calls but an export.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,9 +10,9 @@ use catena_client::{
     pb::TxnRequest,
     request::{self, Operation},
 };
-use catena_collector::health::backups::{Backups, Instance};
 
 use super::module::KEY_ROOT;
+use crate::records::{Instance, Records};
 
 fn prefix(app: &App) -> String {
     format!("/{KEY_ROOT}/v1/{}/addresses/", app.namespace())
@@ -59,7 +59,7 @@ pub(super) async fn remembered(app: &App) -> Result<Vec<Instance>> {
 
 /// The instances that run, and then those that may run.
 pub(crate) async fn instances(app: &App) -> Result<Vec<Instance>> {
-    let running = Vec::from_iter(Backups::new(app).read().await?.instances.into_values());
+    let running = Vec::from_iter(Records::new(app).read().await?.instances.into_values());
     let mut others = remembered(app).await.unwrap_or_default();
     others.retain(|other| running.iter().all(|known| known.url != other.url));
     Ok([running, others].concat())

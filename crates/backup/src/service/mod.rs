@@ -1,5 +1,5 @@
 //! The built-in service `backup`. Its instances coordinate through the keys of
-//! [`catena_collector::health::backups`], and fetch files from each other over HTTP.
+//! [`crate::records`], and fetch files from each other over HTTP.
 
 mod client;
 mod failures;

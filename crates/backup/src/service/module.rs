@@ -10,7 +10,6 @@ use catena_app::{
     Access, App, RunningService, Service, StartError,
     module::{Context, Key, KeyPrefix, Module, ModuleSettings, SharedKey, TypedKey, parse},
 };
-use catena_collector::health::backups::SERVICE;
 use tempfile::TempDir;
 
 use super::{peers, routes, schedule::Scheduler, uploads::Uploads};
@@ -19,6 +18,7 @@ use crate::{
     bucket::{self, Address, Bucket, Destination},
     databases::{self, Configured, Databases},
     directory::Directory,
+    records::SERVICE,
     save::{Snapshots, Sources},
 };
 

@@ -3,13 +3,13 @@
 use std::{fs, path::Path};
 
 use anyhow::{Result, anyhow};
-use catena_collector::health::backups::Instance;
 
 use super::{Client, full_store, module::Saver, routes::OWN_EXPORTS};
 use crate::{
     archive::{self, Manifest},
     databases::Databases,
     directory::work_folder,
+    records::Instance,
 };
 
 /// Creates the copies in `work`, and returns their names. A failure only leaves the backup incomplete.

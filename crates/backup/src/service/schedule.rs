@@ -17,9 +17,6 @@ use anyhow::{Context, Result, anyhow};
 use catena_api::errors::NO_SPACE;
 use catena_app::{Discovery, ServiceName, module::election::LeaderLock};
 use catena_client::{Error, Session, SessionOptions, cadence, pb::PutRequest, request};
-use catena_collector::health::backups::{
-    Backups, INSTANCES, Instance, PROBLEMS, Problem, Reports, SCHEDULE, SERVICE, Schedule,
-};
 use catena_util::{millis, now_ms};
 use serde::Serialize;
 use tokio::time::sleep;
@@ -36,6 +33,9 @@ use crate::{
     archive,
     databases::Databases,
     directory::{self, file_name, is_backup, is_complete, retained},
+    records::{
+        INSTANCES, Instance, PROBLEMS, Problem, Records, Reports, SCHEDULE, SERVICE, Schedule,
+    },
 };
 
 /// The key of the instance that saves a backup at the moment.
@@ -56,7 +56,7 @@ const COPY_ATTEMPTS: u32 = 3;
 
 pub(super) struct Scheduler {
     saver: Arc<Saver>,
-    keys: Backups,
+    keys: Records,
     keep: usize,
     /// What this instance says about itself.
     own: Instance,
@@ -84,7 +84,7 @@ impl Scheduler {
         uploads: Uploads,
     ) -> Self {
         Self {
-            keys: Backups::new(&saver.app),
+            keys: Records::new(&saver.app),
             own: Instance {
                 dir: saver.directory.path.display().to_string(),
                 interval_ms: interval.map(millis),

@@ -107,7 +107,8 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
         checks
     };
     let left = deadline.saturating_duration_since(Instant::now());
-    Ok(health::list(&app, &Client::new(&app), of_store, left).await)
+    let declared = crate::modules::declared_checks(&app);
+    Ok(health::list(&app, &Client::new(&app), &declared, of_store, left).await)
 }
 
 /// The client of the member that first serves a linearizable read. A client of all endpoints could

@@ -42,7 +42,7 @@ use super::{
 };
 use crate::{
     KEY_ROOT,
-    health::{Check, StoreHealth, backups::Backups, roster::Roster},
+    health::{Check, DeclaredChecks, StoreHealth, roster::Roster},
     history::{History, Source},
 };
 
@@ -81,7 +81,7 @@ pub(crate) struct Alerts {
     lock: LeaderLock,
     lease: Lease,
     roster: Roster,
-    backups: Backups,
+    declared: DeclaredChecks,
     history: History,
     is_active: AtomicBool,
     objectives: Mutex<Arc<Objectives>>,
@@ -122,6 +122,7 @@ impl Alerts {
         history: History,
         database: Option<Database>,
         receivers: Vec<Receiver>,
+        declared: DeclaredChecks,
     ) -> Self {
         let key = |name: &str| format!("/{KEY_ROOT}/v1/{}/alerts/{name}", app.namespace());
         let file = File(database);
@@ -137,7 +138,7 @@ impl Alerts {
             lock: LeaderLock::new(app.kv(), key("lease")),
             lease: Lease::new(app.kv(), LEASE_TTL_SECS),
             roster: Roster::new(app),
-            backups: Backups::new(app),
+            declared,
             history,
             receivers,
             is_active: AtomicBool::new(false),
@@ -195,8 +196,7 @@ impl Alerts {
                 AlertKind::Service if alert.route.is_empty() => {
                     self.roster.forget(&alert.service).await.map(drop)
                 }
-                AlertKind::Backup => self.backups.forget(&alert.route).await,
-                _ => Ok(()),
+                kind => self.declared.forget(kind, &alert.route).await,
             };
             forgotten.map_err(|error| Error::of(&reasons::UNAVAILABLE).with_source(error))?;
         }
@@ -242,16 +242,16 @@ impl Alerts {
         loop {
             // Read before the checks, so that they are not older than the closing of an incident.
             let incidents = self.record.get().incidents;
-            let (mut checks, backups, ()) = tokio::join!(
+            let (mut checks, declared, ()) = tokio::join!(
                 self.roster
                     .check_and_record(&self.history.directory, STORE_TIMEOUT),
-                self.backups.checks(STORE_TIMEOUT),
+                self.declared.checks(STORE_TIMEOUT),
                 self.coordinate(&mut conditions)
             );
             let registered = self.history.directory.running();
             self.history
                 .add_versions(&registered, Source::Registry, now_ms());
-            checks.extend(backups);
+            checks.extend(declared);
             checks.extend(store.borrow().checks(now_ms()));
             let new = || Box::new(Detector::new(self.history.clone(), now_ms()));
             let step = self.step(&app, detector.take().unwrap_or_else(new), checks, incidents);

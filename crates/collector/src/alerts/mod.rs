@@ -41,4 +41,4 @@ pub use model::{
 };
 pub(crate) use routes::routes;
 pub use severity::Severity;
-pub(crate) use text::{span, time};
+pub use text::{span, time};

@@ -131,7 +131,8 @@ fn percent(share: f64) -> String {
     format!("{:.1}%", share * 100.0)
 }
 
-pub(crate) fn span(seconds: f64) -> String {
+/// A duration, rounded to a suitable unit.
+pub fn span(seconds: f64) -> String {
     match seconds {
         ..120.0 => format!("{seconds:.0} s"),
         ..7200.0 => format!("{:.0} min", seconds / 60.0),
@@ -146,7 +147,7 @@ pub(super) fn exact_time(time_ms: i64) -> String {
 }
 
 /// A time in RFC 3339, with whole seconds.
-pub(crate) fn time(time_ms: i64) -> String {
+pub fn time(time_ms: i64) -> String {
     let exact = exact_time(time_ms);
     format!("{}Z", exact.split('.').next().unwrap_or_default())
 }

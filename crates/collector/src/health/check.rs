@@ -54,7 +54,7 @@ pub struct Check {
 
 impl Check {
     /// A check that has passed, and that raises no alert.
-    pub(crate) fn new(name: &'static str, subject: &str, detail: impl Into<String>) -> Self {
+    pub fn new(name: &'static str, subject: &str, detail: impl Into<String>) -> Self {
         Self {
             name,
             subject: subject.to_owned(),
@@ -69,7 +69,7 @@ impl Check {
     }
 
     /// A check that has passed, and whose failure raises an alert about a place of a service.
-    pub(crate) fn of_alert(
+    pub fn of_alert(
         kind: AlertKind,
         (service, place): (&str, &str),
         detail: impl Into<String>,
@@ -85,7 +85,7 @@ impl Check {
     }
 
     /// Sets the state. The advice is kept only if there is something to do.
-    pub(crate) fn with(mut self, state: State, advice: impl Into<String>) -> Self {
+    pub fn with(mut self, state: State, advice: impl Into<String>) -> Self {
         if state != State::Ok {
             self.state = state;
             self.advice = advice.into();
@@ -94,7 +94,7 @@ impl Check {
     }
 
     /// Makes the alert of a failure critical.
-    pub(crate) fn critical(mut self) -> Self {
+    pub fn critical(mut self) -> Self {
         self.is_critical = true;
         self
     }

@@ -10,7 +10,7 @@ use tokio::{
     try_join,
 };
 
-use super::{Check, State, backups::Backups, processes, receivers, roster::Roster};
+use super::{Check, DeclaredChecks, State, processes, receivers, roster::Roster};
 use crate::{Client, alerts::Incident, client::cause};
 
 /// The order of the checks. Other checks come before the incidents.
@@ -35,6 +35,7 @@ pub async fn lost_services(app: &App, limit: Duration) -> Vec<String> {
 pub async fn list(
     app: &App,
     collector: &Client,
+    declared: &DeclaredChecks,
     store: impl Future<Output = Vec<Check>>,
     limit: Duration,
 ) -> Vec<Check> {
@@ -57,9 +58,9 @@ pub async fn list(
         }
         checks
     };
-    let backups = Backups::new(app);
-    let (mut checks, others, backups) = tokio::join!(store, others, backups.checks(limit * 2 / 3));
-    checks.extend(others.into_iter().chain(backups));
+    let (mut checks, others, declared) =
+        tokio::join!(store, others, declared.checks(limit * 2 / 3));
+    checks.extend(others.into_iter().chain(declared));
     checks.sort_by_key(|check| {
         let at = ORDER.iter().position(|name| *name == check.name);
         (check.name == INCIDENT, at.unwrap_or(ORDER.len()))

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | `store` | quorum; members with their disks, quota and certificates | any member, and no quorum |
 //! | `services` | the instances of each service | a quorum |
-//! | `backups` | the last scheduled backup, and its copies | a quorum |
+//! | `declared` | the checks that other services declare, such as those of the backups | a quorum |
 //! | `processes` | disks, certificates and queue lag of services | a collector |
 //! | `receivers` | the delivery of alerts | each collector |
 //!
@@ -16,8 +16,8 @@
 //! `alerts/kind.rs`.
 
 mod answer;
-pub mod backups;
 mod check;
+mod declared;
 mod list;
 mod listing;
 mod member;
@@ -33,6 +33,7 @@ mod tests;
 
 pub use answer::Answer;
 pub use check::{Check, State};
+pub use declared::{CheckSource, DeclaredChecks};
 pub use list::{list, lost_services, summary};
 pub use member::{Contact, MemberState};
 pub use progress::Progress;

@@ -165,33 +165,3 @@ fn summary_keeps_all_problems_and_the_fullest_of_the_rest() {
     );
     assert!(shown[2].detail.ends_with("(2 more are ok)"), "{shown:?}");
 }
-
-#[test]
-fn backup_is_good_only_if_it_is_recent_and_on_two_machines() {
-    use super::backups::{Instance, Reports, Schedule};
-    const HOUR_MS: i64 = 3_600_000;
-    let mut reports = Reports {
-        schedule: Some(Schedule {
-            file: "last".to_owned(),
-            machine: "a".to_owned(),
-            interval_ms: HOUR_MS,
-            ..Schedule::default()
-        }),
-        ..Reports::default()
-    };
-    for (machine, state) in [("a", State::Warning), ("b", State::Ok)] {
-        let instance = Instance {
-            machine: machine.to_owned(),
-            files: [("last".to_owned(), 1)].into(),
-            ..Instance::default()
-        };
-        reports.instances.insert(machine.to_owned(), instance);
-        assert_eq!(reports.checks(HOUR_MS)[0].state, state);
-    }
-    reports.instances.clear();
-    let overdue = reports.checks(2 * HOUR_MS).remove(0);
-    assert_eq!(
-        (overdue.state, &*overdue.subject),
-        (State::Failure, "catena-backup a")
-    );
-}

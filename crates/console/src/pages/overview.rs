@@ -36,6 +36,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         Box::pin(health::list(
             &console.app,
             &console.collector,
+            &console.declared_checks,
             store,
             PART_TIMEOUT
         )),

@@ -1,0 +1,186 @@
+//! The health checks of the backups. The last backup is good if it is recent, and on two machines.
+
+use std::time::Duration;
+
+use catena_collector::{
+    alerts::{AlertKind, span, time},
+    health::{Check, CheckSource, State},
+};
+use catena_util::now_ms;
+use tokio::time::timeout;
+
+use crate::records::{Records, Reports, SERVICE, Schedule};
+
+/// A backup that is due may take a quarter of the interval, within these limits.
+const DELAY_MS_MIN: i64 = 30_000;
+const DELAY_MS_MAX: i64 = 900_000;
+
+#[tonic::async_trait]
+impl CheckSource for Records {
+    fn alert_kind(&self) -> AlertKind {
+        AlertKind::Backup
+    }
+
+    async fn checks(&self, limit: Duration) -> Vec<Check> {
+        match timeout(limit, self.read()).await {
+            Ok(Ok(reports)) => checks(&reports, now_ms()),
+            Ok(Err(error)) => vec![unknown(&error.to_string())],
+            Err(_elapsed) => vec![unknown("no answer")],
+        }
+    }
+
+    /// Deletes the problems of a machine, and a schedule that no instance follows.
+    async fn forget(&self, machine: &str) -> catena_client::Result<()> {
+        let reports = self.read().await?;
+        for (id, problem) in &reports.problems {
+            if problem.machine == machine {
+                self.delete_problem(id).await?;
+            }
+        }
+
+        if reports.interval_ms().is_none() {
+            self.delete_schedule().await?;
+        }
+        Ok(())
+    }
+}
+
+fn checks(reports: &Reports, now_ms: i64) -> Vec<Check> {
+    let mut checks = Vec::new();
+    for problem in reports.problems.values() {
+        checks.push(failure(&problem.machine, &problem.text));
+    }
+    checks.push(match &reports.schedule {
+        Some(schedule) => check_last(reports, schedule, now_ms),
+        None => check_without_schedule(reports),
+    });
+
+    // The last check for an alert counts. The sort is stable, so a critical failure stays last.
+    checks.sort_by_key(|check| check.state);
+    checks
+}
+
+fn check_without_schedule(reports: &Reports) -> Check {
+    let check = |detail| Check::new("backup", "", detail);
+    if reports.instances.is_empty() {
+        let advice =
+            "start `catena run backup` on several machines, in the processes of their services";
+        check("none is scheduled").with(State::Warning, advice)
+    } else if reports.interval_ms().is_some() {
+        check("the first one is due").with(State::Warning, "wait for some seconds")
+    } else {
+        check("--backup-interval is off; `catena backup` saves one")
+    }
+}
+
+fn check_last(reports: &Reports, schedule: &Schedule, now_ms: i64) -> Check {
+    let age_ms = now_ms.saturating_sub(schedule.since_ms).max(0);
+    let since = time(schedule.since_ms);
+    let last = if schedule.file.is_empty() {
+        format!("none was saved since {since}")
+    } else {
+        let age = span(age_ms as f64 / 1e3);
+        format!("the last was saved {age} ago, at {since}")
+    };
+
+    if let Some(problem) = &schedule.failure {
+        return failure(&problem.machine, &format!("{}; {last}", problem.text)).critical();
+    }
+
+    let interval_ms = reports.interval_ms().unwrap_or(schedule.interval_ms);
+    let delay_ms = (interval_ms / 4).clamp(DELAY_MS_MIN, DELAY_MS_MAX);
+    if age_ms > interval_ms.saturating_add(delay_ms) {
+        return failure(&schedule.machine, &format!("the backup is overdue; {last}")).critical();
+    }
+
+    let holders = reports.holders(&schedule.file);
+    let mut machines = Vec::from_iter(holders.map(|holder| holder.machine.as_str()));
+    machines.dedup();
+
+    let check = |detail| Check::of_alert(AlertKind::Backup, (SERVICE, ""), detail);
+    let advice = "wait for the next backup and its copies; `catena run backup` must run on at \
+                  least two machines";
+    match machines[..] {
+        [] if schedule.file.is_empty() => check(last).with(State::Warning, advice),
+        [] => check(format!("{last}; no running machine has it")).with(State::Warning, advice),
+        [only] => check(format!("{last}; only {only} has it")).with(State::Warning, advice),
+        _ => check(format!("{last}; it is on {}", machines.join(", "))),
+    }
+}
+
+fn failure(machine: &str, detail: &str) -> Check {
+    let advice = "remove the cause, and the service tries again by itself; if the machine or the \
+                  schedule was removed on purpose, close the incident with \
+                  `catena ctl alerts close ID`";
+    Check::of_alert(AlertKind::Backup, (SERVICE, machine), detail).with(State::Failure, advice)
+}
+
+fn unknown(cause: &str) -> Check {
+    let detail = format!("cannot read the state of the backups: {cause}");
+    let advice = "this check needs a quorum, and the right to read the keys of the collector";
+    Check::of_alert(AlertKind::Backup, ("", ""), detail).with(State::Unknown, advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::{Instance, Problem};
+
+    const MINUTE_MS: i64 = 60_000;
+
+    /// An hourly schedule, whose last backup the machine `a` has saved at the time 0.
+    fn reports(holders: &[&str]) -> Reports {
+        let schedule = Schedule {
+            file: "last".to_owned(),
+            machine: "a".to_owned(),
+            interval_ms: 60 * MINUTE_MS,
+            ..Schedule::default()
+        };
+        let mut reports = Reports {
+            schedule: Some(schedule),
+            ..Reports::default()
+        };
+
+        for (id, &machine) in holders.iter().enumerate() {
+            let instance = Instance {
+                machine: machine.to_owned(),
+                files: [("last".to_owned(), 1)].into(),
+                ..Instance::default()
+            };
+            reports.instances.insert(id.to_string(), instance);
+        }
+        reports
+    }
+
+    #[test]
+    fn backup_is_good_only_if_it_is_recent_and_on_two_machines() {
+        for (reports, minute, state, detail) in [
+            (Reports::default(), 0, State::Warning, "none is scheduled"),
+            (reports(&[]), 0, State::Warning, "no running machine"),
+            (reports(&["a"]), 0, State::Warning, "only a has it"),
+            (reports(&["a", "a"]), 0, State::Warning, "only a has it"),
+            (reports(&["a", "b"]), 75, State::Ok, "it is on a, b"),
+            (reports(&["a", "b"]), 76, State::Failure, "overdue"),
+        ] {
+            let check = checks(&reports, minute * MINUTE_MS).remove(0);
+            assert_eq!(check.state, state, "{check:?}");
+            assert!(check.detail.contains(detail), "{check:?}");
+        }
+    }
+
+    #[test]
+    fn worst_check_of_a_machine_is_the_last() {
+        let mut reports = reports(&["a", "b"]);
+        let problem = Problem {
+            machine: "a".to_owned(),
+            text: "cannot copy".to_owned(),
+        };
+        reports.problems.insert("0".to_owned(), problem);
+
+        for (minute, detail) in [(0, "cannot copy"), (120, "overdue")] {
+            let check = checks(&reports, minute * MINUTE_MS).pop().unwrap();
+            assert_eq!(check.subject, "catena-backup a");
+            assert!(check.detail.contains(detail), "{check:?}");
+        }
+    }
+}

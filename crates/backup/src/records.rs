@@ -1,0 +1,155 @@
+//! [`Records`]: the keys in which backup services report their work.
+//!
+//! The keys are below the collector's root, so that collectors have the right to read and delete them.
+//!
+//! | key below `/observe/v1/NAMESPACE/backups/` | value | lasts until |
+//! |---|---|---|
+//! | `schedule` | [`Schedule`] | an operator closes its incident |
+//! | `lock` | the id of the instance that saves a backup | the attempt ends |
+//! | `instances/ID` | [`Instance`] | the instance's lease ends |
+//! | `problems/ID` | [`Problem`] | the instance has all copies, or an operator closes its incident |
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use catena_app::App;
+use catena_client::{Kv, Result, request};
+use catena_collector::KEY_ROOT;
+use serde::{Deserialize, Serialize};
+
+/// The name of the backup service in the registry.
+pub(crate) const SERVICE: &str = "catena-backup";
+
+/// The last part of the key of the [`Schedule`].
+pub(crate) const SCHEDULE: &str = "schedule";
+/// The folder of the keys of each [`Instance`].
+pub(crate) const INSTANCES: &str = "instances/";
+/// The folder of the keys of each [`Problem`].
+pub(crate) const PROBLEMS: &str = "problems/";
+
+/// The last scheduled backup.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Schedule {
+    /// The file of the last complete backup; empty before the first one.
+    pub(crate) file: String,
+    /// When that backup was saved, or when the schedule has begun.
+    pub(crate) since_ms: i64,
+    /// The machine that has saved it, or that has begun the schedule.
+    pub(crate) machine: String,
+    /// The interval of that machine.
+    pub(crate) interval_ms: i64,
+    /// The services whose SQLite databases it has.
+    pub(crate) databases: Vec<String>,
+    /// Why a later backup has failed.
+    pub(crate) failure: Option<Problem>,
+}
+
+/// A running instance of the backup service.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Instance {
+    /// The host in its address.
+    pub(crate) machine: String,
+    /// Its base URL.
+    pub(crate) url: String,
+    /// The directory with its backups.
+    pub(crate) dir: String,
+    /// `None` without a schedule.
+    pub(crate) interval_ms: Option<i64>,
+    /// The services whose SQLite databases it can save.
+    pub(crate) databases: Vec<String>,
+    /// The size of each backup that it has.
+    pub(crate) files: BTreeMap<String, u64>,
+}
+
+/// A failure on a machine.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Problem {
+    /// The machine that needs attention.
+    pub(crate) machine: String,
+    /// What has failed, and why.
+    pub(crate) text: String,
+}
+
+/// All keys, at one revision. Instances and problems are listed by the instance's id.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reports {
+    /// `None` if no instance has had a schedule.
+    pub(crate) schedule: Option<Schedule>,
+    /// The instances that run.
+    pub(crate) instances: BTreeMap<String, Instance>,
+    /// The copies that have failed.
+    pub(crate) problems: BTreeMap<String, Problem>,
+}
+
+/// The keys of the backup services of one namespace, and the source of their health checks.
+#[derive(Clone)]
+pub struct Records {
+    kv: Arc<dyn Kv>,
+    prefix: String,
+}
+
+impl Records {
+    /// The keys in the namespace of `app`.
+    pub fn new(app: &App) -> Self {
+        Self {
+            kv: app.kv(),
+            prefix: format!("/{KEY_ROOT}/v1/{}/backups/", app.namespace()),
+        }
+    }
+
+    /// The full name of a key.
+    pub(crate) fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    /// Reads all keys. Invalid values count as absent.
+    pub(crate) async fn read(&self) -> Result<Reports> {
+        let all = request::get_prefix(self.prefix.clone());
+        let found = self.kv.range(all).await?;
+
+        let mut reports = Reports::default();
+        for pair in &found.kvs {
+            let key = pair.key();
+            let value = pair.value();
+            let name = String::from_utf8_lossy(key.get(self.prefix.len()..).unwrap_or_default());
+            if name == SCHEDULE {
+                reports.schedule = serde_json::from_slice(&value).ok();
+            } else if let Some(id) = name.strip_prefix(INSTANCES)
+                && let Ok(instance) = serde_json::from_slice(&value)
+            {
+                reports.instances.insert(id.to_owned(), instance);
+            } else if let Some(id) = name.strip_prefix(PROBLEMS)
+                && let Ok(problem) = serde_json::from_slice(&value)
+            {
+                reports.problems.insert(id.to_owned(), problem);
+            }
+        }
+        Ok(reports)
+    }
+
+    pub(crate) async fn delete_schedule(&self) -> Result<()> {
+        self.delete(SCHEDULE).await
+    }
+
+    pub(crate) async fn delete_problem(&self, id: &str) -> Result<()> {
+        self.delete(&format!("{PROBLEMS}{id}")).await
+    }
+
+    async fn delete(&self, name: &str) -> Result<()> {
+        let delete = request::delete(self.key(name));
+        self.kv.delete_range(delete).await.map(drop)
+    }
+}
+
+impl Reports {
+    /// The running instances that have a backup.
+    pub(crate) fn holders<'a>(&'a self, file: &'a str) -> impl Iterator<Item = &'a Instance> {
+        let all = self.instances.values();
+        all.filter(move |instance| instance.files.contains_key(file))
+    }
+
+    /// The shortest interval of a running instance.
+    pub(crate) fn interval_ms(&self) -> Option<i64> {
+        let all = self.instances.values();
+        all.filter_map(|instance| instance.interval_ms).min()
+    }
+}
