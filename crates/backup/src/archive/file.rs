@@ -2,20 +2,17 @@
 
 use std::{
     fs::File,
-    io::{self, BufWriter, Read, Write},
+    io::{self, BufWriter, ErrorKind, Read, Write},
     path::Path,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use catena_member_cli::snapshot;
 use catena_util::{hex, private};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use ring::digest::{self, SHA256};
 
-use super::{
-    Entry, FORMAT, Manifest, STORE_FILE,
-    tar::{self, BLOCK},
-};
+use super::{Entry, Manifest, STORE_FILE};
 use crate::{blocking, sqlite};
 
 const MANIFEST: &str = "manifest.json";
@@ -32,8 +29,10 @@ pub(crate) fn describe(dir: &Path, name: &str) -> Result<Entry> {
 
 /// Copies all that `from` has, and describes it.
 fn copy(name: &str, from: &mut dyn Read, to: &mut dyn Write) -> Result<Entry> {
-    let (mut hash, mut bytes) = (digest::Context::new(&SHA256), 0);
+    let mut hash = digest::Context::new(&SHA256);
+    let mut bytes = 0;
     let mut buffer = vec![0; BUFFER_BYTES];
+
     while let length @ 1.. = from.read(&mut buffer)? {
         hash.update(&buffer[..length]);
         let written = to.write_all(&buffer[..length]);
@@ -50,89 +49,94 @@ fn copy(name: &str, from: &mut dyn Read, to: &mut dyn Write) -> Result<Entry> {
 /// Writes the manifest and its files in `dir` to a new file, and syncs it.
 pub(crate) fn pack(manifest: &Manifest, dir: &Path, path: &Path) -> Result<()> {
     let file = BufWriter::with_capacity(BUFFER_BYTES, private::create_file(path)?);
-    let mut output = GzEncoder::new(file, Compression::fast());
-    let mut append = |name: &str, bytes: u64, from: &mut dyn Read| {
-        output.write_all(&tar::header(name, bytes, manifest.created_ms))?;
-        io::copy(from, &mut output)?;
-        output.write_all(&[0; BLOCK][..tar::padding(bytes)])
-    };
+    let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::fast()));
+
     let json = serde_json::to_vec_pretty(manifest)?;
-    append(MANIFEST, json.len() as u64, &mut &json[..])?;
+    let first = header(MANIFEST, json.len() as u64, manifest.created_ms)?;
+    archive.append(&first, json.as_slice())?;
+
     for Entry { name, bytes, .. } in &manifest.files {
-        append(name, *bytes, &mut File::open(dir.join(name))?)?;
+        let content = File::open(dir.join(name))?;
+        archive.append(&header(name, *bytes, manifest.created_ms)?, content)?;
     }
-    output.write_all(&[0; 2 * BLOCK])?;
-    Ok(output.finish()?.into_inner()?.sync_all()?)
+
+    let file = archive.into_inner()?.finish()?.into_inner()?;
+    Ok(file.sync_all()?)
+}
+
+/// The header of a file that only its owner can read. Earlier releases read no extended headers.
+pub(super) fn header(name: &str, bytes: u64, time_ms: i64) -> io::Result<tar::Header> {
+    let mut header = tar::Header::new_ustar();
+    header.set_path(name)?;
+    header.set_entry_type(tar::EntryType::Regular);
+    header.set_size(bytes);
+    header.set_mode(0o600);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(time_ms.max(0).cast_unsigned() / 1000);
+    header.set_cksum();
+    Ok(header)
 }
 
 /// Reads a whole backup, and compares the hashes. With a `dir`, it creates the files there.
 pub(crate) async fn unpack(path: &Path, dir: Option<&Path>) -> Result<Manifest> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let dir = dir.map(Path::to_owned);
-    blocking(move || {
-        let mut input = GzDecoder::new(file);
-        let manifest = read_manifest(&mut input).context("this is no file of `catena backup`")?;
-        for entry in &manifest.files {
-            let mut output: Box<dyn Write> = match &dir {
-                Some(dir) => Box::new(private::create_file(&dir.join(&entry.name))?),
-                None => Box::new(io::sink()),
-            };
-            let found = read_file(&mut input, &entry.name, entry.bytes, &mut output);
-            let found = found.with_context(|| format!("cannot unpack {}", entry.name))?;
-            ensure!(found == *entry, "{} is damaged", entry.name);
-        }
-        // gzip checks its own checksum at the end.
-        io::copy(&mut input, &mut io::sink()).context("the file is damaged")?;
-        Ok(manifest)
-    })
-    .await
+    blocking(move || read_archive(file, dir.as_deref())).await
 }
 
-fn read_manifest(input: &mut dyn Read) -> Result<Manifest> {
-    let mut json = Vec::new();
-    read_file(input, MANIFEST, MANIFEST_BYTES_MAX, &mut json)?;
-    let manifest: Manifest = serde_json::from_slice(&json)?;
-    ensure!(
-        manifest.format == FORMAT,
-        "it has format {}, which needs a newer release",
-        manifest.format
-    );
-    let first = manifest.files.first();
-    ensure!(
-        first.is_some_and(|it| it.name == STORE_FILE),
-        "it has no store"
-    );
-    for Entry { name, .. } in &manifest.files {
-        let is_plain = |stem: &str| {
-            stem.bytes()
-                .all(|it| it.is_ascii_alphanumeric() || it == b'-')
+fn read_archive(file: File, dir: Option<&Path>) -> Result<Manifest> {
+    let mut archive = tar::Archive::new(GzDecoder::new(file));
+    // Without `raw`, an extended header of any size would be read into memory.
+    let mut entries = archive.entries()?.raw(true);
+    let manifest = read_manifest(&mut entries).context("this is no file of `catena backup`")?;
+
+    for expected in &manifest.files {
+        let name = &expected.name;
+        let mut output: Box<dyn Write> = match dir {
+            Some(dir) => Box::new(private::create_file(&dir.join(name))?),
+            None => Box::new(io::sink()),
         };
-        ensure!(
-            name.strip_suffix(".db").is_some_and(is_plain),
-            "it names the file {name:?}"
-        );
+        let found = read_file(&mut entries, name, expected.bytes, &mut output)
+            .with_context(|| format!("cannot unpack {name}"))?;
+        ensure!(found == *expected, "{name} is damaged");
     }
+
+    // gzip checks its own checksum at the end.
+    io::copy(&mut archive.into_inner(), &mut io::sink()).context("the file is damaged")?;
     Ok(manifest)
 }
 
+fn read_manifest(entries: &mut tar::Entries<'_, impl Read>) -> Result<Manifest> {
+    let mut json = Vec::new();
+    read_file(entries, MANIFEST, MANIFEST_BYTES_MAX, &mut json)?;
+
+    let manifest: Manifest = serde_json::from_slice(&json)?;
+    manifest.validate()?;
+    Ok(manifest)
+}
+
+/// Copies the next file, which must have this name.
 fn read_file(
-    input: &mut dyn Read,
+    entries: &mut tar::Entries<'_, impl Read>,
     name: &str,
     bytes_max: u64,
     to: &mut dyn Write,
 ) -> Result<Entry> {
-    let mut block = [0; BLOCK];
-    input.read_exact(&mut block)?;
-    let bytes = tar::size_of(&block, name)?;
-    ensure!(bytes <= bytes_max, "{name} is too large");
-    let entry = copy(name, &mut (&mut *input).take(bytes), to)?;
-    input.read_exact(&mut block[..tar::padding(bytes)])?;
-    Ok(entry)
+    let mut entry = match entries.next() {
+        Some(Ok(entry)) if entry.path_bytes() == name.as_bytes() => entry,
+        // An invalid header has the kind `Other`, and a message that quotes its raw bytes.
+        Some(Err(error)) if error.kind() != ErrorKind::Other => return Err(error.into()),
+        Some(_) | None => bail!("{name} is missing"),
+    };
+
+    ensure!(entry.size() <= bytes_max, "{name} is too large");
+    copy(name, &mut entry, to)
 }
 
 /// Checks the structure of the files in `dir`. Returns the store's revision and its number of keys.
 pub(crate) async fn check_contents(files: &[Entry], dir: &Path) -> Result<(i64, u64)> {
-    for Entry { name, .. } in files.iter().filter(|it| it.name != STORE_FILE) {
+    for Entry { name, .. } in files.iter().filter(|file| file.name != STORE_FILE) {
         let checked = sqlite::check(&dir.join(name)).await;
         checked.with_context(|| format!("{name} is damaged"))?;
     }

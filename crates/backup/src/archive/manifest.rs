@@ -37,10 +37,44 @@ pub(crate) struct Entry {
     pub(crate) sha256: String,
 }
 
+/// Why a backup cannot be unpacked.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidManifest {
+    #[error("it has format {0}, which needs a newer release")]
+    Format(u32),
+    #[error("it has no store")]
+    NoStore,
+    #[error("it names the file {0:?}")]
+    FileName(String),
+}
+
 impl Manifest {
+    /// Checks the format, and that no file would be created outside its directory.
+    pub(super) fn validate(&self) -> Result<(), InvalidManifest> {
+        if self.format != FORMAT {
+            return Err(InvalidManifest::Format(self.format));
+        }
+        if self
+            .files
+            .first()
+            .is_none_or(|file| file.name != STORE_FILE)
+        {
+            return Err(InvalidManifest::NoStore);
+        }
+
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+        for Entry { name, .. } in &self.files {
+            let stem = name.strip_suffix(".db");
+            if !stem.is_some_and(|stem| stem.bytes().all(is_plain)) {
+                return Err(InvalidManifest::FileName(name.clone()));
+            }
+        }
+        Ok(())
+    }
+
     /// The size of all files.
     pub(crate) fn bytes(&self) -> u64 {
-        let sizes = self.files.iter().map(|it| it.bytes);
+        let sizes = self.files.iter().map(|file| file.bytes);
         sizes.fold(0, u64::saturating_add)
     }
 

@@ -8,7 +8,6 @@
 
 mod file;
 mod manifest;
-mod tar;
 #[cfg(test)]
 mod tests;
 
