@@ -10,7 +10,8 @@
 //! | `contents` | the identity and the buckets in a database |
 //! | `sqlite` | copies several databases as they are at one moment |
 //! | `save` | creates a backup |
-//! | `directory` | the backups of a machine, their retention, and the free space |
+//! | `names`, `directory` | the backups of a machine, and its free space |
+//! | `retention` | when a backup is deleted |
 //! | `service` | the built-in service: its schedule, its routes and their client |
 //! | `records`, `health` | the keys of the service in the store, and the checks that follow from them |
 //! | `bucket` | encrypted copies in a bucket with the API of S3 |
@@ -24,9 +25,11 @@ mod contents;
 mod databases;
 mod directory;
 mod health;
+mod names;
 mod records;
 mod recover;
 mod restore;
+mod retention;
 mod save;
 mod service;
 mod source;

@@ -2,15 +2,17 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail};
 use catena_app::App;
-use catena_util::hex;
+use catena_client::request;
+use catena_util::{hex, now_ms};
 use ring::digest::{SHA256, digest};
 
 use super::{Address, encryption, s3::Client};
 use crate::{
     blocking,
-    directory::{is_backup, is_complete, retained},
+    names::{is_backup, is_complete},
+    retention::retained,
     service,
 };
 
@@ -35,20 +37,50 @@ pub(crate) struct Object {
 
 impl Object {
     fn parse((name, bytes): (String, u64)) -> Option<Self> {
-        let (store, file) = name
-            .strip_suffix(ENCRYPTED)
-            .unwrap_or(&name)
-            .split_once('/')?;
+        let plain_name = name.strip_suffix(ENCRYPTED).unwrap_or(&name);
+        let (store, file) = plain_name.split_once('/')?;
         let is_store =
             store.len() == 2 * STORE_ID_BYTES && store.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let (store, file) = (store.to_owned(), file.to_owned());
-        (is_store && is_backup(&file)).then_some(Self {
+
+        (is_store && is_backup(file)).then_some(Self {
+            store: store.to_owned(),
+            file: file.to_owned(),
             name,
             bytes,
-            store,
-            file,
         })
     }
+}
+
+/// Why a name selects no backup. The message follows the address of the bucket.
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum SelectError {
+    #[error("has backups of {0} stores, as after a restore: choose a name from `catena backup ls`")]
+    SeveralStores(usize),
+    #[error("has no such backup: see `catena backup ls`")]
+    NotFound,
+}
+
+/// The backup with this name, which can be [`LATEST`].
+fn select<'a>(objects: &'a [Object], name: &str) -> Result<&'a Object, SelectError> {
+    let found = if name == LATEST {
+        let stores = BTreeSet::from_iter(objects.iter().map(|object| &object.store));
+        if stores.len() > 1 {
+            return Err(SelectError::SeveralStores(stores.len()));
+        }
+        objects.iter().rfind(|object| is_complete(&object.file))
+    } else {
+        objects.iter().find(|object| object.name == name)
+    };
+    found.ok_or(SelectError::NotFound)
+}
+
+/// The names of the objects of `store` that the retention does not keep.
+fn expired<'a>(objects: &'a [Object], store: &str, keep: usize, now_ms: i64) -> Vec<&'a str> {
+    let own = objects.iter().filter(|object| object.store == store);
+    let kept = retained(own.clone().map(|object| &object.file), keep, now_ms);
+    own.filter(|object| !kept.contains(&object.file))
+        .map(|object| object.name.as_str())
+        .collect()
 }
 
 pub(crate) struct Bucket {
@@ -79,17 +111,10 @@ impl Bucket {
 
     /// Copies a backup to a new file. `name` can be [`LATEST`].
     pub(crate) async fn download(&self, name: &str, to: &Path) -> Result<()> {
-        let (all, address) = (self.list().await?, &self.address);
-        let stores = BTreeSet::from_iter(all.iter().map(|object| &object.store)).len();
-        ensure!(
-            name != LATEST || stores <= 1,
-            "{address} has backups of {stores} stores, as after a restore: choose a name from `catena backup ls`"
-        );
-        let found = all
-            .iter()
-            .rfind(|object| object.name == name || (name == LATEST && is_complete(&object.file)));
-        let object = found
-            .with_context(|| format!("{address} has no such backup: see `catena backup ls`"))?;
+        let address = &self.address;
+        let objects = self.list().await?;
+        let object = select(&objects, name).map_err(|error| anyhow!("{address} {error}"))?;
+
         let downloaded = self.client.download(&object.name, object.bytes, to).await;
         downloaded.with_context(|| format!("cannot download {address}{}", object.name))
     }
@@ -114,76 +139,111 @@ impl Destination {
         work: &Path,
     ) -> Result<String> {
         let store = store_id(app).await?;
-        let name = format!(
-            "{store}/{file}{}",
-            if self.recipients.is_empty() {
-                ""
-            } else {
-                ENCRYPTED
-            }
-        );
+        let suffix = if self.recipients.is_empty() {
+            ""
+        } else {
+            ENCRYPTED
+        };
+        let name = format!("{store}/{file}{suffix}");
         let address = &self.bucket.address;
+        let has_backup = |objects: &[Object]| objects.iter().any(|object| object.name == name);
+
         let mut objects = self.bucket.list().await?;
-        if objects.iter().all(|object| object.name != name) {
+        if !has_backup(&objects) {
             let uploaded = self.upload(&name, path, work).await;
-            // Only the answer to the last request may have been lost.
+
+            // Only the answer to the last request may have been lost, so the list decides.
             let listed = self.bucket.list().await;
-            if !listed.iter().flatten().any(|object| object.name == name) {
+            if !listed.as_deref().is_ok_and(has_backup) {
                 uploaded.with_context(|| format!("cannot upload {file} to {address}"))?;
-                return listed.and(Err(anyhow!(
-                    "{address} does not list {name} after its upload"
-                )));
+                listed?;
+                bail!("{address} does not list {name} after its upload");
             }
             objects = listed?;
             tracing::info!(bucket = %address, name, "uploaded a backup");
         }
-        objects.retain(|object| object.store == store);
-        let kept = retained(objects.iter().map(|object| &object.file), self.keep);
-        // An object that cannot be deleted must not keep the others.
+
+        self.prune(&objects, &store, &name).await?;
+        Ok(name)
+    }
+
+    /// An object that cannot be deleted does not keep the others.
+    async fn prune(&self, objects: &[Object], store: &str, uploaded: &str) -> Result<()> {
+        let Bucket { address, client } = &self.bucket;
+        let mut names = expired(objects, store, self.keep, now_ms());
+        names.retain(|name| *name != uploaded);
+
         let mut failures = Vec::new();
-        for old in &objects {
-            if !kept.contains(&old.file)
-                && old.name != name
-                && failures.len() < FAILED_DELETIONS_MAX
-            {
-                let deleted = self.bucket.client.delete(&old.name).await;
-                failures.extend(
-                    deleted
-                        .with_context(|| {
-                            format!(
-                                "{name} is uploaded, but cannot delete {address}{}",
-                                old.name
-                            )
-                        })
-                        .err(),
-                );
+        for name in names {
+            if let Err(error) = client.delete(name).await {
+                let context = format!("{uploaded} is uploaded, but cannot delete {address}{name}");
+                failures.push(error.context(context));
+            }
+            if failures.len() == FAILED_DELETIONS_MAX {
+                break;
             }
         }
-        failures.pop().map_or(Ok(name), Err)
+        failures.pop().map_or(Ok(()), Err)
     }
 
     async fn upload(&self, name: &str, path: &Path, work: &Path) -> Result<()> {
-        let mut path = path.to_owned();
-        if !self.recipients.is_empty() {
-            let (recipients, encrypted) = (self.recipients.clone(), work.join("encrypted"));
-            path = blocking(move || {
-                encryption::encrypt(&recipients, &path, &encrypted).map(|()| encrypted)
-            })
-            .await?;
+        if self.recipients.is_empty() {
+            return self.bucket.client.upload(name, path).await;
         }
-        self.bucket.client.upload(name, &path).await
+
+        let encrypted = work.join("encrypted");
+        let recipients = self.recipients.clone();
+        let from = path.to_owned();
+        let to = encrypted.clone();
+        blocking(move || encryption::encrypt(&recipients, &from, &to)).await?;
+
+        self.bucket.client.upload(name, &encrypted).await
     }
 }
 
 async fn store_id(app: &App) -> Result<String> {
     let secret = service::key(app).value().await?;
-    let header = app
-        .kv()
-        .range(catena_client::request::get("\0"))
-        .await?
-        .header;
-    let cluster_id = header.unwrap_or_default().cluster_id.to_be_bytes();
-    Ok(hex(
-        &digest(&SHA256, &[&secret[..], &cluster_id].concat()).as_ref()[..STORE_ID_BYTES]
-    ))
+    let response = app.kv().range(request::get("\0")).await?;
+    let cluster_id = response.header.unwrap_or_default().cluster_id;
+
+    let hash = digest(&SHA256, &[&secret[..], &cluster_id.to_be_bytes()].concat());
+    Ok(hex(&hash.as_ref()[..STORE_ID_BYTES]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OLD: &str = "0000000a/catena-19700101T000001Z.tar.gz";
+    const NEW: &str = "0000000a/catena-19700101T000002Z.tar.gz.age";
+    const INCOMPLETE: &str = "0000000a/catena-19700101T000003Z-incomplete.tar.gz";
+    const FOREIGN: &str = "0000000b/catena-19700101T000000Z.tar.gz";
+
+    fn objects(names: &[&str]) -> Vec<Object> {
+        names
+            .iter()
+            .filter_map(|&name| Object::parse((name.to_owned(), 1)))
+            .collect()
+    }
+
+    #[test]
+    fn latest_is_the_last_complete_backup_of_the_only_store() {
+        for (names, name, expected) in [
+            (&[OLD, NEW, INCOMPLETE][..], LATEST, Ok(NEW)),
+            (&[INCOMPLETE], LATEST, Err(SelectError::NotFound)),
+            (&[NEW, FOREIGN], LATEST, Err(SelectError::SeveralStores(2))),
+            (&[NEW, FOREIGN], FOREIGN, Ok(FOREIGN)),
+            (&[NEW], OLD, Err(SelectError::NotFound)),
+        ] {
+            let objects = objects(names);
+            let found = select(&objects, name).map(|object| object.name.as_str());
+            assert_eq!(found, expected, "{names:?}");
+        }
+    }
+
+    #[test]
+    fn store_deletes_only_its_own_backups() {
+        let objects = objects(&["0000000a/README", OLD, NEW, INCOMPLETE, FOREIGN]);
+        assert_eq!(expired(&objects, "0000000a", 1, 0), [OLD]);
+    }
 }

@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::module::{KEY_HEADER, Saver, Scope, key};
-use crate::{blocking, directory::is_backup};
+use crate::{blocking, names::is_backup};
 
 pub(crate) const EXPORTS: &str = "/v1/exports";
 pub(super) const OWN_EXPORTS: &str = "/v1/exports?own";

@@ -32,10 +32,12 @@ use super::{
 use crate::{
     archive,
     databases::Databases,
-    directory::{self, file_name, is_backup, is_complete, retained},
+    directory,
+    names::{file_name, is_backup, is_complete},
     records::{
         INSTANCES, Instance, PROBLEMS, Problem, Records, Reports, SCHEDULE, SERVICE, Schedule,
     },
+    retention::retained,
 };
 
 /// The key of the instance that saves a backup at the moment.
@@ -413,7 +415,7 @@ impl Scheduler {
     async fn copy_next(&mut self, reports: &Reports, last: &str) {
         let all = reports.instances.values().flat_map(|it| it.files.keys());
         let all = BTreeSet::from_iter(all.filter(|it| is_backup(it)));
-        let mut wanted = retained(all.iter().copied(), self.keep);
+        let mut wanted = retained(all.iter().copied(), self.keep, now_ms());
         wanted.extend(all.iter().copied().filter(|it| *it == last));
         wanted.retain(|name| !self.own.files.contains_key(*name));
         self.copies.retain(|name, _| wanted.contains(name));
