@@ -99,13 +99,6 @@ impl Directory {
         files
     }
 
-    /// The name and the size of the newest backup that is not from the future.
-    pub(crate) fn newest(&self) -> Option<(String, u64)> {
-        let files = self.list();
-        let name = retention::newest(&files, now_ms())?;
-        Some((name.clone(), files[name]))
-    }
-
     /// Deletes the expired backups. A file that cannot be deleted does not keep the others.
     pub(crate) fn prune(&self, keep: usize, last: &str) -> Result<()> {
         let mut outcome = Ok(());

@@ -2,6 +2,7 @@
 //!
 //! A backup is one `.tar.gz` file with a manifest, a snapshot of the store, and a copy of each SQLite
 //! database. The machine that has the databases saves it, and the other machines copy it.
+//! `service/schedule/plan.rs` decides when that happens, and `retention.rs` when a backup is deleted.
 //!
 //! | module | contents |
 //! |---|---|

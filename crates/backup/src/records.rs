@@ -11,20 +11,18 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use catena_app::App;
-use catena_client::{Kv, Result, request};
+use catena_app::{App, module::election::LeaderLock};
+use catena_client::{Kv, Result, pb::PutRequest, request};
 use catena_collector::KEY_ROOT;
 use serde::{Deserialize, Serialize};
 
 /// The name of the backup service in the registry.
 pub(crate) const SERVICE: &str = "catena-backup";
 
-/// The last part of the key of the [`Schedule`].
-pub(crate) const SCHEDULE: &str = "schedule";
-/// The folder of the keys of each [`Instance`].
-pub(crate) const INSTANCES: &str = "instances/";
-/// The folder of the keys of each [`Problem`].
-pub(crate) const PROBLEMS: &str = "problems/";
+const SCHEDULE: &str = "schedule";
+const LOCK: &str = "lock";
+const INSTANCES: &str = "instances/";
+const PROBLEMS: &str = "problems/";
 
 /// The last scheduled backup.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -58,6 +56,13 @@ pub(crate) struct Instance {
     pub(crate) databases: Vec<String>,
     /// The size of each backup that it has.
     pub(crate) files: BTreeMap<String, u64>,
+}
+
+impl Instance {
+    /// The id in the keys. Unlike a port, it stays the same after a restart.
+    pub(crate) fn id(&self) -> String {
+        format!("{}:{}", self.machine, self.dir)
+    }
 }
 
 /// A failure on a machine.
@@ -97,7 +102,7 @@ impl Records {
     }
 
     /// The full name of a key.
-    pub(crate) fn key(&self, name: &str) -> String {
+    fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 
@@ -126,6 +131,30 @@ impl Records {
         Ok(reports)
     }
 
+    /// The lock that an instance holds while it saves a scheduled backup.
+    pub(crate) fn lock(&self) -> LeaderLock {
+        LeaderLock::new(self.kv.clone(), self.key(LOCK))
+    }
+
+    pub(crate) async fn put_schedule(&self, schedule: &Schedule) -> Result<()> {
+        self.put(SCHEDULE, encode(schedule), 0).await
+    }
+
+    pub(crate) async fn put_instance(&self, instance: &Instance, lease: i64) -> Result<()> {
+        let name = format!("{INSTANCES}{}", instance.id());
+        self.put(&name, encode(instance), lease).await
+    }
+
+    pub(crate) async fn put_problem(&self, id: &str, problem: &Problem) -> Result<()> {
+        let name = format!("{PROBLEMS}{id}");
+        self.put(&name, encode(problem), 0).await
+    }
+
+    async fn put(&self, name: &str, value: Vec<u8>, lease: i64) -> Result<()> {
+        let put = request::put(self.key(name), value);
+        self.kv.put(PutRequest { lease, ..put }).await.map(drop)
+    }
+
     pub(crate) async fn delete_schedule(&self) -> Result<()> {
         self.delete(SCHEDULE).await
     }
@@ -140,7 +169,22 @@ impl Records {
     }
 }
 
+pub(crate) fn encode(record: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(record).expect("the keys of a record are strings")
+}
+
 impl Reports {
+    /// The name of the last complete backup; empty before the first one.
+    pub(crate) fn last_file(&self) -> &str {
+        self.schedule.as_ref().map_or("", |schedule| &schedule.file)
+    }
+
+    /// The names of the backups, once for each running instance that has them.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &String> {
+        let all = self.instances.values();
+        all.flat_map(|instance| instance.files.keys())
+    }
+
     /// The running instances that have a backup.
     pub(crate) fn holders<'a>(&'a self, file: &'a str) -> impl Iterator<Item = &'a Instance> {
         let all = self.instances.values();

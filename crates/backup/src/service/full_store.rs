@@ -3,16 +3,16 @@
 //! A full store grants no leases, so an instance that restarts can neither register nor report. Each
 //! instance therefore also leaves its address in a key without a lease, which only backup services can write.
 
-use anyhow::Result;
 use catena_api::errors::NO_SPACE;
 use catena_app::App;
 use catena_client::{
+    Result,
     pb::TxnRequest,
     request::{self, Operation},
 };
 
 use super::module::KEY_ROOT;
-use crate::records::{Instance, Records};
+use crate::records::{Instance, Records, encode};
 
 fn prefix(app: &App) -> String {
     format!("/{KEY_ROOT}/v1/{}/addresses/", app.namespace())
@@ -31,18 +31,13 @@ pub(super) async fn is_full(app: &App) -> bool {
         .is_err_and(|error| error.is(NO_SPACE))
 }
 
-pub(super) async fn remember(app: &App, id: &str, own: &Instance) -> Result<()> {
+pub(super) async fn remember(app: &App, own: &Instance) -> Result<()> {
     let address = Instance {
         files: Default::default(),
         ..own.clone()
     };
-    app.kv()
-        .put(request::put(
-            prefix(app) + id,
-            serde_json::to_vec(&address)?,
-        ))
-        .await?;
-    Ok(())
+    let put = request::put(prefix(app) + &own.id(), encode(&address));
+    app.kv().put(put).await.map(drop)
 }
 
 /// All instances that have had databases, if the store is full; otherwise none.

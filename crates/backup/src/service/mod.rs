@@ -2,13 +2,11 @@
 //! [`crate::records`], and fetch files from each other over HTTP.
 
 mod client;
-mod failures;
 pub(crate) mod full_store;
 mod module;
 mod peers;
 mod routes;
 mod schedule;
-mod uploads;
 
 pub(crate) use client::Client;
 pub use module::BackupModule;

@@ -3,7 +3,6 @@
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use catena_app::{
@@ -12,7 +11,10 @@ use catena_app::{
 };
 use tempfile::TempDir;
 
-use super::{peers, routes, schedule::Scheduler, uploads::Uploads};
+use super::{
+    peers, routes,
+    schedule::{Policy, Scheduler},
+};
 use crate::{
     archive::Manifest,
     bucket::{self, Address, Bucket, Destination},
@@ -232,9 +234,11 @@ impl Module for BackupModule {
             .without_mesh()
             .without_traces();
         let running = context.serve(service).await?;
-        let interval: Option<Duration> = catena_text::duration(&settings.get(&INTERVAL)).ok();
-        let uploads = Uploads::new(destination, interval.unwrap_or_default());
-        let scheduler = Scheduler::new(saver, interval, settings.get(&KEEP), uploads);
+
+        let keep = settings.get(&KEEP);
+        let interval = catena_text::duration(&settings.get(&INTERVAL)).ok();
+        let policy = interval.map(|interval| Policy { interval, keep });
+        let scheduler = Scheduler::new(saver, policy, destination);
         context.spawn(scheduler.run(running.id().to_owned()));
         Ok(running)
     }

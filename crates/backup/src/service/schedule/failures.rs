@@ -1,6 +1,6 @@
 //! [`Failures`]: the backoff of work that fails.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The pauses after failures double between these limits.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
@@ -10,17 +10,18 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
 #[derive(Default)]
 pub(super) struct Failures {
     count: u32,
-    retry_at: Option<Instant>,
+    /// The uptime from which the next attempt may begin.
+    retry_at: Duration,
 }
 
 impl Failures {
-    pub(super) fn must_wait(&self) -> bool {
-        self.retry_at.is_some_and(|at| Instant::now() < at)
+    pub(super) fn must_wait(&self, uptime: Duration) -> bool {
+        uptime < self.retry_at
     }
 
-    pub(super) fn add(&mut self) {
+    pub(super) fn add(&mut self, uptime: Duration) {
         let pause = RETRY_PAUSE_MIN * (1 << self.count.min(10));
-        self.retry_at = Some(Instant::now() + pause.min(RETRY_PAUSE_MAX));
+        self.retry_at = uptime + pause.min(RETRY_PAUSE_MAX);
         self.count += 1;
     }
 }
