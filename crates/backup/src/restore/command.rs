@@ -24,7 +24,10 @@ use rustix::{
 };
 use tempfile::TempDir;
 
-use super::plan::{Backup, Plan};
+use super::{
+    inspect::make_plan,
+    plan::{Backup, Plan},
+};
 use crate::{
     archive::{Manifest, STORE_FILE},
     databases::{self, Configured, Databases},
@@ -35,9 +38,14 @@ use crate::{
 
 /// The roots of keys whose leases belong to processes of the old cluster: registrations, the claims for
 /// databases, and what instances say about themselves.
-#[rustfmt::skip]
 const OF_PROCESSES: [&str; 7] = [
-    "/registry/v1/", "/registry-client/v1/", "/microservices/", "/services/", "/databases/v1/", "/config-listener/v1/", "/observe/v1/",
+    "/registry/v1/",
+    "/registry-client/v1/",
+    "/microservices/",
+    "/services/",
+    "/databases/v1/",
+    "/config-listener/v1/",
+    "/observe/v1/",
 ];
 
 /// The collector's keys that name the old machines, below its namespace. Its list of expected services stays, so that a service
@@ -76,51 +84,40 @@ pub struct Machine<'a> {
 /// Restores the member and the databases of this machine.
 #[tokio::main(flavor = "current_thread")]
 pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<ExitCode> {
-    let mut configured = databases::configured(machine.services, machine.values);
-    for path in configured
-        .iter_mut()
-        .filter_map(|database| database.path.as_mut())
-    {
-        *path = resolve(&std::path::absolute(&*path)?);
-    }
-    let files = Vec::from_iter(
-        configured
-            .iter()
-            .filter_map(|database| database.path.as_ref()),
-    );
+    let configured = resolved_databases(machine)?;
+    let paths = configured.iter().map(|database| database.path.as_ref());
+    let files = Vec::from_iter(paths.flatten());
+
     let member = machine.member.filter(|_| !options.databases_only);
     ensure!(
         member.is_some() || options.databases_only,
         "these settings have no member: add --registry embedded and its flags, or --databases-only"
     );
     let first = member
-        .map(|it| &it.server.data_dir)
-        .or(files.first().copied());
-    let first = first.context("the services in these settings have no SQLite file")?;
+        .map(|member| &member.server.data_dir)
+        .or(files.first().copied())
+        .context("the services in these settings have no SQLite file")?;
+
     let member_lock = machine.member.map(lock_member).transpose()?.flatten();
-    let lock_files = || {
-        files
-            .iter()
-            .map(|path| lock(path))
-            .collect::<Result<Vec<_>>>()
-    };
     // Reading a file releases its lock, so the locks are taken again after the plan.
-    lock_files()?;
+    lock_all(&files)?;
+
     let dir = match member {
         Some(_) => create_dir(first)?,
         None => create_parent(first)?,
     };
     directory::remove_work_folders(&dir);
     let work = work_folder(&dir)?;
+
     let mut source = options.source.clone();
-    source
-        .bucket
-        .url
-        .get_or_insert_with(|| machine.values.text("backup.bucket").to_owned());
+    if source.bucket.url.is_none() {
+        source.bucket.url = Some(machine.values.text("backup.bucket").to_owned());
+    }
     let (manifest, _) = source
         .unpack(&options.backup, work.path(), machine.services)
         .await?;
     print(&format!("{} was {manifest}", options.backup.display()));
+
     let namespace = machine.values.text("namespace");
     let prefix = Databases::prefix(namespace);
     let keys = snapshot::keys(&work.path().join(STORE_FILE), prefix.as_bytes())?;
@@ -131,21 +128,34 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
         namespace,
         restores_store: member.is_some(),
     };
-    let plan = Plan::new(&backup, &configured)
+    let plan = make_plan(&backup, &configured)
         .await
         .context("nothing was restored")?;
-    let _file_locks = lock_files()?;
+
+    let _file_locks = lock_all(&files)?;
     let staged = stage_files(&plan, &backup, &configured)?;
-    let recovery =
-        member.map(|it| Recovery::new(it, &token(&manifest), manifest.revision, options.attempt));
-    if let Some(recovery) = recovery.transpose()? {
+    if let Some(member) = member {
+        let token = token(&manifest);
+        let recovery = Recovery::new(member, &token, manifest.revision, options.attempt)?;
         restore_member(recovery, first, work.path(), member_lock).await?;
     }
     replace_files(&plan, &staged)?;
+
     for warning in manifest.lack().iter().chain(&plan.warnings) {
         print_to_stderr(format_args!("warning: {warning}"));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The databases in the settings, with canonical paths.
+fn resolved_databases(machine: &Machine<'_>) -> io::Result<Vec<Configured>> {
+    let mut configured = databases::configured(machine.services, machine.values);
+    for database in &mut configured {
+        if let Some(path) = &mut database.path {
+            *path = resolve(&std::path::absolute(&*path)?);
+        }
+    }
+    Ok(configured)
 }
 
 /// `work` has the unpacked backup.
@@ -155,7 +165,9 @@ pub(super) async fn restore_member(
     work: &Path,
     lock: Option<File>,
 ) -> Result<()> {
-    let (id, data_dir) = (recovery.cluster_id(), data_dir.display());
+    let id = recovery.cluster_id();
+    let data_dir = data_dir.display();
+
     print_to_stderr("restoring the member");
     let old = recovery
         .run(&work.join(STORE_FILE), is_discarded, lock)
@@ -179,21 +191,27 @@ fn resolve(path: &Path) -> PathBuf {
 
 /// Tells this backup from all others, so the restored cluster has an id of its own.
 pub(super) fn token(manifest: &Manifest) -> String {
-    let store = manifest.files.first().map_or("", |it| &it.sha256);
+    let store = manifest.files.first().map_or("", |file| &file.sha256);
     format!("{store}-{}", manifest.created_ms)
 }
 
 fn is_discarded(key: &[u8], has_lease: bool) -> bool {
     let key = String::from_utf8_lossy(key);
-    let observed = key
+    let is_of_process = has_lease && OF_PROCESSES.iter().any(|root| key.starts_with(root));
+    let is_of_machine = key
         .strip_prefix("/observe/v1/")
-        .and_then(|it| it.split_once('/'));
-    (has_lease && OF_PROCESSES.iter().any(|root| key.starts_with(root)))
-        || observed.is_some_and(|(_, rest)| OF_MACHINES.iter().any(|it| rest.starts_with(it)))
+        .and_then(|rest| rest.split_once('/'))
+        .is_some_and(|(_namespace, name)| OF_MACHINES.iter().any(|start| name.starts_with(start)));
+
+    is_of_process || is_of_machine
 }
 
 fn print_old(path: &Path) {
     print(&format!("  the old data is in {}", path.display()));
+}
+
+fn lock_all(paths: &[&PathBuf]) -> Result<Vec<Option<File>>> {
+    paths.iter().map(|path| lock(path)).collect()
 }
 
 /// Fails if a process has the database open: SQLite then holds a shared lock on it.
@@ -230,11 +248,14 @@ fn stage_files(
         let users = configured
             .iter()
             .filter(|database| database.path.as_ref() == Some(path));
-        let replacing = match backup.restores_store {
-            true => Vec::new(),
-            false => users.map(Configured::service).collect(),
+        let replacing = if backup.restores_store {
+            Vec::new()
+        } else {
+            users.map(Configured::service).collect()
         };
-        let (unpacked, dir) = (backup.dir.join(name), create_parent(path)?);
+
+        let unpacked = backup.dir.join(name);
+        let dir = create_parent(path)?;
         sqlite::mark_as_restored(&unpacked, backup.namespace, &replacing)?;
         let work = work_folder(&dir)?;
         let copied = copy_for_owner(&unpacked, &work.path().join(name), &dir);
@@ -261,7 +282,7 @@ fn replace_files(plan: &Plan, staged: &[TempDir]) -> Result<()> {
         directory::publish(&work.path().join(name), path)?;
         print(&format!("restored {}", path.display()));
     }
-    old.iter().for_each(|it| print_old(it));
+    old.iter().for_each(|path| print_old(path));
     Ok(())
 }
 
