@@ -90,11 +90,8 @@ pub(crate) async fn bucket_lists(
     let mut lists = Vec::new();
     for shard in 1..=Bucket::COUNT {
         if let Some(file) = manifest.file_of(&shard_file(first, shard)) {
-            lists.extend(
-                Contents::of_file(&dir.join(file), owner, shard)
-                    .await?
-                    .buckets,
-            );
+            let contents = Contents::of_file(&dir.join(file), owner, shard).await?;
+            lists.extend(contents.buckets);
         }
     }
     Ok(lists)
@@ -110,18 +107,63 @@ pub(crate) async fn check_buckets(
     for (module, first) in Vec::from_iter(saved(modules)) {
         let owner = module.registered_name();
         let lists = bucket_lists(manifest, dir, owner, first).await?;
-        let (coverage, shard) = (Coverage::of(&lists), format!("{owner}{SHARD_INFIX}"));
-        let names_shard = |lines: &[String]| lines.iter().any(|line| line.contains(&shard));
-        if lists.is_empty() || names_shard(&manifest.missing) {
-            continue;
-        }
-        let expects_all = manifest.file_of(first).is_some() && !names_shard(&manifest.not_covered);
-        let missing = coverage.missing.first().filter(|_| expects_all);
-        if let Some(bucket) = missing.or(coverage.duplicated.first()) {
-            manifest
-                .missing
-                .push(format!("{shard} with bucket {}", bucket.number()));
+        if let Some(bucket) = misplaced_bucket(manifest, owner, first, &lists) {
+            let shard = format!("{owner}{SHARD_INFIX} with bucket {}", bucket.number());
+            manifest.missing.push(shard);
         }
     }
     Ok(())
+}
+
+/// A bucket that is not in exactly one of the `lists`, unless the manifest explains that.
+fn misplaced_bucket(
+    manifest: &Manifest,
+    owner: &str,
+    first: &str,
+    lists: &[String],
+) -> Option<Bucket> {
+    let shard = format!("{owner}{SHARD_INFIX}");
+    let names_shard = |lines: &[String]| lines.iter().any(|line| line.contains(&shard));
+    if lists.is_empty() || names_shard(&manifest.missing) {
+        return None;
+    }
+
+    let coverage = Coverage::of(lists);
+    let expects_all = manifest.file_of(first).is_some() && !names_shard(&manifest.not_covered);
+    let missing = coverage.missing.first().filter(|_| expects_all);
+    missing.or(coverage.duplicated.first()).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::archive::Entry;
+
+    #[test]
+    fn each_bucket_is_saved_once_unless_the_manifest_explains_it() {
+        let all = || "o".repeat(Bucket::COUNT);
+        let one = || "o".to_owned();
+
+        for (lists, missing, not_covered, is_misplaced) in [
+            (vec![], "", "", false),
+            (vec![all()], "", "", false),
+            (vec![one()], "", "", true),
+            (vec![one()], "order/shard2", "", false),
+            (vec![one()], "", "order/shard2", false),
+            (vec![all(), one()], "", "order/shard3", true),
+        ] {
+            let manifest = Manifest {
+                files: vec![Entry {
+                    name: "orders.db".to_owned(),
+                    bytes: 0,
+                    sha256: String::new(),
+                }],
+                missing: vec![missing.to_owned()],
+                not_covered: vec![not_covered.to_owned()],
+                ..Manifest::default()
+            };
+            let found = misplaced_bucket(&manifest, "order", "orders.db", &lists);
+            assert_eq!(found.is_some(), is_misplaced, "{manifest:?}");
+        }
+    }
 }

@@ -63,10 +63,9 @@ pub async fn recover(
             .source
             .unpack(&options.backup, work.path(), modules)
             .await?;
-        let (snapshot, origin) = (
-            work.path().join(STORE_FILE),
-            format!("the backup of {}", time(manifest.created_ms)),
-        );
+
+        let snapshot = work.path().join(STORE_FILE);
+        let origin = format!("the backup of {}", time(manifest.created_ms));
         print_to_stderr(format_args!("reading {origin}"));
         if let Some(prefix) = &options.prefix {
             keys::recover(options, &snapshot, prefix).await?;

@@ -30,11 +30,8 @@ pub(super) async fn recover(
     )?;
     let [content_key, meta_key] = name.keys();
     let saved = |key: &str| {
-        anyhow::Ok(
-            snapshot::keys(snapshot, key.as_bytes())?
-                .get(key.as_bytes())
-                .map(|pair| pair.value()),
-        )
+        let keys = snapshot::keys(snapshot, key.as_bytes())?;
+        anyhow::Ok(keys.get(key.as_bytes()).map(|pair| pair.value()))
     };
     let content =
         saved(&content_key)?.with_context(|| format!("the backup has no document {name}"))?;

@@ -21,7 +21,20 @@ const BATCH_BYTES_MAX: usize = 512 << 10;
 
 type Keys = BTreeMap<Vec<u8>, KeyValue>;
 
+/// What happens to a key that differs from the backup.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Action {
+    Create,
+    Replace,
+    Delete,
+    /// The key is not in the backup, and `--delete` is not given.
+    Keep,
+    /// The key has a lease, so it belongs to a process.
+    Skip,
+}
+
 struct Change {
+    action: Action,
     key: Bytes,
     /// `None` deletes the key.
     value: Option<Bytes>,
@@ -45,7 +58,13 @@ pub(super) async fn recover(options: &RecoverOptions, snapshot: &Path, prefix: &
     let present = read(&store, prefix)
         .await
         .context("cannot read the store")?;
-    let changes = compare(&saved, &present, options.delete);
+
+    let mut changes = compare(&saved, &present, options.delete);
+    for change in &changes {
+        print(&describe(change));
+    }
+    changes.retain(|change| !matches!(change.action, Action::Keep | Action::Skip));
+
     if changes.is_empty() {
         print("there is nothing to change");
     } else if options.apply {
@@ -65,7 +84,8 @@ fn shown(bytes: &[u8]) -> String {
 }
 
 async fn read(store: &dyn Kv, prefix: &str) -> Result<Keys> {
-    let (mut request, mut keys) = (request::get_prefix(prefix.to_owned()), Keys::new());
+    let mut keys = Keys::new();
+    let mut request = request::get_prefix(prefix.to_owned());
     request.limit = BATCH_KEYS_MAX as i64;
     loop {
         let page = store.range(request.clone()).await?;
@@ -77,46 +97,55 @@ async fn read(store: &dyn Kv, prefix: &str) -> Result<Keys> {
     }
 }
 
-/// Prints a line for each key that differs. A key with a lease belongs to a process, and is left alone.
+/// One change for each key that differs.
 fn compare(saved: &Keys, present: &Keys, deletes: bool) -> Vec<Change> {
+    let added = present.keys().filter(|key| !saved.contains_key(*key));
     let mut changes = Vec::new();
-    for key in saved
-        .keys()
-        .chain(present.keys().filter(|key| !saved.contains_key(*key)))
-    {
-        let [old, new] = [saved, present].map(|keys| keys.get(key).map(KeyValue::view));
+
+    for key in saved.keys().chain(added) {
+        let old = saved.get(key).map(KeyValue::view);
+        let new = present.get(key).map(KeyValue::view);
         let has_lease = old.iter().chain(&new).any(|pair| pair.lease != 0);
-        let (action, reason_to_skip) = match (&old, &new) {
+
+        let action = match (&old, &new) {
             (Some(old), Some(new)) if old.value == new.value => continue,
-            _ if has_lease => ("skip", " (it has a lease)"),
-            (Some(_), Some(_)) => ("replace", ""),
-            (Some(_), None) => ("create", ""),
-            (None, _) if deletes => ("delete", ""),
-            (None, _) => ("keep", " (it is not in the backup)"),
+            _ if has_lease => Action::Skip,
+            (Some(_), Some(_)) => Action::Replace,
+            (Some(_), None) => Action::Create,
+            (None, _) if deletes => Action::Delete,
+            (None, _) => Action::Keep,
         };
-        print(&format!("{action:8}{}{reason_to_skip}", shown(key)));
-        if reason_to_skip.is_empty() {
-            changes.push(Change {
-                key: key.clone().into(),
-                value: old.map(|pair| pair.value),
-                seen_at: new.map_or(0, |pair| pair.mod_revision),
-            });
-        }
+        changes.push(Change {
+            action,
+            key: key.clone().into(),
+            value: old.map(|pair| pair.value),
+            seen_at: new.map_or(0, |pair| pair.mod_revision),
+        });
     }
     changes
+}
+
+fn describe(change: &Change) -> String {
+    let key = shown(&change.key);
+    match change.action {
+        Action::Create => format!("create  {key}"),
+        Action::Replace => format!("replace {key}"),
+        Action::Delete => format!("delete  {key}"),
+        Action::Keep => format!("keep    {key} (it is not in the backup)"),
+        Action::Skip => format!("skip    {key} (it has a lease)"),
+    }
 }
 
 async fn apply(store: &dyn Kv, changes: &[Change]) -> Result<()> {
     let mut done = 0;
     while done < changes.len() {
         let txn = next_batch(&changes[done..]);
-        let (count, progress) = (
-            txn.success.len(),
-            format!(
-                "stopped after {done} of {} keys; to continue, run the command again",
-                changes.len()
-            ),
+        let count = txn.success.len();
+        let progress = format!(
+            "stopped after {done} of {} keys; to continue, run the command again",
+            changes.len()
         );
+
         let response = store.txn(txn).await.with_context(|| progress.clone())?;
         ensure!(
             response.succeeded,
@@ -128,23 +157,54 @@ async fn apply(store: &dyn Kv, changes: &[Change]) -> Result<()> {
 }
 
 fn next_batch(changes: &[Change]) -> TxnRequest {
-    let (mut txn, mut bytes) = (TxnRequest::default(), 0);
-    for Change {
-        key,
-        value,
-        seen_at,
-    } in changes.iter().take(BATCH_KEYS_MAX)
-    {
+    let mut txn = TxnRequest::default();
+    let mut bytes = 0;
+
+    for change in changes.iter().take(BATCH_KEYS_MAX) {
+        let Change { key, value, .. } = change;
         bytes += 2 * key.len() + value.as_ref().map_or(0, Bytes::len);
         if bytes > BATCH_BYTES_MAX && !txn.success.is_empty() {
             break;
         }
-        txn.compare
-            .push(request::modified_at(key.clone(), *seen_at));
+
+        let is_unchanged = request::modified_at(key.clone(), change.seen_at);
+        txn.compare.push(is_unchanged);
         txn.success.push(match value {
             Some(value) => request::put(key.clone(), value.clone()).op(),
             None => request::delete(key.clone()).op(),
         });
     }
     txn
+}
+
+#[cfg(test)]
+mod tests {
+    use catena_api::KeyValueView;
+
+    use super::*;
+
+    fn key(value: &'static str, lease: i64) -> Keys {
+        let pair = KeyValueView {
+            value: value.into(),
+            lease,
+            ..KeyValueView::default()
+        };
+        Keys::from([(b"key".to_vec(), pair.encode())])
+    }
+
+    #[test]
+    fn only_different_keys_without_a_lease_are_changed() {
+        for (saved, present, deletes, expected) in [
+            (key("a", 0), key("a", 0), true, None),
+            (key("a", 0), key("b", 0), false, Some(Action::Replace)),
+            (key("a", 0), Keys::new(), false, Some(Action::Create)),
+            (Keys::new(), key("b", 0), false, Some(Action::Keep)),
+            (Keys::new(), key("b", 0), true, Some(Action::Delete)),
+            (Keys::new(), key("b", 7), true, Some(Action::Skip)),
+            (key("a", 7), Keys::new(), false, Some(Action::Skip)),
+        ] {
+            let change = compare(&saved, &present, deletes).pop();
+            assert_eq!(change.map(|change| change.action), expected);
+        }
+    }
 }
