@@ -33,7 +33,7 @@ use crate::{
     names::file_name,
     records::{Instance, Records},
     save::{Snapshots, Sources},
-    service::{Client, EXPORTS, full_store},
+    service::{Client, EXPORTS, Outcome, full_store},
     source::{BucketOption, IN_BUCKET, Source},
 };
 
@@ -109,11 +109,8 @@ impl Connection {
             let password =
                 utf8_percent_encode(password.trim_end_matches(['\r', '\n']), NON_ALPHANUMERIC);
             for endpoint in &mut store.endpoints {
-                *endpoint = catena_text::without_user(endpoint).replacen(
-                    "://",
-                    &format!("://root:{password}@"),
-                    1,
-                );
+                let user = format!("://root:{password}@");
+                *endpoint = catena_text::without_user(endpoint).replacen("://", &user, 1);
             }
         }
         Ok(store)
@@ -157,7 +154,8 @@ pub async fn upload(options: &UploadOptions, modules: &[&'static dyn Module]) ->
         recipients: match trim(&options.encrypt_to) {
             "none" => String::new(),
             keys => {
-                bucket::check_recipients(keys).map_err(|error| anyhow!("--encrypt-to: {error}"))?
+                bucket::check_recipients(keys).map_err(|error| anyhow!("--encrypt-to: {error}"))?;
+                keys.to_owned()
             }
         },
         keep: options.keep.map_or(usize::MAX, usize::from),
@@ -276,19 +274,13 @@ async fn export(
     modules: &[&'static dyn Module],
 ) -> Result<Option<(Manifest, PathBuf)>> {
     for instance in candidates(app, databases).await? {
-        let (machine, url) = (printable(&instance.machine), printable(&instance.url));
+        let machine = printable(&instance.machine);
+        let url = printable(&instance.url);
         print_to_stderr(format_args!(
             "saving the databases and the store on {machine}"
         ));
-        let ask = async {
-            let client = Client::new(app, &instance.url).await?;
-            let progress = |time: Duration| {
-                print_to_stderr(format_args!("still saving after {} s", time.as_secs()))
-            };
-            let outcome = client.export(EXPORTS, progress).await?;
-            anyhow::Ok((client, outcome))
-        };
-        let (client, outcome) = match ask.await {
+
+        let (client, outcome) = match request_export(app, &instance).await {
             Ok(answer) => answer,
             Err(error) => {
                 print_to_stderr(format_args!(
@@ -297,8 +289,9 @@ async fn export(
                 continue;
             }
         };
-        let (name, bytes) =
-            outcome.map_err(|it| anyhow!("{machine} has failed: {}", printable(&it)))?;
+        let (name, bytes) = outcome
+            .map_err(|error| anyhow!("{machine} has failed: {}", printable(&error.to_string())))?;
+
         let record = Record {
             action: "ctl-backup".into(),
             target: name.as_str().into(),
@@ -307,23 +300,39 @@ async fn export(
         if let Err(warning) = report_command(&*app.kv(), record).await {
             print_to_stderr(warning);
         }
-        let (path, mut shown) = (work.join("download"), Instant::now());
-        let progress = |done: u64| {
-            if done >= bytes || shown.elapsed() >= PROGRESS_PAUSE {
-                print_to_stderr(format_args!(
-                    "received {} of {}",
-                    humanized(done),
-                    humanized(bytes)
-                ));
-                shown = Instant::now();
-            }
-        };
-        let received = client.download((&name, bytes), &path, progress).await;
-        received
+
+        let path = work.join("download");
+        client
+            .download((&name, bytes), &path, download_progress(bytes))
+            .await
             .with_context(|| format!("cannot copy the backup from {url} to {}", work.display()))?;
-        return Ok(Some((unpack_and_check(&path, work, modules).await?, path)));
+
+        let manifest = unpack_and_check(&path, work, modules).await?;
+        return Ok(Some((manifest, path)));
     }
     Ok(None)
+}
+
+async fn request_export(app: &App, instance: &Instance) -> Result<(Client, Outcome)> {
+    let progress = |time: Duration| {
+        print_to_stderr(format_args!("still saving after {} s", time.as_secs()));
+    };
+    let client = Client::new(app, &instance.url).await?;
+    let outcome = client.export(EXPORTS, progress).await?;
+    Ok((client, outcome))
+}
+
+/// Returns a function that prints from time to time how many of the bytes have arrived.
+fn download_progress(bytes: u64) -> impl FnMut(u64) {
+    let total = humanized(bytes);
+    let mut shown_at = Instant::now();
+
+    move |done| {
+        if done >= bytes || shown_at.elapsed() >= PROGRESS_PAUSE {
+            print_to_stderr(format_args!("received {} of {total}", humanized(done)));
+            shown_at = Instant::now();
+        }
+    }
 }
 
 /// The instances that have databases, those with the most first.
@@ -331,10 +340,11 @@ async fn candidates(app: &App, databases: &Databases) -> Result<Vec<Instance>> {
     let deadline = Instant::now() + SERVICE_WAIT;
     loop {
         let mut all = full_store::instances(app).await.context(NO_STORE)?;
-        all.retain(|it| !it.databases.is_empty());
-        all.sort_by_key(|it| std::cmp::Reverse(it.databases.len()));
-        if databases.are_among(all.iter().flat_map(|it| &it.databases)) || Instant::now() > deadline
-        {
+        all.retain(|instance| !instance.databases.is_empty());
+        all.sort_by_key(|instance| std::cmp::Reverse(instance.databases.len()));
+
+        let offered = all.iter().flat_map(|instance| &instance.databases);
+        if databases.are_among(offered) || Instant::now() > deadline {
             return Ok(all);
         }
         sleep(SERVICE_WAIT / 20).await;
@@ -427,13 +437,11 @@ pub async fn list(connection: &Connection, bucket: Option<&BucketOption>) -> Res
 
 async fn list_bucket(bucket: &Bucket) -> Result<ExitCode> {
     let mut rows = vec![["BACKUP", "SIZE"].map(str::to_owned)];
-    let objects = bucket.list().await?.into_iter();
-    rows.extend(objects.map(|object| {
-        [
-            format!("{IN_BUCKET}{}", object.name),
-            humanized(object.bytes),
-        ]
-    }));
+    for object in bucket.list().await? {
+        let name = format!("{IN_BUCKET}{}", object.name);
+        rows.push([name, humanized(object.bytes)]);
+    }
+
     print(table(&rows).trim_end());
     Ok(ExitCode::SUCCESS)
 }
@@ -441,12 +449,15 @@ async fn list_bucket(bucket: &Bucket) -> Result<ExitCode> {
 async fn list_machines(connection: &Connection) -> Result<ExitCode> {
     let (app, _) = connection.open()?;
     let reports = Records::new(&app).read().await.context(NO_STORE)?;
-    let files = BTreeMap::from_iter(reports.instances.values().flat_map(|it| &it.files));
+    let instances = reports.instances.values();
+    let files = BTreeMap::from_iter(instances.flat_map(|instance| &instance.files));
+
     let mut rows = vec![["FILE", "SIZE", "MACHINES"].map(str::to_owned)];
-    rows.extend(files.into_iter().map(|(name, bytes)| {
-        let machines = Vec::from_iter(reports.holders(name).map(|it| it.machine.as_str()));
-        [name.clone(), humanized(*bytes), machines.join(", ")]
-    }));
+    for (name, bytes) in files {
+        let machines = Vec::from_iter(reports.holders(name).map(|holder| holder.machine.as_str()));
+        rows.push([name.clone(), humanized(*bytes), machines.join(", ")]);
+    }
+
     let mut text = table(&rows).trim_end().to_owned() + "\n";
     for Instance { machine, dir, .. } in reports.instances.values() {
         text += &format!("\n{} keeps them in {}", printable(machine), printable(dir));

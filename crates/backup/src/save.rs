@@ -91,41 +91,56 @@ impl Sources<'_> {
             not_covered: self.databases.not_covered.clone(),
             ..Manifest::default()
         };
-        let mut files = self.files_in_use(&mut manifest).await?;
-        self.add_unclaimed_shards(&mut files, &mut manifest).await?;
+
+        let copied = self.copy_databases(&mut manifest, work).await?;
+        // After the databases, so that the store has every account that they name.
+        let saved = self.save_store(&work.join(STORE_FILE)).await;
+        saved.context("cannot save a snapshot of the store")?;
+
+        let mut names = vec![STORE_FILE.to_owned()];
+        names.extend(copied);
+        names.extend_from_slice(self.fetched);
+        for name in names {
+            let dir = work.to_owned();
+            let entry = blocking(move || archive::describe(&dir, &name)).await?;
+            manifest.files.push(entry);
+        }
+
+        (manifest.revision, manifest.keys) = archive::check_contents(&manifest.files, work).await?;
+        contents::check_buckets(&mut manifest, work, self.modules).await?;
+
+        (self.make_room)(manifest.bytes())?;
+        let dir = work.to_owned();
+        let packed = blocking(move || archive::pack(&manifest, &dir, &dir.join(ARCHIVE))).await;
+        packed.context("cannot write the backup")?;
+
+        let path = work.join(ARCHIVE);
+        let verified = archive::unpack(&path, None).await?;
+        Ok((verified, path))
+    }
+
+    /// Copies the SQLite files of this machine into `work`, and returns the names of the copies.
+    async fn copy_databases(&self, manifest: &mut Manifest, work: &Path) -> Result<Vec<String>> {
+        let mut files = self.files_in_use(manifest).await?;
+        self.add_unclaimed_shards(&mut files, manifest).await?;
+
         // The order of the settings is that of the locks.
         files.sort_by_key(|(name, _)| {
             self.configured
                 .iter()
                 .position(|database| database.name == *name)
         });
-        let files = without_shared(files, &mut manifest)?;
+        let files = without_shared(files, manifest)?;
         (self.make_room)(files.iter().map(|(_, path)| size_with_log(path)).sum())?;
-        let pairs = Vec::from_iter(
-            files
-                .iter()
-                .map(|(name, path)| (path.clone(), work.join(name))),
-        );
-        sqlite::copy_together(&pairs).await?;
-        // After the databases, so that the store has every account that they name.
-        let saved = self.save_store(&work.join(STORE_FILE)).await;
-        saved.context("cannot save a snapshot of the store")?;
-        let mut names = vec![STORE_FILE.to_owned()];
-        names.extend(files.into_iter().map(|(name, _)| name));
-        names.extend_from_slice(self.fetched);
-        for name in names {
-            let dir = work.to_owned();
-            manifest
-                .files
-                .push(blocking(move || archive::describe(&dir, &name)).await?);
+
+        let mut pairs = Vec::new();
+        let mut names = Vec::new();
+        for (name, path) in files {
+            pairs.push((path, work.join(&name)));
+            names.push(name);
         }
-        (manifest.revision, manifest.keys) = archive::check_contents(&manifest.files, work).await?;
-        contents::check_buckets(&mut manifest, work, self.modules).await?;
-        (self.make_room)(manifest.bytes())?;
-        let (dir, path) = (work.to_owned(), work.join(ARCHIVE));
-        let packed = blocking(move || archive::pack(&manifest, &dir, &dir.join(ARCHIVE))).await;
-        packed.context("cannot write the backup")?;
-        Ok((archive::unpack(&path, None).await?, path))
+        sqlite::copy_together(&pairs).await?;
+        Ok(names)
     }
 
     /// The required files that this machine has. The others are noted in the manifest.
@@ -150,14 +165,12 @@ impl Sources<'_> {
     /// A service of 0.4.0 does not claim its shards, so only the settings name them.
     async fn add_unclaimed_shards(&self, files: &mut Files, manifest: &mut Manifest) -> Result<()> {
         for shard in self.configured {
-            let (known, prefix) = (
-                &self.databases.identities,
-                format!("{}{SHARD_INFIX}", shard.owner),
-            );
+            let known = &self.databases.identities;
+            let prefix = format!("{}{SHARD_INFIX}", shard.owner);
+            let claims_shards = known.keys().any(|name| name.starts_with(&prefix));
             let has_first =
                 known.contains_key(&shard.owner) && !manifest.missing.contains(&shard.owner);
-            if shard.shard == 1 || !has_first || known.keys().any(|name| name.starts_with(&prefix))
-            {
+            if shard.shard == 1 || !has_first || claims_shards {
                 continue;
             }
             match &shard.path {
@@ -180,8 +193,9 @@ impl Sources<'_> {
         let mut has_room = false;
         while let Some(part) = timeout(PART_TIMEOUT, parts.next()).await? {
             let part = part.map_err(cause)?;
-            if !std::mem::replace(&mut has_room, true) {
+            if !has_room {
                 (self.make_room)(part.remaining_bytes.saturating_add(part.blob.len() as u64))?;
+                has_room = true;
             }
             file.write_all(&part.blob).await?;
         }
@@ -191,15 +205,15 @@ impl Sources<'_> {
 
 /// The first claim writes the namespace into a shard.
 async fn was_claimed(path: &Path, shard: &Configured) -> Result<bool> {
-    Ok(Contents::of_file(path, &shard.owner, shard.shard)
-        .await?
-        .namespace
-        .is_some())
+    let contents = Contents::of_file(path, &shard.owner, shard.shard).await?;
+    Ok(contents.namespace.is_some())
 }
 
 /// Keeps each file once, under its first name. The manifest gets its other names.
 fn without_shared(files: Files, manifest: &mut Manifest) -> Result<Files> {
-    let (mut names, mut distinct) = (HashMap::new(), Vec::new());
+    let mut names = HashMap::new();
+    let mut distinct = Vec::new();
+
     for (name, path) in files {
         let file =
             fs::metadata(&path).with_context(|| format!("cannot open {}", path.display()))?;
@@ -219,6 +233,6 @@ fn without_shared(files: Files, manifest: &mut Manifest) -> Result<Files> {
 fn size_with_log(path: &Path) -> u64 {
     let mut log = path.as_os_str().to_owned();
     log.push("-wal");
-    let size = |path: &Path| fs::metadata(path).map_or(0, |it| it.len());
+    let size = |path: &Path| fs::metadata(path).map_or(0, |file| file.len());
     size(path) + size(Path::new(&log))
 }

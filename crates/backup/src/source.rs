@@ -68,7 +68,8 @@ impl Source {
         work: &Path,
         modules: &[&'static dyn Module],
     ) -> Result<(Manifest, PathBuf)> {
-        let (mut path, shown) = (backup.to_owned(), backup.to_string_lossy());
+        let mut path = backup.to_owned();
+        let shown = backup.to_string_lossy();
         ensure!(
             !shown.contains("://"),
             "give the URL of a bucket in --bucket, and name the backup as {IN_BUCKET}NAME"
@@ -94,11 +95,10 @@ impl Source {
                 .await
                 .with_context(|| format!("cannot decrypt {shown}"))?;
         }
-        let manifest = unpack_and_check(&path, work, modules).await;
-        Ok((
-            manifest.with_context(|| format!("cannot verify {shown}"))?,
-            path,
-        ))
+        let manifest = unpack_and_check(&path, work, modules)
+            .await
+            .with_context(|| format!("cannot verify {shown}"))?;
+        Ok((manifest, path))
     }
 }
 

@@ -37,10 +37,12 @@ const READ_WAIT: Duration = Duration::from_secs(5);
 const CACHE_PAGES: u32 = 64;
 
 fn open(path: &Path, lock_wait: Duration) -> Result<Connection> {
-    let opened =
-        Connection::open_with_flags(path, OpenFlags::default() - OpenFlags::SQLITE_OPEN_CREATE);
-    let opened = opened.and_then(|it| it.busy_timeout(lock_wait).map(|()| it));
-    opened.with_context(|| format!("cannot open {}", path.display()))
+    let context = || format!("cannot open {}", path.display());
+    let flags = OpenFlags::default() - OpenFlags::SQLITE_OPEN_CREATE;
+
+    let connection = Connection::open_with_flags(path, flags).with_context(context)?;
+    connection.busy_timeout(lock_wait).with_context(context)?;
+    Ok(connection)
 }
 
 /// Copies the first file of each pair to the second. No file may be there twice. The locks are taken in this order.
@@ -57,7 +59,8 @@ pub(crate) async fn copy_together(pairs: &[(PathBuf, PathBuf)]) -> Result<()> {
 
 /// Returns `false` if a step has taken too long. Closing a connection releases its lock.
 fn attempt(pairs: &[(PathBuf, PathBuf)]) -> Result<bool> {
-    let (mut lockers, mut readers) = (Vec::new(), Vec::new());
+    let mut lockers = Vec::new();
+    let mut readers = Vec::new();
     for (from, to) in pairs {
         let _absent_at_first = fs::remove_file(to);
         // SQLite's own pauses are too long to find a gap between the commits of a busy service.
@@ -82,7 +85,7 @@ fn attempt(pairs: &[(PathBuf, PathBuf)]) -> Result<bool> {
         });
         let copies = Vec::from_iter(copies);
         let have_begun = poll(Instant::now() + STEP_LIMIT, || {
-            let has_bytes = |to| fs::metadata(to).is_ok_and(|it| it.len() > 0);
+            let has_bytes = |to| fs::metadata(to).is_ok_and(|file| file.len() > 0);
             Ok(copies
                 .iter()
                 .zip(pairs)

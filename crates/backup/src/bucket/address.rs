@@ -5,7 +5,26 @@ use std::{fmt, path::PathBuf, str::FromStr};
 use percent_encoding::percent_decode_str;
 use url::{Url, form_urlencoded};
 
-const FORM: &str = "expected s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL, where only BUCKET is required";
+const FORM: &str = "expected s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL, where only \
+                    BUCKET is required";
+
+/// Why a text is not the URL of a bucket.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AddressError {
+    #[error("{}", super::NOT_BUILT)]
+    NotBuilt,
+    #[error("{FORM}")]
+    Form,
+    #[error("{FORM}; BUCKET and PREFIX can have letters, digits, `-`, `_` and `.`")]
+    Name,
+    #[error("the endpoint must begin with https:// or http://")]
+    Endpoint,
+    #[error(
+        "the parameters of a bucket are region=NAME, endpoint=URL, ca-file=FILE and \
+         virtual-host=true"
+    )]
+    Parameter,
+}
 
 /// A bucket, and how to reach it. No error and no output has its secret.
 #[derive(Clone)]
@@ -29,22 +48,25 @@ pub(crate) struct Address {
 impl Address {
     /// Hides the credentials, also in a text that is no valid URL.
     pub(crate) fn redact(text: &str) -> String {
-        match text.is_empty() || text.parse::<Self>().is_ok() {
-            true => catena_text::without_user(text),
-            false => "***".to_owned(),
+        if text.is_empty() || text.parse::<Self>().is_ok() {
+            catena_text::without_user(text)
+        } else {
+            "***".to_owned()
         }
     }
 
-    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+    fn set(&mut self, name: &str, value: &str) -> Result<(), AddressError> {
         match (name, value) {
             ("region", _) if is_plain(value) => self.region = Some(value.to_owned()),
             ("endpoint", _) => {
-                let url = Url::parse(value).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
-                self.endpoint = Some(url.ok_or("the endpoint must begin with https:// or http://")?);
+                let url = Url::parse(value)
+                    .ok()
+                    .filter(|url| ["http", "https"].contains(&url.scheme()));
+                self.endpoint = Some(url.ok_or(AddressError::Endpoint)?);
             }
             ("virtual-host", "true") => self.is_virtual_host = true,
             ("ca-file", _) => self.ca_file = Some(value.into()),
-            _ => return Err("the parameters of a bucket are region=NAME, endpoint=URL, ca-file=FILE and virtual-host=true".to_owned()),
+            _ => return Err(AddressError::Parameter),
         }
         Ok(())
     }
@@ -56,32 +78,31 @@ fn is_plain(name: &str) -> bool {
 }
 
 impl FromStr for Address {
-    type Err = String;
+    type Err = AddressError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, AddressError> {
         if cfg!(not(feature = "s3")) {
-            return Err(super::NOT_BUILT.to_owned());
+            return Err(AddressError::NotBuilt);
         }
         let parts = catena_text::trim(text).split_once("://");
         let (_, mut rest) = parts
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("s3"))
-            .ok_or(FORM)?;
+            .ok_or(AddressError::Form)?;
         let mut credentials = None;
         // A secret can have slashes, which a parser of URLs would take for the path.
         if let Some((user, place)) = rest.rsplit_once('@') {
             let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
-            let (key, secret) = user.split_once(':').ok_or(FORM)?;
-            (credentials, rest) = (Some((decode(key), decode(secret))), place);
+            let (key, secret) = user.split_once(':').ok_or(AddressError::Form)?;
+            credentials = Some((decode(key), decode(secret)));
+            rest = place;
         }
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let path = path.trim_end_matches('/');
         if !path.split('/').all(is_plain) {
-            return Err(format!(
-                "{FORM}; BUCKET and PREFIX can have letters, digits, `-`, `_` and `.`"
-            ));
+            return Err(AddressError::Name);
         }
         let path = format!("{path}/");
-        let (bucket, prefix) = path.split_once('/').ok_or(FORM)?;
+        let (bucket, prefix) = path.split_once('/').ok_or(AddressError::Form)?;
         let mut address = Self {
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),

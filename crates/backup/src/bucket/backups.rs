@@ -90,9 +90,7 @@ pub(crate) struct Bucket {
 
 impl Bucket {
     pub(crate) fn open(url: &str) -> Result<Self> {
-        let address = url
-            .parse()
-            .map_err(|error| anyhow!("invalid bucket: {error}"))?;
+        let address = url.parse().context("invalid bucket")?;
         Ok(Self {
             client: Client::new(&address)?,
             address,

@@ -20,20 +20,14 @@ use catena_util::private;
 pub fn generate_identity() -> Result<(String, String)> {
     let identity = x25519::Identity::generate();
     let public = identity.to_public().to_string();
-    Ok((
-        format!(
-            "# public key: {public}\n{}\n",
-            identity.to_string().expose_secret()
-        ),
-        public,
-    ))
+    let secret = identity.to_string();
+    let file = format!("# public key: {public}\n{}\n", secret.expose_secret());
+    Ok((file, public))
 }
 
 /// Checks public keys that are separated by commas.
-pub(crate) fn check_recipients(text: &str) -> Result<String, String> {
-    encryptor(text)
-        .map(|_| text.to_owned())
-        .map_err(|error| error.to_string())
+pub(crate) fn check_recipients(text: &str) -> Result<()> {
+    encryptor(text).map(drop)
 }
 
 fn encryptor(text: &str) -> Result<Encryptor> {

@@ -11,8 +11,8 @@ pub fn generate_identity() -> Result<(String, String)> {
     bail!(NOT_BUILT)
 }
 
-pub(crate) fn check_recipients(_text: &str) -> Result<String, String> {
-    Err(NOT_BUILT.to_owned())
+pub(crate) fn check_recipients(_text: &str) -> Result<()> {
+    bail!(NOT_BUILT)
 }
 
 pub(super) fn encrypt(_recipients: &str, _from: &Path, _to: &Path) -> Result<()> {

@@ -97,10 +97,8 @@ impl Client {
 
     /// The size of each object.
     pub(super) async fn list(&self) -> Result<BTreeMap<String, u64>> {
-        let (mut action, mut objects) = (
-            self.bucket.list_objects_v2(Some(&self.credentials)),
-            BTreeMap::new(),
-        );
+        let mut objects = BTreeMap::new();
+        let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
         action.with_prefix(&self.prefix);
         for _ in 0..PAGES_MAX {
             let page = ListObjectsV2::parse_response(&self.call(signed(&action)).await?);
@@ -121,7 +119,8 @@ impl Client {
 
     /// The object appears whole, or not at all.
     pub(super) async fn upload(&self, name: &str, file: &Path) -> Result<()> {
-        let (key, credentials) = (self.key(name), Some(&self.credentials));
+        let key = self.key(name);
+        let credentials = Some(&self.credentials);
         let answer = self
             .call(signed(
                 &self.bucket.create_multipart_upload(credentials, &key),
@@ -142,7 +141,8 @@ impl Client {
     }
 
     async fn upload_parts(&self, key: &str, upload_id: &str, path: &Path) -> Result<()> {
-        let (mut file, mut etags) = (File::open(path).await?, Vec::new());
+        let mut file = File::open(path).await?;
+        let mut etags = Vec::new();
         let parts = file.metadata().await?.len().div_ceil(PART_BYTES);
         ensure!(parts <= PARTS_MAX.into(), "the backup has more than 78 GiB");
         for number in 1..=parts as u16 {
@@ -183,7 +183,8 @@ impl Client {
 
     /// Copies an object of this size to a new file.
     pub(super) async fn download(&self, name: &str, bytes: u64, to: &Path) -> Result<()> {
-        let (key, mut file) = (self.key(name), File::from_std(private::create_file(to)?));
+        let key = self.key(name);
+        let mut file = File::from_std(private::create_file(to)?);
         for start in (0..bytes).step_by(PART_BYTES as usize) {
             let end = bytes.min(start + PART_BYTES);
             let request = signed(&self.bucket.get_object(Some(&self.credentials), &key));

@@ -111,19 +111,15 @@ impl Pod {
     }
 
     async fn report(&mut self, progress: &str) -> Result<()> {
-        let (name, text) = (
-            progress_of(&self.member.server.name),
-            format!("{} {progress}", self.backup),
-        );
+        let name = progress_of(&self.member.server.name);
+        let text = format!("{} {progress}", self.backup);
         self.notes = self.set.annotate(json!({ name: text })).await?;
         Ok(())
     }
 
     async fn restore(&mut self, source: &Source) -> Result<()> {
-        let (lock, dir) = (
-            lock_member(&self.member)?,
-            create_dir(&self.member.server.data_dir)?,
-        );
+        let lock = lock_member(&self.member)?;
+        let dir = create_dir(&self.member.server.data_dir)?;
         remove_work_folders(&dir);
         let work = work_folder(&dir)?;
         let (manifest, _) = source

@@ -31,6 +31,22 @@ pub(super) fn url_of(endpoint: &Endpoint) -> String {
     format!("{}://{}", endpoint.scheme.as_http(), endpoint.address())
 }
 
+/// Whether a backup service has this URL, by keys that collectors cannot write.
+async fn is_registered(app: &App, url: &str) -> Result<bool> {
+    let service = ServiceName::new(SERVICE)?;
+    let registered = app.registry().instances(&service).await?.instances;
+    let has_url = registered
+        .iter()
+        .flat_map(|instance| &instance.endpoints)
+        .any(|endpoint| url_of(endpoint) == url);
+    if has_url {
+        return Ok(true);
+    }
+
+    let remembered = super::full_store::remembered(app).await?;
+    Ok(remembered.iter().any(|instance| instance.url == url))
+}
+
 pub(crate) struct Client {
     web: WebClient,
     url: String,
@@ -41,23 +57,12 @@ impl Client {
     /// Uses the authority and the certificate with which `app` calls services.
     pub(crate) async fn new(app: &App, url: &str) -> Result<Self> {
         // Collectors can write the key that names the URL, and must not get the secret.
-        let registered = app
-            .registry()
-            .instances(&ServiceName::new(SERVICE)?)
-            .await?;
-        let endpoints = registered.instances.iter().flat_map(|it| &it.endpoints);
-        let urls = Vec::from_iter(endpoints.map(url_of));
-        if !urls.iter().any(|known| known == url) {
-            let remembered = super::full_store::remembered(app).await?;
-            ensure!(
-                remembered.iter().any(|known| known.url == url),
-                "it is not registered"
-            );
-        }
+        ensure!(is_registered(app, url).await?, "it is not registered");
+
         let tls = app.channel_options().tls.unwrap_or_default();
         let identity = tls
             .identity
-            .map(|it| read_identity(&it.certificates, &it.key));
+            .map(|files| read_identity(&files.certificates, &files.key));
         let options = WebOptions {
             trust: match &tls.roots {
                 Roots::File(path) => Some(Trust::read(path)?),
@@ -68,8 +73,10 @@ impl Client {
         };
         let web = WebClient::with_options(&url.parse()?, options).map_err(anyhow::Error::msg)?;
         let key = key(app).value().await;
-        let key =
-            key.map_err(|it| anyhow!("{}: {}", it.message(), it.causes().unwrap_or_default()))?;
+        let key = key.map_err(|error| {
+            let causes = error.causes().unwrap_or_default();
+            anyhow!("{}: {causes}", error.message())
+        })?;
         Ok(Self {
             web,
             url: url.to_owned(),
@@ -110,7 +117,9 @@ impl Client {
         path: &Path,
         mut progress: impl FnMut(u64),
     ) -> Result<()> {
-        let (mut file, mut offset) = (tokio::fs::File::from_std(private::create_file(path)?), 0);
+        let mut file = tokio::fs::File::from_std(private::create_file(path)?);
+        let mut offset = 0;
+
         while offset < bytes {
             let route = format!("/v1/files/{name}/{offset}");
             let part = timeout(CALL_TIMEOUT, self.call(Method::GET, &route)).await;

@@ -11,4 +11,4 @@ mod schedule;
 pub(crate) use client::Client;
 pub use module::BackupModule;
 pub(crate) use module::key;
-pub(crate) use routes::EXPORTS;
+pub(crate) use routes::{EXPORTS, Outcome};

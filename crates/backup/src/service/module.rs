@@ -53,29 +53,30 @@ const ENCRYPT_TO: TypedKey<String> = Key::new("encrypt-to", "KEYS", "Recipients 
     .parse(recipients).redact(without_private_key).typed();
 
 fn bucket_url(text: &str) -> Result<String, String> {
-    match text {
-        "" => Ok(String::new()),
-        _ => text.parse::<Address>().map(|_| text.to_owned()),
+    if !text.is_empty() {
+        text.parse::<Address>().map_err(|error| error.to_string())?;
     }
+    Ok(text.to_owned())
 }
 
 fn recipients(text: &str) -> Result<String, String> {
-    match text {
-        "" => Ok(String::new()),
-        _ => bucket::check_recipients(text),
+    if !text.is_empty() {
+        bucket::check_recipients(text).map_err(|error| error.to_string())?;
     }
+    Ok(text.to_owned())
 }
 
 /// The private key of a pair is easily pasted instead of the public key.
 fn without_private_key(text: &str) -> String {
-    match text.to_ascii_uppercase().contains("AGE-SECRET-KEY") {
-        true => "***".to_owned(),
-        false => text.to_owned(),
+    if text.to_ascii_uppercase().contains("AGE-SECRET-KEY") {
+        "***".to_owned()
+    } else {
+        text.to_owned()
     }
 }
 
 fn destination(settings: &ModuleSettings) -> anyhow::Result<Option<Destination>> {
-    let (url, recipients) = (settings.get(&BUCKET), settings.get(&ENCRYPT_TO));
+    let url = settings.get(&BUCKET);
     if url.is_empty() {
         return Ok(None);
     }
@@ -85,7 +86,7 @@ fn destination(settings: &ModuleSettings) -> anyhow::Result<Option<Destination>>
     };
     Ok(Some(Destination {
         bucket: Bucket::open(&url)?,
-        recipients,
+        recipients: settings.get(&ENCRYPT_TO),
         keep,
     }))
 }
@@ -93,7 +94,8 @@ fn destination(settings: &ModuleSettings) -> anyhow::Result<Option<Destination>>
 fn interval(text: &str) -> Result<String, String> {
     match text {
         OFF => Ok(text.to_owned()),
-        _ => parse::duration_between(text, "1s", "8760h").map_err(|it| format!("{it}, or {OFF}")),
+        _ => parse::duration_between(text, "1s", "8760h")
+            .map_err(|error| format!("{error}, or {OFF}")),
     }
 }
 
@@ -132,17 +134,14 @@ impl Saver {
         scope: Scope,
         may_delete: bool,
     ) -> anyhow::Result<(Manifest, PathBuf, TempDir)> {
-        let (work, databases) = (self.directory.work_folder()?, self.databases().await?);
+        let work = self.directory.work_folder()?;
+        let databases = self.databases().await?;
+
         // This comes before the turn, because two instances can fetch from each other.
         let fetched = match scope {
             Scope::System => {
-                Box::pin(peers::fetch_lacking(
-                    self,
-                    &databases,
-                    work.path(),
-                    may_delete,
-                ))
-                .await?
+                let fetch = peers::fetch_lacking(self, &databases, work.path(), may_delete);
+                Box::pin(fetch).await?
             }
             Scope::Instance => Vec::new(),
         };
@@ -209,12 +208,12 @@ impl Module for BackupModule {
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
-        let (app, settings) = (context.app(), &context.settings);
+        let settings = &context.settings;
         let unusable = |cause: String| StartError::Setting(format!("cannot save backups: {cause}"));
         let path = std::path::absolute(settings.get(&DIR));
         let destination = destination(settings).map_err(|error| unusable(format!("{error:#}")))?;
         let saver = Arc::new(Saver {
-            app: app.clone(),
+            app: context.app().clone(),
             directory: Directory {
                 path: path.map_err(|error| unusable(error.to_string()))?,
                 reserve: settings.get(&RESERVE),

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 
 use super::{Client, full_store, module::Saver, routes::OWN_EXPORTS};
 use crate::{
@@ -19,17 +19,15 @@ pub(super) async fn fetch_lacking(
     work: &Path,
     may_delete: bool,
 ) -> Result<Vec<String>> {
-    let (mut lacking, mut fetched) = (databases.required.clone(), Vec::new());
+    let mut fetched = Vec::new();
+    let mut lacking = databases.required.clone();
     lacking.retain(|service, _| databases.find(service, &saver.configured).is_none());
     if lacking.is_empty() {
         return Ok(fetched);
     }
     for peer in full_store::instances(&saver.app).await? {
-        if !peer
-            .databases
-            .iter()
-            .any(|service| lacking.contains_key(service))
-        {
+        let mut offered = peer.databases.iter();
+        if !offered.any(|service| lacking.contains_key(service)) {
             continue;
         }
         let dir = work_folder(work)?;
@@ -57,8 +55,8 @@ pub(super) async fn fetch_lacking(
 /// Unpacks a new backup of another instance in `dir`.
 async fn export(saver: &Saver, peer: &Instance, dir: &Path, may_delete: bool) -> Result<Manifest> {
     let client = Client::new(&saver.app, &peer.url).await?;
-    let outcome = client.export(OWN_EXPORTS, drop).await?;
-    let (name, bytes) = outcome.map_err(|text| anyhow!(text))?;
+    let (name, bytes) = client.export(OWN_EXPORTS, drop).await??;
+
     saver.directory.make_room(bytes, may_delete)?;
     let path = dir.join("download");
     client.download((&name, bytes), &path, drop).await?;

@@ -24,6 +24,7 @@ use axum::{
 use catena_app::{Error, Result, module::SharedKey, reasons};
 use http::Uri;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::module::{KEY_HEADER, Saver, Scope, key};
@@ -39,38 +40,82 @@ pub(super) const PART_BYTES: usize = 1 << 20;
 const EXPORT_IDLE: Duration = Duration::from_secs(60);
 
 /// The name and the size of an export, or why it has failed.
-pub(super) type Outcome = Result<(String, u64), String>;
+pub(crate) type Outcome = Result<(String, u64), ExportError>;
+
+/// The message with which an instance answers a failed export.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[serde(transparent)]
+#[error("{0}")]
+pub(crate) struct ExportError(String);
+
+/// An open file that has no name on the disk.
+struct Export {
+    file: Arc<File>,
+    used_at: Instant,
+}
 
 struct Routes {
     saver: Arc<Saver>,
-    /// Open files that have no name on the disk, with the time of their last use.
-    exports: Mutex<BTreeMap<String, (Arc<File>, Instant)>>,
+    exports: Mutex<BTreeMap<String, Export>>,
+}
+
+impl Routes {
+    async fn save_export(&self, scope: Scope) -> anyhow::Result<(String, u64)> {
+        let (manifest, path, _work) = self.saver.save(scope, false).await?;
+        let name = format!("export-{}", manifest.created_ms);
+        let file = File::open(path)?;
+        let bytes = file.metadata()?.len();
+
+        let export = Export {
+            file: Arc::new(file),
+            used_at: Instant::now(),
+        };
+        self.exports.lock().insert(name.clone(), export);
+        Ok((name, bytes))
+    }
+
+    /// The export or the scheduled backup with this name.
+    fn open(&self, name: &str) -> Option<Arc<File>> {
+        if let Some(export) = self.exports.lock().get_mut(name) {
+            export.used_at = Instant::now();
+            return Some(export.file.clone());
+        }
+
+        if !is_backup(name) {
+            return None;
+        }
+        let path = self.saver.directory.path.join(name);
+        File::open(path).ok().map(Arc::new)
+    }
+
+    async fn expire_exports(self: Arc<Self>) {
+        loop {
+            sleep(EXPORT_IDLE / 4).await;
+            let mut exports = self.exports.lock();
+            exports.retain(|_, export| export.used_at.elapsed() < EXPORT_IDLE);
+        }
+    }
 }
 
 /// Returns the routes, and the task that deletes old exports.
 pub(super) fn router(saver: Arc<Saver>) -> (Router, impl Future<Output = ()> + Send) {
-    let (key, exports) = (key(&saver.app), Mutex::default());
-    let routes = Arc::new(Routes { saver, exports });
+    let key = key(&saver.app);
+    let routes = Arc::new(Routes {
+        saver,
+        exports: Mutex::default(),
+    });
+
     let router = Router::new()
         .route(EXPORTS, post(export))
         .route("/v1/files/{name}/{offset}", get(part))
         .route_layer(from_fn_with_state(key, admit))
         .with_state(routes.clone());
-    let expiry = async move {
-        loop {
-            sleep(EXPORT_IDLE / 4).await;
-            routes
-                .exports
-                .lock()
-                .retain(|_, it| it.1.elapsed() < EXPORT_IDLE);
-        }
-    };
-    (router, expiry)
+    (router, routes.expire_exports())
 }
 
 async fn admit(State(key): State<SharedKey>, request: Request, next: Next) -> Result<Response> {
     let given = request.headers().get(KEY_HEADER).cloned();
-    key.check_value(given.as_ref().map(|it| it.as_bytes()))
+    key.check_value(given.as_ref().map(|value| value.as_bytes()))
         .await?;
     Ok(next.run(request).await)
 }
@@ -80,17 +125,8 @@ async fn export(State(routes): State<Arc<Routes>>, uri: Uri) -> Json<Outcome> {
         Some("own") => Scope::Instance,
         _ => Scope::System,
     };
-    let saved = async {
-        let (manifest, path, _work) = routes.saver.save(scope, false).await?;
-        let (name, file) = (format!("export-{}", manifest.created_ms), File::open(path)?);
-        let bytes = file.metadata()?.len();
-        routes
-            .exports
-            .lock()
-            .insert(name.clone(), (Arc::new(file), Instant::now()));
-        anyhow::Ok((name, bytes))
-    };
-    Json(saved.await.map_err(|error| format!("{error:#}")))
+    let saved = routes.save_export(scope).await;
+    Json(saved.map_err(|error| ExportError(format!("{error:#}"))))
 }
 
 async fn part(
@@ -100,16 +136,10 @@ async fn part(
     if offset == 0 {
         catena_app::audit::note_change("backup-download", &name);
     }
-    let export = routes.exports.lock().get_mut(&name).map(|(file, used)| {
-        *used = Instant::now();
-        file.clone()
-    });
-    let scheduled = || {
-        let path = is_backup(&name).then(|| routes.saver.directory.path.join(&name))?;
-        File::open(path).ok().map(Arc::new)
-    };
-    let file = export.or_else(scheduled);
-    let file = file.ok_or_else(|| Error::of(&reasons::NOT_FOUND))?;
+
+    let file = routes
+        .open(&name)
+        .ok_or_else(|| Error::of(&reasons::NOT_FOUND))?;
     let read = blocking(move || {
         let rest = file.metadata()?.len().saturating_sub(offset);
         let mut part = vec![0; rest.min(PART_BYTES as u64) as usize];
