@@ -15,9 +15,9 @@ use tokio::time::{sleep, timeout};
 #[cfg(feature = "client")]
 use crate::authority::issuer;
 use crate::{
+    decide::{self, now},
     records::Records,
     renewal::{Issuer, Renewal},
-    schedule::{self, now},
     view::View,
 };
 
@@ -205,7 +205,7 @@ impl Acme {
             let labels = [("service", "gateway"), ("host", &**host)];
             let issued = self.view.get(host).issued;
             let is_overdue =
-                since.is_some_and(|since| now() - since > schedule::alert_delay(issued.as_ref()));
+                since.is_some_and(|since| now() - since > decide::alert_delay(issued.as_ref()));
             overdue.push((labels, u64::from(is_overdue)));
             expiries.extend(issued.map(|issued| (labels, issued.valid.end.max(0).cast_unsigned())));
         }

@@ -20,9 +20,9 @@
 mod acme;
 #[cfg(feature = "client")]
 mod authority;
+mod decide;
 mod records;
 mod renewal;
-mod schedule;
 mod view;
 
 pub use acme::{Acme, Options, directory_url};

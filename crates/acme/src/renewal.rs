@@ -7,8 +7,8 @@ use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
 use crate::{
+    decide::{self, CLAIM, Issued, now},
     records::{CERTIFICATES, Certificate, ORDERS, Records, Result},
-    schedule::{self, CLAIM, Issued, now},
     view::Stored,
 };
 
@@ -113,7 +113,7 @@ impl Renewal<'_> {
             .min(RETRY_AFTER_MAX)
             .as_secs()
             .cast_signed();
-        let pause = schedule::pause(order.failures, issued.as_ref()).max(requested);
+        let pause = decide::pause(order.failures, issued.as_ref()).max(requested);
         let key = self.records.key(ORDERS, self.host);
         tracing::warn!(
             host = self.host,

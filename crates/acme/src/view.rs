@@ -12,8 +12,8 @@ use catena_tls::HostCertificates;
 use parking_lot::Mutex;
 
 use crate::{
+    decide::{Issued, now},
     records::{self, CERTIFICATES, Certificate, ORDERS, Order, Records},
-    schedule::{Issued, now},
 };
 
 /// The records of a host. The revision of a missing key is 0.
