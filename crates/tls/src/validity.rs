@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use chrono::NaiveDate;
+use chrono::{NaiveDateTime, Timelike};
 use tokio_rustls::rustls::pki_types::UnixTime;
 
 use crate::{der::take_any, read_certificates, x509::Fields};
@@ -27,7 +27,8 @@ pub(crate) struct Validity {
 impl Validity {
     pub(crate) fn of(certificate: &[u8]) -> Option<Self> {
         let mut times = Fields::parse(certificate)?.validity;
-        let (start, end) = (take_time(&mut times)?, take_time(&mut times)?);
+        let start = take_time(&mut times)?;
+        let end = take_time(&mut times)?;
         Some(Self { start, end })
     }
 
@@ -54,8 +55,9 @@ impl Validity {
 #[doc(hidden)]
 pub fn expiry(path: &Path) -> Option<u64> {
     let certificates = read_certificates(path).ok()?;
-    let validities = certificates.iter().filter_map(|it| Validity::of(it));
-    validities.map(|it| it.end).min()?.try_into().ok()
+    let validities = certificates.iter().filter_map(|der| Validity::of(der));
+    let earliest = validities.map(|validity| validity.end).min()?;
+    earliest.try_into().ok()
 }
 
 fn now() -> i64 {
@@ -65,19 +67,19 @@ fn now() -> i64 {
 /// Reads `YYMMDDhhmmssZ` or `YYYYMMDDhhmmssZ`, and returns the seconds since 1970.
 fn take_time(der: &mut &[u8]) -> Option<i64> {
     let (tag, text) = take_any(der)?;
-    let pairs = text.strip_suffix(b"Z")?.chunks(2);
-    let pairs = pairs.map(|pair| str::from_utf8(pair).ok()?.parse().ok());
-    let pairs: Vec<u32> = pairs.collect::<Option<_>>()?;
-    let (year, rest): (u32, _) = match (tag, &pairs[..]) {
-        (UTC_TIME, [year @ 50..100, rest @ ..]) => (1900 + year, rest),
-        (UTC_TIME, [year, rest @ ..]) => (2000 + year, rest),
-        (GENERALIZED_TIME, [century, year, rest @ ..]) => (century * 100 + year, rest),
+    let text = str::from_utf8(text).ok()?;
+
+    // In RFC 5280, two digits stand for the years from 1950 to 2049. chrono's `%y` differs.
+    let century = match tag {
+        UTC_TIME if text >= "50" => "19",
+        UTC_TIME => "20",
+        GENERALIZED_TIME => "",
         _ => return None,
     };
-    let [month, day, hour, minute, second] = <[u32; 5]>::try_from(rest).ok()?;
-    let date = NaiveDate::from_ymd_opt(year.cast_signed(), month, day)?;
-    let time = date.and_hms_opt(hour, minute, second)?;
-    Some(time.and_utc().timestamp())
+    let time = NaiveDateTime::parse_from_str(&format!("{century}{text}"), "%Y%m%d%H%M%SZ").ok()?;
+
+    let is_leap_second = time.nanosecond() != 0;
+    (!is_leap_second).then(|| time.and_utc().timestamp())
 }
 
 #[cfg(test)]
@@ -92,6 +94,13 @@ mod tests {
             (UTC_TIME, "240229123456Z", Some(1_709_210_096)),
             (GENERALIZED_TIME, "21000301000000Z", Some(4_107_542_400)),
             (GENERALIZED_TIME, "99991231235959Z", Some(253_402_300_799)),
+            (UTC_TIME, "500101000000Z", Some(-631_152_000)),
+            (UTC_TIME, "491231235959Z", Some(2_524_607_999)),
+            (GENERALIZED_TIME, "20500101000000Z", Some(2_524_608_000)),
+            (GENERALIZED_TIME, "00010101000000Z", Some(-62_135_596_800)),
+            (UTC_TIME, "230229000000Z", None),
+            (UTC_TIME, "161231235960Z", None),
+            (UTC_TIME, "700101000000+0100", None),
             (UTC_TIME, "7001010000Z", None),
             (UTC_TIME, "7001010000xxZ", None),
         ] {

@@ -1,8 +1,12 @@
 //! Reads the few fields of a certificate (RFC 5280) that `webpki` does not provide. Unlike `webpki`,
 //! it also reads certificates of version 1. It verifies nothing.
 //!
-//! x509-parser 0.18 is not used, because it would add more than ten crates to every build, three of
-//! them procedural macros.
+//! Neither of the usual libraries fits:
+//!
+//! - x509-parser 0.18 would add more than ten crates to every build, three of them procedural macros.
+//! - x509-cert builds on der 0.8, which refuses dates before 1970, names with a `UniversalString`, and
+//!   padded lengths. Go writes the year 1 if a certificate is given no start. A file is read whole or
+//!   refused, so one such certificate would make a bundle of CAs unusable.
 
 use std::{iter, net::IpAddr};
 
@@ -62,6 +66,7 @@ impl<'a> Fields<'a> {
         let signature = certificate;
         take(&mut certificate, SEQUENCE)?;
         take(&mut certificate, BIT_STRING)?;
+
         let mut fields = take(&mut &*signed, SEQUENCE)?;
         let is_version_1 = take(&mut fields, VERSION).is_none();
         let serial_number = take(&mut fields, INTEGER)?;
@@ -70,6 +75,7 @@ impl<'a> Fields<'a> {
         let validity = take(&mut fields, SEQUENCE)?;
         let subject = take(&mut fields, SEQUENCE)?;
         let public_key = take_whole(&mut fields, SEQUENCE)?;
+
         der.is_empty().then_some(Self {
             signed,
             signature,
@@ -152,4 +158,80 @@ pub fn uri_name(certificate: &[u8]) -> Option<&str> {
 fn elements(mut der: &[u8], tag: u8) -> impl Iterator<Item = &[u8]> {
     let all = iter::from_fn(move || take_any(&mut der));
     all.filter_map(move |(found, content)| (found == tag).then_some(content))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::der::encode;
+
+    const SERIAL_NUMBER: &[u8] = b"\x02\x01\x01";
+
+    /// A certificate of version 1 with these encoded values. Its other fields are empty.
+    fn certificate(serial_number: &[u8], common_names: &[&[u8]]) -> Vec<u8> {
+        let mut attributes = Vec::new();
+        for name in common_names {
+            let attribute = encode(SEQUENCE, &[COMMON_NAME, name]);
+            attributes.extend(encode(SET, &[&attribute]));
+        }
+        let subject = encode(SEQUENCE, &[&attributes]);
+
+        let empty = encode(SEQUENCE, &[]);
+        let signed = encode(
+            SEQUENCE,
+            &[serial_number, &empty, &empty, &empty, &subject, &empty],
+        );
+        encode(SEQUENCE, &[&signed, &empty, &encode(BIT_STRING, &[])])
+    }
+
+    #[test]
+    fn unusual_serial_numbers_are_accepted() {
+        let long = encode(INTEGER, &[&[7; 32]]);
+        let cases: [(&str, &[u8], &[u8]); _] = [
+            ("zero", b"\x02\x01\x00", &[0]),
+            ("negative", b"\x02\x01\xff", &[0xff]),
+            ("padded value", b"\x02\x02\x00\x01", &[0, 1]),
+            ("padded length", b"\x02\x81\x01\x01", &[1]),
+            ("more than 20 bytes", &long, &[7; 32]),
+        ];
+
+        for (case, encoded, expected) in cases {
+            let der = certificate(encoded, &[]);
+            let fields = Fields::parse(&der).expect(case);
+            assert_eq!(fields.serial_number, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn last_common_name_is_read_in_its_encoding() {
+        let cases: [(&str, &[&[u8]], _); _] = [
+            ("UTF8String", &[b"\x0c\x02\xc3\xa9"], Some("é")),
+            ("TeletexString", &[b"\x14\x01\xe9"], Some("é")),
+            ("BMPString", &[b"\x1e\x02\x00\xe9"], Some("é")),
+            ("invalid PrintableString", &[b"\x13\x02*_"], Some("*_")),
+            (
+                "after a UniversalString",
+                &[b"\x1c\x04\0\0\0x", b"\x0c\x01y"],
+                Some("y"),
+            ),
+            ("invalid UTF-8", &[b"\x0c\x01\xe9"], None),
+            ("no name", &[], None),
+        ];
+
+        for (case, names, expected) in cases {
+            let der = certificate(SERIAL_NUMBER, names);
+            assert_eq!(common_name(&der).as_deref(), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn truncated_or_extended_certificate_is_refused() {
+        let mut der = certificate(SERIAL_NUMBER, &[]);
+        for length in 0..der.len() {
+            assert!(Fields::parse(&der[..length]).is_none(), "{length} bytes");
+        }
+
+        der.push(0);
+        assert!(Fields::parse(&der).is_none());
+    }
 }
