@@ -1,6 +1,6 @@
 //! [`Acme`]: keeps the certificates of a list of hosts current.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use catena_client::{Backoff, Kv, cadence, follow::follow};
 use catena_config::Keyring;
@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 #[cfg(feature = "client")]
 use crate::authority::issuer;
 use crate::{
-    decide::{self, now},
+    Error, decide, now,
     records::Records,
     renewal::{Issuer, Renewal},
     view::View,
@@ -32,17 +32,15 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after the store has failed, which also limits the lines in the log.
 const STORE_PAUSE: Duration = Duration::from_secs(5);
 
-const NO_FEATURE: &str =
-    "this program was built without ACME: install it with the feature acme or full";
-
-/// Converts the name or the URL of a CA to the URL of its directory.
+/// Converts the name or the URL of a CA to the URL of its directory. The error is a text, as for
+/// all parsers of settings.
 pub fn directory_url(text: &str) -> Result<String, String> {
     let is_url = text
         .parse::<Uri>()
         .is_ok_and(|url| url.scheme_str() == Some("https"));
     match text.to_ascii_lowercase().as_str() {
         "" => Ok(String::new()),
-        _ if cfg!(not(feature = "client")) => Err(NO_FEATURE.to_owned()),
+        _ if cfg!(not(feature = "client")) => Err(Error::NoFeature.to_string()),
         "letsencrypt" => Ok("https://acme-v02.api.letsencrypt.org/directory".to_owned()),
         "letsencrypt-staging" => {
             Ok("https://acme-staging-v02.api.letsencrypt.org/directory".to_owned())
@@ -79,7 +77,7 @@ pub struct Acme {
 
 impl Acme {
     /// Starts without hosts.
-    pub fn new(options: Options<'_>) -> Result<Arc<Self>, String> {
+    pub fn new(options: Options<'_>) -> Result<Arc<Self>, Error> {
         let Options {
             kv,
             namespace,
@@ -87,19 +85,18 @@ impl Acme {
             trust,
             keyring,
         } = options;
-        let url = directory
-            .parse::<Uri>()
-            .map_err(|error| error.to_string())?;
-        let web = WebClient::with_options(
-            &url,
-            WebOptions {
-                trust,
-                ..WebOptions::default()
-            },
-        )?;
-        let records = Records::new(kv, namespace, &directory, keyring);
+
+        let url: Uri = directory.parse()?;
+        let web_options = WebOptions {
+            trust,
+            ..WebOptions::default()
+        };
+        let web = WebClient::with_options(&url, web_options)
+            .map_err(|error| Error::HttpClient(error.into()))?;
+        let records = Records::new(kv, namespace, &directory, keyring)?;
+
         Ok(Arc::new(Self {
-            view: View::new(records.map_err(|error| error.to_string())?),
+            view: View::new(records),
             issuer: issuer(web, directory),
             hosts: Mutex::default(),
         }))
@@ -121,7 +118,7 @@ impl Acme {
         let mut hosts = self.hosts.lock();
         hosts.retain(|host, _| names.contains(host));
         for host in names {
-            if is_domain(&host) {
+            if decide::is_domain(&host) {
                 hosts.entry(host).or_default();
             } else {
                 tracing::warn!(
@@ -134,46 +131,50 @@ impl Acme {
 
     /// The body of `/.well-known/acme-challenge/{token}` at a host.
     pub async fn challenge(&self, host: &str, token: &str) -> Option<String> {
-        let answer = |text: String| (text.split_once('.')?.0 == token).then_some(text);
         let stored = self.view.get(host);
-        // The watch can lag behind. Anyone can ask, so the store is read only if an order is likely.
-        let is_likely =
-            stored.order_revision != 0 || (stored.is_due() && self.hosts.lock().contains_key(host));
-        match answer(stored.order.key_authorization) {
-            None if is_likely => {
-                answer(self.view.records.order(host).await.ok()??.key_authorization)
-            }
-            found => found,
+        if let Some(response) = stored.order.response_to(token) {
+            return Some(response);
         }
+
+        // The watch can lag behind. Anyone can ask, so the store is read only if an order is likely.
+        let has_order = stored.order_revision != 0;
+        let is_due = decide::is_due(stored.issued.as_ref(), now());
+        let is_likely = has_order || (is_due && self.hosts.lock().contains_key(host));
+        if !is_likely {
+            return None;
+        }
+
+        let order = self.view.records.order(host).await.ok()??;
+        order.response_to(token)
     }
 
     /// Runs until the future is dropped.
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut view = self.view.clone();
-            let renew = async {
-                loop {
-                    cadence::pause(CHECK_INTERVAL).await;
-                    let waiting = stream::iter(self.waiting_hosts());
-                    waiting
-                        .for_each_concurrent(ORDERS_MAX, |host| self.renew(host).boxed())
-                        .await;
-                }
-            };
             let backoff = Backoff::new(CHECK_INTERVAL, STORE_PAUSE);
-            tokio::join!(follow(&mut view, backoff), renew);
+            tokio::join!(follow(&mut view, backoff), self.keep_renewing());
         })
+    }
+
+    async fn keep_renewing(&self) {
+        loop {
+            cadence::pause(CHECK_INTERVAL).await;
+            stream::iter(self.waiting_hosts())
+                .for_each_concurrent(ORDERS_MAX, |host| self.renew(host).boxed())
+                .await;
+        }
     }
 
     /// The hosts without a current certificate.
     fn waiting_hosts(&self) -> Vec<String> {
-        let (mut waiting, now) = (Vec::new(), now());
+        let now = now();
+        let mut waiting = Vec::new();
+
         for (host, since) in &mut *self.hosts.lock() {
             let issued = self.view.get(host).issued;
-            if issued.is_some_and(|issued| issued.is_readable && !issued.is_due(now)) {
-                *since = None;
-            } else {
-                since.get_or_insert(now);
+            *since = decide::waiting_since(issued.as_ref(), *since, now);
+            if since.is_some() {
                 waiting.push(host.clone());
             }
         }
@@ -182,9 +183,10 @@ impl Acme {
 
     async fn renew(&self, host: String) {
         let stored = self.view.get(&host);
-        if !stored.is_due() || now() < stored.order.next_attempt {
+        if !decide::should_order(stored.issued.as_ref(), stored.order.next_attempt, now()) {
             return;
         }
+
         let renewal = Renewal {
             records: &self.view.records,
             host: &host,
@@ -200,15 +202,19 @@ impl Acme {
     /// Writes the metrics in Prometheus's format.
     pub fn write_metrics(&self, text: &mut String) {
         let hosts = self.hosts.lock();
-        let (mut overdue, mut expiries) = (Vec::new(), Vec::new());
+        let mut overdue = Vec::new();
+        let mut expiries = Vec::new();
+
         for (host, since) in &*hosts {
             let labels = [("service", "gateway"), ("host", &**host)];
             let issued = self.view.get(host).issued;
-            let is_overdue =
-                since.is_some_and(|since| now() - since > decide::alert_delay(issued.as_ref()));
+            let is_overdue = decide::is_overdue(issued.as_ref(), *since, now());
             overdue.push((labels, u64::from(is_overdue)));
-            expiries.extend(issued.map(|issued| (labels, issued.valid.end.max(0).cast_unsigned())));
+            if let Some(issued) = issued {
+                expiries.push((labels, issued.valid.end.max(0).cast_unsigned()));
+            }
         }
+
         let help = "1 if the certificate of a host should have been ordered or renewed by now.";
         write_samples(text, "catena_acme_overdue", help, overdue);
         let help = "When the certificate of a host expires, in seconds since 1970.";
@@ -216,17 +222,7 @@ impl Acme {
     }
 }
 
-fn is_domain(host: &str) -> bool {
-    let is_plain = host
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
-    is_plain
-        && host.contains('.')
-        && !host.ends_with(".localhost")
-        && host.parse::<IpAddr>().is_err()
-}
-
 #[cfg(not(feature = "client"))]
 fn issuer(_web: WebClient, _directory: String) -> Issuer {
-    Box::new(|_renewal| Box::pin(async { Err(NO_FEATURE.into()) }))
+    Box::new(|_renewal| Box::pin(async { Err(Error::NoFeature) }))
 }

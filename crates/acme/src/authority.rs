@@ -10,13 +10,13 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeStatus, ChallengeType,
-    Error, HttpClient, Identifier, Key, NewOrder, Order, OrderStatus, RetryPolicy,
+    Error as CaError, HttpClient, Identifier, Key, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use parking_lot::Mutex;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
 use crate::{
-    records::Result,
+    error::{Error, Result},
     renewal::{Issuer, Renewal},
 };
 
@@ -40,28 +40,31 @@ pub(crate) fn issuer(web: WebClient, directory: String) -> Issuer {
 }
 
 async fn order(client: Client, directory: String, renewal: &mut Renewal<'_>) -> Result<String> {
-    let der = renewal.records.account_key().await?.serialize_der();
-    let key = (Key::from_pkcs8_der(der.as_slice().into())?, der.try_into()?);
-    // The CA returns the existing account of this key, if it has one.
-    let builder = Account::builder_with_http(Box::new(client));
-    let (account, _credentials) = builder.create_from_key(key, directory).await?;
+    let account = open_account(client, directory, renewal).await?;
     let mut order = match resume(&account, renewal).await? {
         Some(order) => order,
         None => place(&account, renewal).await?,
     };
+
     if order.state().status == OrderStatus::Pending {
         authorize(&mut order, renewal).await?;
     }
     if order.state().status == OrderStatus::Ready {
-        let key = renewal
-            .records
-            .unseal(renewal.host, &renewal.stored.order.key)?;
-        let mut subject = CertificateParams::new([renewal.host.to_owned()])?;
-        subject.distinguished_name = DistinguishedName::new();
-        let request = subject.serialize_request(&KeyPair::from_pem(&key)?)?;
-        order.finalize_csr(request.der()).await?;
+        finalize(&mut order, renewal).await?;
     }
     Ok(order.poll_certificate(&RetryPolicy::new()).await?)
+}
+
+/// The CA returns the existing account of the stored key, if it has one.
+async fn open_account(client: Client, directory: String, renewal: &Renewal<'_>) -> Result<Account> {
+    let key_pair = renewal.records.account_key().await?;
+    let key = Key::from_pkcs8_der(key_pair.serialized_der().into())?;
+
+    let builder = Account::builder_with_http(Box::new(client));
+    let (account, _credentials) = builder
+        .create_from_key((key, key_pair.into()), directory)
+        .await?;
+    Ok(account)
 }
 
 /// The order of an earlier attempt, if it can still succeed.
@@ -73,7 +76,7 @@ async fn resume(account: &Account, renewal: &Renewal<'_>) -> Result<Option<Order
     match account.order(stored.url.clone()).await {
         Ok(mut order) => Ok((order.state().status != OrderStatus::Invalid).then_some(order)),
         // The CA does not know the order. Some CAs say so without a body.
-        Err(Error::Api(_) | Error::Json(_)) => Ok(None),
+        Err(CaError::Api(_) | CaError::Json(_)) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }
@@ -90,31 +93,50 @@ async fn place(account: &Account, renewal: &mut Renewal<'_>) -> Result<Order> {
 
 /// Lets the CA fetch the challenge from any gateway, and waits for its verdict.
 async fn authorize(order: &mut Order, renewal: &mut Renewal<'_>) -> Result<()> {
-    const MISSING: &str = "the order has no authorization";
-
     let mut authorizations = order.authorizations();
-    let mut authorization = authorizations.next().await.ok_or(MISSING)??;
+    let mut authorization = authorizations
+        .next()
+        .await
+        .ok_or(Error::NoAuthorization)??;
     if authorization.status == AuthorizationStatus::Pending {
-        let challenge = authorization.challenge(ChallengeType::Http01);
-        let mut challenge = challenge.ok_or("the CA does not offer the challenge http-01")?;
+        let mut challenge = authorization
+            .challenge(ChallengeType::Http01)
+            .ok_or(Error::NoHttpChallenge)?;
         renewal.stored.order.key_authorization = challenge.key_authorization().as_str().to_owned();
         renewal.save().await?;
         if challenge.status == ChallengeStatus::Pending {
             challenge.set_ready().await?;
         }
     }
+
     if order.poll_ready(&RetryPolicy::new()).await? == OrderStatus::Ready {
         return Ok(());
     }
+
+    // The challenge has the reason for the failure.
     let mut authorizations = order.authorizations();
-    let mut authorization = authorizations.next().await.ok_or(MISSING)??;
+    let mut authorization = authorizations
+        .next()
+        .await
+        .ok_or(Error::NoAuthorization)??;
     let mut challenges = authorization.refresh().await?.challenges.iter();
-    Err(
-        match challenges.find_map(|challenge| challenge.error.clone()) {
-            Some(problem) => problem.into(),
-            None => "the CA has refused the order".into(),
-        },
-    )
+    match challenges.find_map(|challenge| challenge.error.clone()) {
+        Some(problem) => Err(CaError::Api(problem).into()),
+        None => Err(Error::Refused),
+    }
+}
+
+/// Sends the certificate signing request (CSR).
+async fn finalize(order: &mut Order, renewal: &Renewal<'_>) -> Result<()> {
+    let key = renewal
+        .records
+        .unseal(renewal.host, &renewal.stored.order.key)?;
+    let mut subject = CertificateParams::new([renewal.host.to_owned()])?;
+    subject.distinguished_name = DistinguishedName::new();
+    let request = subject.serialize_request(&KeyPair::from_pem(&key)?)?;
+
+    order.finalize_csr(request.der()).await?;
+    Ok(())
 }
 
 /// Notes `Retry-After`, which the library drops from errors.
@@ -128,7 +150,7 @@ impl HttpClient for Client {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
-    ) -> BoxFuture<'static, std::result::Result<BytesResponse, Error>> {
+    ) -> BoxFuture<'static, std::result::Result<BytesResponse, CaError>> {
         let client = self.clone();
         Box::pin(async move {
             let (head, body) = request.into_parts();
@@ -138,13 +160,13 @@ impl HttpClient for Client {
                 .send(Request::from_parts(head, body.to_bytes()))
                 .await;
             let response = response
-                .map_err(|cause| Error::Other(format!("cannot reach the CA: {cause}").into()))?;
+                .map_err(|cause| CaError::Other(format!("cannot reach the CA: {cause}").into()))?;
             *client.retry_after.lock() = retry_after(response.headers()).unwrap_or_default();
             let status = response.status();
             if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
                 let text = String::from_utf8_lossy(response.body());
                 let text = catena_util::shorten(&text, ERROR_BYTES_MAX);
-                return Err(Error::Other(
+                return Err(CaError::Other(
                     format!("the CA responds with {status}: {text}").into(),
                 ));
             }

@@ -11,6 +11,9 @@
 //! No gateway leads. When a certificate is due, each gateway tries to move the time of the next attempt
 //! half a minute ahead, and the winner of that transaction orders. It stores each step before the CA acts
 //! on it. So any gateway can answer the challenge, and can finish the same order if the winner dies.
+//!
+//! `decide.rs` has the rules for when a certificate is ordered. `acme.rs` applies them every second, and
+//! `renewal.rs` carries out one attempt.
 
 #![cfg_attr(
     not(feature = "client"),
@@ -21,9 +24,16 @@ mod acme;
 #[cfg(feature = "client")]
 mod authority;
 mod decide;
+mod error;
 mod records;
 mod renewal;
 mod view;
 
 pub use acme::{Acme, Options, directory_url};
+pub use error::Error;
 pub use records::KEY_ROOT;
+
+/// The present time, in seconds since 1970.
+fn now() -> i64 {
+    catena_util::now_ms() / 1000
+}

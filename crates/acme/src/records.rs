@@ -1,6 +1,6 @@
 //! [`Records`]: the keys in the store, and their values.
 
-use std::{error::Error, sync::Arc};
+use std::sync::Arc;
 
 use catena_client::{
     Kv,
@@ -11,15 +11,14 @@ use catena_config::{DocumentName, Keyring};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use crate::error::Result;
+
 /// The first part of the keys.
 pub const KEY_ROOT: &str = "acme";
 
 pub(crate) const CERTIFICATES: &str = "certificates/";
 pub(crate) const ORDERS: &str = "orders/";
 const ACCOUNT: &str = "account";
-
-/// Errors of the store, of the keys and of the CA are all logged, and retried.
-pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Certificate {
@@ -43,6 +42,14 @@ pub(crate) struct Order {
     pub(crate) key: String,
     /// The response to the challenge: its token, a dot, and the thumbprint of the account.
     pub(crate) key_authorization: String,
+}
+
+impl Order {
+    /// The response to the challenge with this token, if the challenge belongs to this order.
+    pub(crate) fn response_to(&self, token: &str) -> Option<String> {
+        let (own_token, _thumbprint) = self.key_authorization.split_once('.')?;
+        (own_token == token).then(|| self.key_authorization.clone())
+    }
 }
 
 pub(crate) struct Records {
@@ -76,9 +83,8 @@ impl Records {
     /// A new private key, sealed. All CAs and clients support its curve.
     pub(crate) fn new_key(&self, owner: &str) -> Result<String> {
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-        Ok(self
-            .keyring
-            .seal(&self.place, owner, &key.serialize_pem())?)
+        let pem = key.serialize_pem();
+        Ok(self.keyring.seal(&self.place, owner, &pem)?)
     }
 
     pub(crate) fn unseal(&self, owner: &str, sealed: &str) -> Result<String> {
@@ -86,15 +92,11 @@ impl Records {
     }
 
     pub(crate) async fn order(&self, host: &str) -> Result<Option<Order>> {
-        let found = self
-            .kv
-            .range(request::get(self.key(ORDERS, host)))
-            .await?
-            .kvs
-            .pop();
-        Ok(found
-            .map(|found| serde_json::from_slice(&found.value()))
-            .transpose()?)
+        let get = request::get(self.key(ORDERS, host));
+        let Some(found) = self.kv.range(get).await?.kvs.pop() else {
+            return Ok(None);
+        };
+        Ok(Some(serde_json::from_slice(&found.value())?))
     }
 
     /// The key of the account. A key that is missing or cannot be unsealed is replaced.
@@ -106,13 +108,11 @@ impl Records {
             if let Ok(key) = self.unseal(ACCOUNT, &String::from_utf8_lossy(&found.value)) {
                 return Ok(rcgen::KeyPair::from_pem(&key)?);
             }
+
             let sealed = self.new_key(ACCOUNT)?;
             let unchanged = request::modified_at(name.clone(), found.mod_revision);
-            self.write(
-                vec![unchanged],
-                vec![request::put(name.clone(), sealed).op()],
-            )
-            .await?;
+            let put = request::put(name.clone(), sealed);
+            self.write(vec![unchanged], vec![put.op()]).await?;
         }
     }
 
@@ -122,17 +122,14 @@ impl Records {
         compare: Vec<Compare>,
         success: Vec<RequestOp>,
     ) -> Result<Option<i64>> {
-        let failure = Vec::new();
-        let response = self
-            .kv
-            .txn(TxnRequest {
-                compare,
-                success,
-                failure,
-            })
-            .await?;
-        Ok(response
-            .succeeded
-            .then(|| response.header.unwrap_or_default().revision))
+        let txn = TxnRequest {
+            compare,
+            success,
+            failure: Vec::new(),
+        };
+        let response = self.kv.txn(txn).await?;
+
+        let revision = response.header.unwrap_or_default().revision;
+        Ok(response.succeeded.then_some(revision))
     }
 }

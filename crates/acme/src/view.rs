@@ -12,8 +12,8 @@ use catena_tls::HostCertificates;
 use parking_lot::Mutex;
 
 use crate::{
-    decide::{Issued, now},
-    records::{self, CERTIFICATES, Certificate, ORDERS, Order, Records},
+    decide::Issued,
+    records::{CERTIFICATES, Certificate, ORDERS, Order, Records},
 };
 
 /// The records of a host. The revision of a missing key is 0.
@@ -23,14 +23,6 @@ pub(crate) struct Stored {
     pub(crate) certificate_revision: i64,
     pub(crate) order: Order,
     pub(crate) order_revision: i64,
-}
-
-impl Stored {
-    pub(crate) fn is_due(&self) -> bool {
-        self.issued
-            .as_ref()
-            .is_none_or(|issued| issued.is_due(now()))
-    }
 }
 
 /// Clones share the state. It can be out of date, so each write compares revisions.
@@ -90,17 +82,21 @@ impl View {
     fn present(&self, host: &str, value: &[u8]) -> Option<Issued> {
         let Certificate { chain, key } = serde_json::from_slice(value).ok()?;
         let valid = catena_tls::lifetime(&chain)?;
-        let insert = || -> records::Result<()> {
-            let key = self.records.unseal(host, &key)?;
-            Ok(self.certificates.insert(host, &chain, &key)?)
-        };
-        let result = insert().inspect_err(|error| {
+
+        let installed = self.install(host, &chain, &key);
+        if let Err(error) = &installed {
             tracing::error!(host, %error, "cannot use a certificate: all gateways need the same --config-keys");
-        });
+        }
+
         Some(Issued {
             valid,
-            is_readable: result.is_ok(),
+            is_readable: installed.is_ok(),
         })
+    }
+
+    fn install(&self, host: &str, chain: &str, sealed_key: &str) -> Result<(), crate::Error> {
+        let key = self.records.unseal(host, sealed_key)?;
+        Ok(self.certificates.insert(host, chain, &key)?)
     }
 }
 

@@ -63,7 +63,8 @@ impl Certificates {
             directory,
             trust: trust(settings)?,
             keyring: context.keyring().clone(),
-        })?;
+        })
+        .map_err(|error| error.to_string())?;
         acme.load().await;
         let measured = acme.clone();
         app.metrics()
