@@ -36,7 +36,8 @@ pub(crate) fn certificate((holder, folder): &Keyholder) -> Result<Summary> {
 }
 
 pub(crate) fn read(directory: &Directory) -> Result<Renewals> {
-    Renewals::read(&directory.path.join(ADMIN).join(RENEWALS_FILE))
+    let path = directory.path.join(ADMIN).join(RENEWALS_FILE);
+    Ok(Renewals::read(&path)?)
 }
 
 fn save(directory: &Directory, renewals: &Renewals) -> Result<()> {
@@ -177,7 +178,10 @@ pub(crate) async fn deliver(
 }
 
 /// Repeats a write, because a lock-out of the leader causes an election. A second copy does no harm.
-async fn write_until<T>(deadline: Instant, write: impl AsyncFn() -> Result<T>) -> Result<T> {
+async fn write_until<T>(
+    deadline: Instant,
+    write: impl AsyncFn() -> Result<T, catena_renewal::Error>,
+) -> Result<T> {
     loop {
         match write().await {
             Err(_) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,

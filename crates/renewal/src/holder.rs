@@ -4,21 +4,19 @@ use std::{
     fs::File,
     io::{self, Write},
     path::{Path, PathBuf},
-    time::Duration,
 };
 
-use anyhow::{Context, Result};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use catena_client::{Kv, cadence};
 use catena_tls::{Summary, Trust};
 use catena_util::task::spawn_blocking;
 
-use crate::{RELEASED, is_renewal_of, log_first_failure, now, read_prefix};
-
-/// The store is asked this often in the remaining time of a certificate, with pauses in these limits.
-const CHECKS: i64 = 30;
-const PAUSE_SECS_MIN: i64 = 1;
-const PAUSE_SECS_MAX: i64 = 600;
+use crate::{
+    decide,
+    error::{Error, Result, log_first_failure},
+    now,
+    store::{self, RELEASED},
+};
 
 /// The certificates of a machine or of a program.
 #[derive(Clone, Debug)]
@@ -33,9 +31,10 @@ impl Holder {
         Trust::read(&authority)?;
         for path in &files {
             Summary::read(path)?;
-            let opened = File::options().write(true).open(path);
-            opened
-                .with_context(|| format!("a renewal must be able to write {}", path.display()))?;
+            File::options()
+                .write(true)
+                .open(path)
+                .map_err(|error| Error::NotWritable(path.clone(), error))?;
         }
         Ok(Self { files, authority })
     }
@@ -53,44 +52,55 @@ impl Holder {
     pub async fn renew_beyond(&self, kv: &dyn Kv, expiry: i64) {
         let mut was_failing = false;
         loop {
-            log_first_failure(&self.renew(kv).await, &mut was_failing);
+            let result = self.renew(kv).await;
+            log_first_failure(&result, &mut was_failing);
+
             let current = self.expiry();
             if current > expiry {
                 return;
             }
-            let pause = ((current - now()) / CHECKS).clamp(PAUSE_SECS_MIN, PAUSE_SECS_MAX);
-            cadence::pause(Duration::from_secs(pause.cast_unsigned())).await;
+            cadence::pause(decide::check_pause(current, now())).await;
         }
     }
 
-    /// Replaces each certificate that has a successor. Users with broad rights can write anything into
-    /// the store, so a successor is verified first.
+    /// Replaces each certificate that has a successor.
     pub(crate) async fn renew(&self, kv: &dyn Kv) -> Result<()> {
         for path in &self.files {
             let old = Summary::read(path)?;
-            let released = read_prefix(kv, format!("{RELEASED}{}/", old.key_id)).await;
-            let released =
-                released.with_context(|| format!("cannot read {RELEASED} in the store"))?;
-            let newest_first = Vec::from_iter(
-                released
-                    .iter()
-                    .rev()
-                    .filter_map(|(_, der)| Summary::of(der)),
-            );
-            for new in newest_first {
-                if is_renewal_of(&new, &old, now())
-                    && new.is_trusted_by(&Trust::read(&self.authority)?)
-                {
-                    let (file, text) = (path.clone(), pem(&new));
-                    let written = spawn_blocking(move || overwrite(&file, text)).await?;
-                    written.with_context(|| format!("cannot write {}", path.display()))?;
-                    tracing::info!(path = %path.display(), expiry = new.validity.end, "renewed a certificate");
-                    break;
-                }
+            if let Some(new) = self.find_successor(kv, &old).await? {
+                install(path, &new).await?;
             }
         }
         Ok(())
     }
+
+    async fn find_successor(&self, kv: &dyn Kv, old: &Summary) -> Result<Option<Summary>> {
+        let prefix = format!("{RELEASED}{}/", old.key_id);
+        let released = store::read_certificates(kv, &prefix)
+            .await
+            .map_err(Error::ReadReleased)?;
+
+        // Users with broad rights can write anything into the store.
+        for new in decide::successors(old, &released, now()) {
+            let trust = Trust::read(&self.authority)?;
+            if new.is_trusted_by(&trust) {
+                return Ok(Some(new.clone()));
+            }
+        }
+        Ok(None)
+    }
+}
+
+async fn install(path: &Path, certificate: &Summary) -> Result<()> {
+    let file = path.to_owned();
+    let text = pem(certificate);
+    spawn_blocking(move || overwrite(&file, text))
+        .await?
+        .map_err(|error| Error::Write(path.to_owned(), error))?;
+
+    let expiry = certificate.validity.end;
+    tracing::info!(path = %path.display(), expiry, "renewed a certificate");
+    Ok(())
 }
 
 /// A certificate in PEM format.
@@ -109,8 +119,11 @@ pub fn pem(certificate: &Summary) -> String {
 /// one block replaces the whole content instead, which also works on a full disk.
 fn overwrite(path: &Path, text: String) -> io::Result<()> {
     let mut file = File::options().write(true).open(path)?;
+    let old_length = file.metadata()?.len() as usize;
+
     let mut bytes = text.into_bytes();
-    bytes.resize(bytes.len().max(file.metadata()?.len() as usize), b'\n');
+    bytes.resize(bytes.len().max(old_length), b'\n');
+
     file.write_all(&bytes)?;
     file.sync_all()
 }

@@ -5,7 +5,6 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
 use catena_client::{Kv, request};
 use catena_tls::{Identity, Summary};
 use ring::{
@@ -14,37 +13,42 @@ use ring::{
     rand::{SystemRandom, generate},
 };
 
-use crate::{Renewals, read_prefix};
+use crate::{
+    Renewals,
+    error::{Error, Result},
+    store::read_prefix,
+};
 
 /// Sends a message to a machine. Returns the key in the store that exists until the machine has saved it.
 pub async fn send(kv: &dyn Kv, machine: &Identity, renewals: &Renewals) -> Result<String> {
-    let nonce = generate::<[u8; NONCE_LEN]>(&SystemRandom::new());
-    let nonce = nonce
-        .ok()
-        .context("the system has no random numbers")?
+    let nonce = generate(&SystemRandom::new())
+        .map_err(|_| Error::NoRandomness)?
         .expose();
-    let mut text = renewals.to_string().into_bytes();
-    let sealed = cipher(&machine.key)?.seal_in_place_append_tag(
-        Nonce::assume_unique_for_key(nonce),
-        Aad::empty(),
-        &mut text,
-    );
-    sealed.ok().context("the message is too long")?;
+    let message = encrypt(&cipher(&machine.key)?, nonce, renewals.to_string())?;
+
     let key = prefix(machine)? + &catena_util::hex(&nonce);
-    kv.put(request::put(key.clone(), [&nonce[..], &text].concat()))
-        .await?;
+    kv.put(request::put(key.clone(), message)).await?;
     Ok(key)
 }
 
 /// The genuine messages for this machine, each after its key in the store.
 pub(crate) async fn receive(kv: &dyn Kv, machine: &Identity) -> Result<Vec<(String, Renewals)>> {
     let mut messages = Vec::new();
-    for (key, value) in read_prefix(kv, prefix(machine)?).await? {
+    for (key, value) in read_prefix(kv, &prefix(machine)?).await? {
         if let Some(text) = decrypt(&cipher(&machine.key)?, value) {
             messages.push((key, text.parse()?));
         }
     }
     Ok(messages)
+}
+
+/// A message is the nonce, followed by the encrypted text and its tag.
+fn encrypt(cipher: &LessSafeKey, nonce: [u8; NONCE_LEN], text: String) -> Result<Vec<u8>> {
+    let mut body = text.into_bytes();
+    cipher
+        .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut body)
+        .map_err(|_| Error::MessageTooLong)?;
+    Ok([&nonce[..], &body].concat())
 }
 
 fn decrypt(cipher: &LessSafeKey, mut message: Vec<u8>) -> Option<String> {
@@ -59,9 +63,10 @@ fn prefix(machine: &Identity) -> Result<String> {
 }
 
 fn cipher(key_file: &Path) -> Result<LessSafeKey> {
-    let secret = Salt::new(HKDF_SHA256, &[]).extract(catena_tls::read_key(key_file)?.secret_der());
-    let key = secret.expand(&[b"catena inbox"], &CHACHA20_POLY1305);
-    Ok(LessSafeKey::new(UnboundKey::from(
-        key.ok().context("cannot derive a key")?,
-    )))
+    let private_key = catena_tls::read_key(key_file)?;
+    let secret = Salt::new(HKDF_SHA256, &[]).extract(private_key.secret_der());
+    let key = secret
+        .expand(&[b"catena inbox"], &CHACHA20_POLY1305)
+        .map_err(|_| Error::KeyDerivation)?;
+    Ok(LessSafeKey::new(UnboundKey::from(key)))
 }

@@ -6,14 +6,18 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use anyhow::{Context, Result, anyhow};
 use catena_client::{Kv, cadence, request};
 use catena_runtime::{SystemDisk, replace_file};
-use catena_tls::{Identity, Peers, Summary};
-use catena_util::{hex, private, task::spawn_blocking};
-use ring::digest::{SHA256, digest};
+use catena_tls::{Identity, Peers};
+use catena_util::{private, task::spawn_blocking};
 
-use crate::{Holder, RELEASED, Renewals, inbox, log_first_failure, notice, now, read_prefix};
+use crate::{
+    Holder, Renewals,
+    decide::{self, Change},
+    error::{Error, Result, log_first_failure},
+    inbox, notice, now,
+    store::{self, RELEASED},
+};
 
 /// The longest delay of a lock-out.
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
@@ -21,8 +25,6 @@ const ROUND_PAUSE: Duration = Duration::from_secs(2);
 /// The file, beside that of the administrator, with all that the machine has received. It is outside the
 /// data directory, so that a restore or a lost volume cannot undo a lock-out.
 const SAVED: &str = ".state/renewals";
-
-const REPLACE_SAVED: &str = "copy the file `renewals` from the administrator's folder for this machine again, and then delete the damaged file";
 
 /// The future certificates and the lock-outs on one machine.
 pub struct Keeper {
@@ -43,12 +45,15 @@ impl Keeper {
         authority: PathBuf,
         peers: Arc<Peers>,
     ) -> Result<Self> {
+        let renewals = Renewals::read(&file.with_file_name(SAVED))
+            .map_err(|error| Error::SavedState(Box::new(error)))?;
+        let holder = Holder::new(vec![machine.certificate.clone()], authority.clone())?;
+
         let mut keeper = Self {
             file: file.to_owned(),
             modified: None,
-            renewals: Renewals::read(&file.with_file_name(SAVED))
-                .map_err(|error| anyhow!("{error:#}: {REPLACE_SAVED}"))?,
-            holder: Holder::new(vec![machine.certificate.clone()], authority.clone())?,
+            renewals,
+            holder,
             authority,
             machine,
             peers,
@@ -83,8 +88,12 @@ impl Keeper {
     }
 
     fn read_file(&mut self) -> Result<()> {
-        let modified = self.file.metadata().and_then(|file| file.modified());
-        let modified = modified.with_context(|| format!("cannot read {}", self.file.display()))?;
+        let modified = self
+            .file
+            .metadata()
+            .and_then(|file| file.modified())
+            .map_err(|error| Error::Read(self.file.clone(), error))?;
+
         if self.modified != Some(modified) {
             self.merge(Renewals::read(&self.file)?);
             self.modified = Some(modified);
@@ -101,14 +110,20 @@ impl Keeper {
     }
 
     async fn read_inbox(&mut self, kv: &dyn Kv) -> Result<()> {
-        let (keys, messages): (Vec<_>, Vec<_>) =
-            inbox::receive(kv, &self.machine).await?.into_iter().unzip();
+        let messages = inbox::receive(kv, &self.machine).await?;
+        if messages.is_empty() {
+            return Ok(());
+        }
+
         // All messages apply, even if the disk is full or the store has no quorum.
         let mut all = Renewals::default();
-        messages.into_iter().for_each(|message| all.merge(message));
-        if !keys.is_empty() {
-            self.keep(all).await?;
+        let mut keys = Vec::new();
+        for (key, message) in messages {
+            all.merge(message);
+            keys.push(key);
         }
+        self.keep(all).await?;
+
         for key in keys {
             kv.delete_range(request::delete(key)).await?;
         }
@@ -120,33 +135,25 @@ impl Keeper {
             tracing::info!(key_id, "locked a key out");
         }
         self.merge(renewals);
-        let (path, text) = (self.file.with_file_name(SAVED), self.renewals.to_string());
+
+        let path = self.file.with_file_name(SAVED);
+        let text = self.renewals.to_string();
         spawn_blocking(move || save(&path, &text)).await?
     }
 
-    /// Each certificate has a key of its own, so that machines whose clocks differ do not undo each
-    /// other's writes.
     async fn release(&self, kv: &dyn Kv) -> Result<()> {
-        let released = read_prefix(kv, RELEASED.to_owned()).await?;
-        for Summary {
-            key_id,
-            validity,
-            der,
-            ..
-        } in Vec::from_iter(self.renewals.due(now()))
-        {
-            let hash = hex(&digest(&SHA256, der).as_ref()[..4]);
-            let pair = (
-                format!("{RELEASED}{key_id}/{}-{hash}", validity.end),
-                der.clone(),
-            );
-            if !released.contains(&pair) {
-                kv.put(request::put(pair.0, pair.1)).await?;
-            }
-        }
-        for (key, der) in released {
-            if Summary::of(&der).is_some_and(|certificate| certificate.validity.end < now()) {
-                kv.delete_range(request::delete(key)).await?;
+        let released = store::read_certificates(kv, RELEASED).await?;
+        let now = now();
+        let changes = decide::plan_release(self.renewals.due(now), &released, now);
+
+        for change in changes {
+            match change {
+                Change::Put { key, der } => {
+                    kv.put(request::put(key, der)).await?;
+                }
+                Change::Delete { key } => {
+                    kv.delete_range(request::delete(key)).await?;
+                }
             }
         }
         Ok(())
@@ -156,5 +163,5 @@ impl Keeper {
 fn save(path: &Path, text: &str) -> Result<()> {
     private::create_dir_all(&path.with_file_name(""))
         .and_then(|()| replace_file(&SystemDisk, path, text.as_bytes()))
-        .with_context(|| format!("cannot write {}", path.display()))
+        .map_err(|error| Error::Write(path.to_owned(), error))
 }

@@ -5,11 +5,10 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use anyhow::Result;
 use catena_client::{Kv, request};
 use catena_tls::{Summary, Trust};
 
-use crate::{Renewals, read_prefix};
+use crate::{Renewals, error::Result, store::read_prefix};
 
 const PREFIX: &str = "/certificates/v1/locked-out/";
 
@@ -20,11 +19,8 @@ pub fn common_name(key_id: &str) -> String {
 
 /// Writes the notice about a key into the store.
 pub async fn publish(kv: &dyn Kv, key_id: &str, notice: &Summary) -> Result<()> {
-    kv.put(request::put(
-        format!("{PREFIX}{key_id}"),
-        notice.der.clone(),
-    ))
-    .await?;
+    let key = format!("{PREFIX}{key_id}");
+    kv.put(request::put(key, notice.der.clone())).await?;
     Ok(())
 }
 
@@ -35,8 +31,9 @@ pub(crate) async fn read(
     known: &BTreeSet<String>,
 ) -> Result<Renewals> {
     let mut found = Renewals::default();
-    for (key, der) in read_prefix(kv, PREFIX.to_owned()).await? {
-        if let Some(key_id) = key.strip_prefix(PREFIX).filter(|id| !known.contains(*id))
+    for (key, der) in read_prefix(kv, PREFIX).await? {
+        if let Some(key_id) = key.strip_prefix(PREFIX)
+            && !known.contains(key_id)
             && let Some(notice) = Summary::of(&der)
             && notice.names.common_name == common_name(key_id)
             && notice.is_trusted_by(&Trust::read(authority)?)

@@ -5,46 +5,18 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    ops::Range,
+    io::ErrorKind,
     path::Path,
     str::FromStr,
 };
 
-use anyhow::{Context, Result};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use catena_tls::Summary;
 
-const DAY_SECS: i64 = 24 * 60 * 60;
-
-/// Certificates are signed for as long as a CA is valid.
-const HORIZON_SECS: i64 = 30 * 365 * DAY_SECS;
-
-/// The most future certificates of a key. Those of a program's two keys then fit into one request.
-const CERTIFICATES_MAX: usize = 500;
-
-/// The validities of the certificates that cover the future, with a lifetime in seconds. One is due in
-/// each half of the lifetime. Each begins a little before that, for machines whose clocks are behind.
-pub fn schedule(now: i64, lifetime: i64) -> impl Iterator<Item = Range<i64>> {
-    let (step, lead) = (lifetime / 2, DAY_SECS.min(lifetime / 9));
-    let due_times = (now / step..=(now + HORIZON_SECS) / step).map(move |number| number * step);
-    due_times
-        .take(CERTIFICATES_MAX)
-        .map(move |due| due - lead..due + lifetime)
-}
-
-/// When a certificate of the [`schedule`] is due.
-fn due_time(certificate: &Summary) -> i64 {
-    let Range { start, end } = certificate.validity;
-    start + DAY_SECS.min((end - start) / 10)
-}
-
-/// Whether `new` should replace `old` now: it has the same key and names, and `old` has less than half a
-/// lifetime left.
-pub fn is_renewal_of(new: &Summary, old: &Summary, now: i64) -> bool {
-    (&new.key_id, &new.names) == (&old.key_id, &old.names)
-        && new.validity.end > old.validity.end
-        && old.validity.end - now <= (new.validity.end - due_time(new)) / 2
-}
+use crate::{
+    decide,
+    error::{Error, Result},
+};
 
 /// As text, it has lines `certificate BASE64` and `locked-out KEY-ID`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,23 +29,26 @@ pub struct Renewals {
 impl Renewals {
     /// Reads a file. A missing file is empty.
     pub fn read(path: &Path) -> Result<Self> {
-        let context = || format!("cannot read {}", path.display());
-        match catena_text::read_file(path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
-            text => text.with_context(context)?.parse().with_context(context),
-        }
+        let text = match catena_text::read_file(path) {
+            Ok(text) => text,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
+            Err(error) => return Err(Error::Read(path.to_owned(), error)),
+        };
+
+        text.parse()
+            .map_err(|error| Error::DamagedFile(path.to_owned(), Box::new(error)))
     }
 
     /// Adds a certificate, unless it has expired or its key is locked out.
     pub fn add(&mut self, certificate: Summary) {
-        if certificate.validity.end > crate::now() && !self.locked_out.contains(&certificate.key_id)
-        {
-            let of_key = self
-                .certificates
-                .entry(certificate.key_id.clone())
-                .or_default();
-            of_key.insert(certificate.validity.end, certificate);
+        let end = certificate.validity.end;
+        let key_id = &certificate.key_id;
+        if end <= crate::now() || self.locked_out.contains(key_id) {
+            return;
         }
+
+        let of_key = self.certificates.entry(key_id.clone()).or_default();
+        of_key.insert(end, certificate);
     }
 
     /// Locks a key out for good, and drops its certificates.
@@ -87,11 +62,9 @@ impl Renewals {
         for key_id in other.locked_out {
             self.lock_out(key_id);
         }
-        for certificate in other
-            .certificates
-            .into_values()
-            .flat_map(BTreeMap::into_values)
-        {
+
+        let by_key = other.certificates.into_values();
+        for certificate in by_key.flat_map(BTreeMap::into_values) {
             self.add(certificate);
         }
     }
@@ -117,15 +90,17 @@ impl Renewals {
 
     /// For each key, the certificate that its holder should use now.
     pub fn due(&self, now: i64) -> impl Iterator<Item = &Summary> {
-        self.certificates.values().filter_map(move |of_key| {
-            let mut unexpired = of_key.range(now..).map(|(_, certificate)| certificate);
-            unexpired.rfind(|certificate| due_time(certificate) <= now)
-        })
+        self.certificates
+            .values()
+            .filter_map(move |of_key| decide::due(of_key.values(), now))
     }
 
     fn add_line(&mut self, line: &str) -> Option<()> {
         match line.split_once(' ')? {
-            ("certificate", text) => self.add(Summary::of(&BASE64_STANDARD.decode(text).ok()?)?),
+            ("certificate", text) => {
+                let der = BASE64_STANDARD.decode(text).ok()?;
+                self.add(Summary::of(&der)?);
+            }
             ("locked-out", key_id) if key_id.len() == 32 => {
                 self.lock_out(key_id.to_ascii_lowercase())
             }
@@ -136,7 +111,7 @@ impl Renewals {
 }
 
 impl FromStr for Renewals {
-    type Err = anyhow::Error;
+    type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
         let mut renewals = Self::default();
@@ -144,7 +119,7 @@ impl FromStr for Renewals {
             if !line.is_empty() {
                 renewals
                     .add_line(line)
-                    .with_context(|| format!("line {} is damaged", index + 1))?;
+                    .ok_or(Error::DamagedLine(index + 1))?;
             }
         }
         Ok(renewals)
@@ -157,12 +132,47 @@ impl fmt::Display for Renewals {
             writeln!(f, "locked-out {key_id}")?;
         }
         for certificate in self.certificates.values().flat_map(BTreeMap::values) {
-            writeln!(
-                f,
-                "certificate {}",
-                BASE64_STANDARD.encode(&certificate.der)
-            )?;
+            let text = BASE64_STANDARD.encode(&certificate.der);
+            writeln!(f, "certificate {text}")?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_out_survives_a_merge_in_either_order() {
+        let certificate = Summary {
+            key_id: "key".to_owned(),
+            names: Default::default(),
+            validity: 0..i64::MAX,
+            der: Vec::new(),
+        };
+        let mut locked = Renewals::default();
+        locked.lock_out(certificate.key_id.clone());
+        let mut older = Renewals::default();
+        older.add(certificate);
+
+        for (first, second) in [(&locked, &older), (&older, &locked)] {
+            let mut merged = first.clone();
+            merged.merge(second.clone());
+            assert_eq!(merged, locked);
+        }
+    }
+
+    #[test]
+    fn damaged_line_is_reported_with_its_number() {
+        for line in [
+            "locked-out 12",
+            "certificate !",
+            "certificate AAAA",
+            "other",
+        ] {
+            let parsed = format!("\n{line}\n").parse::<Renewals>();
+            assert!(matches!(parsed, Err(Error::DamagedLine(2))), "{line}");
+        }
     }
 }
