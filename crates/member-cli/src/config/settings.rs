@@ -174,7 +174,9 @@ fn marker(values: &FlagValues, server: &ServerConfig) -> Result<Option<Marker>, 
     match (values.bool("auto-heal"), path(values, "auto-heal-marker"), values.text("stateful-set")) {
         (false, None, "") => Ok(None),
         (false, ..) => Err("--auto-heal-marker and --stateful-set need --auto-heal".to_owned()),
-        (true, file, "") => Marker::file(file, &server.data_dir).map(Some),
+        (true, file, "") => Marker::file(file, &server.data_dir)
+            .map(Some)
+            .map_err(|error| error.to_string()),
         (true, ..) if values.bool("force-new-cluster") => Err("with --stateful-set, --force-new-cluster would make each pod a cluster of its own: name one pod in the annotation catena/force-new-cluster".to_owned()),
         (true, None, name) if !has_members => Ok(Some(Marker::ConfigMap(StatefulSet::new(name, server)?))),
         (true, ..) => Err("--stateful-set replaces --initial-cluster, --discovery-srv and --auto-heal-marker: remove them".to_owned()),

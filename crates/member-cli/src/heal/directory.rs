@@ -6,26 +6,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, bail, ensure};
-use catena_raft::{Remedy, identity, transport::REPLACED_CLUSTER, wal_dir};
+use anyhow::{Context, Result, bail};
+use catena_raft::{Remedy, identity, wal_dir};
 use catena_runtime::{Disk, SystemDisk, replace_file};
-use catena_terminal::humanized;
 use catena_util::since_1970;
 
-use crate::{
-    rebuild::{move_log_aside, unused_path},
-    server::shell_quoted,
+use super::{
+    diagnosis::{self, Cause, Contents, Log},
+    error::CannotHeal,
 };
+use crate::rebuild::{move_log_aside, unused_path};
 
 /// The file with the times of the last replacements, in seconds since 1970.
 pub(crate) const HISTORY: &str = "healed";
 
 /// The file in which a process tells its next start why the data cannot be used.
 const DAMAGE_NOTE: &str = "member/damage";
-
-/// A disk that needs more replacements in a day is failing, and needs a person.
-const REPLACEMENTS_MAX: usize = 3;
-const DAY_SECS: u64 = 24 * 60 * 60;
 
 /// The room for two segments of the log.
 const FREE_BYTES_MIN: u64 = 128 << 20;
@@ -35,22 +31,6 @@ pub(super) struct Directory {
     pub(super) path: PathBuf,
     /// The log directory, if it is outside `member`.
     pub(super) wal_dir: Option<PathBuf>,
-}
-
-/// Files that are left, and cannot be used.
-pub(super) struct Damage {
-    pub(super) cause: String,
-    /// The ids of their cluster and member, if they can be read.
-    pub(super) ids: Option<(u64, u64)>,
-    /// The member id in the log directory, if the data directory has another one.
-    pub(super) log_owner: Option<u64>,
-}
-
-pub(super) enum Contents {
-    /// The start uses the directory, or refuses it for a reason that healing must not hide.
-    Present,
-    Empty,
-    Damaged(Damage),
 }
 
 /// Keeps a restore and a second process away from the directory of a member that waits. Its log, whose
@@ -71,51 +51,45 @@ pub(crate) fn lock(data_dir: &Path) -> Result<File> {
 impl Directory {
     /// Deletes the note about damage, so that a later start judges the files anew.
     pub(super) fn inspect(&self) -> Result<Contents> {
-        let note = self.path.join(DAMAGE_NOTE);
-        let mut cause = fs::read_to_string(&note).ok();
-        if cause.is_some() {
-            fs::remove_file(&note).with_context(|| format!("cannot delete {}", note.display()))?;
-        }
-        let mut ids = None;
-        match identity::read(&SystemDisk, &self.path) {
-            Ok(identity) => ids = identity.map(|own| (own.cluster_id, own.member_id)),
-            Err(error) if error.remedy() == Remedy::Replace => cause = Some(error.to_string()),
-            Err(_reported_by_the_start) => return Ok(Contents::Present),
-        }
-        let mut log_owner = None;
-        if let Some(dir) = &self.wal_dir {
-            if ids.is_none() {
-                ids = wal_dir::owner(&SystemDisk, dir)?;
-                cause = cause.or(ids.map(|_| "the log has outlived its data directory".to_owned()));
-            } else if wal_dir::is_lost(&SystemDisk, &self.path, dir)? {
-                cause = Some(format!("the log in {} is missing", dir.display()));
-            } else if let Ok(Some((cluster_id, owner))) = wal_dir::owner(&SystemDisk, dir)
-                && ids.is_some_and(|(own_cluster, own)| own_cluster == cluster_id && own != owner)
-            {
-                // The member may have healed while one of its two disks was not mounted.
-                cause = Some(format!(
-                    "the log in {} belongs to member {owner:x}",
-                    dir.display()
-                ));
-                log_owner = Some(owner);
+        let mut message = self.take_damage_note()?;
+        let ids = match identity::read(&SystemDisk, &self.path) {
+            Ok(identity) => identity.map(|own| (own.cluster_id, own.member_id)),
+            Err(error) if error.remedy() == Remedy::Replace => {
+                message = Some(error.to_string());
+                None
             }
+            Err(_reported_by_the_start) => return Ok(Contents::Present),
+        };
+        let log = self.inspect_log(ids.is_some())?;
+
+        let reported = message.map(Cause::from_message);
+        Ok(diagnosis::diagnose(ids, log, reported))
+    }
+
+    fn inspect_log(&self, has_identity: bool) -> Result<Log> {
+        let Some(dir) = &self.wal_dir else {
+            return Ok(Log::Unknown);
+        };
+        if has_identity && wal_dir::is_lost(&SystemDisk, &self.path, dir)? {
+            return Ok(Log::Missing(dir.clone()));
         }
-        // The leader would refuse the ids of the old cluster as foreign files.
-        if cause
-            .as_ref()
-            .is_some_and(|cause| cause.contains(REPLACED_CLUSTER))
-        {
-            ids = None;
+
+        match wal_dir::owner(&SystemDisk, dir) {
+            Ok(Some(ids)) => Ok(Log::Owned(dir.clone(), ids)),
+            Ok(None) => Ok(Log::Unknown),
+            Err(_reported_by_the_start) if has_identity => Ok(Log::Unknown),
+            Err(error) => Err(error.into()),
         }
-        Ok(match (cause, ids) {
-            (Some(cause), ids) => Contents::Damaged(Damage {
-                cause,
-                ids,
-                log_owner,
-            }),
-            (None, Some(_)) => Contents::Present,
-            (None, None) => Contents::Empty,
-        })
+    }
+
+    fn take_damage_note(&self) -> Result<Option<String>> {
+        let path = self.path.join(DAMAGE_NOTE);
+        let Ok(message) = fs::read_to_string(&path) else {
+            return Ok(None);
+        };
+
+        fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))?;
+        Ok(Some(message))
     }
 
     pub(super) fn note_damage(&self, cause: &str) -> Result<()> {
@@ -126,39 +100,26 @@ impl Directory {
     /// Fails unless a new member could run here. Files without permissions look as if they were lost.
     pub(super) fn check_fitness(&self) -> Result<()> {
         let old_bytes = accessible_bytes(&self.path.join("member"))?;
-        for dir in [&self.path].into_iter().chain(&self.wal_dir) {
-            let shown = dir.display();
-            let created = SystemDisk
-                .create_dir_all(dir)
-                .and_then(|()| tempfile::tempfile_in(dir));
-            created.with_context(|| {
-                format!("cannot write to {shown}; check its owner and its disk")
-            })?;
-            let disk = rustix::fs::statvfs(dir)?;
-            let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-            let needed = FREE_BYTES_MIN.max(if *dir == self.path { old_bytes } else { 0 });
-            ensure!(
-                free >= needed,
-                "{shown} has {} free, and the member needs {}: free some space",
-                humanized(free),
-                humanized(needed)
-            );
+        check_room(&self.path, FREE_BYTES_MIN.max(old_bytes))?;
+        if let Some(dir) = &self.wal_dir {
+            check_room(dir, FREE_BYTES_MIN)?;
         }
-        ensure!(
-            self.recent_replacements().len() < REPLACEMENTS_MAX,
-            "this member has healed {REPLACEMENTS_MAX} times within a day: check its disk and its memory, then run `rm {}`",
-            shell_quoted(self.path.join(HISTORY))
-        );
+
+        if !diagnosis::may_heal_again(&self.history(), since_1970().as_secs()) {
+            let history = self.path.join(HISTORY);
+            bail!(CannotHeal::TooOften { history });
+        }
         Ok(())
     }
 
     /// The times of the replacements in the last day, the oldest first.
     pub(super) fn recent_replacements(&self) -> Vec<u64> {
+        diagnosis::recent_replacements(&self.history(), since_1970().as_secs())
+    }
+
+    fn history(&self) -> Vec<u64> {
         let text = fs::read_to_string(self.path.join(HISTORY)).unwrap_or_default();
-        let times = text.lines().filter_map(|line| line.parse::<u64>().ok());
-        times
-            .filter(|time| time.abs_diff(since_1970().as_secs()) < DAY_SECS)
-            .collect()
+        text.lines().filter_map(|line| line.parse().ok()).collect()
     }
 
     /// Whether files that were moved aside have data that differs from the cluster's.
@@ -168,11 +129,10 @@ impl Directory {
     }
 
     pub(super) fn record_replacement(&self) -> Result<()> {
-        let times = self
-            .recent_replacements()
-            .into_iter()
-            .chain([since_1970().as_secs()]);
-        let text: String = times.map(|time| time.to_string() + "\n").collect();
+        let mut times = self.recent_replacements();
+        times.push(since_1970().as_secs());
+
+        let text: String = times.iter().map(|time| time.to_string() + "\n").collect();
         let path = self.path.join(HISTORY);
         replace_file(&SystemDisk, &path, text.as_bytes())
             .with_context(|| format!("cannot write {}", path.display()))
@@ -186,16 +146,32 @@ impl Directory {
         {
             moved.push(move_log_aside(dir, "damaged")?);
         }
-        let (member, aside) = (
-            self.path.join("member"),
-            unused_path(&self.path, "member.damaged"),
-        );
+
+        let member = self.path.join("member");
         if member.exists() {
+            let aside = unused_path(&self.path, "member.damaged");
             fs::rename(member, &aside)?;
             moved.push(aside);
         }
         Ok(moved)
     }
+}
+
+/// Creates a directory. Fails unless the process can write `needed` bytes to it.
+fn check_room(dir: &Path, needed: u64) -> Result<()> {
+    let shown = dir.display();
+    SystemDisk
+        .create_dir_all(dir)
+        .and_then(|()| tempfile::tempfile_in(dir))
+        .with_context(|| format!("cannot write to {shown}; check its owner and its disk"))?;
+
+    let disk = rustix::fs::statvfs(dir)?;
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    if free < needed {
+        let dir = dir.to_owned();
+        bail!(CannotHeal::NoSpace { dir, free, needed });
+    }
+    Ok(())
 }
 
 /// The size of all files below a path. Fails if the process may not read and write one of them.

@@ -6,7 +6,9 @@ use anyhow::{Context, Result, bail};
 use catena_api::etcd::etcdserverpb as pb;
 use catena_client::cadence;
 use catena_raft::{
-    Node, Place, PlaceRequest, founding, id,
+    Node, Place, PlaceRequest,
+    founding::{self, Standing},
+    id,
     identity::{self, Identity},
     transport::{self, rejoin::WaitingMember},
 };
@@ -17,17 +19,17 @@ use tracing::{error, warn};
 
 use super::{
     Marker,
-    directory::{self, Contents, Damage, Directory},
+    admission::{Founder, Situation},
+    diagnosis::{Cause, Contents, Damage},
+    directory::{self, Directory},
+    error::CannotHeal,
     marker::Founding,
-    wait::{Admission, Applicant},
+    wait::{Admission, Applicant, DISCOVER_TIMEOUT},
 };
 use crate::{
     config::{ServerSettings, TlsFlags},
     shutdown,
 };
-
-/// Timeout for each other member to list the members.
-pub(super) const DISCOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a running member looks at its alarms and at the list of members.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,9 +44,9 @@ const CALL_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Heals one member.
 #[derive(Clone, Debug)]
 pub struct Healer {
-    pub(super) config: ServerConfig,
-    pub(super) directory: Directory,
-    pub(super) marker: Marker,
+    config: ServerConfig,
+    directory: Directory,
+    marker: Marker,
     tls: TlsFlags,
 }
 
@@ -67,17 +69,15 @@ impl Healer {
     /// Completes when the data directory has an identity with which the member may start.
     pub(crate) async fn prepare(&self, options: &MemberOptions) -> Result<()> {
         self.marker.check()?;
+
         let mut contents = self.directory.inspect()?;
         if let Ok(Some(own)) = identity::read(&SystemDisk, &self.directory.path)
             && self.marker.is_retired(own.cluster_id).await
         {
-            let cause = "the data is from before a restore".to_owned();
-            contents = Contents::Damaged(Damage {
-                cause,
-                ids: None,
-                log_owner: None,
-            });
+            let ids = (own.cluster_id, own.member_id);
+            contents = Contents::Damaged(Damage::new(Cause::RetiredCluster, Some(ids)));
         }
+
         match contents {
             Contents::Present => Ok(()),
             Contents::Empty => self.obtain_identity(options, None).await,
@@ -95,29 +95,28 @@ impl Healer {
     ) -> Result<()> {
         self.directory.check_fitness()?;
         let _lock = directory::lock(&self.directory.path)?;
-        let founding = self.read_marker().await?;
-        let may_found = damage.is_none() && self.config.initial_state == InitialState::New;
+
         let applicant = Applicant {
-            healer: self,
+            situation: self.situation(damage).await?,
+            data_dir: &self.directory.path,
             tls: &options.tls.peer,
-            has_marker: founding.is_some(),
-            others: self.other_urls(founding),
-            founder: may_found.then(|| self.as_founder()).transpose()?,
             is_empty: damage.is_none(),
-            log_owner: damage.and_then(|damage| damage.log_owner),
+            log_owner: damage.and_then(Damage::log_owner),
             request: PlaceRequest {
                 peer_urls: self.config.advertise_peer.clone(),
                 new_id: Runtime::system().random.next_u64(),
                 old_ids: damage.and_then(|damage| damage.ids),
             },
         };
-        let waiting = WaitingMember::from(applicant.standing());
+
+        let waiting = WaitingMember::from(applicant.situation.standing());
         let answering =
             catena_server::listen_while_waiting(&self.config, options, waiting.clone()).await?;
         let admission = tokio::select! {
             admission = self.wait_for_admission(&applicant, &waiting) => admission?,
             () = answering => unreachable!("it never completes"),
         };
+
         match admission {
             Admission::Founder(own, others) => {
                 founding::settle(&SystemDisk, &self.directory.path, &own, &others)?;
@@ -130,6 +129,22 @@ impl Healer {
         }
     }
 
+    async fn situation(&self, damage: Option<&Damage>) -> Result<Situation> {
+        let founding = self.read_marker().await?;
+        let may_found = damage.is_none() && self.config.initial_state == InitialState::New;
+        let founder = may_found.then(|| self.as_founder()).transpose()?;
+
+        Ok(Situation {
+            name: self.config.name.clone(),
+            peer_urls: self.config.advertise_peer.clone(),
+            has_marker: founding.is_some(),
+            others: self.other_urls(founding),
+            founder,
+            delete_marker_command: self.marker.delete_command(),
+            is_in_stateful_set: matches!(self.marker, Marker::ConfigMap(_)),
+        })
+    }
+
     /// The only founder of a cluster has nobody to ask. But its cluster may have grown, so it first
     /// listens for the calls of other members.
     async fn wait_for_admission(
@@ -137,9 +152,8 @@ impl Healer {
         applicant: &Applicant<'_>,
         waiting: &WaitingMember,
     ) -> Result<Admission> {
-        if let Some((own, _)) = &applicant.founder
-            && applicant.others.is_empty()
-            && !applicant.has_marker
+        if let Standing::Founder(own) = applicant.situation.standing()
+            && applicant.situation.others.is_empty()
         {
             tokio::time::sleep(CALL_PAUSE_MAX + self.config.election).await;
             if waiting.is_called() {
@@ -147,12 +161,10 @@ impl Healer {
                 self.marker
                     .record_founding(&self.config.token, own.cluster_id)
                     .await?;
-                bail!(
-                    "this member has no data, but a running cluster calls it: list all members in \
-                     --initial-cluster, and start it again to heal"
-                );
+                bail!(CannotHeal::ClusterHasGrown);
             }
         }
+
         applicant.wait().await
     }
 
@@ -174,17 +186,16 @@ impl Healer {
         urls.into_iter().collect()
     }
 
-    fn as_founder(&self) -> Result<(Identity, Vec<u64>)> {
-        let (member_id, founders) = catena_server::founder_ids(&self.config)?;
+    fn as_founder(&self) -> Result<Founder> {
+        let (member_id, all_ids) = catena_server::founder_ids(&self.config)?;
         let incarnation = founding::draw_incarnation(&Runtime::system(), &self.directory.path)?;
-        Ok((
-            Identity {
-                cluster_id: id::cluster_id(&founders),
-                member_id,
-                incarnation,
-            },
-            founders,
-        ))
+
+        let identity = Identity {
+            cluster_id: id::cluster_id(&all_ids),
+            member_id,
+            incarnation,
+        };
+        Ok(Founder { identity, all_ids })
     }
 
     fn take_place(&self, place: Place, damage: Option<&Damage>) -> Result<()> {
@@ -197,19 +208,29 @@ impl Healer {
         if has_healed {
             self.directory.record_replacement()?;
         }
-        let old_files = damage.map(|_| self.directory.move_aside()).transpose();
-        let old_files = old_files
-            .context("cannot move the old files aside")?
-            .unwrap_or_default();
+
+        let old_files = if damage.is_some() {
+            self.directory
+                .move_aside()
+                .context("cannot move the old files aside")?
+        } else {
+            Vec::new()
+        };
+
         let own = Identity {
             cluster_id,
             member_id,
             incarnation: Runtime::system().random.next_u64(),
         };
         founding::settle(&SystemDisk, &self.directory.path, &own, &Default::default())?;
+
         if has_healed {
+            let cause = match damage {
+                Some(damage) => damage.cause.to_string(),
+                None => "the data directory was empty".to_owned(),
+            };
             warn!(
-                cause = damage.map_or("the data directory was empty", |damage| &damage.cause),
+                cause,
                 new_member_id = format!("{member_id:x}"),
                 ?old_files,
                 "this member has replaced itself, and gets its data from the others"
@@ -307,17 +328,18 @@ impl Healer {
         let Ok(Some(old)) = identity::read(&SystemDisk, &self.directory.path) else {
             return false;
         };
-        let (others, own) = (
-            self.other_urls(self.read_marker().await.unwrap_or_default()),
-            &self.config.advertise_peer,
-        );
-        let cluster =
-            transport::discover(&others, own, &self.tls.peer_client(), DISCOVER_TIMEOUT).await;
-        cluster.is_ok_and(|cluster| {
-            cluster
-                .member_at(own)
-                .is_some_and(|new| new.id != old.member_id)
-        })
+
+        let founding = self.read_marker().await.unwrap_or_default();
+        let others = self.other_urls(founding);
+        let own = &self.config.advertise_peer;
+        let tls = self.tls.peer_client();
+        let Ok(cluster) = transport::discover(&others, own, &tls, DISCOVER_TIMEOUT).await else {
+            return false;
+        };
+
+        cluster
+            .member_at(own)
+            .is_some_and(|new| new.id != old.member_id)
     }
 }
 

@@ -50,17 +50,26 @@ pub(super) struct Founding {
     pub(super) peer_urls: Vec<String>,
 }
 
+/// Why a path cannot be that of the marker.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MarkerPathError {
+    #[error("--auto-heal-marker: {0}")]
+    Unresolved(std::io::Error),
+    #[error("--auto-heal-marker must be outside the data directory")]
+    InDataDirectory,
+}
+
 impl Marker {
     /// The given file, or one beside the data directory.
-    pub(crate) fn file(given: Option<PathBuf>, data_dir: &Path) -> Result<Self, String> {
-        let resolve =
-            |path: &Path| absolute(path).map_err(|error| format!("--auto-heal-marker: {error}"));
-        let data_dir = resolve(data_dir)?;
-        let path = resolve(&given.unwrap_or_else(|| data_dir.with_added_extension("founded")))?;
-        match path.starts_with(&data_dir) {
-            true => Err("--auto-heal-marker must be outside the data directory".to_owned()),
-            false => Ok(Self::File(path)),
+    pub(crate) fn file(given: Option<PathBuf>, data_dir: &Path) -> Result<Self, MarkerPathError> {
+        let data_dir = absolute(data_dir).map_err(MarkerPathError::Unresolved)?;
+        let path = given.unwrap_or_else(|| data_dir.with_added_extension("founded"));
+        let path = absolute(path).map_err(MarkerPathError::Unresolved)?;
+
+        if path.starts_with(&data_dir) {
+            return Err(MarkerPathError::InDataDirectory);
         }
+        Ok(Self::File(path))
     }
 
     pub(super) async fn read(&self) -> Result<Option<Founding>> {

@@ -10,8 +10,16 @@
 //! The process starts again for healing, because services in it hold handles of the old member. No file
 //! moves before the leader has granted a place: damaged files may be the last copy of the data.
 //! [`catena_raft::founding`] and [`catena_raft::PlaceRequest`] describe the two protocols.
+//!
+//! | question | decided in | carried out in |
+//! |---|---|---|
+//! | Is the data usable, and may the member heal again? | `diagnosis.rs` | `directory.rs`, `healer.rs` |
+//! | Does the member found a cluster, wait, or give up? | `admission.rs` | `wait.rs` |
 
+mod admission;
+mod diagnosis;
 mod directory;
+mod error;
 mod healer;
 mod marker;
 mod wait;

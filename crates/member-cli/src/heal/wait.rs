@@ -1,11 +1,11 @@
 //! [`Applicant`]: a member without usable data, which waits until it may found or join its cluster.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use catena_raft::{
     Place, PlaceError, PlaceRequest,
-    founding::{self, Incarnations, Standing},
+    founding::{Incarnations, Standing},
     identity::{self, Identity},
     transport::{
         self,
@@ -13,13 +13,15 @@ use catena_raft::{
     },
 };
 use catena_runtime::SystemDisk;
-use catena_terminal::PROGRAM;
 use catena_tls::TlsContext;
 use catena_util::task::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::{Healer, Marker, healer::DISCOVER_TIMEOUT};
+use super::admission::Situation;
 use crate::notify;
+
+/// Timeout for each other member to list the members.
+pub(super) const DISCOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
@@ -28,13 +30,9 @@ const FIRST_WARNING: Duration = Duration::from_secs(3);
 const WARNING_PAUSE: Duration = Duration::from_secs(30);
 
 pub(super) struct Applicant<'a> {
-    pub(super) healer: &'a Healer,
+    pub(super) situation: Situation,
+    pub(super) data_dir: &'a Path,
     pub(super) tls: &'a TlsContext,
-    /// The peer URLs of the other members.
-    pub(super) others: Vec<String>,
-    /// For an empty member of `--initial-cluster-state new`: its first identity, and the ids of all founders.
-    pub(super) founder: Option<(Identity, Vec<u64>)>,
-    pub(super) has_marker: bool,
     pub(super) is_empty: bool,
     /// The member id in the log directory, if the data directory has another one.
     pub(super) log_owner: Option<u64>,
@@ -48,87 +46,78 @@ pub(super) enum Admission {
     DataAppeared,
 }
 
-/// Why a member must wait.
+/// The result of a round without admission.
 struct Obstacle {
     refusal: PlaceError,
+    standings: Vec<Standing>,
     /// What each other member has said, or why it has not answered.
     details: Vec<String>,
-    may_be_first_start: bool,
-    /// Whether so many members report the loss of their data that the rest is no quorum.
-    is_majority_lost: bool,
 }
 
 impl Applicant<'_> {
-    pub(super) fn standing(&self) -> Standing {
-        match &self.founder {
-            Some((own, _)) if !self.has_marker => Standing::Founder(*own),
-            Some(_) | None => Standing::Waiting,
-        }
-    }
-
     /// Fails only if waiting cannot help.
     pub(super) async fn wait(&self) -> Result<Admission> {
+        let situation = &self.situation;
         let mut warn_at = Instant::now() + FIRST_WARNING;
+
         loop {
             let attempt = self.apply().await;
-            if self.is_empty && identity::read(&SystemDisk, &self.healer.directory.path)?.is_some()
-            {
+            if self.is_empty && identity::read(&SystemDisk, self.data_dir)?.is_some() {
                 return Ok(Admission::DataAppeared);
             }
             let obstacle = match attempt {
                 Ok(admission) => return Ok(admission),
                 Err(obstacle) => obstacle,
             };
-            let (reason, next) = self.explain(&obstacle)?;
+
+            let wait = situation.after_refusal(&obstacle.refusal, &obstacle.standings)?;
             if Instant::now() >= warn_at {
+                let reason = wait.reason(&obstacle.refusal);
                 tracing::warn!(
                     reason,
                     members = obstacle.details.join("; "),
-                    next,
+                    next = situation.advice(&wait),
                     "this member has no usable data, and waits"
                 );
                 notify::send_state(&format!("STATUS=waiting: {reason}"));
                 warn_at = Instant::now() + WARNING_PAUSE;
             }
+
             sleep(ROUND_PAUSE).await;
         }
     }
 
     async fn apply(&self) -> Result<Admission, Obstacle> {
-        let own_id = self.founder.as_ref().map_or(0, |(own, _)| own.member_id);
-        let questions = self
-            .others
-            .iter()
-            .map(|url| rejoin::ask_standing(url, self.tls, own_id));
-        let answers = join_all(Vec::from_iter(questions)).await;
+        let answers = self.ask_standings().await;
         let standings = Vec::from_iter(answers.iter().flatten().copied());
-        // In Kubernetes, the members share one marker, which the faster founders have just written.
-        if let Some((own, founders)) = &self.founder
-            && (!self.has_marker || founding::is_recorded(own, &standings))
-            && let Some(others) = founding::decide(own, founders, &standings)
-        {
-            return Ok(Admission::Founder(*own, others));
+        if let Some((own, others)) = self.situation.may_found(&standings) {
+            return Ok(Admission::Founder(own, others));
         }
-        let is_founder = |standing: &Standing| matches!(standing, Standing::Founder(_));
-        let without_data = 1 + standings
-            .iter()
-            .filter(|standing| !matches!(standing, Standing::Running(_)))
-            .count();
+
+        // Followers answer `NoQuorum`, which is the lowest refusal, so the leader's answer wins.
         let mut obstacle = Obstacle {
-            is_majority_lost: 2 * without_data > self.others.len(),
             refusal: PlaceError::NoQuorum,
+            standings,
             details: Vec::new(),
-            may_be_first_start: is_founder(&self.standing()) && standings.iter().all(is_founder),
         };
-        for (url, answer) in self.others.iter().zip(&answers) {
+        for (url, answer) in self.situation.others.iter().zip(&answers) {
             match self.ask_place(url, answer).await {
                 Some(Ok(place)) => return Ok(Admission::Granted(place)),
                 Some(Err(refusal)) => obstacle.refusal = refusal.max(obstacle.refusal),
                 None => {}
             }
-            obstacle.details.push(self.describe(url, answer));
+            obstacle.details.push(self.situation.describe(url, answer));
         }
         Err(obstacle)
+    }
+
+    async fn ask_standings(&self) -> Vec<Result<Standing, NoAnswer>> {
+        let founder = self.situation.founder.as_ref();
+        let own_id = founder.map_or(0, |founder| founder.identity.member_id);
+
+        let urls = self.situation.others.iter();
+        let questions = urls.map(|url| rejoin::ask_standing(url, self.tls, own_id));
+        join_all(Vec::from_iter(questions)).await
     }
 
     async fn ask_place(
@@ -154,7 +143,7 @@ impl Applicant<'_> {
             return Some(false);
         };
         let own = &self.request.peer_urls;
-        let cluster = transport::discover(&self.others, own, self.tls, DISCOVER_TIMEOUT)
+        let cluster = transport::discover(&self.situation.others, own, self.tls, DISCOVER_TIMEOUT)
             .await
             .ok()?;
         let listed = cluster.members.iter().find(|member| member.id == owner);
@@ -164,7 +153,7 @@ impl Applicant<'_> {
     /// A leader of 0.4.0 grants no places, but a member that was just added can join without one.
     async fn added_place(&self) -> Option<Place> {
         let own = &self.request.peer_urls;
-        let cluster = transport::discover(&self.others, own, self.tls, DISCOVER_TIMEOUT)
+        let cluster = transport::discover(&self.situation.others, own, self.tls, DISCOVER_TIMEOUT)
             .await
             .ok()?;
         let added = cluster
@@ -176,76 +165,5 @@ impl Applicant<'_> {
             member_id: added.id,
             is_replacement: false,
         })
-    }
-
-    fn describe(&self, url: &str, answer: &Result<Standing, NoAnswer>) -> String {
-        match (answer, self.standing()) {
-            (Ok(Standing::Founder(other)), Standing::Founder(own))
-                if other.cluster_id != own.cluster_id =>
-            {
-                format!("{url} has another --initial-cluster or --initial-cluster-token")
-            }
-            (Ok(Standing::Founder(_) | Standing::Waiting), _) => {
-                format!("{url} has no usable data")
-            }
-            (Ok(Standing::Running(_)), _) => format!("{url} runs"),
-            (Err(error), _) => error.to_string(),
-        }
-    }
-
-    /// The reason for waiting, and the advice.
-    fn explain(&self, obstacle: &Obstacle) -> Result<(String, String)> {
-        let (refusal, marker) = (&obstacle.refusal, &self.healer.marker);
-        let start_anew = match self.has_marker && self.founder.is_some() {
-            true => format!(
-                "; to begin with an empty store instead, run `{}` for each member, and restart them",
-                marker.delete_command()
-            ),
-            false => String::new(),
-        };
-        let next = match refusal {
-            _ if self.others.is_empty() => bail!(
-                "this member has no usable data, and knows no other member: if the cluster has others, list all members in --initial-cluster; \
-                 otherwise restore a backup or a snapshot{start_anew}"
-            ),
-            PlaceError::NoQuorum if obstacle.may_be_first_start => {
-                let reason =
-                    "a cluster is founded only when all its first members run and have no data";
-                return Ok((reason.to_owned(), "start the other members".to_owned()));
-            }
-            // The others may work well without this member, so the advice must not be a restore.
-            PlaceError::NoQuorum if !obstacle.is_majority_lost => {
-                let reason = "this member reaches no leader that has a quorum without it";
-                let next = "start the other members, and check that this machine reaches their peer ports (docs/store/recovery.md)";
-                return Ok((reason.to_owned(), next.to_owned()));
-            }
-            PlaceError::NoQuorum if matches!(marker, Marker::ConfigMap(_)) => format!(
-                "start the pods that have data. If a majority has lost its volumes, restore a backup, or continue with one pod (docs/store/helm.md){start_anew}"
-            ),
-            PlaceError::NoQuorum => format!(
-                "start the members that have data. If a majority has lost its data, restore a backup, or start one member that has data \
-                 with --force-new-cluster, and add the others again (docs/store/recovery.md; after `catena cluster init`, docs/operations/secure-cluster.md){start_anew}"
-            ),
-            PlaceError::StillRunning => {
-                "stop that process, or check the peer URLs of this one".to_owned()
-            }
-            PlaceError::OtherReplacement(name) => {
-                format!("wait; if {name} does not run, start it or remove it")
-            }
-            PlaceError::NotListed if matches!(marker, Marker::ConfigMap(_)) => {
-                "wait until the leader has added the pods before this one".to_owned()
-            }
-            PlaceError::NotListed => bail!(
-                "{refusal}, and a removed member does not heal. To add it, run `{PROGRAM} etcdctl member add {} --peer-urls={}`, or in a \
-                 cluster from `catena cluster init`, `catena cluster replace HOST`",
-                self.healer.config.name,
-                self.request.peer_urls.join(",")
-            ),
-            PlaceError::ForeignFiles => bail!("{refusal}: check --data-dir and --wal-dir"),
-            PlaceError::ForeignCertificate => {
-                bail!("{refusal}, so it cannot heal: add that host to the certificate")
-            }
-        };
-        Ok((refusal.to_string(), next))
     }
 }
