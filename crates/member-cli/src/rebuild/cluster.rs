@@ -9,9 +9,9 @@ use catena_api::{
 };
 use catena_client::{Error, Remote, Retry};
 use catena_terminal::PROGRAM;
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+use super::decide::Seat;
 use crate::requests;
 
 /// How long a change of the members is repeated. The removal of the leader causes an election.
@@ -19,16 +19,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-/// What the new member takes over from the old one.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Seat {
-    /// The id of the old member; 0 if it is unknown.
-    #[serde(default)]
-    pub(super) member_id: u64,
-    pub(super) peer_urls: Vec<String>,
-    pub(super) is_learner: bool,
-}
 
 /// The cluster of the member.
 pub(super) struct Cluster {

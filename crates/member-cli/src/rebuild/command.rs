@@ -5,12 +5,13 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow};
 use catena_api::etcd::etcdserverpb as pb;
 use catena_terminal::PROGRAM;
 
 use super::{
     cluster::{Cluster, refusal_of_credentials},
+    decide::{self, Seat, Target},
     directory::Directory,
 };
 use crate::{
@@ -69,68 +70,39 @@ pub async fn run(options: &RebuildOptions) -> Result<ExitCode> {
         })
 }
 
-/// The member with the id in the data directory, or else the member with one of the peer URLs.
-fn find<'a>(
-    members: &'a [pb::Member],
-    id: Option<u64>,
-    peer_urls: &[String],
-) -> Result<Option<&'a pb::Member>> {
-    let has_url = |member: &&pb::Member| member.peer_urls.iter().any(|url| peer_urls.contains(url));
-    let Some(member) = members.iter().find(|member| Some(member.id) == id) else {
-        return Ok(members.iter().find(has_url));
-    };
-    ensure!(
-        peer_urls.is_empty() || has_url(&member),
-        "the data directory belongs to member {:x} with the peer URLs {}: check --data-dir and --peer-urls",
-        member.id,
-        member.peer_urls.join(",")
-    );
-    Ok(Some(member))
-}
-
 async fn rebuild(options: &RebuildOptions) -> Result<ExitCode> {
     let mut directory = Directory::open(&options.data_dir, !options.peer_urls.is_empty())?;
     let cluster_id = directory.identity.map(|identity| identity.cluster_id);
-    let own = directory.identity.map(|identity| identity.member_id);
+    let target = Target {
+        id: directory.identity.map(|identity| identity.member_id),
+        peer_urls: options.peer_urls.clone(),
+        has_files: directory.has_files(),
+    };
+
     let store = RemoteStore::new(&options.endpoints, options.tls.clone())?;
     let cluster = Cluster::connect(store.connect()?, cluster_id).await?;
     let members = cluster.members().await?;
-    let listed = find(&members, own, &options.peer_urls)?;
-    let is_new = |member: &pb::Member| Some(member.id) == own && member.name.is_empty();
+
+    let listed = target.find(&members)?;
+    let is_new = |member: &pb::Member| Some(member.id) == target.id && member.name.is_empty();
     if listed.is_some_and(is_new) && directory.is_unused() {
         crate::print("the member has no data yet: start it as before");
         return Ok(ExitCode::SUCCESS);
     }
-    ensure!(
-        members
-            .iter()
-            .any(|member| Some(member) != listed && !member.is_learner),
-        "there is no other member to get the data from: restore a snapshot with `{PROGRAM} restore`"
-    );
-    let seat = directory.seat(listed, &options.peer_urls)?;
+
+    decide::check_source(&members, listed)?;
+    let seat = target.seat(listed, directory.saved_seat()?)?;
     let old = listed.map_or(seat.member_id, |member| member.id);
     if let Some(wal_dir) = &options.wal_dir {
         directory.use_wal_dir(wal_dir, cluster.id, seat.member_id)?;
     }
     cluster.check_leader(old).await?;
+
     directory.save(&seat)?;
-    let replaced = async {
-        if listed.is_some() {
-            cluster.remove(old).await?;
-            crate::print(&format!("removed member {old:x}"));
-        }
-        let _lock = directory.wait_for_exit().await?;
-        cluster.check_leader(old).await?;
-        let id = cluster.add(&seat).await?;
-        crate::print(&format!("added it again as member {id:x}"));
-        let alarms = cluster.clear_alarms_of_removed().await?;
-        for aside in directory.replace(cluster.id, id)? {
-            crate::print(&format!("the old files are in {}", aside.display()));
-        }
-        anyhow::Ok(alarms)
-    };
-    let alarms = replaced.await;
-    let alarms = alarms.context("the member is not rebuilt yet; run the same command again")?;
+    let alarms = replace(&cluster, &directory, listed, &seat)
+        .await
+        .context("the member is not rebuilt yet; run the same command again")?;
+
     for id in alarms {
         crate::print(&format!(
             "the alarm CORRUPT of member {id:x} remains; when no member is corrupt, clear it with \
@@ -139,4 +111,29 @@ async fn rebuild(options: &RebuildOptions) -> Result<ExitCode> {
     }
     crate::print("start the member as before; it receives its data from the others");
     Ok(ExitCode::SUCCESS)
+}
+
+/// The steps that change the cluster and the files. Returns the member ids of the remaining alarms.
+async fn replace(
+    cluster: &Cluster,
+    directory: &Directory,
+    listed: Option<&pb::Member>,
+    seat: &Seat,
+) -> Result<Vec<u64>> {
+    let old = listed.map_or(seat.member_id, |member| member.id);
+    if listed.is_some() {
+        cluster.remove(old).await?;
+        crate::print(&format!("removed member {old:x}"));
+    }
+    let _lock = directory.wait_for_exit().await?;
+
+    cluster.check_leader(old).await?;
+    let id = cluster.add(seat).await?;
+    crate::print(&format!("added it again as member {id:x}"));
+    let alarms = cluster.clear_alarms_of_removed().await?;
+
+    for aside in directory.replace(cluster.id, id)? {
+        crate::print(&format!("the old files are in {}", aside.display()));
+    }
+    Ok(alarms)
 }

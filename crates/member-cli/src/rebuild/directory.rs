@@ -9,18 +9,16 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use catena_api::etcd::etcdserverpb as pb;
 use catena_raft::{
     Remedy,
     identity::{self, Identity},
     wal_dir,
 };
 use catena_runtime::{Disk, Runtime, SystemDisk, replace_file};
-use catena_terminal::PROGRAM;
 use rustix::process::geteuid;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::Seat;
+use super::decide::Seat;
 
 /// How long a removed member may take to exit. It needs about a second.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -86,49 +84,27 @@ impl Directory {
         !self.path.join("member/snap").exists()
     }
 
-    /// The seat of the member: from the cluster's list, from an interrupted run, or from `peer_urls`.
-    pub(super) fn seat(&self, listed: Option<&pb::Member>, peer_urls: &[String]) -> Result<Seat> {
+    pub(super) fn has_files(&self) -> bool {
+        self.path.join("member").exists()
+    }
+
+    /// The seat that an interrupted run has saved.
+    pub(super) fn saved_seat(&self) -> Result<Option<Seat>> {
         let path = self.path.join(SEAT);
-        let saved: Option<Seat> = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            read => {
-                let failed = || format!("cannot read {}", path.display());
-                serde_json::from_slice(&read.with_context(failed)?).with_context(failed)?
-            }
+        let failed = || format!("cannot read {}", path.display());
+
+        let json = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            read => read.with_context(failed)?,
         };
-        match (listed, saved) {
-            // The interrupted run has added the member.
-            (Some(member), Some(saved)) if member.name.is_empty() => Ok(saved),
-            (Some(member), _) => Ok(Seat {
-                member_id: member.id,
-                peer_urls: member.peer_urls.clone(),
-                is_learner: member.is_learner,
-            }),
-            (None, Some(saved)) => Ok(saved),
-            (None, None) => {
-                let member_id = self.identity.map_or(0, |identity| identity.member_id);
-                ensure!(
-                    !peer_urls.is_empty(),
-                    "member {member_id:x} was removed from the cluster: add --peer-urls with the \
-                     peer URLs of this member"
-                );
-                ensure!(
-                    self.path.join("member").exists(),
-                    "no member has the peer URLs {}: see `{PROGRAM} etcdctl member list`",
-                    peer_urls.join(",")
-                );
-                Ok(Seat {
-                    member_id,
-                    peer_urls: peer_urls.to_vec(),
-                    is_learner: false,
-                })
-            }
-        }
+        serde_json::from_slice(&json).with_context(failed)
     }
 
     /// Saves the seat for a second run. Creates the data directory if it is lost.
     pub(super) fn save(&self, seat: &Seat) -> Result<()> {
-        let (path, json) = (self.path.join(SEAT), serde_json::to_vec(seat)?);
+        let path = self.path.join(SEAT);
+        let json = serde_json::to_vec(seat)?;
+
         std::path::absolute(self.path.join("member"))
             .and_then(|member| create_with_owner_of_parent(&member))
             .and_then(|()| replace_file(&SystemDisk, &path, &json))
@@ -239,7 +215,8 @@ pub(crate) fn move_log_aside(dir: &Path, name: &str) -> io::Result<PathBuf> {
 
 /// The first of `name`, `name2`, `name3` … that does not exist in `dir`.
 pub fn unused_path(dir: &Path, name: &str) -> PathBuf {
-    let (mut path, mut number) = (dir.join(name), 1);
+    let mut path = dir.join(name);
+    let mut number = 1;
     while path.exists() {
         number += 1;
         path = dir.join(format!("{name}{number}"));

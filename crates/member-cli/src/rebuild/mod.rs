@@ -11,6 +11,7 @@
 
 mod cluster;
 mod command;
+mod decide;
 mod directory;
 
 pub(crate) use cluster::refusal_of_credentials;
