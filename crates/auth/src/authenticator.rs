@@ -19,11 +19,14 @@ use jsonwebtoken::jwk::JwkSet;
 use crate::{
     AUTH_NOT_READY, AuthSettings, Identity, RequestHosts, Requirement, TOKEN_EXPIRED,
     TOKEN_INVALID,
+    clock::now,
+    key::Key,
     login::Logins,
+    reasons::store_error,
     remote_keys::RemoteKeys,
     revocations::{RevocationId, Revocations, Stamp},
     revoked_ids::RevokedIds,
-    settings::{Issuer, Key},
+    settings::Issuer,
     shared_tokens::SharedTokens,
     token::{Claims, InvalidToken, check_claims, verify},
     verified_tokens::VerifiedTokens,
@@ -246,13 +249,13 @@ impl Authenticator {
     /// Revokes a token, or all tokens of a session, in all processes.
     pub(crate) async fn revoke(&self, id: RevocationId, ttl: Duration) -> Result<()> {
         let added = self.inner.revocations.add(id, ttl).await;
-        added.map_err(crate::login::store_error)
+        added.map_err(store_error)
     }
 
     /// Reads from the store whether a token or a session is revoked.
     pub(crate) async fn is_revoked(&self, stamp: Stamp) -> Result<bool> {
         let found = self.inner.revocations.is_stored(stamp).await;
-        found.map_err(crate::login::store_error)
+        found.map_err(store_error)
     }
 
     /// The revoked tokens and sessions that this process knows.
@@ -334,16 +337,6 @@ impl State {
         }
         has_published_keys
     }
-}
-
-/// Seconds since 1970.
-pub(crate) fn now() -> i64 {
-    i64::try_from(catena_util::since_1970().as_secs()).unwrap_or(i64::MAX)
-}
-
-/// Milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    catena_util::now_ms().unsigned_abs()
 }
 
 impl std::fmt::Debug for Authenticator {

@@ -26,13 +26,17 @@
 
 mod access;
 mod authenticator;
+mod clock;
+mod excerpt;
 mod identity;
+mod key;
 mod login;
 mod middleware;
 mod open_streams;
 mod program_tokens;
 mod reasons;
 mod remote_keys;
+mod requirement;
 mod revocable_response;
 mod revocation_watcher;
 mod revocations;
@@ -47,19 +51,19 @@ mod verified_tokens;
 
 pub use access::{Access, AccessRules};
 #[doc(hidden)]
-pub use access::{Operation, RequestHosts, Requirement, is_broad};
+pub use access::{Operation, RequestHosts, is_broad};
 pub use authenticator::Authenticator;
 pub use identity::Identity;
 pub use login::{Account, Accounts, Tokens};
 pub use middleware::AuthMiddleware;
-#[doc(hidden)]
-pub use middleware::BuiltInRoute;
 #[doc(hidden)]
 pub use program_tokens::{ProgramToken, ProgramTokens};
 pub use reasons::{
     AUTH_NOT_CONFIGURED, AUTH_NOT_READY, LOGIN_FAILED, SCOPE_MISSING, TOKEN_EXPIRED, TOKEN_INVALID,
     TOKEN_MISSING, TOO_MANY_LOGINS,
 };
+#[doc(hidden)]
+pub use requirement::{BuiltInRoute, Requirement};
 pub use revocations::revoke;
 pub use saved_identity::SavedIdentity;
 pub use settings::AuthSettings;

@@ -17,8 +17,10 @@ use catena_middleware::{
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 
 use crate::{
-    AccessRules, Authenticator, Identity, TOKEN_MISSING, access::Requirement,
-    identity::PublicRequest, revocable_response,
+    AccessRules, Authenticator, Identity, TOKEN_MISSING,
+    identity::PublicRequest,
+    requirement::{BuiltInRoute, Requirement},
+    revocable_response,
 };
 
 /// What precedes the token in `Authorization`.
@@ -26,11 +28,6 @@ const SCHEME: &str = "Bearer ";
 
 /// The query parameter for browsers, which cannot set headers of WebSockets and event streams.
 const TOKEN_PARAMETER: &str = "access_token=";
-
-/// The extension of a request whose [`RouteRules`] are those of a built-in service's route, and not of a
-/// configured route.
-#[derive(Clone, Copy, Debug)]
-pub struct BuiltInRoute;
 
 impl Authenticator {
     /// Requires authentication for all requests to a router, including those for unknown paths.

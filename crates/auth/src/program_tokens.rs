@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     TOKEN_INVALID,
-    authenticator::now,
-    login::store_error,
+    clock::now,
+    reasons::store_error,
     revocations::{self, RevocationId},
     subject_revocation::{ATTEMPTS_MAX, SubjectRevocation, contention},
     token::{Claims, LEEWAY_SECS},

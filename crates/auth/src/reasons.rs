@@ -1,6 +1,6 @@
 //! The reasons for which requests are refused. The details are only logged.
 
-use catena_middleware::Reason;
+use catena_middleware::{Error, Reason, reasons};
 
 /// Authentication is required, but this process lacks valid settings or the list of revoked tokens.
 pub static AUTH_NOT_READY: Reason = Reason::new(
@@ -57,3 +57,8 @@ pub static TOO_MANY_LOGINS: Reason = Reason::new(
     "登录过于频繁",
     "too many login attempts",
 );
+
+/// The error for a client if the store fails.
+pub(crate) fn store_error(error: catena_client::Error) -> Error {
+    Error::of(&reasons::UNAVAILABLE).with_source(error)
+}

@@ -22,8 +22,9 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     AUTH_NOT_READY, TOKEN_EXPIRED, TOKEN_INVALID,
-    authenticator::now,
-    login::{delete_session, find_session, store_error},
+    clock::now,
+    login::{delete_session, find_session},
+    reasons::store_error,
     revocation_watcher::RevocationWatcher,
     revoked_ids::RevokedIds,
     token::{Claims, LEEWAY_SECS},

@@ -20,7 +20,7 @@ use catena_middleware::{Error, reasons};
 use serde_json::json;
 
 use crate::{
-    authenticator::now_ms,
+    clock::now_ms,
     revocations::{self, RevocationId, STORED_FOR_MAX},
 };
 

@@ -14,7 +14,7 @@ pub struct Operation {
     /// Whether only WebSockets at these routes are the operation.
     is_websocket: bool,
     /// Whether the setting `manage-users` applies.
-    pub(super) manages_users: bool,
+    pub(crate) manages_users: bool,
 }
 
 impl Operation {
@@ -60,7 +60,7 @@ impl Operation {
     }
 
     /// The methods and paths of the operation.
-    pub(super) fn requests(&self) -> impl Iterator<Item = (&Method, &str)> {
+    pub(crate) fn requests(&self) -> impl Iterator<Item = (&Method, &str)> {
         let grpc = self.grpc_paths.iter();
         let grpc = grpc.map(|path| (&Method::POST, path.as_str()));
         let routes = self.routes.iter();

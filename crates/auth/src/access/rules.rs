@@ -102,7 +102,7 @@ impl AccessRules {
         self
     }
 
-    pub(super) fn is_own_endpoint(&self, method: &Method, path: &str) -> bool {
+    pub(crate) fn is_own_endpoint(&self, method: &Method, path: &str) -> bool {
         self.own_endpoints.find(method, path).is_some()
     }
 
@@ -123,13 +123,13 @@ impl AccessRules {
         self
     }
 
-    pub(super) fn is_checked_by_handler(&self, path: &str) -> bool {
+    pub(crate) fn is_checked_by_handler(&self, path: &str) -> bool {
         self.checked_by_handlers
             .is_some_and(|prefix| path.starts_with(prefix))
     }
 
     /// The rule for a request, among those for all hosts.
-    pub(super) fn find(&self, method: &Method, path: &str) -> Option<&Access> {
+    pub(crate) fn find(&self, method: &Method, path: &str) -> Option<&Access> {
         let rule = self.find_all(&Spelling::new(method, path), "").last()?;
         rule.is_understood().then_some(&rule.access)
     }
@@ -147,7 +147,7 @@ impl AccessRules {
     }
 
     /// The rules for a spelling of a request. A rule that is not understood hides no other rule.
-    pub(super) fn find_all<'a>(
+    pub(crate) fn find_all<'a>(
         &'a self,
         spelling: &Spelling<'_>,
         host: &str,
@@ -164,7 +164,7 @@ impl AccessRules {
     }
 
     /// The rules for a request, except catch-alls such as `/{*rest}`.
-    pub(super) fn find_specific(&self, method: &Method, path: &str, host: &str) -> Vec<&Rule> {
+    pub(crate) fn find_specific(&self, method: &Method, path: &str, host: &str) -> Vec<&Rule> {
         let spelling = Spelling::new(method, path);
         let rules = self.find_all(&spelling, host);
         rules
@@ -181,7 +181,7 @@ impl AccessRules {
         })
     }
 
-    pub(super) fn has_capitals(&self) -> bool {
+    pub(crate) fn has_capitals(&self) -> bool {
         self.rules.has_capitals()
     }
 
@@ -212,23 +212,23 @@ impl AccessRules {
 
 /// A rule in the settings, or a default of the program.
 #[derive(Clone, Debug)]
-pub(super) struct Rule {
+pub(crate) struct Rule {
     /// The index in the settings; `None` for a default.
     position: Option<usize>,
-    pub(super) path: PathPattern,
+    pub(crate) path: PathPattern,
     hosts: RuleHosts,
     methods: Vec<Method>,
-    pub(super) access: Access,
+    pub(crate) access: Access,
     check: RuleCheck,
 }
 
 impl Rule {
-    pub(super) fn is_understood(&self) -> bool {
+    pub(crate) fn is_understood(&self) -> bool {
         !self.check.has_warnings()
     }
 
     /// Whether the rule can replace the protection of one of Catena's own endpoints.
-    pub(super) fn names_endpoint(&self) -> bool {
+    pub(crate) fn names_endpoint(&self) -> bool {
         self.is_understood() && !is_broad(&self.path)
     }
 

@@ -11,10 +11,14 @@ use catena_client::{
 use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
-use super::{passwords, sessions, store_error};
+use super::{
+    passwords,
+    sessions::{self, AccountVersion},
+};
 use crate::{
     LOGIN_FAILED,
-    authenticator::now_ms,
+    clock::now_ms,
+    reasons::store_error,
     revocations::{self, RevocationId},
     subject_revocation::{ATTEMPTS_MAX, SubjectRevocation, contention},
 };
@@ -58,19 +62,6 @@ impl StoredAccount {
             scopes: scopes.map(str::to_owned).collect(),
         }
     }
-}
-
-/// Identifies what was written for an account. It changes with each new password.
-#[derive(Clone, Deserialize, Serialize)]
-pub(super) struct AccountVersion {
-    /// The revision of the account's key, which differs between the stores of regions. 0.3.0 has only this.
-    account_revision: i64,
-    /// A hash of the password's hash, which has a random salt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    account_hash: Option<String>,
-    /// When the password was checked, in milliseconds since 1970. 0.4.0 does not keep it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) login_ms: Option<u64>,
 }
 
 /// An account that may get a token.

@@ -19,7 +19,7 @@ use std::{
 
 pub use accounts::{Account, Accounts};
 use catena_client::Kv;
-use catena_middleware::{Error, Result, rate_limit::RateLimiter, reasons};
+use catena_middleware::{Result, rate_limit::RateLimiter};
 use sessions::Sessions;
 pub(crate) use sessions::{delete_session, find_session};
 pub use tokens::Tokens;
@@ -60,9 +60,4 @@ impl Logins {
     pub(crate) async fn account(&self, name: &str) -> Result<Option<Account>> {
         self.accounts.find(name).await
     }
-}
-
-/// The error for a client if the store fails.
-pub(crate) fn store_error(error: catena_client::Error) -> Error {
-    Error::of(&reasons::UNAVAILABLE).with_source(error)
 }

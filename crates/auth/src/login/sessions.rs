@@ -17,8 +17,6 @@ use rand::RngCore;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use super::accounts::AccountVersion;
-
 /// The bytes of a session's id.
 const ID_BYTES: usize = 16;
 
@@ -42,6 +40,19 @@ struct StoredSession {
     /// The number of refreshes, by which regions find the newest copy. Sessions of 0.3.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     generation: Option<u64>,
+}
+
+/// Identifies what was written for an account. It changes with each new password.
+#[derive(Clone, Deserialize, Serialize)]
+pub(super) struct AccountVersion {
+    /// The revision of the account's key, which differs between the stores of regions. 0.3.0 has only this.
+    pub(super) account_revision: i64,
+    /// A hash of the password's hash, which has a random salt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) account_hash: Option<String>,
+    /// When the password was checked, in milliseconds since 1970. 0.4.0 does not keep it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) login_ms: Option<u64>,
 }
 
 /// A session with a new refresh token.

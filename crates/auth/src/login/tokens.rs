@@ -13,10 +13,10 @@ use super::{
     Logins,
     accounts::CheckedAccount,
     sessions::{RefreshOutcome, Session, public_id},
-    store_error,
 };
 use crate::{
     Authenticator, TOKEN_INVALID, TOO_MANY_LOGINS,
+    reasons::store_error,
     revocations::RevocationId,
     settings::{AuthSettings, LoginSettings},
 };

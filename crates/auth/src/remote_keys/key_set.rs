@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tracing::warn;
 
-use crate::{settings::Key, signatures::parse_algorithm, token::excerpt};
+use crate::{excerpt::excerpt, key::Key, signatures::parse_algorithm};
 
 /// The sizes of an RSA modulus that `ring` verifies signatures with, in bytes.
 const MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;

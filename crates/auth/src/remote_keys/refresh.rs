@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
 use super::KeySource;
-use crate::{authenticator::now, settings::Key};
+use crate::{clock::now, key::Key};
 
 /// The time between two reads of the keys.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10 * 60);

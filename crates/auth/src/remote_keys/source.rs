@@ -8,7 +8,7 @@ use super::{
     download::{download, follow},
     key_set::KeySet,
 };
-use crate::{settings::Key, token::excerpt};
+use crate::{excerpt::excerpt, key::Key};
 
 /// Where an issuer publishes its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

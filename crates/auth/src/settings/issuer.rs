@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use catena_util::de::{invalid, value};
 use serde::{Deserialize, Deserializer};
 
-use super::Key;
-use crate::remote_keys::KeySource;
+use crate::{key::Key, remote_keys::KeySource};
 
 /// A party whose tokens are accepted.
 #[derive(Clone, Debug)]

@@ -31,18 +31,16 @@
 //! last token that it has signed has expired.
 
 mod issuer;
-mod key;
 mod login;
 mod public;
 mod template;
 
 use catena_util::de::invalid;
 pub(crate) use issuer::{ClaimNames, Issuer};
-pub(crate) use key::Key;
 pub(crate) use login::LoginSettings;
 use serde::{Deserialize, Deserializer};
 
-use crate::AccessRules;
+use crate::{AccessRules, key::Key};
 
 /// The settings for authentication. They are validated when they are read.
 #[derive(Clone, Debug)]

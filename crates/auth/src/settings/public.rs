@@ -6,8 +6,8 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use catena_middleware::{Error, Result};
 use serde_json::{Value, json};
 
-use super::{AuthSettings, Issuer, Key};
-use crate::remote_keys::KeySource;
+use super::{AuthSettings, Issuer};
+use crate::{key::Key, remote_keys::KeySource};
 
 impl AuthSettings {
     /// A settings file that accepts the same tokens and has the same access rules, but has no private
@@ -85,7 +85,7 @@ mod tests {
     use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
 
     use super::*;
-    use crate::{authenticator::now, token::verify};
+    use crate::{clock::now, token::verify};
 
     fn settings(issuers: &[&str], algorithm: &str, key: &str) -> AuthSettings {
         let keys = json!([{"id": "1", "algorithm": algorithm, "key": key}]);

@@ -1,9 +1,13 @@
 //! The header and the claims of a token.
 
-use serde::{Deserialize, de};
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use serde::{
+    Deserialize,
+    de::{self, DeserializeOwned},
+};
 use serde_json::{Map, Value};
 
-use super::{InvalidToken, verify::parse};
+use super::InvalidToken;
 use crate::{
     revocations::{RevocationId, Stamp},
     settings::{ClaimNames, Issuer},
@@ -202,4 +206,10 @@ fn seconds(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, Inval
 
 fn missing(name: &str) -> InvalidToken {
     InvalidToken::claim(name, "is missing or empty")
+}
+
+/// Decodes the header or the claims.
+pub(super) fn parse<T: DeserializeOwned>(part: &str) -> Option<T> {
+    let json = BASE64_URL_SAFE_NO_PAD.decode(part).ok()?;
+    serde_json::from_slice(&json).ok()
 }

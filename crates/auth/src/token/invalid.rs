@@ -1,7 +1,6 @@
 //! [`InvalidToken`]: why a token is refused.
 
-/// The most characters of a foreign text that a log line quotes. URLs of issuers fit.
-const EXCERPT_CHARS_MAX: usize = 120;
+use crate::excerpt::excerpt;
 
 /// Why a token is refused. The text is only logged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,10 +32,4 @@ impl InvalidToken {
     pub(crate) fn not_accepted(name: &str, value: &str) -> Self {
         Self::claim(name, &format!("is not accepted: it is {}", excerpt(value)))
     }
-}
-
-/// The beginning of a text from a token or an issuer, in quotes and with escapes.
-pub(crate) fn excerpt(text: &str) -> String {
-    let excerpt: String = text.chars().take(EXCERPT_CHARS_MAX).collect();
-    format!("{excerpt:?}")
 }

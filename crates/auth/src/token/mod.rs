@@ -6,5 +6,5 @@ mod sign;
 mod verify;
 
 pub(crate) use claims::Claims;
-pub(crate) use invalid::{InvalidToken, excerpt};
+pub(crate) use invalid::InvalidToken;
 pub(crate) use verify::{LEEWAY_SECS, check_claims, verify};

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::claims::{ACCOUNT_GENERATION, ISSUED_MS, OAUTH_SCOPE_CLAIMS};
 use crate::{
     AuthSettings,
-    authenticator::{now, now_ms},
+    clock::{now, now_ms},
     settings::Issuer,
 };
 

@@ -4,13 +4,13 @@
 //! nor a public key that is used as an HMAC secret can pass.
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use serde::de::DeserializeOwned;
 
-use super::{Claims, InvalidToken, claims::Header, excerpt};
+use super::{
+    Claims, InvalidToken,
+    claims::{Header, parse},
+};
 use crate::{
-    Identity,
-    identity::VerifiedClaims,
-    settings::{Issuer, Key},
+    Identity, excerpt::excerpt, identity::VerifiedClaims, key::Key, settings::Issuer,
     signatures::parse_algorithm,
 };
 
@@ -72,12 +72,6 @@ pub(crate) fn verify<'a>(
     Err(refused)
 }
 
-/// Decodes the header or the claims.
-pub(super) fn parse<T: DeserializeOwned>(part: &str) -> Option<T> {
-    let json = BASE64_URL_SAFE_NO_PAD.decode(part).ok()?;
-    serde_json::from_slice(&json).ok()
-}
-
 /// Checks the claims of a token that the issuer has signed.
 pub(crate) fn check_claims(
     claims: Claims,
@@ -112,7 +106,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{AuthSettings, authenticator::now};
+    use crate::{AuthSettings, clock::now};
 
     /// Issuers with the same key.
     fn settings(names: &[&str]) -> AuthSettings {

@@ -10,8 +10,10 @@ use std::fmt::{self, Display};
 use catena_middleware::{Error, Result, chain::RouteRules, path::Spelling, protocol::is_websocket};
 use http::{Method, Request};
 
-use super::{Access, AccessRules, RequestHosts, is_broad, rules::Rule};
-use crate::{AuthSettings, BuiltInRoute, Identity, SCOPE_MISSING};
+use crate::{
+    AuthSettings, Identity, SCOPE_MISSING,
+    access::{Access, AccessRules, RequestHosts, Rule, is_broad},
+};
 
 /// The token that a request needs. It must satisfy the rules for all spellings of the request, and for
 /// all paths of its operation.
@@ -24,6 +26,11 @@ pub struct Requirement {
     /// A line for each rule that applies; `None` unless they are shown.
     reasons: Option<Vec<String>>,
 }
+
+/// The extension of a request whose [`RouteRules`] are those of a built-in service's route, and not of a
+/// configured route.
+#[derive(Clone, Copy, Debug)]
+pub struct BuiltInRoute;
 
 /// The rules for one request.
 struct Rules<'a, B> {
