@@ -12,7 +12,7 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::{
     AUTH_NOT_CONFIGURED, TOKEN_MISSING,
-    revocations::{RevocationId, Stamp},
+    revocation::{RevocationId, Stamp},
 };
 
 /// Servers trim spaces, so `alice ` would become `alice` without its encoding.

@@ -8,9 +8,9 @@
 //! | who sent the current request | [`Identity`] |
 //! | how clients log in | [`Authenticator::log_in`], [`Accounts`] |
 //! | how a request runs after its client has gone | [`SavedIdentity`] |
-//! | how a token is revoked | [`revoke`] |
-//! | how a change of an account revokes its tokens | `subject_revocation.rs` |
-//! | how a revocation ends open streams | `revocable_response.rs` |
+//! | how a token is revoked | [`revoke`], and `revocation/mod.rs` for the mechanism |
+//! | how a change of an account revokes its tokens | `revocation/subject.rs` |
+//! | how a revocation ends open streams | `revocation/revocable_response.rs` |
 //!
 //! ```text
 //!   request ──► rule for the path ──► token ──► signature, claims ──► revoked? ──► scope ──► handler
@@ -32,20 +32,15 @@ mod identity;
 mod key;
 mod login;
 mod middleware;
-mod open_streams;
 mod program_tokens;
 mod reasons;
 mod remote_keys;
 mod requirement;
-mod revocable_response;
-mod revocation_watcher;
-mod revocations;
-mod revoked_ids;
+mod revocation;
 mod saved_identity;
 mod settings;
 mod shared_tokens;
 mod signatures;
-mod subject_revocation;
 mod token;
 mod verified_tokens;
 
@@ -54,7 +49,7 @@ pub use access::{Access, AccessRules};
 pub use access::{Operation, RequestHosts, is_broad};
 pub use authenticator::Authenticator;
 pub use identity::Identity;
-pub use login::{Account, Accounts, Tokens};
+pub use login::{Account, Accounts, Tokens, revoke};
 pub use middleware::AuthMiddleware;
 #[doc(hidden)]
 pub use program_tokens::{ProgramToken, ProgramTokens};
@@ -64,6 +59,5 @@ pub use reasons::{
 };
 #[doc(hidden)]
 pub use requirement::{BuiltInRoute, Requirement};
-pub use revocations::revoke;
 pub use saved_identity::SavedIdentity;
 pub use settings::AuthSettings;

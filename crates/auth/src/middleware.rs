@@ -20,7 +20,7 @@ use crate::{
     AccessRules, Authenticator, Identity, TOKEN_MISSING,
     identity::PublicRequest,
     requirement::{BuiltInRoute, Requirement},
-    revocable_response,
+    revocation,
 };
 
 /// What precedes the token in `Authorization`.
@@ -110,7 +110,7 @@ impl AuthMiddleware {
     /// Ends a stream or a WebSocket when the token of its request is revoked. `identity` is the
     /// result of [`authenticate`](Self::authenticate).
     pub fn end_when_revoked(&self, response: Response<Body>, identity: Identity) -> Response<Body> {
-        revocable_response::end_when_revoked(response, identity, self.authenticator.revoked_ids())
+        revocation::end_when_revoked(response, identity, self.authenticator.revoked_ids())
     }
 
     /// Whether a public rule names a request for a built-in route.

@@ -14,8 +14,7 @@ use crate::{
     TOKEN_INVALID,
     clock::now,
     reasons::store_error,
-    revocations::{self, RevocationId},
-    subject_revocation::{ATTEMPTS_MAX, SubjectRevocation, contention},
+    revocation::{self, ATTEMPTS_MAX, RevocationId, SubjectRevocation, contention},
     token::{Claims, LEEWAY_SECS},
 };
 
@@ -63,7 +62,7 @@ impl ProgramTokens {
         Self {
             kv,
             prefix: format!("/auth/v1/{namespace}/tokens/"),
-            revocations: revocations::prefix(namespace),
+            revocations: revocation::prefix(namespace),
         }
     }
 
@@ -79,7 +78,7 @@ impl ProgramTokens {
             expires: claims.exp,
         };
         let value = serde_json::to_vec(&token).map_err(Error::internal)?;
-        let lease = revocations::grant(&*self.kv, token.ttl()).await;
+        let lease = revocation::grant(&*self.kv, token.ttl()).await;
         let put = PutRequest {
             lease: lease.map_err(store_error)?,
             ..request::put(format!("{}{}", self.prefix, token.id), value)
@@ -129,7 +128,7 @@ impl ProgramTokens {
         let listed = self.list(Some(subject)).await?;
         // A revocation by id depends on no clock, and processes of 0.4.0 follow it too.
         for token in &listed {
-            let revoked = revocations::put(kv, prefix, token.revocation_id(), token.ttl());
+            let revoked = revocation::put(kv, prefix, token.revocation_id(), token.ttl());
             revoked.await.map_err(store_error)?;
         }
         let id = RevocationId::of_subject(subject);

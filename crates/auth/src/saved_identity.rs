@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Authenticator, Identity, SCOPE_MISSING, TOKEN_INVALID,
-    revocations::{RevocationId, Stamp},
+    revocation::{RevocationId, Stamp},
 };
 
 /// An identity in a form that can be stored. It contains no token: when the request runs, the

@@ -19,8 +19,7 @@ use crate::{
     LOGIN_FAILED,
     clock::now_ms,
     reasons::store_error,
-    revocations::{self, RevocationId},
-    subject_revocation::{ATTEMPTS_MAX, SubjectRevocation, contention},
+    revocation::{self, ATTEMPTS_MAX, RevocationId, SubjectRevocation, contention},
 };
 
 /// The most bytes of a name and its scopes, in JSON. In base64, they leave a sixth of the longest token
@@ -114,7 +113,7 @@ impl Accounts {
         Self {
             kv,
             prefix: format!("/auth/v1/{namespace}/accounts/"),
-            revocations: revocations::prefix(namespace),
+            revocations: revocation::prefix(namespace),
         }
     }
 

@@ -8,6 +8,7 @@
 
 mod accounts;
 mod passwords;
+mod revoke;
 mod sessions;
 mod tokens;
 
@@ -20,8 +21,8 @@ use std::{
 pub use accounts::{Account, Accounts};
 use catena_client::Kv;
 use catena_middleware::{Result, rate_limit::RateLimiter};
+pub use revoke::revoke;
 use sessions::Sessions;
-pub(crate) use sessions::{delete_session, find_session};
 pub use tokens::Tokens;
 use tokio::sync::Mutex;
 

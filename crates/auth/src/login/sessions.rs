@@ -170,7 +170,7 @@ impl Session {
 }
 
 /// The key of the session whose [`public_id`] is `id`, and the time for which a refresh extends it.
-pub(crate) async fn find_session(
+pub(super) async fn find_session(
     kv: &dyn Kv,
     namespace: &str,
     id: &str,
@@ -207,7 +207,7 @@ fn prefix(namespace: &str) -> String {
 }
 
 /// Deletes the key of a session, and its lease.
-pub(crate) async fn delete_session(kv: &dyn Kv, key: impl Into<Bytes>) -> Result<()> {
+pub(super) async fn delete_session(kv: &dyn Kv, key: impl Into<Bytes>) -> Result<()> {
     let delete = DeleteRangeRequest {
         prev_kv: true,
         ..request::delete(key)

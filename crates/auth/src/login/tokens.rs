@@ -17,7 +17,7 @@ use super::{
 use crate::{
     Authenticator, TOKEN_INVALID, TOO_MANY_LOGINS,
     reasons::store_error,
-    revocations::RevocationId,
+    revocation::RevocationId,
     settings::{AuthSettings, LoginSettings},
 };
 

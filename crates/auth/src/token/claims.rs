@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::InvalidToken;
 use crate::{
-    revocations::{RevocationId, Stamp},
+    revocation::{RevocationId, Stamp},
     settings::{ClaimNames, Issuer},
 };
 

@@ -27,7 +27,8 @@ use http::{Response, StatusCode};
 use http_body::{Body as _, Frame, SizeHint};
 use tokio::time::sleep;
 
-use crate::{Identity, TOKEN_INVALID, revoked_ids::RevokedIds};
+use super::RevokedIds;
+use crate::{Identity, TOKEN_INVALID};
 
 /// How long the error of a failed body is delayed, because a revocation can be the cause. A service
 /// behind this process can learn of a revocation before this process, and abort its response.
@@ -163,7 +164,7 @@ mod tests {
     use tonic::{Code, Status};
 
     use super::*;
-    use crate::{identity::VerifiedClaims, revocations::RevocationId};
+    use crate::{identity::VerifiedClaims, revocation::RevocationId};
 
     const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 

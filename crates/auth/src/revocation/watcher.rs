@@ -20,10 +20,7 @@ use tokio::{sync::Notify, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::{
-    revocations::{RevocationId, generation},
-    revoked_ids::{Generations, RevokedIds},
-};
+use super::{RevocationId, RevokedIds, revoked_ids::Generations, store::generation};
 
 /// Pauses before the revocations are read again after a failure.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -43,20 +40,20 @@ struct CacheContent {
     generations: Vec<(RevocationId, u64)>,
 }
 
-pub(crate) struct RevocationWatcher {
-    pub(crate) kv: Arc<dyn Kv>,
-    pub(crate) prefix: String,
-    pub(crate) revoked: Arc<RevokedIds>,
+pub(super) struct RevocationWatcher {
+    pub(super) kv: Arc<dyn Kv>,
+    pub(super) prefix: String,
+    pub(super) revoked: Arc<RevokedIds>,
     /// Cancelled after the first linearizable read.
-    pub(crate) first_read: CancellationToken,
+    pub(super) first_read: CancellationToken,
     /// Whether no linearizable read has succeeded or failed yet.
-    pub(crate) is_first_read: bool,
+    pub(super) is_first_read: bool,
     /// Notified when the cache file is out of date.
-    pub(crate) changed: Arc<Notify>,
+    pub(super) changed: Arc<Notify>,
 }
 
 impl RevocationWatcher {
-    pub(crate) async fn run(mut self, cache_file: Option<PathBuf>) {
+    pub(super) async fn run(mut self, cache_file: Option<PathBuf>) {
         if let Some(path) = &cache_file
             && let Err(error) = self.load(path).await
             && error.kind() != io::ErrorKind::NotFound

@@ -7,10 +7,11 @@ use std::{
 
 use parking_lot::RwLock;
 
-use crate::{Identity, open_streams::OpenStreams, revocations::RevocationId};
+use super::{RevocationId, open_streams::OpenStreams};
+use crate::Identity;
 
 /// The generation of each revocation.
-pub(crate) type Generations = HashMap<RevocationId, u64>;
+pub(super) type Generations = HashMap<RevocationId, u64>;
 
 /// The ids of revoked tokens and sessions. A new id ends the open streams of its token or session.
 #[derive(Default)]
@@ -41,7 +42,7 @@ impl RevokedIds {
     }
 
     /// Whether [`merge`](Self::merge) or [`replace`](Self::replace) was called. Until then, any token may be revoked.
-    pub(crate) fn is_loaded(&self) -> bool {
+    pub(super) fn is_loaded(&self) -> bool {
         self.is_loaded.load(Ordering::Acquire)
     }
 
@@ -68,7 +69,7 @@ impl RevokedIds {
     }
 
     /// Adds an id, and ends the streams that it revokes.
-    pub(crate) fn insert(&self, id: RevocationId, generation: u64) {
+    pub(super) fn insert(&self, id: RevocationId, generation: u64) {
         let mut known = self.ids.write();
         known.insert(id, generation);
         self.advance_version();
@@ -77,17 +78,17 @@ impl RevokedIds {
     }
 
     /// Removes an id that is no longer needed, because its tokens have expired.
-    pub(crate) fn remove(&self, id: RevocationId) {
+    pub(super) fn remove(&self, id: RevocationId) {
         self.ids.write().remove(&id);
     }
 
     /// A copy of all ids.
-    pub(crate) fn snapshot(&self) -> Generations {
+    pub(super) fn snapshot(&self) -> Generations {
         self.ids.read().clone()
     }
 
     /// Adds the ids of a copy that may be out of date. No known revocation ends.
-    pub(crate) fn merge(&self, ids: Generations) {
+    pub(super) fn merge(&self, ids: Generations) {
         let mut known = self.ids.write();
         for (&id, &generation) in &ids {
             let highest = known.entry(id).or_default();
@@ -102,7 +103,7 @@ impl RevokedIds {
     /// Replaces the ids with those that were read from the store, and ends the streams that they revoke.
     /// `previous` is a snapshot from before the read. Ids that this process has added since then stay,
     /// because the read can lack them.
-    pub(crate) fn replace(&self, mut ids: Generations, previous: &Generations) {
+    pub(super) fn replace(&self, mut ids: Generations, previous: &Generations) {
         let mut known = self.ids.write();
         ids.extend(known.iter().filter(|(id, _)| !previous.contains_key(id)));
         known.clone_from(&ids);

@@ -8,14 +8,15 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Identity, revocations::RevocationId};
+use super::RevocationId;
+use crate::Identity;
 
 /// The open streams of authenticated requests, by the ids that revoke them.
 ///
 /// A process can have thousands of open streams, and each logout is a revocation. So a revocation
 /// wakes only the streams that it ends.
 #[derive(Default)]
-pub(crate) struct OpenStreams(Mutex<Streams>);
+pub(super) struct OpenStreams(Mutex<Streams>);
 
 #[derive(Default)]
 struct Streams {
@@ -28,7 +29,7 @@ struct Streams {
 
 impl OpenStreams {
     /// Adds a stream. It is removed when the returned value is dropped.
-    pub(crate) fn add<'a>(&'a self, identity: &'a Identity) -> OpenStream<'a> {
+    pub(super) fn add<'a>(&'a self, identity: &'a Identity) -> OpenStream<'a> {
         let revocation = CancellationToken::new();
         let mut streams = self.0.lock();
         let number = streams.next;
@@ -47,12 +48,12 @@ impl OpenStreams {
     }
 
     #[cfg(test)]
-    pub(crate) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.0.lock().entries.len()
     }
 
     /// Ends the streams that these ids and generations revoke.
-    pub(crate) fn end(&self, ids: impl IntoIterator<Item = (RevocationId, u64)>) {
+    pub(super) fn end(&self, ids: impl IntoIterator<Item = (RevocationId, u64)>) {
         let streams = self.0.lock();
         for (id, revoked_below) in ids {
             for (_key, (generation, revocation)) in streams.entries.range((id, 0)..=(id, u64::MAX))
@@ -66,7 +67,7 @@ impl OpenStreams {
 }
 
 /// An entry in [`OpenStreams`].
-pub(crate) struct OpenStream<'a> {
+pub(super) struct OpenStream<'a> {
     streams: &'a OpenStreams,
     identity: &'a Identity,
     number: u64,
@@ -75,7 +76,7 @@ pub(crate) struct OpenStream<'a> {
 
 impl OpenStream<'_> {
     /// Waits until the token or the session of the stream is revoked.
-    pub(crate) async fn wait_until_revoked(&self) {
+    pub(super) async fn wait_until_revoked(&self) {
         self.revocation.cancelled().await;
     }
 }

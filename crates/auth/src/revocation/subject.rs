@@ -19,10 +19,11 @@ use catena_client::{
 use catena_middleware::{Error, reasons};
 use serde_json::json;
 
-use crate::{
-    clock::now_ms,
-    revocations::{self, RevocationId, STORED_FOR_MAX},
+use super::{
+    RevocationId,
+    store::{self, STORED_FOR_MAX},
 };
+use crate::clock::now_ms;
 
 /// How often a change is tried. An attempt fails only if another change of the subject has succeeded.
 pub(crate) const ATTEMPTS_MAX: usize = 16;
@@ -48,12 +49,10 @@ impl SubjectRevocation {
         id: RevocationId,
         above: u64,
     ) -> Result<Self> {
-        let key = revocations::key(prefix, id);
+        let key = store::key(prefix, id);
         let found = kv.range(request::get(key.clone())).await?;
         let stored = found.kvs.first().map(|kv| kv.view());
-        let previous = stored
-            .as_ref()
-            .map_or(0, |kv| revocations::generation(&kv.value));
+        let previous = stored.as_ref().map_or(0, |kv| store::generation(&kv.value));
         Ok(Self {
             key,
             generation: previous.max(above).max(now_ms()).saturating_add(1),
@@ -66,7 +65,7 @@ impl SubjectRevocation {
         let (revision, lease) = match self.stored {
             Some(stored) => stored,
             // Regions copy only revocations that have a lease.
-            None => (0, revocations::grant(kv, STORED_FOR_MAX).await?),
+            None => (0, store::grant(kv, STORED_FOR_MAX).await?),
         };
         let value = json!({ "generation": self.generation }).to_string();
         let put = PutRequest {
