@@ -104,7 +104,8 @@ impl Authenticator {
     /// Waits until the token of an identity is revoked, also after it has expired.
     #[doc(hidden)]
     pub async fn wait_until_revoked(&self, identity: &Identity) {
-        self.revoked_ids().wait_until_revoked(identity).await;
+        let token = identity.revocable_token();
+        self.revoked_ids().wait_until_revoked(token).await;
     }
 
     /// Shares verified tokens with other processes through Redis. While the published keys of an
@@ -157,7 +158,7 @@ impl Authenticator {
             None => self.verify_boxed(token).await?,
         };
         catena_client::actor::Actor::identify(identity.subject());
-        match self.revoked_ids().contains(&identity) {
+        match self.revoked_ids().contains(identity.revocable_token()) {
             true => Err(Error::of(&TOKEN_INVALID).with_source("the token was revoked")),
             false => Ok(identity),
         }

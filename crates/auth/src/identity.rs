@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    sync::{Arc, OnceLock, atomic::AtomicU64},
+    sync::{Arc, OnceLock},
 };
 
 use axum::extract::FromRequestParts;
@@ -12,7 +12,7 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::{
     AUTH_NOT_CONFIGURED, TOKEN_MISSING,
-    revocation::{RevocationId, Stamp},
+    revocation::{RevocableToken, RevocationId, Stamp},
 };
 
 /// Servers trim spaces, so `alice ` would become `alice` without its encoding.
@@ -27,7 +27,7 @@ pub struct Identity(Arc<Shared>);
 
 struct Shared {
     claims: VerifiedClaims,
-    unrevoked_in: AtomicU64,
+    revocable_token: Arc<RevocableToken>,
     headers: OnceLock<Vec<(HeaderName, HeaderValue)>>,
 }
 
@@ -69,9 +69,14 @@ pub(crate) struct VerifiedClaims {
 
 impl Identity {
     pub(crate) fn new(claims: VerifiedClaims) -> Self {
+        let token = RevocableToken::new(
+            claims.token_revocation_id,
+            claims.session_revocation_id,
+            claims.subject_stamps,
+        );
         Self(Arc::new(Shared {
             claims,
-            unrevoked_in: AtomicU64::new(0),
+            revocable_token: Arc::new(token),
             headers: OnceLock::new(),
         }))
     }
@@ -135,21 +140,12 @@ impl Identity {
         headers.into()
     }
 
-    /// All ways to revoke the token.
-    pub(crate) fn stamps(&self) -> impl Iterator<Item = Stamp> {
-        let claims = self.claims();
-        let ids = [claims.token_revocation_id, claims.session_revocation_id];
-        let stamps = ids.into_iter().flatten().map(|id| id.at(0));
-        stamps.chain(claims.subject_stamps.into_iter().flatten())
-    }
-
     pub(crate) fn claims(&self) -> &VerifiedClaims {
         &self.0.claims
     }
 
-    /// The last version of the revoked ids that did not revoke the token.
-    pub(crate) fn unrevoked_in(&self) -> &AtomicU64 {
-        &self.0.unrevoked_in
+    pub(crate) fn revocable_token(&self) -> &Arc<RevocableToken> {
+        &self.0.revocable_token
     }
 }
 

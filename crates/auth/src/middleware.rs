@@ -110,7 +110,8 @@ impl AuthMiddleware {
     /// Ends a stream or a WebSocket when the token of its request is revoked. `identity` is the
     /// result of [`authenticate`](Self::authenticate).
     pub fn end_when_revoked(&self, response: Response<Body>, identity: Identity) -> Response<Body> {
-        revocation::end_when_revoked(response, identity, self.authenticator.revoked_ids())
+        let revoked = self.authenticator.revoked_ids();
+        revocation::end_when_revoked(response, identity.revocable_token(), revoked)
     }
 
     /// Whether a public rule names a request for a built-in route.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Authenticator, Identity, SCOPE_MISSING, TOKEN_INVALID,
-    revocation::{RevocationId, Stamp},
+    revocation::{RevocableToken, RevocationId, Stamp},
 };
 
 /// An identity in a form that can be stored. It contains no token: when the request runs, the
@@ -74,10 +74,9 @@ impl Authenticator {
     /// Checks that the client still has the rights in a saved identity.
     async fn check(&self, saved: &SavedIdentity) -> Result<()> {
         self.check_account(saved).await?;
-        let ids = saved.token_id.into_iter().chain(saved.session_id);
-        let mut stamps: Vec<_> = ids.map(|id| id.at(0)).collect();
-        stamps.extend(saved.subject_stamps.into_iter().flatten());
-        for stamp in stamps {
+
+        let token = RevocableToken::new(saved.token_id, saved.session_id, saved.subject_stamps);
+        for stamp in token.stamps() {
             if self.is_revoked(stamp).await? {
                 return Err(Error::of(&TOKEN_INVALID).with_source("the token was revoked"));
             }

@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::RevocationId;
-use crate::Identity;
+use super::{RevocableToken, RevocationId};
 
 /// The open streams of authenticated requests, by the ids that revoke them.
 ///
@@ -29,19 +28,19 @@ struct Streams {
 
 impl OpenStreams {
     /// Adds a stream. It is removed when the returned value is dropped.
-    pub(super) fn add<'a>(&'a self, identity: &'a Identity) -> OpenStream<'a> {
+    pub(super) fn add<'a>(&'a self, token: &'a RevocableToken) -> OpenStream<'a> {
         let revocation = CancellationToken::new();
         let mut streams = self.0.lock();
         let number = streams.next;
         streams.next += 1;
-        for stamp in identity.stamps() {
+        for stamp in token.stamps() {
             streams
                 .entries
                 .insert((stamp.id, number), (stamp.generation, revocation.clone()));
         }
         OpenStream {
             streams: self,
-            identity,
+            token,
             number,
             revocation,
         }
@@ -69,7 +68,7 @@ impl OpenStreams {
 /// An entry in [`OpenStreams`].
 pub(super) struct OpenStream<'a> {
     streams: &'a OpenStreams,
-    identity: &'a Identity,
+    token: &'a RevocableToken,
     number: u64,
     revocation: CancellationToken,
 }
@@ -84,7 +83,7 @@ impl OpenStream<'_> {
 impl Drop for OpenStream<'_> {
     fn drop(&mut self) {
         let mut streams = self.streams.0.lock();
-        for stamp in self.identity.stamps() {
+        for stamp in self.token.stamps() {
             streams.entries.remove(&(stamp.id, self.number));
         }
     }

@@ -27,23 +27,23 @@ use http::{Response, StatusCode};
 use http_body::{Body as _, Frame, SizeHint};
 use tokio::time::sleep;
 
-use super::RevokedIds;
-use crate::{Identity, TOKEN_INVALID};
+use super::{RevocableToken, RevokedIds};
+use crate::TOKEN_INVALID;
 
 /// How long the error of a failed body is delayed, because a revocation can be the cause. A service
 /// behind this process can learn of a revocation before this process, and abort its response.
 /// Without this delay, that would be logged as a failure of the service.
 const REVOCATION_DELAY: Duration = Duration::from_millis(500);
 
-/// Ends a response when `identity` is revoked. A response of known length is not changed, unless it
+/// Ends a response when `token` is revoked. A response of known length is not changed, unless it
 /// is a [`StreamedBody`].
 pub(crate) fn end_when_revoked(
     mut response: Response<Body>,
-    identity: Identity,
+    token: &Arc<RevocableToken>,
     revoked: &Arc<RevokedIds>,
 ) -> Response<Body> {
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let condition = wait_until_revoked(revoked.clone(), identity);
+        let condition = wait_until_revoked(revoked.clone(), token.clone());
         response
             .extensions_mut()
             .insert(CloseSignal::new(condition));
@@ -57,7 +57,7 @@ pub(crate) fn end_when_revoked(
         Body::new(RevocableBody {
             body,
             context: RequestContext::current(),
-            identity,
+            token: token.clone(),
             revoked: revoked.clone(),
             revocation: None,
             failed: false,
@@ -67,8 +67,8 @@ pub(crate) fn end_when_revoked(
 }
 
 /// Waits for a revocation. Owns its arguments, so that the future can be stored.
-async fn wait_until_revoked(revoked: Arc<RevokedIds>, identity: Identity) {
-    revoked.wait_until_revoked(&identity).await;
+async fn wait_until_revoked(revoked: Arc<RevokedIds>, token: Arc<RevocableToken>) {
+    revoked.wait_until_revoked(&token).await;
 }
 
 /// A body that ends with an error when the token of the request is revoked.
@@ -76,7 +76,7 @@ struct RevocableBody {
     body: Body,
     /// The context of the request, which is no longer the current one while the body is sent.
     context: Option<Arc<RequestContext>>,
-    identity: Identity,
+    token: Arc<RevocableToken>,
     revoked: Arc<RevokedIds>,
     /// Completes when the token is revoked. `None` until the body has to wait for data, which most
     /// gRPC responses with a single message never do.
@@ -90,10 +90,7 @@ impl RevocableBody {
     /// Waits until the token is revoked.
     fn poll_revocation(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let revocation = self.revocation.get_or_insert_with(|| {
-            Box::pin(wait_until_revoked(
-                self.revoked.clone(),
-                self.identity.clone(),
-            ))
+            Box::pin(wait_until_revoked(self.revoked.clone(), self.token.clone()))
         });
         revocation.as_mut().poll(cx)
     }
@@ -133,7 +130,7 @@ impl http_body::Body for RevocableBody {
             return Poll::Ready(None);
         }
         // `poll_revocation` alone would not end a body that always has data ready.
-        if !self.revoked.contains(&self.identity) {
+        if !self.revoked.contains(&self.token) {
             match Pin::new(&mut self.body).poll_frame(cx) {
                 Poll::Ready(Some(Err(error))) if !self.failed => {
                     self.failed = true;
@@ -164,7 +161,7 @@ mod tests {
     use tonic::{Code, Status};
 
     use super::*;
-    use crate::{identity::VerifiedClaims, revocation::RevocationId};
+    use crate::revocation::RevocationId;
 
     const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -172,16 +169,8 @@ mod tests {
         RevocationId::new("sid", "shop", "1")
     }
 
-    fn identity() -> Identity {
-        Identity::new(VerifiedClaims {
-            issuer: "shop".to_owned(),
-            subject: "ann".to_owned(),
-            scopes: Vec::new(),
-            expires: 0,
-            token_revocation_id: None,
-            session_revocation_id: Some(id()),
-            subject_stamps: None,
-        })
+    fn token() -> Arc<RevocableToken> {
+        Arc::new(RevocableToken::new(None, Some(id()), None))
     }
 
     /// A response that never ends, to a request with this content type.
@@ -192,7 +181,7 @@ mod tests {
         let context = RequestContext::new(&request.body(()).unwrap());
         let frames = stream::pending::<Result<Frame<Bytes>, axum::Error>>();
         let response = Response::new(Body::new(StreamBody::new(frames)));
-        let response = async { end_when_revoked(response, identity(), revoked) };
+        let response = async { end_when_revoked(response, &token(), revoked) };
         let response = context.clone().scope(response).await;
         (response.into_body(), context)
     }
@@ -233,7 +222,7 @@ mod tests {
         let revoked = Arc::<RevokedIds>::default();
         let frames = stream::repeat_with(|| Ok::<_, axum::Error>("x"));
         let response = Response::new(Body::from_stream(frames));
-        let mut body = end_when_revoked(response, identity(), &revoked).into_body();
+        let mut body = end_when_revoked(response, &token(), &revoked).into_body();
         assert!(body.frame().await.unwrap().is_ok());
         revoked.insert(id(), 1);
         assert!(body.frame().await.unwrap().is_err());
@@ -247,7 +236,7 @@ mod tests {
             if is_streamed {
                 response.extensions_mut().insert(StreamedBody);
             }
-            let mut body = end_when_revoked(response, identity(), &revoked).into_body();
+            let mut body = end_when_revoked(response, &token(), &revoked).into_body();
             assert_eq!(body.size_hint().exact(), Some(1));
             revoked.insert(id(), 1);
             assert_eq!(body.frame().await.unwrap().is_err(), is_streamed);
@@ -261,7 +250,7 @@ mod tests {
             let lost = axum::Error::new(std::io::Error::other("connection lost"));
             let frames = stream::iter([Err::<Bytes, _>(lost)]);
             let response = Response::new(Body::from_stream(frames));
-            let mut body = end_when_revoked(response, identity(), &revoked).into_body();
+            let mut body = end_when_revoked(response, &token(), &revoked).into_body();
             let revoke = async {
                 sleep(REVOCATION_DELAY / 2).await;
                 if is_revoked {

@@ -7,8 +7,7 @@ use std::{
 
 use parking_lot::RwLock;
 
-use super::{RevocationId, open_streams::OpenStreams};
-use crate::Identity;
+use super::{RevocableToken, RevocationId, open_streams::OpenStreams};
 
 /// The generation of each revocation.
 pub(super) type Generations = HashMap<RevocationId, u64>;
@@ -25,18 +24,18 @@ pub(crate) struct RevokedIds {
 }
 
 impl RevokedIds {
-    /// Whether the token of an identity, or its session, is revoked.
-    pub(crate) fn contains(&self, identity: &Identity) -> bool {
+    /// Whether a token, or its session, is revoked.
+    pub(crate) fn contains(&self, token: &RevocableToken) -> bool {
         let version = self.version.load(Ordering::Acquire);
-        if identity.unrevoked_in().load(Ordering::Relaxed) == version {
+        if token.unrevoked_in.load(Ordering::Relaxed) == version {
             return false;
         }
         let ids = self.ids.read();
-        let is_revoked = identity
+        let is_revoked = token
             .stamps()
             .any(|stamp| Some(&stamp.generation) < ids.get(&stamp.id));
         if !is_revoked {
-            identity.unrevoked_in().store(version, Ordering::Relaxed);
+            token.unrevoked_in.store(version, Ordering::Relaxed);
         }
         is_revoked
     }
@@ -53,17 +52,17 @@ impl RevokedIds {
 
     /// Starts a new version. Must be called after ids were added, with the lock still held.
     fn advance_version(&self) {
-        // Versions are unique in the process, because an identity can meet several authenticators.
+        // Versions are unique in the process, because a token can meet several authenticators.
         static NEXT: AtomicU64 = AtomicU64::new(1);
         let version = NEXT.fetch_add(1, Ordering::Relaxed);
         self.version.store(version, Ordering::Release);
     }
 
-    /// Waits until the token of an identity, or its session, is revoked.
-    pub(crate) async fn wait_until_revoked(&self, identity: &Identity) {
-        let stream = self.streams.add(identity);
+    /// Waits until a token, or its session, is revoked.
+    pub(crate) async fn wait_until_revoked(&self, token: &RevocableToken) {
+        let stream = self.streams.add(token);
         // A revocation that arrived before the stream was added has not ended it.
-        if !self.contains(identity) {
+        if !self.contains(token) {
             stream.wait_until_revoked().await;
         }
     }
@@ -121,29 +120,20 @@ mod tests {
     use futures_util::poll;
 
     use super::*;
-    use crate::identity::VerifiedClaims;
 
     fn id(name: &str) -> RevocationId {
         RevocationId::new("jti", "shop", name)
     }
 
-    fn identity(token: &str, session: &str) -> Identity {
-        Identity::new(VerifiedClaims {
-            issuer: "shop".to_owned(),
-            subject: "ann".to_owned(),
-            scopes: Vec::new(),
-            expires: 0,
-            token_revocation_id: Some(id(token)),
-            session_revocation_id: Some(id(session)),
-            subject_stamps: None,
-        })
+    fn token(name: &str, session: &str) -> RevocableToken {
+        RevocableToken::new(Some(id(name)), Some(id(session)), None)
     }
 
     #[tokio::test]
     async fn a_revocation_ends_only_the_streams_of_its_token_or_session() {
         let revoked = RevokedIds::default();
-        let (first, second) = (identity("a", "one"), identity("b", "one"));
-        let other = identity("c", "two");
+        let (first, second) = (token("a", "one"), token("b", "one"));
+        let other = token("c", "two");
         let mut first = pin!(revoked.wait_until_revoked(&first));
         let mut second = pin!(revoked.wait_until_revoked(&second));
         let mut other = pin!(revoked.wait_until_revoked(&other));
@@ -161,8 +151,8 @@ mod tests {
     #[test]
     fn a_token_that_has_passed_is_looked_up_again_after_a_change() {
         let revoked = RevokedIds::default();
-        let (first, second) = (identity("a", "one"), identity("b", "two"));
-        let found = || [&first, &second].map(|identity| revoked.contains(identity));
+        let (first, second) = (token("a", "one"), token("b", "two"));
+        let found = || [&first, &second].map(|token| revoked.contains(token));
         revoked.insert(id("c"), 1);
         assert_eq!(found(), [false, false]);
         revoked.insert(id("a"), 1);
@@ -195,13 +185,13 @@ mod tests {
     async fn a_stream_that_is_added_after_the_revocation_ends() {
         let revoked = RevokedIds::default();
         revoked.insert(id("one"), 1);
-        revoked.wait_until_revoked(&identity("a", "one")).await;
+        revoked.wait_until_revoked(&token("a", "one")).await;
     }
 
     #[tokio::test]
     async fn streams_that_have_ended_use_no_memory() {
         let revoked = RevokedIds::default();
-        let ann = identity("a", "one");
+        let ann = token("a", "one");
         {
             let mut stream = pin!(revoked.wait_until_revoked(&ann));
             assert_eq!(poll!(&mut stream), Poll::Pending);

@@ -1,5 +1,7 @@
 //! [`RevocationId`] and [`Stamp`]: how a revocation names its tokens.
 
+use std::sync::atomic::AtomicU64;
+
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
@@ -61,4 +63,33 @@ impl RevocationId {
 pub(crate) struct Stamp {
     pub(crate) id: RevocationId,
     pub(crate) generation: u64,
+}
+
+/// All ways to revoke one token.
+pub(crate) struct RevocableToken {
+    stamps: Vec<Stamp>,
+    /// The last version of the revoked ids that did not revoke the token.
+    pub(super) unrevoked_in: AtomicU64,
+}
+
+impl RevocableToken {
+    /// A token with its own id, the id of its session, and the stamps for its account and subject.
+    pub(crate) fn new(
+        token: Option<RevocationId>,
+        session: Option<RevocationId>,
+        subject: Option<[Stamp; 2]>,
+    ) -> Self {
+        let ids = token.into_iter().chain(session);
+        let mut stamps: Vec<_> = ids.map(|id| id.at(0)).collect();
+        stamps.extend(subject.into_iter().flatten());
+
+        Self {
+            stamps,
+            unrevoked_in: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn stamps(&self) -> impl Iterator<Item = Stamp> {
+        self.stamps.iter().copied()
+    }
 }
