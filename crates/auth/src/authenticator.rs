@@ -2,6 +2,7 @@
 
 use std::{
     cell::Cell,
+    net::IpAddr,
     path::PathBuf,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -10,8 +11,9 @@ use std::{
 use arc_swap::ArcSwapOption;
 use catena_client::Kv;
 use catena_config::Keyring;
-use catena_middleware::{Error, Result, path::Spelling};
+use catena_middleware::{Error, RequestContext, Result, path::Spelling};
 use catena_redis::Redis;
+use catena_util::task::spawn;
 use futures_util::future::BoxFuture;
 use http::Method;
 use jsonwebtoken::jwk::JwkSet;
@@ -21,10 +23,9 @@ use crate::{
     TOKEN_INVALID,
     clock::now,
     key::Key,
-    login::Logins,
-    reasons::store_error,
+    login::{Logins, Tokens},
     remote_keys::RemoteKeys,
-    revocation::{RevocationId, Revocations, RevokedIds, Stamp},
+    revocation::{Revocations, RevokedIds},
     settings::Issuer,
     shared_tokens::SharedTokens,
     token::{Claims, InvalidToken, check_claims, verify},
@@ -41,7 +42,7 @@ pub struct Authenticator {
 
 struct Inner {
     state: ArcSwapOption<State>,
-    revocations: Revocations,
+    revocations: Arc<Revocations>,
     logins: Logins,
     namespace: String,
     shared_tokens: OnceLock<SharedTokens>,
@@ -65,11 +66,12 @@ impl Authenticator {
     /// Like [`new`](Self::new), but also keeps the revocations in a file, so that the next run can
     /// check tokens before the store answers. Each process needs its own file.
     pub fn with_cache_file(kv: Arc<dyn Kv>, namespace: &str, file: Option<PathBuf>) -> Self {
+        let revocations = Arc::new(Revocations::watch(kv.clone(), namespace, file));
         Self {
             inner: Arc::new(Inner {
                 state: ArcSwapOption::empty(),
-                revocations: Revocations::watch(kv.clone(), namespace, file),
-                logins: Logins::new(kv, namespace),
+                revocations: revocations.clone(),
+                logins: Logins::new(kv, namespace, revocations),
                 namespace: namespace.to_owned(),
                 shared_tokens: OnceLock::new(),
             }),
@@ -246,16 +248,68 @@ impl Authenticator {
         })
     }
 
-    /// Revokes a token, or all tokens of a session, in all processes.
-    pub(crate) async fn revoke(&self, id: RevocationId, ttl: Duration) -> Result<()> {
-        let added = self.inner.revocations.add(id, ttl).await;
-        added.map_err(store_error)
+    /// Whether clients can log in, according to the settings.
+    pub fn has_login(&self) -> bool {
+        self.with_settings(|settings| settings.is_some_and(AuthSettings::has_login))
     }
 
-    /// Reads from the store whether a token or a session is revoked.
-    pub(crate) async fn is_revoked(&self, stamp: Stamp) -> Result<bool> {
-        let found = self.inner.revocations.is_stored(stamp).await;
-        found.map_err(store_error)
+    /// Logs a client in, which starts a session. `address` is that of the client; attempts are
+    /// limited for each name and address.
+    pub async fn log_in(
+        &self,
+        name: &str,
+        password: String,
+        address: Option<IpAddr>,
+    ) -> Result<Tokens> {
+        let settings = self.settings()?;
+        self.logins()
+            .log_in(&settings, name, password, address)
+            .await
+    }
+
+    /// Returns an access token and its TTL, for programs that log in again instead of refreshing
+    /// their tokens. No session is stored. Only failed attempts count towards the limit, because
+    /// many programs on one machine can share an account.
+    #[doc(hidden)]
+    pub async fn log_in_without_session(
+        &self,
+        name: &str,
+        password: String,
+        address: Option<IpAddr>,
+    ) -> Result<(String, Duration)> {
+        let settings = self.settings()?;
+        self.logins()
+            .log_in_without_session(&settings, name, password, address)
+            .await
+    }
+
+    /// Exchanges a refresh token for new tokens. If the token was used before, its session ends,
+    /// and the access tokens of the session are revoked.
+    pub async fn refresh(&self, token: &str) -> Result<Tokens> {
+        let settings = self.settings()?;
+        self.logins().refresh(&settings, token).await
+    }
+
+    /// Ends the session of a refresh token, and revokes its access tokens. Does nothing if the
+    /// session has already ended.
+    pub async fn log_out(&self, refresh_token: &str) -> Result<()> {
+        let authenticator = self.clone();
+        let token = refresh_token.to_owned();
+        let work = async move {
+            let settings = authenticator.settings()?;
+            authenticator.logins().log_out(&settings, &token).await
+        };
+
+        // The work continues if the request ends, since many pages are closed right after a logout.
+        let task = match RequestContext::current() {
+            Some(context) => spawn(context.scope(work)),
+            None => spawn(work),
+        };
+        task.await.map_err(Error::internal)?
+    }
+
+    pub(crate) fn revocations(&self) -> &Revocations {
+        &self.inner.revocations
     }
 
     /// The revoked tokens and sessions that this process knows.

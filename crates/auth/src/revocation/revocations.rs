@@ -2,8 +2,8 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use catena_client::{Kv, Result};
-use catena_middleware::Error;
+use catena_client::Kv;
+use catena_middleware::{Error, Result};
 use catena_util::task::spawn;
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -13,7 +13,7 @@ use super::{
     store::{ALL_GENERATIONS, prefix, put},
     watcher::RevocationWatcher,
 };
-use crate::AUTH_NOT_READY;
+use crate::{AUTH_NOT_READY, reasons::store_error};
 
 /// How long the first requests of a process wait for the revocations. It is below their own timeout.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ impl Revocations {
 
     /// Keeps a process that has just started from accepting revoked tokens. If the store does not answer
     /// in time, an older copy of the revocations is enough.
-    pub(crate) async fn wait_for_first_read(&self) -> Result<(), Error> {
+    pub(crate) async fn wait_for_first_read(&self) -> Result<()> {
         if self.first_read.is_cancelled() {
             return Ok(());
         }
@@ -73,12 +73,17 @@ impl Revocations {
     /// Reads from the store whether an id is revoked. This does not depend on the copy in memory,
     /// which is empty until the revocations are first read.
     pub(crate) async fn is_stored(&self, stamp: Stamp) -> Result<bool> {
-        stamp.is_revoked(&*self.kv, &self.prefix).await
+        stamp
+            .is_revoked(&*self.kv, &self.prefix)
+            .await
+            .map_err(store_error)
     }
 
     /// Revokes a token or a session for at least `ttl`. Its tokens must expire within this time.
     pub(crate) async fn add(&self, id: RevocationId, ttl: Duration) -> Result<()> {
-        put(&*self.kv, &self.prefix, id, ttl).await?;
+        put(&*self.kv, &self.prefix, id, ttl)
+            .await
+            .map_err(store_error)?;
         // This process refuses the tokens at once, before it receives the event.
         self.revoked.insert(id, ALL_GENERATIONS);
         Ok(())
@@ -103,7 +108,7 @@ mod tests {
 
     impl Subscriber for LogLevels {
         fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-            metadata.target() == "catena_auth::revocation::watcher"
+            metadata.target().ends_with("::revocation::watcher")
         }
 
         fn event(&self, event: &Event<'_>) {

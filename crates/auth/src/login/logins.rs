@@ -1,23 +1,26 @@
-//! Logging in, refreshing tokens, and logging out.
+//! [`Logins`]: logging in, refreshing tokens, and logging out.
 
 use std::{
+    hash::{BuildHasher, RandomState},
     net::{IpAddr, Ipv6Addr},
+    sync::Arc,
     time::Duration,
 };
 
-use catena_middleware::{Error, RequestContext, Result};
-use catena_util::task::spawn;
+use catena_client::Kv;
+use catena_middleware::{Error, Result, rate_limit::RateLimiter};
+use tokio::sync::Mutex;
 use tracing::warn;
 
 use super::{
-    Logins,
+    Account, Accounts,
     accounts::CheckedAccount,
-    sessions::{RefreshOutcome, Session, public_id},
+    sessions::{RefreshOutcome, Session, Sessions, public_id},
 };
 use crate::{
-    Authenticator, TOKEN_INVALID, TOO_MANY_LOGINS,
+    TOKEN_INVALID, TOO_MANY_LOGINS,
     reasons::store_error,
-    revocation::RevocationId,
+    revocation::{RevocationId, Revocations},
     settings::{AuthSettings, LoginSettings},
 };
 
@@ -38,120 +41,139 @@ impl std::fmt::Debug for Tokens {
     }
 }
 
-impl Authenticator {
-    /// Whether clients can log in, according to the settings.
-    pub fn has_login(&self) -> bool {
-        self.with_settings(|settings| settings.is_some_and(AuthSettings::has_login))
+/// The most login attempts per minute with one name from one address.
+const ATTEMPTS_PER_MINUTE: u32 = 5;
+
+/// The number of locks that all names and addresses share.
+const ATTEMPT_LOCKS: usize = 32;
+
+/// The accounts, the sessions, and the limit for login attempts.
+pub(crate) struct Logins {
+    accounts: Accounts,
+    sessions: Sessions,
+    revocations: Arc<Revocations>,
+    attempts: RateLimiter<(String, Option<IpAddr>)>,
+    attempt_locks: [Mutex<()>; ATTEMPT_LOCKS],
+    hasher: RandomState,
+}
+
+impl Logins {
+    pub(crate) fn new(kv: Arc<dyn Kv>, namespace: &str, revocations: Arc<Revocations>) -> Self {
+        Self {
+            accounts: Accounts::new(kv.clone(), namespace),
+            sessions: Sessions::new(kv, namespace),
+            revocations,
+            attempts: RateLimiter::per_minute(ATTEMPTS_PER_MINUTE),
+            attempt_locks: Default::default(),
+            hasher: RandomState::new(),
+        }
+    }
+
+    /// The lock that serialises the attempts for one name from one address.
+    fn attempt_lock(&self, key: &(String, Option<IpAddr>)) -> &Mutex<()> {
+        &self.attempt_locks[self.hasher.hash_one(key) as usize % ATTEMPT_LOCKS]
+    }
+
+    /// The account with this name, as it is now.
+    pub(crate) async fn account(&self, name: &str) -> Result<Option<Account>> {
+        self.accounts.find(name).await
+    }
+
+    /// Counts an attempt to log in. Fails if it exceeds the limit.
+    fn count_attempt(&self, key: &(String, Option<IpAddr>)) -> Result<()> {
+        if let Err(wait) = self.attempts.check(key) {
+            return Err(Error::of(&TOO_MANY_LOGINS).with_retry_after(wait));
+        }
+        Ok(())
     }
 
     /// The generation for an account that has none stored. Call it before the account is read, so that a
     /// change in between revokes the token.
     fn default_generation(&self, name: &str) -> u64 {
-        self.revoked_ids()
+        self.revocations
+            .revoked_ids()
             .generation(RevocationId::of_account(name))
     }
 
-    /// Logs a client in, which starts a session. `address` is that of the client; attempts are
-    /// limited for each name and address.
-    pub async fn log_in(
+    /// Checks a password, and starts a session.
+    pub(crate) async fn log_in(
         &self,
+        settings: &AuthSettings,
         name: &str,
         password: String,
         address: Option<IpAddr>,
     ) -> Result<Tokens> {
-        let settings = self.settings()?;
-        let login = login_settings(&settings)?;
-        let logins = self.logins();
+        let login = login_settings(settings)?;
         let generation = self.default_generation(name);
-        logins.count_attempt(&attempt_key(name, address))?;
-        let attempt = logins.accounts.begin_login(name).await?;
+        self.count_attempt(&attempt_key(name, address))?;
+        let attempt = self.accounts.begin_login(name).await?;
         let (account, version) = attempt.check(password).await?;
-        let sessions = &logins.sessions;
-        let session = sessions.start(name, version, login.refresh_ttl);
+        let session = self.sessions.start(name, version, login.refresh_ttl);
         let session = session.await.map_err(store_error)?;
-        issue(&settings, login, &account, generation, session)
+        issue(settings, login, &account, generation, session)
     }
 
-    /// Returns an access token and its TTL, for programs that log in again instead of refreshing
-    /// their tokens. No session is stored. Only failed attempts count towards the limit, because
-    /// many programs on one machine can share an account.
-    #[doc(hidden)]
-    pub async fn log_in_without_session(
+    /// Checks a password, and returns an access token with its TTL.
+    pub(crate) async fn log_in_without_session(
         &self,
+        settings: &AuthSettings,
         name: &str,
         password: String,
         address: Option<IpAddr>,
     ) -> Result<(String, Duration)> {
-        let settings = self.settings()?;
-        let ttl = login_settings(&settings)?.access_ttl;
-        let (logins, key) = (self.logins(), attempt_key(name, address));
+        let ttl = login_settings(settings)?.access_ttl;
+        let key = attempt_key(name, address);
         let generation = self.default_generation(name);
         // The account is read first, so that an outage of the store uses up no attempts.
-        let attempt = logins.accounts.begin_login(name).await?;
+        let attempt = self.accounts.begin_login(name).await?;
         // An attempt counts until it has succeeded, so concurrent ones would exceed the limit.
-        let _guard = logins.attempt_lock(&key).lock().await;
-        logins.count_attempt(&key)?;
+        let _guard = self.attempt_lock(&key).lock().await;
+        self.count_attempt(&key)?;
         let (account, _version) = attempt.check(password).await?;
-        logins.attempts.charge(&key, -1.0);
-        Ok((sign(&settings, &account, generation, ttl, None)?, ttl))
+        self.attempts.charge(&key, -1.0);
+        Ok((sign(settings, &account, generation, ttl, None)?, ttl))
     }
 
-    /// Exchanges a refresh token for new tokens. If the token was used before, its session ends,
-    /// and the access tokens of the session are revoked.
-    pub async fn refresh(&self, token: &str) -> Result<Tokens> {
-        let settings = self.settings()?;
-        let login = login_settings(&settings)?;
-        let logins = self.logins();
-        let refreshed = logins.sessions.refresh(token, login.refresh_ttl).await;
+    /// Exchanges a refresh token for new tokens.
+    pub(crate) async fn refresh(&self, settings: &AuthSettings, token: &str) -> Result<Tokens> {
+        let login = login_settings(settings)?;
+        let refreshed = self.sessions.refresh(token, login.refresh_ttl).await;
         let session = match refreshed.map_err(store_error)? {
             RefreshOutcome::Session(session) => session,
             RefreshOutcome::Unknown => return Err(Error::of(&TOKEN_INVALID)),
             RefreshOutcome::Reused { id } => {
                 warn!("a refresh token was used twice, so its session ends");
-                self.end_session(&settings, login, &id).await?;
+                self.end_session(settings, login, &id).await?;
                 return Err(Error::of(&TOKEN_INVALID).with_source("the token was used before"));
             }
         };
         // Another region can have ended the session, or have copied it back.
-        let ids = revocation_ids(&settings, &session.id);
+        let ids = revocation_ids(settings, &session.id);
         let mut stamps: Vec<_> = ids.into_iter().map(|id| id.at(0)).collect();
         let login_ms = session.account.login_ms.unwrap_or_default();
         stamps.push(RevocationId::of_subject(&session.subject).at(login_ms));
         for stamp in stamps {
-            if self.is_revoked(stamp).await? {
-                self.end_session(&settings, login, &session.id).await?;
+            if self.revocations.is_stored(stamp).await? {
+                self.end_session(settings, login, &session.id).await?;
                 return Err(Error::of(&TOKEN_INVALID).with_source("the session has ended"));
             }
         }
         let generation = self.default_generation(&session.subject);
-        let accounts = &logins.accounts;
+        let accounts = &self.accounts;
         let account = accounts.find_unchanged(&session.subject, &session.account);
         let Some(account) = account.await? else {
-            self.end_session(&settings, login, &session.id).await?;
+            self.end_session(settings, login, &session.id).await?;
             return Err(
                 Error::of(&TOKEN_INVALID).with_source("the account was deleted or replaced")
             );
         };
-        issue(&settings, login, &account, generation, session)
+        issue(settings, login, &account, generation, session)
     }
 
-    /// Ends the session of a refresh token, and revokes its access tokens. Does nothing if the
-    /// session has already ended.
-    pub async fn log_out(&self, refresh_token: &str) -> Result<()> {
-        let (authenticator, token) = (self.clone(), refresh_token.to_owned());
-        let work = async move { authenticator.end_session_of(&token).await };
-        // The work continues if the request ends, since many pages are closed right after a logout.
-        let task = match RequestContext::current() {
-            Some(context) => spawn(context.scope(work)),
-            None => spawn(work),
-        };
-        task.await.map_err(Error::internal)?
-    }
-
-    async fn end_session_of(&self, refresh_token: &str) -> Result<()> {
-        let settings = self.settings()?;
-        let login = login_settings(&settings)?;
-        let sessions = &self.logins().sessions;
+    /// Ends the session of a refresh token.
+    pub(crate) async fn log_out(&self, settings: &AuthSettings, refresh_token: &str) -> Result<()> {
+        let login = login_settings(settings)?;
+        let sessions = &self.sessions;
         // This checks the refresh token. Its replacement is not used, because the session ends.
         let id = match sessions.refresh(refresh_token, login.refresh_ttl).await {
             Ok(RefreshOutcome::Session(session)) => session.id,
@@ -159,7 +181,7 @@ impl Authenticator {
             Ok(RefreshOutcome::Unknown) => return Ok(()),
             Err(error) => return Err(store_error(error)),
         };
-        self.end_session(&settings, login, &id).await
+        self.end_session(settings, login, &id).await
     }
 
     /// Revokes the access tokens of a session, and ends it. In this order, a client can repeat a
@@ -176,20 +198,10 @@ impl Authenticator {
             .refresh_ttl
             .saturating_add(login.access_ttl + Duration::from_secs(60));
         for id in revocation_ids(settings, session) {
-            self.revoke(id, ttl).await?;
+            self.revocations.add(id, ttl).await?;
         }
-        let ended = self.logins().sessions.end(session).await;
+        let ended = self.sessions.end(session).await;
         ended.map_err(store_error)
-    }
-}
-
-impl Logins {
-    /// Counts an attempt to log in. Fails if it exceeds the limit.
-    fn count_attempt(&self, key: &(String, Option<IpAddr>)) -> Result<()> {
-        if let Err(wait) = self.attempts.check(key) {
-            return Err(Error::of(&TOO_MANY_LOGINS).with_retry_after(wait));
-        }
-        Ok(())
     }
 }
 
