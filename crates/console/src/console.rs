@@ -1,22 +1,18 @@
 //! [`Console`]: what all requests share, and the errors of its parts.
 
-use std::{fmt::Display, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use catena_app::{App, StartError, module::Context};
 use catena_collector::{Client, health::DeclaredChecks};
-use catena_middleware::{Error, Result};
-use futures_util::future::BoxFuture;
-use tokio::time::{sleep, timeout};
+use catena_middleware::Result;
+use tokio::time::sleep;
 
 use crate::{
+    renewals::Renewals,
     secrets::close_prefixes,
-    session::Renewals,
     sources::{chain::Chain, gateway::Gateway, store::Store},
-    view::t,
+    timeouts::part,
 };
-
-/// How long a page waits for one of its parts. It shows the other parts in any case.
-pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(3);
 
 const QUERY_KEY_PAUSE: Duration = Duration::from_secs(5);
 
@@ -64,38 +60,4 @@ impl Console {
         self.chain.close().await;
         self.store.close().await;
     }
-}
-
-/// Limits the time for a part of a page.
-pub(crate) fn part<'a, T: 'a>(
-    read: impl Future<Output = Result<T>> + Send + 'a,
-) -> BoxFuture<'a, Result<T>> {
-    within(PART_TIMEOUT, Box::pin(read))
-}
-
-pub(crate) fn within<'a, T: 'a>(
-    limit: Duration,
-    read: BoxFuture<'a, Result<T>>,
-) -> BoxFuture<'a, Result<T>> {
-    Box::pin(async move {
-        let late = |_| unavailable(t("no answer within the timeout", "未在时限内响应"));
-        timeout(limit, read).await.map_err(late)?
-    })
-}
-
-/// An error whose message the page shows.
-pub(crate) fn failure(status: u16, message: impl Display) -> Error {
-    Error::new(status, "CONSOLE", message.to_string())
-}
-
-pub(crate) fn invalid(message: impl Display) -> Error {
-    failure(400, message)
-}
-
-pub(crate) fn unavailable(message: impl Display) -> Error {
-    failure(503, message)
-}
-
-pub(crate) fn not_found(name: &str) -> Error {
-    failure(404, format!("{}{name}", t("not found: ", "未找到：")))
 }

@@ -9,20 +9,28 @@
 //! again every two seconds, and changes only the nodes that differ. The console has no state of its
 //! own, except for the log of changes in the store.
 
+mod access;
+mod change_log;
 mod changes;
 mod console;
+mod cookies;
+mod errors;
+mod language;
 mod module;
 mod namespace;
 mod pages;
 mod params;
+mod renewals;
 mod routes;
 mod secrets;
 mod session;
 mod sources;
+mod timeouts;
+mod user;
 mod view;
 
-pub use module::{ConsoleModule, set_gateway};
-pub use sources::store::StatusSource;
+pub use module::ConsoleModule;
+pub use sources::{gateway::set_gateway, store::StatusSource};
 
 /// The console's name in the registry.
 pub const CONSOLE: &str = "catena-console";

@@ -1,36 +1,19 @@
 //! The console as a part of the `catena` program.
 
-use std::{sync::OnceLock, time::Duration};
-
 use catena_app::{
     Access, RunningService, Service, StartError,
-    module::{Context, Examples, Key, KeyPrefix, Module, ModuleSettings, PortFlag, TypedKey},
+    module::{Context, Examples, Key, KeyPrefix, Module, ModuleSettings, PortFlag},
 };
 
 use crate::{
     CONSOLE,
     console::Console,
     routes,
-    sources::gateway::{self, Gateway},
+    sources::gateway::{GATEWAY, GATEWAY_CA, Gateway},
+    timeouts::TIME_LIMIT,
 };
 
-#[rustfmt::skip]
-pub(crate) const GATEWAY: TypedKey<Option<String>> = Key::new("gateway", "URL", "Gateway that the API page sends to; by default the gateway of the same process").parse(gateway::check_url).typed();
-#[rustfmt::skip]
-pub(crate) const GATEWAY_CA: TypedKey<Option<String>> = Key::new("gateway-ca", "FILE", "CA certificate of the gateway, in PEM format; without it, the system's CAs are trusted").typed();
-
 const SETTINGS: [Key; 2] = [GATEWAY.key, GATEWAY_CA.key];
-
-/// The time limit of requests. Pages have shorter limits for each of their parts; a reconciliation
-/// can take this long.
-pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(120);
-
-pub(crate) static OWN_GATEWAY: OnceLock<String> = OnceLock::new();
-
-/// Tells the console the URL of this process's gateway, which starts after it.
-pub fn set_gateway(url: &str) {
-    OWN_GATEWAY.get_or_init(|| url.to_owned());
-}
 
 /// The console.
 pub struct ConsoleModule;

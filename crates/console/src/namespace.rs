@@ -3,21 +3,7 @@
 //! Such a request sees what clients of Nacos see: a team's documents and instances, without Catena's own. Its
 //! links and forms keep the field.
 
-use catena_middleware::Result;
-use catena_nacos::{namespace, scope_namespaces};
-use catena_registry::config::{AppName, SHARED};
-
-use crate::{
-    console::{Console, invalid},
-    params::Params,
-    session::{ADMIN_SCOPE, READ_SCOPE, User, missing_scope},
-};
-
 pub(crate) const FIELD: &str = "ns";
-
-/// The pages and the changes that work in an open namespace.
-const OPERATIONS: &str =
-    "namespace document publish rollback canary promote abort delete drain enable weight reset";
 
 tokio::task_local! {
     static OPEN: Option<String>;
@@ -30,42 +16,4 @@ pub(crate) fn open() -> Option<String> {
 
 pub(crate) fn scope<F: Future>(open: Option<String>, work: F) -> impl Future<Output = F::Output> {
     OPEN.scope(open, work)
-}
-
-/// Whether a user may read, or change, a namespace.
-pub(crate) fn permits(console: &Console, user: &User, id: &str, is_write: bool) -> bool {
-    let own = console.app.namespace();
-    let id = namespace(own, id);
-    let by_console_scopes = user.reads_all && (!is_write || (user.may_change && id == own));
-    user.identity.as_ref().is_none_or(|identity| {
-        by_console_scopes
-            || identity.has_scope(ADMIN_SCOPE)
-            || scope_namespaces(identity, is_write)
-                .any(|name| name == "*" || namespace(own, name) == id)
-    })
-}
-
-/// Checks a request for a page or a change. Returns its namespace, and gives the user the rights for that.
-pub(crate) fn enter(
-    console: &Console,
-    user: &mut User,
-    operation: &str,
-    params: &Params,
-) -> Result<Option<String>> {
-    let id = params.text(FIELD);
-    if id.is_empty() {
-        let is_permitted = user.reads_all || operation == "namespaces";
-        return is_permitted
-            .then_some(None)
-            .ok_or_else(|| missing_scope(READ_SCOPE));
-    }
-    AppName::new(&id, SHARED).map_err(invalid)?;
-    if OPERATIONS.split(' ').all(|known| known != operation) {
-        return Err(invalid(format!("{operation:?} has no field {FIELD}")));
-    }
-    if !permits(console, user, &id, false) {
-        return Err(missing_scope(&format!("nacos-read:{id}")));
-    }
-    user.may_change = permits(console, user, &id, true);
-    Ok(Some(namespace(console.app.namespace(), &id).to_owned()))
 }

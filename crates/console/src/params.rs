@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap, str::FromStr};
 use catena_middleware::Result;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
-use crate::{console::invalid, view::t};
+use crate::{errors::invalid, language::t};
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')

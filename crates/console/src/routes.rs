@@ -15,12 +15,14 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use maud::Markup;
 
 use crate::{
-    changes,
-    console::{Console, failure, not_found},
-    namespace, pages,
+    access, changes,
+    console::Console,
+    cookies::{Cookies, cookie},
+    errors::{failure, not_found},
+    language, namespace, pages,
     params::Params,
-    session::{self, Cookies},
-    view::{self, Frame, language},
+    session,
+    view::{self, Frame, Page},
 };
 
 #[rustfmt::skip]
@@ -101,15 +103,13 @@ async fn read(
         name.push_str("namespaces");
     }
     let open = user.as_mut().map_or(Ok(None), |user| {
-        namespace::enter(&console, user, &name, &params)
+        access::enter(&console, user, &name, &params)
     });
     let has_orders = user.is_ok() && console.store.has_orders().await;
     let page = match (&user, &open) {
         (Err(error), _) => pages::sign_in(&console, error),
-        (_, Err(error)) => pages::Page::of_error(error),
-        _ if pages::section(&name) == "orders" && !has_orders => {
-            pages::Page::of_error(&not_found(&name))
-        }
+        (_, Err(error)) => Page::of_error(error),
+        _ if pages::section(&name) == "orders" && !has_orders => Page::of_error(&not_found(&name)),
         _ if name == "span" => {
             return cookies.add_to(fragment(pages::span(&console, &params).await));
         }
@@ -126,7 +126,7 @@ async fn read(
         },
         namespace: open.as_deref().unwrap_or(console.app.namespace()),
         user: user.as_ref().ok(),
-        theme: session::cookie(&headers, "catena_theme").unwrap_or_default(),
+        theme: cookie(&headers, "catena_theme").unwrap_or_default(),
         has_quorum: console.store.has_quorum(),
         has_orders,
         search: params.text("q"),
@@ -150,7 +150,7 @@ async fn write(
             "sign-out" => session::sign_out(&console, &headers, &mut cookies).await?,
             "preview" | "apply" => {
                 let mut user = session::user(&console, &headers, &mut cookies).await?;
-                let open = namespace::enter(&console, &mut user, &params.text("action"), &params)?;
+                let open = access::enter(&console, &mut user, &params.text("action"), &params)?;
                 return namespace::scope(
                     open,
                     changes::handle(&console, &user, params, name == "apply"),

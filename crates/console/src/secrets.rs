@@ -10,7 +10,7 @@ use catena_util::secrets::{
     is_secret_name,
 };
 
-use crate::{console::invalid, view::t};
+use crate::{errors::invalid, language::t};
 
 pub(crate) const HIDDEN: &str = "‹hidden›";
 

@@ -1,87 +1,23 @@
 //! Who uses the console. With authentication, the tokens are in cookies that scripts cannot read.
 
-use std::{
-    collections::VecDeque,
-    net::IpAddr,
-    time::{Duration, Instant},
-};
+use std::net::IpAddr;
 
-use axum::response::Response;
-use catena_app::{
-    Identity,
-    auth::{Authenticator, TOKEN_EXPIRED, TOKEN_MISSING, Tokens},
-};
+use catena_app::auth::{TOKEN_EXPIRED, TOKEN_MISSING};
 use catena_middleware::{Error, Result};
-use http::{HeaderMap, HeaderValue, header};
-use tokio::sync::Mutex;
+use http::{HeaderMap, header};
 
 use crate::{
-    console::{Console, failure, invalid, part},
+    console::Console,
+    cookies::{ACCESS_COOKIE, Cookies, REFRESH_COOKIE, cookie},
+    errors::invalid,
+    language::t,
     params::Params,
-    view::t,
+    timeouts::part,
+    user::User,
 };
-
-pub(crate) const READ_SCOPE: &str = "console-read";
-const WRITE_SCOPE: &str = "console-write";
-
-/// Permits both.
-pub(crate) const ADMIN_SCOPE: &str = "admin";
-
-const ACCESS_COOKIE: &str = "catena_access";
-const REFRESH_COOKIE: &str = "catena_refresh";
 
 /// Browsers drop cookies of more than 4,096 bytes, including the name.
 const TOKEN_BYTES_MAX: usize = 4000;
-
-/// How long, and how many, results of renewals are kept.
-const RENEWAL_KEPT: Duration = Duration::from_secs(30);
-const RENEWALS_MAX: usize = 256;
-
-pub(crate) struct User {
-    /// The author of changes.
-    pub(crate) name: String,
-    /// Otherwise the user has only the scopes of some [namespaces](crate::namespace).
-    pub(crate) reads_all: bool,
-    pub(crate) may_change: bool,
-    pub(crate) identity: Option<Identity>,
-    /// `None` without authentication.
-    pub(crate) token: Option<String>,
-}
-
-impl User {
-    fn of(identity: &Identity, token: String) -> Result<Self> {
-        let has = |scope| identity.has_scope(scope) || identity.has_scope(ADMIN_SCOPE);
-        if !has(READ_SCOPE)
-            && catena_nacos::scope_namespaces(identity, false)
-                .next()
-                .is_none()
-        {
-            return Err(missing_scope(READ_SCOPE));
-        }
-        Ok(Self {
-            name: identity.subject().to_owned(),
-            reads_all: has(READ_SCOPE),
-            may_change: has(READ_SCOPE) && has(WRITE_SCOPE),
-            identity: Some(identity.clone()),
-            token: Some(token),
-        })
-    }
-
-    pub(crate) fn check_may_change(&self) -> Result<()> {
-        match self.may_change {
-            true => Ok(()),
-            false => Err(missing_scope(
-                &crate::namespace::open()
-                    .map_or(WRITE_SCOPE.to_owned(), |id| format!("nacos:{id}")),
-            )),
-        }
-    }
-}
-
-pub(crate) fn missing_scope(scope: &str) -> Error {
-    let text = t("this needs the scope", "此操作需要权限");
-    failure(403, format!("{text} {scope}"))
-}
 
 /// The sender of a request. Renews the tokens of an account if they have expired.
 pub(crate) async fn user(
@@ -159,74 +95,6 @@ pub(crate) async fn sign_out(
         Some((authenticator, refresh)) => authenticator.log_out(refresh).await,
         None => Ok(()),
     }
-}
-
-/// The last renewals. A refresh token that is used twice ends its session, but several tabs can send
-/// the same cookie at once.
-#[derive(Default)]
-pub(crate) struct Renewals(Mutex<VecDeque<(Instant, String, Tokens)>>);
-
-impl Renewals {
-    async fn renew(&self, authenticator: &Authenticator, refresh: &str) -> Result<Tokens> {
-        let mut recent = self.0.lock().await;
-        recent.retain(|(time, ..)| time.elapsed() < RENEWAL_KEPT);
-        if let Some((.., tokens)) = recent.iter().find(|(_, used, _)| used == refresh) {
-            return Ok(tokens.clone());
-        }
-        let tokens = authenticator.refresh(refresh).await?;
-        recent.truncate(RENEWALS_MAX - 1);
-        recent.push_front((Instant::now(), refresh.to_owned(), tokens.clone()));
-        Ok(tokens)
-    }
-}
-
-/// The cookies that a response sets.
-pub(crate) struct Cookies {
-    is_https: bool,
-    values: Vec<String>,
-}
-
-impl Cookies {
-    pub(crate) fn of(request: &HeaderMap) -> Self {
-        let is_https = |name| {
-            request
-                .get(name)
-                .is_some_and(|it| it.as_bytes().starts_with(b"https"))
-        };
-        Self {
-            is_https: ["origin", "referer", "x-forwarded-proto"]
-                .into_iter()
-                .any(is_https),
-            values: Vec::new(),
-        }
-    }
-
-    /// An empty token removes its cookie.
-    fn set_tokens(&mut self, access: &str, refresh: &str) {
-        let secure = if self.is_https { "; Secure" } else { "" };
-        for (name, token) in [(ACCESS_COOKIE, access), (REFRESH_COOKIE, refresh)] {
-            let age = if token.is_empty() { "; Max-Age=0" } else { "" };
-            // The default path is that of the pages, including the prefix of a proxy.
-            let attributes = "HttpOnly; SameSite=Strict";
-            self.values
-                .push(format!("{name}={token}; {attributes}{secure}{age}"));
-        }
-    }
-
-    pub(crate) fn add_to(self, mut response: Response) -> Response {
-        for value in self.values.into_iter().flat_map(HeaderValue::try_from) {
-            response.headers_mut().append(header::SET_COOKIE, value);
-        }
-        response
-    }
-}
-
-pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    // Other programs on this host can have set cookies that are not text.
-    let lines = headers.get_all(header::COOKIE).into_iter();
-    let pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    let mut pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
-    pairs.find(|pair| pair.0 == name).map(|pair| pair.1)
 }
 
 fn bearer(headers: &HeaderMap) -> Option<&str> {

@@ -10,13 +10,19 @@ use maud::{Markup, html};
 
 use super::{Plan, changed};
 use crate::{
-    console::{Console, failure, invalid, not_found, part},
-    pages::documents::{Current, audience, name_of, visible, warnings},
+    console::Console,
+    errors::{failure, invalid, not_found},
+    language::t,
+    pages::documents::{audience, name_of, warnings},
     params::Params,
     secrets::restore,
-    session::User,
-    sources::store::document_error,
-    view::{diff, notice, t},
+    sources::{
+        document::{Current, visible},
+        store::document_error,
+    },
+    timeouts::part,
+    user::User,
+    view::{diff, notice},
 };
 
 enum Step {

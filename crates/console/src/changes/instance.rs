@@ -13,10 +13,12 @@ use maud::{Markup, html};
 
 use super::{Plan, changed};
 use crate::{
-    console::{Console, invalid, not_found, unavailable},
+    console::Console,
+    errors::{invalid, not_found, unavailable},
+    language::t,
     pages::services::state,
     params::Params,
-    view::{notice, t},
+    view::notice,
 };
 
 pub(super) async fn plan<'a>(

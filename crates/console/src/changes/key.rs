@@ -10,11 +10,14 @@ use tonic::Code;
 
 use super::{Plan, changed, document::typed_text};
 use crate::{
-    console::{Console, failure, not_found, part, unavailable},
+    console::Console,
+    errors::{failure, not_found, unavailable},
+    language::t,
     params::Params,
     secrets::hide,
     sources::protected::check_value,
-    view::{diff, notice, t},
+    timeouts::part,
+    view::{diff, notice},
 };
 
 pub(super) async fn plan<'a>(

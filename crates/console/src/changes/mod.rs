@@ -5,9 +5,9 @@
 //! in the field `seen`, so the console remembers nothing between the two requests.
 
 mod document;
+mod handler;
 mod instance;
 mod key;
-pub(crate) mod log;
 mod operations;
 mod plan;
 mod request;
@@ -15,6 +15,5 @@ mod route;
 mod share;
 mod source_text;
 
-pub(crate) use operations::RECONCILE;
-pub(crate) use plan::handle;
+pub(crate) use handler::handle;
 use plan::{Plan, changed};

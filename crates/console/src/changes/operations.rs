@@ -9,15 +9,15 @@ use maud::html;
 
 use super::Plan;
 use crate::{
-    console::{Console, invalid, not_found, part},
+    console::Console,
+    errors::{invalid, not_found},
+    language::t,
     pages::{alerts, orders},
     params::Params,
     secrets::hide,
-    session::User,
-    view::t,
+    timeouts::part,
+    user::User,
 };
-
-pub(crate) const RECONCILE: &str = "reconcile";
 
 pub(super) async fn repair<'a>(
     console: &'a Console,

@@ -3,19 +3,21 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use catena_middleware::Result;
-use catena_middleware::web_client::PartialBody;
+use catena_middleware::{Result, web_client::PartialBody};
 use http::{HeaderName, HeaderValue, Request, Response, header, uri::PathAndQuery};
 use maud::{Markup, html};
 use serde_json::Value;
 
 use super::{Plan, plan::Outcome};
 use crate::{
-    console::{Console, invalid, within},
+    console::Console,
+    errors::invalid,
+    language::t,
     params::{Params, link},
     secrets::{HIDDEN, hide, hide_value},
-    session::User,
-    view::{Tone, badge, millis, notice, shorten, t},
+    timeouts::within,
+    user::User,
+    view::{Tone, badge, millis, notice, shorten},
 };
 
 const TIME_LIMIT: Duration = Duration::from_secs(30);

@@ -10,12 +10,16 @@ use super::{
     source_text::append,
 };
 use crate::{
-    console::{Console, invalid, part},
-    pages::documents::Current,
+    console::Console,
+    errors::invalid,
+    language::t,
     params::Params,
-    session::User,
-    sources::routes::{GATEWAY, POLICIES, ROUTES, Rule},
-    view::t,
+    sources::{
+        document::Current,
+        routes::{GATEWAY, POLICIES, ROUTES, Rule},
+    },
+    timeouts::part,
+    user::User,
 };
 
 pub(super) async fn add_route<'a>(

@@ -12,12 +12,19 @@ use super::{
     source_text::{append, set},
 };
 use crate::{
-    console::{Console, invalid, part},
-    pages::documents::{Current, name_of},
+    console::Console,
+    errors::invalid,
+    language::t,
+    pages::documents::name_of,
     params::Params,
-    session::User,
-    sources::splits::{Entry, Instances, Split, upstreams_pointer},
-    view::{percent, t, table},
+    sources::{
+        document::Current,
+        routes::Entry,
+        splits::{Instances, Split, upstreams_pointer},
+    },
+    timeouts::part,
+    user::User,
+    view::{percent, table},
 };
 
 /// The sum of the weights while they are computed, so a share has two decimals.

@@ -14,7 +14,7 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use crate::{console::invalid, secrets::splice, view::t};
+use crate::{errors::invalid, language::t, secrets::splice};
 
 /// Sets the value at a JSON pointer, and creates the tables above it. The index after the last entry
 /// of a list appends to the list.

@@ -7,14 +7,15 @@ use catena_collector::alerts::{
 use catena_middleware::Result;
 use maud::{Markup, html};
 
-use super::Page;
 use crate::{
-    console::{Console, part},
+    console::Console,
+    language::t,
     params::{link, link_to},
     secrets::hide,
-    session::User,
+    timeouts::part,
+    user::User,
     view::{
-        Tone, action, badge, bytes, field, hidden, millis, percent, problem, rate, seconds, t,
+        Page, Tone, action, badge, bytes, field, hidden, millis, percent, problem, rate, seconds,
         table, time, time_range, try_card,
     },
 };

@@ -6,14 +6,17 @@ use http::{Request, header};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::{Page, routes::target};
+use super::routes::target;
 use crate::{
-    console::{Console, invalid, part, unavailable},
+    console::Console,
+    errors::{invalid, unavailable},
+    language::t,
     params::{Params, link_to},
     secrets::hide,
-    session::User,
     sources::routes::{ROUTES, Rule, settings},
-    view::{field, problem, select, t},
+    timeouts::part,
+    user::User,
+    view::{Page, field, problem, select},
 };
 
 pub(crate) const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];

@@ -5,12 +5,13 @@ use catena_middleware::Result;
 use chrono::DateTime;
 use maud::{Markup, html};
 
-use super::Page;
 use crate::{
-    console::{Console, invalid, unavailable},
+    console::Console,
+    errors::{invalid, unavailable},
+    language::t,
     params::Params,
-    session::User,
-    view::{Tone, badge, field, notice, select, t, table, time},
+    user::User,
+    view::{Page, Tone, badge, field, notice, select, table, time},
 };
 
 const PAGE_RECORDS: usize = 100;

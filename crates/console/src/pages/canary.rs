@@ -7,19 +7,22 @@ use catena_middleware::Result;
 use catena_registry::{Instance, config::SHARED};
 use maud::{Markup, html};
 
-use super::documents::{Current, document_link};
+use super::documents::document_link;
 use crate::{
-    changes::log,
-    console::{Console, part},
+    console::Console,
+    language::t,
     params::link,
     secrets::hide,
-    session::User,
     sources::{
-        routes::GATEWAY,
-        splits::{Entry, Instances, Split},
+        document::Current,
+        routes::{Entry, GATEWAY},
+        splits::{Instances, Split},
     },
+    timeouts::part,
+    user::User,
     view::{
-        action, field, figure_cells, figure_titles, hidden, notice, percent, problem, t, table,
+        action, action_title, field, figure_cells, figure_titles, hidden, notice, percent, problem,
+        table,
     },
 };
 
@@ -89,7 +92,7 @@ async fn content(
                     (hidden(&[("service", service)]))
                     (field(t("Version", "版本"), "version", "", "2"))
                     (field(t("Percent", "比例"), "percent", "", "10"))
-                    button name="action" value="share" { (log::title("share")) }
+                    button name="action" value="share" { (action_title("share")) }
                 }
             }
         }

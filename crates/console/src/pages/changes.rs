@@ -3,18 +3,18 @@
 use catena_middleware::Result;
 use maud::{Markup, html};
 
-use super::Page;
 use crate::{
-    changes::log::{self, Entry},
+    change_log::{self, Entry},
     console::Console,
+    language::t,
     params::Params,
-    view::{Paging, Tone, badge, t, table, time},
+    view::{Page, Paging, Tone, action_title, badge, table, time},
 };
 
 const PAGE_ENTRIES: usize = 100;
 
 pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
-    let entries = log::read(console, log::ENTRIES_MAX).await?;
+    let entries = change_log::read(console, change_log::ENTRIES_MAX).await?;
     let paging = Paging::new(params, entries.len(), PAGE_ENTRIES)?;
     let content = html! { section.card { (entries_table(&entries[paging.range])) (paging.links) } };
     Ok(Page::new(t("Changes", "变更记录"), content))
@@ -32,7 +32,7 @@ pub(super) fn entries_table(entries: &[Entry]) -> Markup {
             tr {
                 td { (time(entry.at_ms)) }
                 td { (entry.author) }
-                td { (log::title(&entry.action)) " " code { (entry.object) } }
+                td { (action_title(&entry.action)) " " code { (entry.object) } }
                 td {
                     @match &entry.outcome {
                         Some(Ok(summary)) => (summary),

@@ -13,17 +13,20 @@ use catena_registry::config::{DocumentName, Meta, SHARED, center::HistoryEntry};
 use catena_util::{now_ms, task::try_join_all};
 use maud::{Markup, html};
 
-use super::{Page, documents, services};
+use super::{documents, services};
 use crate::{
-    console::{Console, invalid, part},
+    console::Console,
+    errors::invalid,
+    language::t,
     params::{Params, link, link_to},
     secrets::hide,
     sources::store::document_error,
+    timeouts::part,
     view::{
-        card,
+        Page, card,
         chart::{Column, Line, Mark, Plot},
         figure_cells, figure_titles, hidden, millis, notice, percent, problem, rate, select,
-        shorten, t, table, time, time_range,
+        shorten, table, time, time_range,
     },
 };
 

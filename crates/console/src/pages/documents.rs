@@ -1,115 +1,38 @@
 //! Configuration documents: the list, and one document with its editor.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use catena_client::{pb::RangeRequest, request};
 use catena_middleware::Result;
 use catena_registry::config::{
-    self, AppName, Change, DocumentName, DocumentVersion, Format, GrayMatch, GrayRule,
-    ListenerOutcome, ListenerState, center::HistoryEntry,
+    self, AppName, Change, DocumentName, GrayMatch, ListenerOutcome, ListenerState,
+    center::HistoryEntry,
 };
-use catena_util::{secrets::document::has_signing_keys, task::try_join_all};
+use catena_util::task::try_join_all;
 use maud::{Markup, html};
-use serde_json::Value;
 
-use super::{Page, keys::tabs};
+use super::keys::tabs;
 use crate::{
-    console::{Console, invalid, part},
+    console::Console,
+    errors::invalid,
+    language::t,
     namespace,
     params::{Params, link, link_to},
-    secrets::{HIDDEN, hide, is_auth_document, with_placeholders},
-    session::User,
-    sources::store::document_error,
+    secrets::{hide, with_placeholders},
+    sources::{
+        document::{Current, visible},
+        store::document_error,
+    },
+    timeouts::part,
+    user::User,
     view::{
-        Paging, Tone, action, badge, card, diff, field, hidden, notice, t, table, time, try_card,
+        Page, Paging, Tone, action, badge, card, diff, field, hidden, notice, table, time, try_card,
     },
 };
 
 /// The most documents in a list; the field `app` narrows it.
 const LISTED_MAX: i64 = 10_000;
 const PAGE_ROWS: usize = 100;
-
-/// A document, if it exists, and its canaries.
-pub(crate) struct Current {
-    pub(crate) name: DocumentName,
-    pub(crate) document: Option<DocumentVersion>,
-    /// The revision of its key; 0 if it does not exist.
-    pub(crate) revision: i64,
-    pub(crate) rules: BTreeMap<String, GrayRule>,
-}
-
-impl Current {
-    pub(crate) async fn read(console: &Console, name: &DocumentName) -> Result<Self> {
-        // Read first: if the document changes in between, an edit is refused.
-        let key = console.store.get(format!("/config/v1/{name}")).await?;
-        let document = match console.store.documents.get(name).await {
-            Err(config::Error::Absent { .. }) => None,
-            read => Some(read.map_err(document_error)?.revision),
-        };
-        let rules = console.store.documents.gray_rules(name).await;
-        Ok(Self {
-            name: name.clone(),
-            document,
-            revision: key.map_or(0, |kv| kv.mod_revision),
-            rules: rules.map_err(document_error)?,
-        })
-    }
-
-    /// The documents of some applications and their profiles. In each, a later one is stronger.
-    pub(crate) async fn read_all(console: &Console, apps: &[&str]) -> Result<Vec<Self>> {
-        let names = console
-            .store
-            .documents
-            .document_names(console.app.namespace());
-        let mut names = names.await.map_err(document_error)?;
-        names.retain(|name| apps.contains(&name.app().app().split('@').next().unwrap_or_default()));
-        try_join_all(names.iter().map(|name| Self::read(console, name))).await
-    }
-
-    pub(crate) fn format(&self) -> Format {
-        let stored = self.document.as_ref().map(|it| it.meta.format);
-        stored
-            .or(Format::of_file(self.name.doc()))
-            .unwrap_or(Format::Text)
-    }
-
-    /// Its values; null if it cannot be read by path.
-    pub(crate) fn tree(&self) -> Value {
-        let tree = self.format().tree(self.name.doc(), self.content());
-        tree.unwrap_or_default()
-    }
-
-    fn content(&self) -> &[u8] {
-        self.document.as_ref().map_or(&[], |it| &it.content)
-    }
-
-    pub(crate) fn text(&self) -> Cow<'_, str> {
-        String::from_utf8_lossy(self.content())
-    }
-
-    /// Whether it can have settings for authentication.
-    pub(crate) fn is_hidden(&self) -> bool {
-        is_hidden(&self.name, &self.text())
-    }
-
-    pub(crate) fn is_editable(&self) -> bool {
-        !self.is_hidden()
-            && str::from_utf8(self.content())
-                .is_ok_and(crate::sources::protected::survives_text_area)
-    }
-}
-
-fn is_hidden(name: &DocumentName, text: &str) -> bool {
-    is_auth_document(format!("/config/v1/{name}").as_bytes()) || has_signing_keys(text)
-}
-
-/// A version of a document without its secrets.
-pub(crate) fn visible(name: &DocumentName, content: &[u8]) -> String {
-    match is_hidden(name, "") {
-        true => HIDDEN.to_owned(),
-        false => hide(&String::from_utf8_lossy(content)),
-    }
-}
 
 pub(crate) async fn name_of(console: &Console, params: &Params) -> Result<DocumentName> {
     if let Some(id) = namespace::open() {

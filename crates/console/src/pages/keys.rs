@@ -4,18 +4,20 @@ use catena_client::pb::KeyValueView;
 use catena_middleware::Result;
 use maud::{Markup, html};
 
-use super::{Page, audit, leases};
+use super::audit;
 use crate::{
-    changes::log,
-    console::{Console, not_found, part},
+    console::Console,
+    errors::not_found,
+    language::t,
     params::{Params, link_to},
     secrets::{closed_prefix, hide_value, with_placeholders},
-    session::User,
     sources::{
         keys::{Entry, Listing},
         protected::check_value,
     },
-    view::{bytes, card, diff, field, hidden, notice, shorten, t, table},
+    timeouts::part,
+    user::User,
+    view::{Page, action_title, bytes, card, diff, field, hidden, notice, shorten, table},
 };
 
 /// A list shows only the size of larger values.
@@ -99,7 +101,7 @@ pub(super) fn entries(listing: &Listing, params: &Params) -> Markup {
                         @if kv.value.len() > LISTED_BYTES_MAX { span.muted { (bytes(kv.value.len() as f64)) } }
                         @else { code { (value(kv, LISTED_CHARS_MAX)) } }
                     }
-                    td { @if kv.lease != 0 { (leases::link(kv.lease)) } }
+                    td { @if kv.lease != 0 { (lease_link(kv.lease)) } }
                     td.number { (kv.mod_revision) }
                 },
             }
@@ -151,7 +153,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
                 dt { (t("Created at revision", "创建时的修订号")) } dd { (current.create_revision) }
                 dt { (t("Lease", "租约")) }
                 dd {
-                    @if current.lease == 0 { "–" } @else { (leases::link(current.lease)) }
+                    @if current.lease == 0 { "–" } @else { (lease_link(current.lease)) }
                     @if let Some(lease) = lease { " (" (lease.ttl) " s / " (lease.granted_ttl) " s)" }
                 }
             }
@@ -172,9 +174,14 @@ fn editor(console: &Console, key: &[u8], current: Option<&KeyValueView>) -> Resu
             // Browsers drop a line feed after the start tag.
             textarea name="value" rows="8" spellcheck="false" aria-label=(t("Value", "值")) { "\n" (with_placeholders(value)) }
             div.row {
-                button.primary name="action" value="put-key" { (log::title("put-key")) }
-                @if current.is_some() { button name="action" value="delete-key" { (log::title("delete-key")) } }
+                button.primary name="action" value="put-key" { (action_title("put-key")) }
+                @if current.is_some() { button name="action" value="delete-key" { (action_title("delete-key")) } }
             }
         }
     })
+}
+
+pub(super) fn lease_link(id: i64) -> Markup {
+    let id = format!("{id:x}");
+    html! { a href=(link_to("leases", "id", &id)) { code { (id) } } }
 }

@@ -5,12 +5,15 @@ use catena_middleware::Result;
 use catena_util::task::join_all;
 use maud::{Markup, html};
 
-use super::{Page, keys};
+use super::keys;
 use crate::{
-    console::{Console, invalid, part},
+    console::Console,
+    errors::invalid,
+    language::t,
     params::{Params, link_to},
     secrets::closed_prefix,
-    view::{Paging, problem, t, table},
+    timeouts::part,
+    view::{Page, Paging, problem, table},
 };
 
 /// Each lease takes a request to the leader.
@@ -36,7 +39,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let rows = html! {
         @for (id, lease) in ids.iter().zip(&leases) {
             tr data-key=(id) {
-                td { (link(*id)) }
+                td { (keys::lease_link(*id)) }
                 @match lease {
                     Ok(lease) if lease.ttl < 0 => td.muted colspan="3" { (t("has expired", "已过期")) },
                     Ok(lease) => (cells(lease, keys_max)),
@@ -54,11 +57,6 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let content =
         html! { (keys::tabs("leases")) section.card { (table(&titles, &rows)) (paging.links) } };
     Ok(Page::new(t("Leases", "租约"), content))
-}
-
-pub(super) fn link(id: i64) -> Markup {
-    let id = format!("{id:x}");
-    html! { a href=(link_to("leases", "id", &id)) { code { (id) } } }
 }
 
 fn cells(lease: &LeaseTimeToLiveResponse, keys_max: usize) -> Markup {

@@ -4,9 +4,12 @@ use catena_mesh_control::{Overview, ProxyState, ServiceSummary};
 use maud::{Markup, html};
 
 use crate::{
-    console::{Console, part, unavailable},
+    console::Console,
+    errors::unavailable,
+    language::t,
     params::link_to,
-    view::{Tone, badge, card, t, table},
+    timeouts::part,
+    view::{Tone, badge, card, table},
 };
 
 async fn read(console: &Console) -> Option<Overview> {

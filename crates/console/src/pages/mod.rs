@@ -13,8 +13,8 @@ mod mesh;
 mod namespaces;
 pub(crate) mod orders;
 mod overview;
-mod page;
 mod regions;
+mod render;
 mod routes;
 mod scaling;
 mod search;
@@ -22,5 +22,5 @@ pub(crate) mod services;
 mod traces;
 mod waterfall;
 
-pub(crate) use page::{Page, render, section, sign_in};
+pub(crate) use render::{render, section, sign_in};
 pub(crate) use waterfall::span;

@@ -4,14 +4,18 @@ use catena_middleware::Result;
 use catena_registry::Discovery;
 use maud::{Markup, html};
 
-use super::{Page, documents::link_of, services::registered};
+use super::{documents::link_of, services::registered};
 use crate::{
-    console::{Console, invalid, part},
+    access,
+    console::Console,
+    errors::invalid,
+    language::t,
     namespace::{self, FIELD},
     params::{Params, link_to},
-    session::User,
     sources::store::document_error,
-    view::{Paging, field, hidden, t, table, try_card},
+    timeouts::part,
+    user::User,
+    view::{Page, Paging, field, hidden, table, try_card},
 };
 
 const PAGE_ROWS: usize = 100;
@@ -19,7 +23,7 @@ const PAGE_ROWS: usize = 100;
 pub(super) async fn list(console: &Console, user: &User) -> Result<Page> {
     let own = console.app.namespace();
     let mut all = part(async { Ok(catena_nacos::namespace_ids(&console.app).await?) }).await?;
-    all.retain(|(id, _)| namespace::permits(console, user, id, false));
+    all.retain(|(id, _)| access::permits(console, user, id, false));
     let rows = html! {
         @for (id, name) in &all {
             tr {

@@ -8,16 +8,17 @@ use catena_queue::{Delivery, dead_letters};
 use catena_util::task::try_join_all;
 use maud::{Markup, html};
 
-use super::{Page, traces::summaries};
+use super::traces::summaries;
 use crate::{
-    changes::RECONCILE,
-    console::{Console, part},
+    console::Console,
+    language::t,
     params::{Params, link, link_to},
     secrets::hide,
-    session::User,
     sources::chain::Group,
+    timeouts::part,
+    user::User,
     view::{
-        Tone, action, badge, card, field, millis, problem, select, shorten, t, table, time,
+        Page, Tone, action, badge, card, field, millis, problem, select, shorten, table, time,
         try_card,
     },
 };
@@ -79,7 +80,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             div {
                 (try_card(t("Queue", "队列"), &groups, |groups| groups_table(groups)))
                 (try_card(t("Stuck orders", "卡住的订单"), &stuck, |stuck| orders_table(stuck)))
-                (try_card(t("Reconciliations", "对账"), &runs, |runs| html! { (runs_table(runs)) (action(user, &[RECONCILE], &[])) }))
+                (try_card(t("Reconciliations", "对账"), &runs, |runs| html! { (runs_table(runs)) (action(user, &["reconcile"], &[])) }))
             }
         }
     };

@@ -10,15 +10,17 @@ use catena_collector::{
 use catena_middleware::Result;
 use maud::{Markup, html};
 
-use super::{Page, alerts, changes::entries_table, regions};
+use super::{alerts, changes::entries_table, regions};
 use crate::{
-    changes::log,
-    console::{Console, PART_TIMEOUT, part},
+    change_log,
+    console::Console,
+    language::t,
     params::Params,
     sources::store::Cluster,
+    timeouts::{PART_TIMEOUT, part},
     view::{
-        Paging, Tone, badge, bytes, card, figure_cells, figure_titles, graph, notice, percent,
-        problem, t, table, try_card,
+        Page, Paging, Tone, badge, bytes, card, figure_cells, figure_titles, graph, notice,
+        percent, problem, table, try_card,
     },
 };
 
@@ -43,7 +45,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         part(console.collector.topology(PERIOD * minutes)),
         part(console.store.cluster()),
         part(console.collector.incidents()),
-        log::read(console, LAST_CHANGES),
+        change_log::read(console, LAST_CHANGES),
         regions::overview(console),
     );
     if let Ok(incidents) = &mut incidents {

@@ -5,9 +5,11 @@ use catena_regions::{Health, Row, Status};
 use maud::{Markup, html};
 
 use crate::{
-    console::{Console, part},
+    console::Console,
+    language::t,
     secrets::hide,
-    view::{Tone, badge, card, notice, seconds, t, table},
+    timeouts::part,
+    view::{Tone, badge, card, notice, seconds, table},
 };
 
 pub(super) async fn overview(console: &Console) -> Markup {

@@ -8,21 +8,21 @@ use catena_registry::config::SHARED;
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::{
-    Page,
-    documents::{Current, document_link},
-    overview::PERIOD,
-};
+use super::{documents::document_link, overview::PERIOD};
 use crate::{
-    changes::log,
-    console::{Console, part},
+    console::Console,
+    language::t,
     params::{Params, link, link_to},
     secrets::hide,
-    session::User,
-    sources::routes::{GATEWAY, Limit, POLICIES, ROUTES, Rule, list, settings, text, texts},
+    sources::{
+        document::Current,
+        routes::{GATEWAY, Limit, POLICIES, ROUTES, Rule, list, settings, text, texts},
+    },
+    timeouts::part,
+    user::User,
     view::{
-        Paging, Tone, badge, card, field, figure_cells, figure_titles, percent, problem, select, t,
-        table,
+        Page, Paging, Tone, action_title, badge, card, field, figure_cells, figure_titles, percent,
+        problem, select, table,
     },
 };
 
@@ -279,7 +279,7 @@ fn route_form() -> Markup {
             (field(t("Host (optional)", "主机（可选）"), "host", "", "shop.example.com"))
             (field(t("Rewrite (optional)", "路径重写（可选）"), "rewrite", "", "/{*rest}"))
             (field(t("Timeout (optional)", "超时（可选）"), "timeout", "", "30s"))
-            button name="action" value="add-route" { (log::title("add-route")) }
+            button name="action" value="add-route" { (action_title("add-route")) }
         }
     }
 }
@@ -300,7 +300,7 @@ fn limit_form() -> Markup {
             (field(t("Rate", "速率"), "rate", "", "100/s"))
             (select(t("For", "计数对象"), "by", "", &by))
             (select(t("Counted by", "计数范围"), "shared", "", &shared))
-            button name="action" value="add-limit" { (log::title("add-limit")) }
+            button name="action" value="add-limit" { (action_title("add-limit")) }
         }
     }
 }

@@ -4,9 +4,12 @@ use catena_scaler::{Reason, Record};
 use maud::{Markup, html};
 
 use crate::{
-    console::{Console, part, unavailable},
+    console::Console,
+    errors::unavailable,
+    language::t,
     params::link_to,
-    view::{Tone, badge, card, t, table, time},
+    timeouts::part,
+    view::{Tone, badge, card, table, time},
 };
 
 async fn records(console: &Console) -> Vec<Record> {

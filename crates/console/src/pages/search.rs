@@ -3,13 +3,16 @@
 use catena_middleware::Result;
 use maud::html;
 
-use super::{Page, documents, keys, orders::orders_table, services};
+use super::{documents, keys, orders::orders_table, services};
 use crate::{
-    console::{Console, invalid, part},
+    console::Console,
+    errors::invalid,
+    language::t,
     params::{Params, link_to},
     secrets::hide,
     sources::keys::Entry,
-    view::{card, t, try_card},
+    timeouts::part,
+    view::{Page, card, try_card},
 };
 
 const SERVICES_MAX: usize = 100;

@@ -12,15 +12,18 @@ use catena_registry::{Instance, Status};
 use catena_util::task::join_all;
 use maud::{Markup, html};
 
-use super::{Page, canary, mesh, overview::PERIOD, scaling};
+use super::{canary, mesh, overview::PERIOD, scaling};
 use crate::{
-    console::{Console, PART_TIMEOUT, part, unavailable},
+    console::Console,
+    errors::unavailable,
+    language::t,
     params::{Params, link, link_to},
     secrets::{hide, hide_value},
-    session::User,
+    timeouts::{PART_TIMEOUT, part},
+    user::User,
     view::{
-        Paging, Tone, action, badge, card, figure_cells, figure_titles, hidden, problem, t, table,
-        time, try_card,
+        Page, Paging, Tone, action, badge, card, figure_cells, figure_titles, hidden, problem,
+        table, time, try_card,
     },
 };
 

@@ -7,12 +7,14 @@ use catena_middleware::Result;
 use catena_util::now_ms;
 use maud::{Markup, html};
 
-use super::Page;
 use crate::{
-    console::{Console, invalid, part},
+    console::Console,
+    errors::invalid,
+    language::t,
     params::{Params, link_to},
     secrets::hide,
-    view::{Tone, badge, field, micros, problem, select, t, table, time, time_range},
+    timeouts::part,
+    view::{Page, Tone, badge, field, micros, problem, select, table, time, time_range},
 };
 
 const RESULTS: usize = 100;

@@ -11,11 +11,12 @@ use catena_middleware::Result;
 use catena_util::secrets::attributes::{Secrets, without_secrets as hide};
 use maud::{Markup, html};
 
-use super::Page;
 use crate::{
-    console::{Console, part, within},
+    console::Console,
+    language::t,
     params::{Params, link, link_to},
-    view::{Paging, Tone, badge, micros, notice, percent, shorten, t, time},
+    timeouts::{part, within},
+    view::{Page, Paging, Tone, badge, micros, notice, percent, shorten, time},
 };
 
 /// Large traces take longer than other parts.

@@ -15,8 +15,10 @@ use tokio::sync::Mutex;
 use tonic::Request;
 
 use crate::{
-    console::{Console, not_found, unavailable},
-    view::t,
+    console::Console,
+    errors::{not_found, unavailable},
+    language::t,
+    timeouts::TIME_LIMIT,
 };
 
 pub(crate) struct Chain {
@@ -49,10 +51,7 @@ impl Chain {
                 .app
                 .channel(SYSTEM)
                 .map_err(|error| error.to_string())?;
-            Ok(balanced_transport(
-                channel,
-                &Outbound::new(crate::module::TIME_LIMIT),
-            ))
+            Ok(balanced_transport(channel, &Outbound::new(TIME_LIMIT)))
         });
         Ok(OrderOperationsClient::new(
             transport.clone().map_err(unavailable)?,

@@ -1,9 +1,9 @@
 //! [`Gateway`]: the only server that the API page sends to.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::OnceLock, time::Duration};
 
 use bytes::Bytes;
-use catena_app::module::ModuleSettings;
+use catena_app::module::{Key, ModuleSettings, TypedKey};
 use catena_middleware::{
     Result,
     web_client::{PartialBody, WebClient, WebOptions},
@@ -12,15 +12,23 @@ use catena_tls::Trust;
 use catena_util::task::spawn_blocking;
 use http::{Request, Response, Uri};
 
-use crate::{
-    console::unavailable,
-    module::{GATEWAY, GATEWAY_CA, OWN_GATEWAY},
-    view::t,
-};
+use crate::{errors::unavailable, language::t};
 
 /// A body is read until it has this size, or for this time. Event streams never end.
 const BODY_BYTES_MAX: usize = 2 << 20;
 const BODY_TIME: Duration = Duration::from_secs(3);
+
+#[rustfmt::skip]
+pub(crate) const GATEWAY: TypedKey<Option<String>> = Key::new("gateway", "URL", "Gateway that the API page sends to; by default the gateway of the same process").parse(check_url).typed();
+#[rustfmt::skip]
+pub(crate) const GATEWAY_CA: TypedKey<Option<String>> = Key::new("gateway-ca", "FILE", "CA certificate of the gateway, in PEM format; without it, the system's CAs are trusted").typed();
+
+static OWN_GATEWAY: OnceLock<String> = OnceLock::new();
+
+/// Tells the console the URL of this process's gateway, which starts after it.
+pub fn set_gateway(url: &str) {
+    OWN_GATEWAY.get_or_init(|| url.to_owned());
+}
 
 pub(crate) struct Gateway {
     url: Option<String>,

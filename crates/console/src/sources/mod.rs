@@ -1,7 +1,9 @@
 //! The clients of the parts that the console shows.
 
 pub(crate) mod chain;
+pub(crate) mod document;
 pub(crate) mod gateway;
+mod instance_keys;
 pub(crate) mod keys;
 pub(crate) mod protected;
 mod read_only;

@@ -5,17 +5,13 @@
 //! keys for its other changes, and has all rights in the process of a member.
 
 use catena_app::module::Module;
-use catena_client::{pb::RangeRequest, request};
 use catena_middleware::Result;
-use catena_registry::{Endpoint, Scheme};
 use catena_util::secrets::document::has_signing_keys;
-use serde::Deserialize;
 
-use super::store::Store;
 use crate::{
-    console::{failure, invalid},
+    errors::{failure, invalid},
+    language::t,
     secrets::is_secret_key,
-    view::t,
 };
 
 /// The roots of the service framework. With a suffix, as in `config-meta`, they are protected too.
@@ -101,51 +97,5 @@ pub(crate) fn check_value(value: &[u8]) -> Result<&str> {
             "the console edits only text of up to 256 KiB with one kind of line end; use `catena etcdctl`",
             "控制台只能编辑不超过 256 KiB 且换行符一致的文本；请使用 `catena etcdctl`",
         ))),
-    }
-}
-
-impl Store {
-    /// Refuses an instance of go-zero or gRPC naming, which would get the calls of its service. The key
-    /// of such an instance is `{service}/{id}`, so only its value tells it from other keys.
-    pub(crate) async fn check_no_instance(&self, key: &str, value: &str) -> Result<()> {
-        /// The field of gRPC naming.
-        #[derive(Deserialize)]
-        struct Named {
-            #[serde(rename = "Addr")]
-            _address: String,
-        }
-
-        let is_instance = match value.starts_with('{') {
-            true => key.contains('/') && serde_json::from_str::<Named>(value).is_ok(),
-            false => Endpoint::at(Scheme::Grpc, value).is_ok() && self.has_service(key).await?,
-        };
-        let text = t(
-            "service discovery would take this key for an instance: change it with `catena etcdctl`",
-            "服务发现会把此键当作实例：请用 `catena etcdctl` 修改",
-        );
-        match is_instance {
-            true => Err(failure(403, text)),
-            false => Ok(()),
-        }
-    }
-
-    /// Whether a key can be below the name of a service. Names rarely begin with a slash, but other
-    /// keys often do, so such a name counts only if it has a key with a number, as go-zero writes it.
-    async fn has_service(&self, key: &str) -> Result<bool> {
-        let Some(rest) = key.strip_prefix('/') else {
-            return Ok(key.contains('/'));
-        };
-        let Some((folder, _)) = rest.split_once('/') else {
-            return Ok(false);
-        };
-        let others = RangeRequest {
-            keys_only: true,
-            ..request::get_prefix(format!("/{folder}/"))
-        };
-        Ok(self.range(others).await?.iter().any(|kv| {
-            let other = String::from_utf8_lossy(&kv.key);
-            let (service, id) = other.rsplit_once('/').unwrap_or_default();
-            id.parse::<u64>().is_ok() && key.starts_with(&format!("{service}/"))
-        }))
     }
 }

@@ -6,14 +6,15 @@ use std::{
 };
 
 use catena_middleware::Result;
-use catena_registry::{Instance, ServiceName, balance::Selector, config::SHARED};
+use catena_registry::{Instance, ServiceName, config::SHARED};
 use serde_json::Value;
 
 use super::{
-    routes::{GATEWAY, ROUTES, Rule, list, text},
+    document::Current,
+    routes::{Entry, GATEWAY, ROUTES, Rule, list},
     store::Store,
 };
-use crate::{pages::documents::Current, secrets::hide_value, view::t};
+use crate::language::t;
 
 /// The registered instances, by service.
 pub(crate) type Instances = BTreeMap<String, Arc<[Arc<Instance>]>>;
@@ -27,54 +28,6 @@ pub(crate) struct Split<'a> {
     pub(crate) route: Option<String>,
     /// An empty list cancels the split of a weaker place.
     pub(crate) entries: Vec<Entry>,
-}
-
-pub(crate) struct Entry {
-    pub(crate) service: String,
-    pub(crate) selector: Selector,
-    /// `None` for a placeholder, or a percentage with a fraction.
-    pub(crate) weight: Option<u64>,
-}
-
-impl Entry {
-    /// `service` is that of an entry without a name.
-    pub(crate) fn of(settings: &Value, service: &str) -> Self {
-        let name = settings.as_str().or(settings["name"].as_str());
-        let labels = settings["labels"].as_object().into_iter().flatten();
-        let weight = settings.get("weight").filter(|it| !it.is_null());
-        Self {
-            service: name.unwrap_or(service).to_owned(),
-            selector: Selector {
-                version: settings.get("version").filter(|it| !it.is_null()).map(text),
-                labels: labels.map(|(name, it)| (name.clone(), text(it))).collect(),
-                ..Selector::default()
-            },
-            weight: weight.map_or(Some(1), |it| {
-                catena_text::weight(&text(it))
-                    .ok()
-                    .filter(|weight| *weight <= u64::from(u32::MAX))
-            }),
-        }
-    }
-
-    /// Whether it has a version or labels. Otherwise, it stands for all other instances.
-    pub(crate) fn selects(&self) -> bool {
-        self.selector.version.is_some() || !self.selector.labels.is_empty()
-    }
-
-    /// Such as `shop version 2`.
-    pub(crate) fn title(&self) -> String {
-        let Selector {
-            version, labels, ..
-        } = &self.selector;
-        let version = version
-            .iter()
-            .map(|it| format!(" {} {it}", t("version", "版本")));
-        let labels = labels.iter();
-        let labels = labels
-            .map(|(name, it)| format!(" {name}={}", hide_value(name.as_bytes(), it.as_bytes())));
-        self.service.clone() + &String::from_iter(version.chain(labels))
-    }
 }
 
 /// The JSON pointer to the split of a service in `upstreams`.

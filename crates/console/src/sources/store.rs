@@ -26,8 +26,9 @@ use parking_lot::Mutex;
 
 use super::{protected::Protected, read_only::ReadOnly};
 use crate::{
-    console::{failure, invalid, part, unavailable},
+    errors::{failure, invalid, unavailable},
     namespace,
+    timeouts::part,
 };
 
 /// The status of one member, and all members.

@@ -8,7 +8,8 @@ use std::ops::Range;
 use chrono::DateTime;
 use maud::{Markup, html};
 
-use super::{t, time, time_range};
+use super::{time, time_range};
+use crate::language::t;
 
 /// The height of the area for the lines, in pixels.
 const HEIGHT: f64 = 104.0;

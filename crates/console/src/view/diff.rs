@@ -5,8 +5,7 @@ use std::time::Duration;
 use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
 
-use super::t;
-use crate::secrets::HIDDEN;
+use crate::{language::t, secrets::HIDDEN};
 
 /// After this time, the difference is correct, but longer than necessary.
 const TIME_LIMIT: Duration = Duration::from_millis(200);

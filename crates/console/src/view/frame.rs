@@ -2,8 +2,8 @@
 
 use maud::{DOCTYPE, Markup, html};
 
-use super::{shorten, t};
-use crate::{pages::Page, session::User};
+use super::{Page, shorten};
+use crate::{language::t, user::User};
 
 pub(crate) struct Frame<'a> {
     /// The link of the navigation that is marked.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use catena_collector::topology::{Edge, Node, NodeKind, Summary, Topology};
 use maud::{Markup, html};
 
-use super::{layers::Layers, millis, notice, percent, rate, shorten, t};
-use crate::params::link_to;
+use super::{layers::Layers, millis, notice, percent, rate, shorten};
+use crate::{language::t, params::link_to};
 
 /// Larger graphs show their busiest nodes. The table has all edges.
 const NODES_MAX: usize = 60;

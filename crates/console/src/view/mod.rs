@@ -5,8 +5,8 @@ mod diff;
 mod format;
 mod frame;
 mod graph;
-pub(crate) mod language;
 mod layers;
+mod page;
 pub(crate) mod time_range;
 mod widgets;
 
@@ -14,8 +14,8 @@ pub(crate) use diff::diff;
 pub(crate) use format::{bytes, micros, millis, percent, rate, seconds, shorten, time};
 pub(crate) use frame::Frame;
 pub(crate) use graph::graph;
-pub(crate) use language::t;
+pub(crate) use page::Page;
 pub(crate) use widgets::{
-    Paging, Tone, action, badge, card, field, figure_cells, figure_titles, hidden, notice, problem,
-    select, table, try_card,
+    Paging, Tone, action, action_title, badge, card, field, figure_cells, figure_titles, hidden,
+    notice, problem, select, table, try_card,
 };

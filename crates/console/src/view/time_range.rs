@@ -5,8 +5,7 @@ use catena_middleware::Result;
 use chrono::{DateTime, SecondsFormat};
 use maud::{Markup, html};
 
-use super::t;
-use crate::{console::invalid, params::Params};
+use crate::{errors::invalid, language::t, params::Params};
 
 /// The time in a field, in milliseconds since 1970. `None` if the field is empty.
 pub(crate) fn read(params: &Params, name: &str, now_ms: i64) -> Result<Option<i64>> {

@@ -6,8 +6,8 @@ use catena_collector::topology::Summary;
 use catena_middleware::{Error, Result};
 use maud::{Markup, html};
 
-use super::{millis, percent, rate, t};
-use crate::{changes::log, params::Params, secrets::hide, session::User};
+use super::{millis, percent, rate};
+use crate::{language::t, params::Params, secrets::hide, user::User};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Tone {
@@ -98,13 +98,44 @@ pub(crate) fn hidden(fields: &[(&str, &str)]) -> Markup {
     }
 }
 
+pub(crate) fn action_title(action: &str) -> &str {
+    match action {
+        "drain" => t("Drain", "摘除流量"),
+        "enable" => t("Enable", "启用"),
+        "weight" => t("Set weight", "设置权重"),
+        "reset" => t("Remove override", "清除覆盖"),
+        "publish" => t("Publish", "发布"),
+        "rollback" => t("Roll back", "回滚"),
+        "canary" => t("Start canary", "灰度发布"),
+        "promote" => t("Promote canary", "全量发布"),
+        "abort" => t("Abort canary", "终止灰度"),
+        "delete" => t("Delete document", "删除文档"),
+        "put-key" => t("Save key", "保存键"),
+        "delete-key" => t("Delete key", "删除键"),
+        "add-route" => t("Add route", "添加路由"),
+        "add-limit" => t("Add limit", "添加限流"),
+        "share" => t("Set share", "设置比例"),
+        "take-back" => t("Take back", "撤回流量"),
+        "retry" => t("Retry", "重试"),
+        "confirm" => t("Resolve as confirmed", "处理为已确认"),
+        "cancel" => t("Resolve as cancelled", "处理为已取消"),
+        "replay" => t("Replay", "重放"),
+        "discard" => t("Discard", "丢弃"),
+        "reconcile" => t("Reconcile", "对账"),
+        "silence" => t("Silence", "静默"),
+        "unsilence" => t("End silence", "结束静默"),
+        "request" => t("Send", "发送"),
+        other => other,
+    }
+}
+
 /// Buttons that open the previews of changes. Users who may only read get none.
 pub(crate) fn action(user: &User, actions: &[&str], fields: &[(&str, &str)]) -> Markup {
     html! {
         @if user.may_change {
             form.inline method="post" action="preview" {
                 (hidden(fields))
-                @for action in actions { button name="action" value=(action) { (log::title(action)) } }
+                @for action in actions { button name="action" value=(action) { (action_title(action)) } }
             }
         }
     }

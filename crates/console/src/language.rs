@@ -3,7 +3,7 @@
 use catena_middleware::Language;
 use http::{HeaderMap, header};
 
-use crate::session::cookie;
+use crate::cookies::cookie;
 
 tokio::task_local! {
     static IS_CHINESE: bool;

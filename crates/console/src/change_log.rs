@@ -12,12 +12,7 @@ use catena_client::{
 use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    KEY_ROOT,
-    console::{Console, unavailable},
-    secrets::hide,
-    view::{shorten, t},
-};
+use crate::{KEY_ROOT, console::Console, errors::unavailable, secrets::hide, view::shorten};
 
 /// Older entries are deleted.
 pub(crate) const ENTRIES_MAX: usize = 1000;
@@ -36,40 +31,9 @@ pub(crate) struct Entry {
 }
 
 /// An entry whose outcome is not known yet.
-pub(super) struct Record {
+pub(crate) struct Record {
     key: String,
     entry: Entry,
-}
-
-pub(crate) fn title(action: &str) -> &str {
-    match action {
-        "drain" => t("Drain", "摘除流量"),
-        "enable" => t("Enable", "启用"),
-        "weight" => t("Set weight", "设置权重"),
-        "reset" => t("Remove override", "清除覆盖"),
-        "publish" => t("Publish", "发布"),
-        "rollback" => t("Roll back", "回滚"),
-        "canary" => t("Start canary", "灰度发布"),
-        "promote" => t("Promote canary", "全量发布"),
-        "abort" => t("Abort canary", "终止灰度"),
-        "delete" => t("Delete document", "删除文档"),
-        "put-key" => t("Save key", "保存键"),
-        "delete-key" => t("Delete key", "删除键"),
-        "add-route" => t("Add route", "添加路由"),
-        "add-limit" => t("Add limit", "添加限流"),
-        "share" => t("Set share", "设置比例"),
-        "take-back" => t("Take back", "撤回流量"),
-        "retry" => t("Retry", "重试"),
-        "confirm" => t("Resolve as confirmed", "处理为已确认"),
-        "cancel" => t("Resolve as cancelled", "处理为已取消"),
-        "replay" => t("Replay", "重放"),
-        "discard" => t("Discard", "丢弃"),
-        "reconcile" => t("Reconcile", "对账"),
-        "silence" => t("Silence", "静默"),
-        "unsilence" => t("End silence", "结束静默"),
-        "request" => t("Send", "发送"),
-        other => other,
-    }
 }
 
 fn prefix(console: &Console) -> String {
@@ -98,7 +62,7 @@ fn brief(text: &str) -> String {
     shorten(&hide(text), TEXT_CHARS_MAX)
 }
 
-pub(super) async fn begin(
+pub(crate) async fn begin(
     console: &Console,
     author: &str,
     action: &str,
@@ -164,7 +128,7 @@ impl Record {
             .map_err(unavailable)
     }
 
-    pub(super) async fn finish(mut self, console: &Console, outcome: Result<&str, &Error>) {
+    pub(crate) async fn finish(mut self, console: &Console, outcome: Result<&str, &Error>) {
         self.entry.outcome = Some(outcome.map(brief).map_err(|error| brief(error.message())));
         if let Err(error) = self.write(console).await {
             tracing::warn!(%error, "cannot record the outcome of a change");

@@ -1,58 +1,22 @@
-//! [`Page`], the names of the pages, and the form for signing in.
+//! The names of the pages, and the form for signing in.
 
 use catena_app::auth::TOKEN_MISSING;
 use catena_middleware::{Error, Result};
 use futures_util::future::BoxFuture;
-use maud::{Markup, html};
+use maud::html;
 
 use super::{
     alerts, api, changes, charts, documents, keys, orders, overview, search, services, traces,
     waterfall,
 };
 use crate::{
-    console::{Console, not_found},
+    console::Console,
+    errors::not_found,
+    language::t,
     params::Params,
-    session::User,
-    view::{problem, t},
+    user::User,
+    view::{Page, problem},
 };
-
-pub(crate) struct Page {
-    pub(crate) title: String,
-    pub(crate) content: Markup,
-    pub(crate) status: u16,
-    /// Whether the script reads it again and again.
-    pub(crate) is_live: bool,
-}
-
-impl Page {
-    pub(super) fn new(title: &str, content: Markup) -> Self {
-        Self {
-            title: title.to_owned(),
-            content,
-            status: 200,
-            is_live: true,
-        }
-    }
-
-    /// For a page that is expensive, or that does not change.
-    pub(super) fn once(self) -> Self {
-        Self {
-            is_live: false,
-            ..self
-        }
-    }
-
-    pub(crate) fn of_error(error: &Error) -> Self {
-        Self {
-            status: error.code(),
-            is_live: error.code() != 400,
-            ..Self::new(
-                t("This page cannot be shown", "无法显示此页面"),
-                problem(error),
-            )
-        }
-    }
-}
 
 /// A page or its error, below a notice if it lacks the data of a collector.
 pub(crate) async fn render(console: &Console, user: &User, name: &str, params: &Params) -> Page {

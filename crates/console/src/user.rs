@@ -1,0 +1,58 @@
+//! [`User`]: the sender of a request, and the scopes of the console.
+
+use catena_app::Identity;
+use catena_middleware::{Error, Result};
+
+use crate::{errors::failure, language::t};
+
+pub(crate) const READ_SCOPE: &str = "console-read";
+const WRITE_SCOPE: &str = "console-write";
+
+/// Permits both.
+pub(crate) const ADMIN_SCOPE: &str = "admin";
+
+pub(crate) struct User {
+    /// The author of changes.
+    pub(crate) name: String,
+    /// Otherwise the user has only the scopes of some [namespaces](crate::namespace).
+    pub(crate) reads_all: bool,
+    pub(crate) may_change: bool,
+    pub(crate) identity: Option<Identity>,
+    /// `None` without authentication.
+    pub(crate) token: Option<String>,
+}
+
+impl User {
+    pub(crate) fn of(identity: &Identity, token: String) -> Result<Self> {
+        let has = |scope| identity.has_scope(scope) || identity.has_scope(ADMIN_SCOPE);
+        if !has(READ_SCOPE)
+            && catena_nacos::scope_namespaces(identity, false)
+                .next()
+                .is_none()
+        {
+            return Err(missing_scope(READ_SCOPE));
+        }
+        Ok(Self {
+            name: identity.subject().to_owned(),
+            reads_all: has(READ_SCOPE),
+            may_change: has(READ_SCOPE) && has(WRITE_SCOPE),
+            identity: Some(identity.clone()),
+            token: Some(token),
+        })
+    }
+
+    pub(crate) fn check_may_change(&self) -> Result<()> {
+        match self.may_change {
+            true => Ok(()),
+            false => Err(missing_scope(
+                &crate::namespace::open()
+                    .map_or(WRITE_SCOPE.to_owned(), |id| format!("nacos:{id}")),
+            )),
+        }
+    }
+}
+
+pub(crate) fn missing_scope(scope: &str) -> Error {
+    let text = t("this needs the scope", "此操作需要权限");
+    failure(403, format!("{text} {scope}"))
+}

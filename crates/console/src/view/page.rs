@@ -1,0 +1,45 @@
+//! [`Page`]: the content that a frame surrounds.
+
+use catena_middleware::Error;
+use maud::Markup;
+
+use super::problem;
+use crate::language::t;
+
+pub(crate) struct Page {
+    pub(crate) title: String,
+    pub(crate) content: Markup,
+    pub(crate) status: u16,
+    /// Whether the script reads it again and again.
+    pub(crate) is_live: bool,
+}
+
+impl Page {
+    pub(crate) fn new(title: &str, content: Markup) -> Self {
+        Self {
+            title: title.to_owned(),
+            content,
+            status: 200,
+            is_live: true,
+        }
+    }
+
+    /// For a page that is expensive, or that does not change.
+    pub(crate) fn once(self) -> Self {
+        Self {
+            is_live: false,
+            ..self
+        }
+    }
+
+    pub(crate) fn of_error(error: &Error) -> Self {
+        Self {
+            status: error.code(),
+            is_live: error.code() != 400,
+            ..Self::new(
+                t("This page cannot be shown", "无法显示此页面"),
+                problem(error),
+            )
+        }
+    }
+}
