@@ -1,4 +1,4 @@
-//! [`Console`]: what all requests share, and the errors of its parts.
+//! [`Console`]: what all requests share.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ const QUERY_KEY_PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Console {
     pub(crate) app: App,
-    pub(crate) store: Store,
+    pub(crate) store: Arc<Store>,
     pub(crate) collector: Client,
     pub(crate) declared_checks: DeclaredChecks,
     pub(crate) chain: Chain,
@@ -30,17 +30,19 @@ impl Console {
     pub(crate) fn new(context: &Context<'_>) -> Result<Arc<Self>, StartError> {
         let app = context.app();
         close_prefixes(context.modules());
+        let store = Arc::new(Store::new(
+            app,
+            context.modules(),
+            context.argument()?,
+            context.argument()?,
+        ));
+
         Ok(Arc::new(Self {
             app: app.clone(),
-            store: Store::new(
-                app,
-                context.modules(),
-                context.argument()?,
-                context.argument()?,
-            ),
+            store: store.clone(),
             collector: Client::new(app),
             declared_checks: context.argument()?,
-            chain: Chain::new(app),
+            chain: Chain::new(app, store),
             gateway: Gateway::new(&context.settings).map_err(StartError::Setting)?,
             renewals: Renewals::default(),
         }))

@@ -8,6 +8,9 @@
 //! The server renders all HTML, with the parts in `view`. The script in `assets` reads the open page
 //! again every two seconds, and changes only the nodes that differ. The console has no state of its
 //! own, except for the log of changes in the store.
+//!
+//! Imports run one way: `routes`, `changes`, `pages`, `console`, `sources`. The previews of changes reuse
+//! parts of pages, and `view` imports none of these modules.
 
 mod access;
 mod change_log;

@@ -41,7 +41,7 @@ pub(super) async fn plan<'a>(
     params: &Params,
 ) -> Result<Plan<'a>> {
     let name = name_of(console, params).await?;
-    let current = part(Current::read(console, &name)).await?;
+    let current = part(Current::read(&console.store, &name)).await?;
     let change = step(console, &name, &current, action, params).await?;
     plan_step(console, user, &current, change).await
 }

@@ -24,7 +24,7 @@ pub(super) async fn repair<'a>(
     action: &str,
     params: &Params,
 ) -> Result<Plan<'a>> {
-    let order = part(console.order(&params.text("id"))).await?;
+    let order = part(console.chain.order(&params.text("id"))).await?;
     let (state, effect) = match action {
         "confirm" => (
             State::Confirmed,
@@ -47,7 +47,7 @@ pub(super) async fn repair<'a>(
         preview: html! { (orders::timeline(&order)) p { (effect) } },
         state: format!("{} {}", order.state, order.history.len()),
         run: Box::pin(async move {
-            let order = console.repair(order.id, state).await?;
+            let order = console.chain.repair(order.id, state).await?;
             Ok(order.state().as_str_name().to_owned().into())
         }),
     })
@@ -59,7 +59,7 @@ pub(super) async fn take_dead_letters<'a>(
     params: &Params,
 ) -> Result<Plan<'a>> {
     let (topic, group) = (params.text("topic"), params.text("group"));
-    let queue = part(console.queue()).await?;
+    let queue = part(console.chain.queue()).await?;
     let letters = part(dead_letters::list(&*queue, &topic, &group)).await?;
     if letters.is_empty() {
         return Err(invalid(t(
@@ -86,7 +86,7 @@ pub(super) async fn take_dead_letters<'a>(
 
 /// The preview is a dry run.
 pub(super) async fn reconcile(console: &Console) -> Result<Plan<'_>> {
-    let report = console.reconcile(true).await?;
+    let report = console.chain.reconcile(true).await?;
     Ok(Plan {
         object: "orders".to_owned(),
         preview: html! {
@@ -94,7 +94,7 @@ pub(super) async fn reconcile(console: &Console) -> Result<Plan<'_>> {
             ul { @for finding in &report.findings { li { (hide(finding)) } } }
         },
         state: report.findings.join("\n"),
-        run: Box::pin(async { Ok(summary(&console.reconcile(false).await?).into()) }),
+        run: Box::pin(async { Ok(summary(&console.chain.reconcile(false).await?).into()) }),
     })
 }
 

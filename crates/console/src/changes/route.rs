@@ -121,7 +121,7 @@ pub(super) async fn holder(
     pointer: &str,
     fallback: &str,
 ) -> Result<Current> {
-    let documents = part(Current::read_all(console, apps)).await?;
+    let documents = part(Current::read_all(&console.store, apps)).await?;
     let has_list =
         |it: &Current| apps.contains(&it.name.app().app()) && it.tree().pointer(pointer).is_some();
     let current = match documents.into_iter().rfind(has_list) {
@@ -130,7 +130,7 @@ pub(super) async fn holder(
             let app = apps.last().copied().unwrap_or(SHARED);
             let name =
                 DocumentName::new(console.app.namespace(), app, fallback).map_err(invalid)?;
-            part(Current::read(console, &name)).await?
+            part(Current::read(&console.store, &name)).await?
         }
     };
     check_editable(&current)?;

@@ -99,7 +99,7 @@ async fn document(console: &Console, service: &str, params: &Params) -> Result<C
         return holder(console, &[SHARED], &upstreams_pointer(service), &fallback).await;
     }
     let name = name_of(console, params).await?;
-    let current = part(Current::read(console, &name)).await?;
+    let current = part(Current::read(&console.store, &name)).await?;
     if params.number::<i64>("base")? != current.revision {
         return Err(changed());
     }

@@ -26,7 +26,7 @@ const EXAMPLE_DEPTH_MAX: usize = 6;
 
 pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let url = console.gateway.url()?;
-    let (api, settings) = tokio::join!(part(description(console, user)), settings(console));
+    let (api, settings) = tokio::join!(part(description(console, user)), settings(&console.store));
     let routes = Rule::all(settings.as_ref().unwrap_or(&Value::Null), ROUTES);
     let document = api.as_ref().unwrap_or(&Value::Null);
     let chosen = Some(params.text("route")).filter(|route| !route.is_empty());

@@ -63,7 +63,7 @@ async fn content(
             apps.push(console.store.documents.main_name(&edge.from));
         }
     }
-    let documents = Current::read_all(console, &apps).await?;
+    let documents = Current::read_all(&console.store, &apps).await?;
     let splits = Split::all(&documents, service);
     let instances = console.store.instances_in(service, &splits).await?;
     if splits.is_empty() && instances.values().all(|it| it.is_empty()) {

@@ -155,7 +155,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
             .map_err(document_error)
     };
     let (current, history, listeners, warnings) = tokio::join!(
-        part(Current::read(console, &name)),
+        part(Current::read(&console.store, &name)),
         part(history),
         part(listeners),
         warnings(console, &name, None)

@@ -53,10 +53,10 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
         ..FindOrdersRequest::default()
     };
     let (found, stuck, groups, runs) = tokio::join!(
-        part(console.orders(find)),
+        part(console.chain.orders(find)),
         part(stuck(console)),
-        part(console.groups()),
-        part(console.reconciliations()),
+        part(console.chain.groups()),
+        part(console.chain.reconciliations()),
     );
     let states = OPEN_STATES
         .into_iter()
@@ -119,7 +119,7 @@ async fn stuck(console: &Console) -> Result<Vec<Order>> {
         },
         ..FindOrdersRequest::default()
     };
-    let pages = try_join_all(OPEN_STATES.map(|state| console.orders(find(state)))).await?;
+    let pages = try_join_all(OPEN_STATES.map(|state| console.chain.orders(find(state)))).await?;
     let is_old = |change: &Change| now_ms() - time_ms(change) > STUCK_AFTER_MS;
     let is_stuck =
         |order: &Order| order.state() == State::Manual || order.history.last().is_some_and(is_old);
@@ -233,7 +233,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         ..Search::default()
     };
     let (order, traces) = tokio::join!(
-        part(console.order(&id)),
+        part(console.chain.order(&id)),
         part(console.collector.search_traces(&search))
     );
     let order = order?;
@@ -258,7 +258,8 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
 pub(super) async fn dead(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let (topic, group) = (params.text("topic"), params.text("group"));
     let found =
-        part(async { dead_letters::list(&*console.queue().await?, &topic, &group).await }).await?;
+        part(async { dead_letters::list(&*console.chain.queue().await?, &topic, &group).await })
+            .await?;
     let content = html! {
         section.card {
             @if !found.is_empty() { (action(user, &["replay", "discard"], &[("topic", &topic), ("group", &group)])) }

@@ -33,8 +33,8 @@ type Figures = BTreeMap<String, Summary>;
 
 pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let (settings, documents, topology, processes) = tokio::join!(
-        settings(console),
-        part(Current::read_all(console, &[SHARED, GATEWAY])),
+        settings(&console.store),
+        part(Current::read_all(&console.store, &[SHARED, GATEWAY])),
         part(console.collector.topology(PERIOD)),
         part(console.collector.processes()),
     );

@@ -27,7 +27,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     }
     let order = async {
         text.parse::<u64>().map_err(invalid)?;
-        console.order(&text).await
+        console.chain.order(&text).await
     };
     let (keys, (services, _), order, trace) = tokio::join!(
         console.store.search(&text, params.bytes("from")),

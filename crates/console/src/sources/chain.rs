@@ -14,8 +14,8 @@ use catena_services::chain::{KEY_ROOT, SYSTEM, chain_key, queue_location};
 use tokio::sync::Mutex;
 use tonic::Request;
 
+use super::store::Store;
 use crate::{
-    console::Console,
     errors::{not_found, unavailable},
     language::t,
     timeouts::TIME_LIMIT,
@@ -23,6 +23,7 @@ use crate::{
 
 pub(crate) struct Chain {
     app: App,
+    store: Arc<Store>,
     orders: OnceLock<Result<Transport, String>>,
     /// The open queue, with its URL.
     queue: Mutex<Option<(String, Arc<dyn Queue>)>>,
@@ -37,9 +38,10 @@ pub(crate) struct Group {
 }
 
 impl Chain {
-    pub(crate) fn new(app: &App) -> Self {
+    pub(crate) fn new(app: &App, store: Arc<Store>) -> Self {
         Self {
             app: app.clone(),
+            store,
             orders: OnceLock::new(),
             queue: Mutex::default(),
         }
@@ -64,9 +66,7 @@ impl Chain {
             queue.close().await;
         }
     }
-}
 
-impl Console {
     /// A call with the key of the chain. An existing key is read without a quorum.
     async fn order_request<T>(&self, message: T) -> Result<Request<T>> {
         if self.store.instances(SYSTEM).await?.is_empty() {
@@ -87,7 +87,7 @@ impl Console {
 
     pub(crate) async fn orders(&self, find: FindOrdersRequest) -> Result<ListOrdersResponse> {
         let request = self.order_request(find).await?;
-        Ok(self.chain.client()?.find(request).await?.into_inner())
+        Ok(self.client()?.find(request).await?.into_inner())
     }
 
     pub(crate) async fn order(&self, id: &str) -> Result<Order> {
@@ -107,24 +107,24 @@ impl Console {
         let request = self
             .order_request(RepairOrderRequest { id, resolve_as })
             .await?;
-        Ok(self.chain.client()?.repair(request).await?.into_inner())
+        Ok(self.client()?.repair(request).await?.into_inner())
     }
 
     pub(crate) async fn reconcile(&self, dry_run: bool) -> Result<Reconciliation> {
         let request = self.order_request(ReconcileRequest { dry_run }).await?;
-        Ok(self.chain.client()?.reconcile(request).await?.into_inner())
+        Ok(self.client()?.reconcile(request).await?.into_inner())
     }
 
     pub(crate) async fn reconciliations(&self) -> Result<Vec<Run>> {
         let request = self.order_request(ListReconciliationsRequest {}).await?;
-        let response = self.chain.client()?.list_reconciliations(request).await?;
+        let response = self.client()?.list_reconciliations(request).await?;
         Ok(response.into_inner().runs)
     }
 
     /// The queue of the order service.
     pub(crate) async fn queue(&self) -> Result<Arc<dyn Queue>> {
         let url = self.queue_url().await?;
-        let mut open = self.chain.queue.lock().await;
+        let mut open = self.queue.lock().await;
         if let Some((_, queue)) = open.as_ref().filter(|(known, _)| *known == url) {
             return Ok(queue.clone());
         }

@@ -7,11 +7,11 @@ use catena_registry::config::{self, DocumentName, DocumentVersion, Format, GrayR
 use catena_util::{secrets::document::has_signing_keys, task::try_join_all};
 use serde_json::Value;
 
-use super::{protected::survives_text_area, store::document_error};
-use crate::{
-    console::Console,
-    secrets::{HIDDEN, hide, is_auth_document},
+use super::{
+    protected::survives_text_area,
+    store::{Store, document_error},
 };
+use crate::secrets::{HIDDEN, hide, is_auth_document};
 
 /// A document, if it exists, and its canaries.
 pub(crate) struct Current {
@@ -23,14 +23,14 @@ pub(crate) struct Current {
 }
 
 impl Current {
-    pub(crate) async fn read(console: &Console, name: &DocumentName) -> Result<Self> {
+    pub(crate) async fn read(store: &Store, name: &DocumentName) -> Result<Self> {
         // Read first: if the document changes in between, an edit is refused.
-        let key = console.store.get(format!("/config/v1/{name}")).await?;
-        let document = match console.store.documents.get(name).await {
+        let key = store.get(format!("/config/v1/{name}")).await?;
+        let document = match store.documents.get(name).await {
             Err(config::Error::Absent { .. }) => None,
             read => Some(read.map_err(document_error)?.revision),
         };
-        let rules = console.store.documents.gray_rules(name).await;
+        let rules = store.documents.gray_rules(name).await;
         Ok(Self {
             name: name.clone(),
             document,
@@ -40,14 +40,11 @@ impl Current {
     }
 
     /// The documents of some applications and their profiles. In each, a later one is stronger.
-    pub(crate) async fn read_all(console: &Console, apps: &[&str]) -> Result<Vec<Self>> {
-        let names = console
-            .store
-            .documents
-            .document_names(console.app.namespace());
+    pub(crate) async fn read_all(store: &Store, apps: &[&str]) -> Result<Vec<Self>> {
+        let names = store.documents.document_names(store.namespace());
         let mut names = names.await.map_err(document_error)?;
         names.retain(|name| apps.contains(&name.app().app().split('@').next().unwrap_or_default()));
-        try_join_all(names.iter().map(|name| Self::read(console, name))).await
+        try_join_all(names.iter().map(|name| Self::read(store, name))).await
     }
 
     pub(crate) fn format(&self) -> Format {

@@ -4,9 +4,8 @@ use catena_middleware::{Result, path::Methods};
 use catena_registry::balance::Selector;
 use serde_json::Value;
 
-use crate::{
-    console::Console, errors::unavailable, language::t, secrets::hide_value, timeouts::part,
-};
+use super::store::Store;
+use crate::{errors::unavailable, language::t, secrets::hide_value, timeouts::part};
 
 /// The gateway's name as a service, as an application, and as a table in documents.
 pub(crate) const GATEWAY: &str = "gateway";
@@ -16,15 +15,12 @@ pub(crate) const ROUTES: &str = "/gateway/routes";
 pub(crate) const POLICIES: &str = "/gateway/policies/paths";
 
 /// The documents that gateways follow, merged. As there, the last valid version replaces an invalid one.
-pub(crate) async fn settings(console: &Console) -> Result<Value> {
+pub(crate) async fn settings(store: &Store) -> Result<Value> {
     let text = t(
         "the gateway's documents cannot be read",
         "无法读取网关的文档",
     );
-    let merged = console
-        .store
-        .documents
-        .merged(console.app.namespace(), GATEWAY);
+    let merged = store.documents.merged(store.namespace(), GATEWAY);
     part(async { merged.await.ok_or_else(|| unavailable(text)) }).await
 }
 

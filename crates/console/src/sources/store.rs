@@ -81,6 +81,11 @@ impl Store {
         }
     }
 
+    /// The console's own namespace.
+    pub(crate) fn namespace(&self) -> &str {
+        self.app.namespace()
+    }
+
     pub(crate) fn has_quorum(&self) -> bool {
         self.app.registry().is_store_up()
     }
