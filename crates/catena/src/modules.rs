@@ -7,8 +7,18 @@ use catena_app::{
     module::{Module, Offer, Values},
 };
 use catena_collector::health::DeclaredChecks;
+use catena_console::OrderService;
 use catena_ctl::modules::install;
 pub(crate) use catena_ctl::modules::names;
+use catena_services::chain;
+
+/// The part of the example shop that the console shows.
+const ORDERS: OrderService = OrderService {
+    module: &catena_services::OrderModule,
+    key_root: chain::KEY_ROOT,
+    shared_key: chain::chain_key,
+    queue_location: chain::queue_location,
+};
 
 /// The built-in services.
 static MODULES: &[&dyn Module] = &[
@@ -20,7 +30,7 @@ static MODULES: &[&dyn Module] = &[
     &catena_services::NotificationModule,
     &catena_services::OrderModule,
     &catena_collector::CollectorModule,
-    &catena_console::ConsoleModule,
+    &catena_console::ConsoleModule { orders: ORDERS },
     &catena_backup::BackupModule,
     &catena_mesh_control::MeshModule,
     &catena_scaler::ScalerModule,

@@ -10,7 +10,11 @@ use tokio::time::sleep;
 use crate::{
     renewals::Renewals,
     secrets::close_prefixes,
-    sources::{chain::Chain, gateway::Gateway, store::Store},
+    sources::{
+        chain::{Chain, OrderService},
+        gateway::Gateway,
+        store::Store,
+    },
     timeouts::part,
 };
 
@@ -27,7 +31,10 @@ pub(crate) struct Console {
 }
 
 impl Console {
-    pub(crate) fn new(context: &Context<'_>) -> Result<Arc<Self>, StartError> {
+    pub(crate) fn new(
+        context: &Context<'_>,
+        orders: OrderService,
+    ) -> Result<Arc<Self>, StartError> {
         let app = context.app();
         close_prefixes(context.modules());
         let store = Arc::new(Store::new(
@@ -42,7 +49,7 @@ impl Console {
             store: store.clone(),
             collector: Client::new(app),
             declared_checks: context.argument()?,
-            chain: Chain::new(app, store),
+            chain: Chain::new(app, store, orders),
             gateway: Gateway::new(&context.settings).map_err(StartError::Setting)?,
             renewals: Renewals::default(),
         }))

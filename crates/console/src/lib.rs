@@ -33,7 +33,7 @@ mod user;
 mod view;
 
 pub use module::ConsoleModule;
-pub use sources::{gateway::set_gateway, store::StatusSource};
+pub use sources::{chain::OrderService, gateway::set_gateway, store::StatusSource};
 
 /// The console's name in the registry.
 pub const CONSOLE: &str = "catena-console";

@@ -9,14 +9,20 @@ use crate::{
     CONSOLE,
     console::Console,
     routes,
-    sources::gateway::{GATEWAY, GATEWAY_CA, Gateway},
+    sources::{
+        chain::OrderService,
+        gateway::{GATEWAY, GATEWAY_CA, Gateway},
+    },
     timeouts::TIME_LIMIT,
 };
 
 const SETTINGS: [Key; 2] = [GATEWAY.key, GATEWAY_CA.key];
 
 /// The console.
-pub struct ConsoleModule;
+pub struct ConsoleModule {
+    /// The service whose orders it shows and repairs.
+    pub orders: OrderService,
+}
 
 #[tonic::async_trait]
 impl Module for ConsoleModule {
@@ -49,7 +55,7 @@ impl Module for ConsoleModule {
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
-        let console = Console::new(context)?;
+        let console = Console::new(context, self.orders)?;
         if context.app().authenticator().is_some() {
             context.spawn(console.clone().learn_query_key());
         }
@@ -68,6 +74,11 @@ impl Module for ConsoleModule {
 
     fn key_prefixes(&self) -> &'static [KeyPrefix] {
         const { &[KeyPrefix::visible(crate::KEY_ROOT)] }
+    }
+
+    fn foreign_key_roots(&self) -> Vec<&'static str> {
+        // The first caller of the order service creates the shared key.
+        vec![self.orders.key_root]
     }
 
     fn port_flag(&self) -> Option<PortFlag> {

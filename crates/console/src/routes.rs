@@ -105,7 +105,7 @@ async fn read(
     let open = user.as_mut().map_or(Ok(None), |user| {
         access::enter(&console, user, &name, &params)
     });
-    let has_orders = user.is_ok() && console.store.has_orders().await;
+    let has_orders = user.is_ok() && console.chain.is_in_use().await;
     let page = match (&user, &open) {
         (Err(error), _) => pages::sign_in(&console, error),
         (_, Err(error)) => Page::of_error(error),

@@ -178,9 +178,12 @@ mod tests {
 
     #[test]
     fn secret_prefixes_of_modules_are_closed() {
-        close_prefixes(&[&catena_collector::CollectorModule, &crate::ConsoleModule]);
+        close_prefixes(&[
+            &catena_collector::CollectorModule,
+            &catena_scaler::ScalerModule,
+        ]);
         assert_eq!(closed_prefix(b"/observe/v1/a/key"), Some("/observe/v1/"));
-        assert_eq!(closed_prefix(b"/console/v1/a/log"), None);
+        assert_eq!(closed_prefix(b"/scaling/v1/a/log"), None);
     }
 
     #[test]

@@ -107,6 +107,11 @@ pub trait Module: Sync {
         &[]
     }
 
+    /// The first parts of the keys of other built-in services that its role may write too.
+    fn foreign_key_roots(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
     /// Its database, if it has the setting `database`.
     fn database(&self) -> Option<DatabaseFile> {
         None

@@ -7,10 +7,13 @@ use catena_api::order::{
     Reconciliation, RepairOrderRequest, State, order_operations_client::OrderOperationsClient,
     reconciliations::Run,
 };
-use catena_app::{App, balanced_transport, data::sqlite_file, module::parse::without_password};
+use catena_app::{
+    App, balanced_transport,
+    data::sqlite_file,
+    module::{Module, SharedKey, parse::without_password},
+};
 use catena_middleware::{Outbound, Result, Transport};
 use catena_queue::{Options, Queue, dead_letters, namespace};
-use catena_services::chain::{KEY_ROOT, SYSTEM, chain_key, queue_location};
 use tokio::sync::Mutex;
 use tonic::Request;
 
@@ -21,9 +24,23 @@ use crate::{
     timeouts::TIME_LIMIT,
 };
 
+/// The service that the pages for orders and the queue show.
+#[derive(Clone, Copy)]
+pub struct OrderService {
+    /// The built-in service, which serves the gRPC service `OrderOperations`.
+    pub module: &'static dyn Module,
+    /// The first part of its keys in the store.
+    pub key_root: &'static str,
+    /// The secret that its operations require.
+    pub shared_key: fn(&App) -> SharedKey,
+    /// The key with the URL of its queue in a namespace.
+    pub queue_location: fn(&str) -> String,
+}
+
 pub(crate) struct Chain {
     app: App,
     store: Arc<Store>,
+    service: OrderService,
     orders: OnceLock<Result<Transport, String>>,
     /// The open queue, with its URL.
     queue: Mutex<Option<(String, Arc<dyn Queue>)>>,
@@ -38,20 +55,26 @@ pub(crate) struct Group {
 }
 
 impl Chain {
-    pub(crate) fn new(app: &App, store: Arc<Store>) -> Self {
+    pub(crate) fn new(app: &App, store: Arc<Store>, service: OrderService) -> Self {
         Self {
             app: app.clone(),
             store,
+            service,
             orders: OnceLock::new(),
             queue: Mutex::default(),
         }
+    }
+
+    /// Whether the system has the order chain.
+    pub(crate) async fn is_in_use(&self) -> bool {
+        self.store.is_in_use(self.service.module).await
     }
 
     fn client(&self) -> Result<OrderOperationsClient<Transport>> {
         let transport = self.orders.get_or_init(|| {
             let channel = self
                 .app
-                .channel(SYSTEM)
+                .channel(self.service.module.registered_name())
                 .map_err(|error| error.to_string())?;
             Ok(balanced_transport(channel, &Outbound::new(TIME_LIMIT)))
         });
@@ -69,16 +92,20 @@ impl Chain {
 
     /// A call with the key of the chain. An existing key is read without a quorum.
     async fn order_request<T>(&self, message: T) -> Result<Request<T>> {
-        if self.store.instances(SYSTEM).await?.is_empty() {
+        let name = self.service.module.registered_name();
+        if self.store.instances(name).await?.is_empty() {
             return Err(unavailable(t(
                 "no order service is running",
                 "订单服务未运行",
             )));
         }
-        let key = match self.store.get(self.store.prefix(KEY_ROOT) + "key").await? {
+
+        let location = self.store.prefix(self.service.key_root) + "key";
+        let key = match self.store.get(location).await? {
             Some(stored) => stored.value,
-            None => chain_key(&self.app).value().await?,
+            None => (self.service.shared_key)(&self.app).value().await?,
         };
+
         let mut request = Request::new(message);
         let key = key.try_into().map_err(unavailable)?;
         request.metadata_mut().insert("catena-chain-key", key);
@@ -146,7 +173,8 @@ impl Chain {
 
     /// The order service announces the URL without its password. `--queue-url` has the password.
     async fn queue_url(&self) -> Result<String> {
-        let announced = self.store.get(queue_location(self.app.namespace())).await?;
+        let location = (self.service.queue_location)(self.app.namespace());
+        let announced = self.store.get(location).await?;
         let missing = || unavailable(t("no order service has run yet", "订单服务尚未运行过"));
         let url = String::from_utf8_lossy(&announced.ok_or_else(missing)?.value).into_owned();
         if !url.contains("***") {

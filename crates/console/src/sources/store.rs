@@ -112,14 +112,10 @@ impl Store {
         Ok(ids)
     }
 
-    /// Whether the system has the order chain.
-    pub(crate) async fn has_orders(&self) -> bool {
-        let unused = Offer::unused(
-            &*self.reader,
-            self.app.namespace(),
-            &[&catena_services::OrderModule],
-        );
-        unused.await.is_empty()
+    /// Whether the system uses a built-in service.
+    pub(crate) async fn is_in_use(&self, module: &dyn Module) -> bool {
+        let unused = Offer::unused(&*self.reader, self.app.namespace(), &[module]).await;
+        unused.is_empty()
     }
 
     pub(crate) async fn lease(&self, id: i64) -> Result<pb::LeaseTimeToLiveResponse> {

@@ -12,7 +12,6 @@ use catena_client::request::prefix_end;
 use catena_regions::REGION;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_scaler::SCALER;
-use catena_services::chain;
 
 use crate::modules;
 
@@ -32,7 +31,7 @@ const DOCUMENT_ROOTS: [&str; 4] = ["config", "config-meta", "config-history", "c
 const GATEWAY_ROOTS: [&str; 2] = ["config-listener", "config-schema"];
 
 /// The first part of the other keys that the console writes. Signing in creates a session.
-const CONSOLE_ROOTS: [&str; 3] = ["auth", chain::KEY_ROOT, "registry-override"];
+const CONSOLE_ROOTS: [&str; 2] = ["auth", "registry-override"];
 
 /// The permissions of a role.
 pub(super) type Rights = BTreeMap<KeyRange, Access>;
@@ -166,8 +165,11 @@ impl Service {
             .then_some(name.as_str())
             .into_iter()
             .chain(self.is_gateway.then_some(GATEWAY));
-        let owned = owners.filter_map(built_in).flat_map(Module::key_prefixes);
-        prefixes.extend(owned.map(|prefix| self.key(prefix.root, "")));
+        for module in owners.filter_map(built_in) {
+            let own = module.key_prefixes().iter().map(|prefix| prefix.root);
+            let roots = own.chain(module.foreign_key_roots());
+            prefixes.extend(roots.map(|root| self.key(root, "")));
+        }
         if self.is_gateway {
             prefixes.push(problems_prefix(&self.namespace));
             let roots = DOCUMENT_ROOTS.iter().chain(&GATEWAY_ROOTS);
