@@ -14,16 +14,17 @@
 //! | `new` | `catena new`: creates the package of a service |
 //! | `doctor` | `catena doctor`: checks what `catena run` would start |
 //! | `status` | `catena status`: the health of a running system |
-//! | `backup` | the command line of `catena backup` |
+//! | `backup`, `ctl` | the command lines of `catena backup` and `catena ctl` |
 //! | `demo`, `man` | tools |
 //!
 //! The commands `server`, `restore`, `rebuild` and `migrate` are in [`catena_member_cli`]. The
-//! command `cluster` is in [`catena_deploy`], and `ctl` in [`catena_ctl`].
+//! command `cluster` is in [`catena_deploy`], and most of `ctl` in [`catena_ctl`].
 //!
 //! This crate is a library only so that the parsing of settings can be fuzzed (`tests/fuzz`), and
 //! so that a test can add a service.
 
 mod backup;
+mod ctl;
 mod demo;
 mod dev;
 mod doctor;
@@ -44,7 +45,6 @@ use catena_app::{
     Language,
     module::{Module, normalize_arguments, parse::exit_with_usage_error},
 };
-use catena_ctl as ctl;
 use catena_deploy as cluster;
 use catena_etcdctl as etcdctl;
 #[doc(hidden)]

@@ -113,7 +113,7 @@ fn to_table(records: &[Record<'_>]) -> String {
 
 /// Runs a command, and reports its change, if it makes one. The service that does the work sees
 /// only a shared key; the store knows who has run the command.
-pub(crate) async fn reported(
+pub async fn reported(
     kv: &dyn Kv,
     change: Option<Record<'_>>,
     command: impl Future<Output = Result<()>>,

@@ -3,6 +3,9 @@
 //!
 //! There is one module per resource. For keys, leases and members, use etcdctl, which works
 //! unchanged.
+//!
+//! The binary assembles the command line from [`StoreOptions`], [`Resource`] and
+//! [`service_commands`], and passes its list of built-in services to each command.
 
 mod audit;
 mod auth;
@@ -12,11 +15,14 @@ mod database;
 mod grant;
 pub mod modules;
 mod private_file;
-mod queue;
 mod service;
+mod store_options;
 mod svc;
 
+pub use audit::reported;
 pub use auth::AUTH_VARIABLE;
 use catena_terminal::{print, print_to_reader, print_to_stderr};
-pub use command::{CtlOptions, run};
+pub use command::{Resource, run};
 pub use grant::grant_to_certificate;
+pub use service::{ServiceCommand, service_commands};
+pub use store_options::StoreOptions;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use catena_app::{App, Settings};
+use catena_app::{App, Settings, module::Module};
 use catena_audit::Record;
 use catena_client::Kv;
-use clap::{Arg, ArgMatches, Command, error::ErrorKind, parser::ValueSource};
+use clap::{Arg, ArgMatches, Command, parser::ValueSource};
 
-use crate::modules;
+use crate::{StoreOptions, audit::reported};
 
 const SERVICES_CA: &str = "services-ca";
 const MESH_TOKEN: &str = "mesh-token";
@@ -21,15 +21,26 @@ const READS: [&str; 13] = [
 
 /// The command of a service.
 #[derive(Clone, Debug)]
-pub(crate) struct ServiceCommand {
-    name: String,
-    flags: ArgMatches,
+pub struct ServiceCommand {
+    /// The name of one of the [`service_commands`].
+    pub name: String,
+    /// Its arguments.
+    pub flags: ArgMatches,
 }
 
 impl ServiceCommand {
+    /// Runs the command, and reports its change to the audit log.
+    pub async fn run(&self, options: &StoreOptions, modules: &[&dyn Module]) -> Result<()> {
+        let namespace = options.service_namespace()?;
+        let store = options.connect().await?;
+
+        let work = self.execute(Arc::new(store.clone()), namespace, modules);
+        reported(&store, self.change(modules), work).await
+    }
+
     /// The record for the audit log; `None` if the command only reads.
-    pub(crate) fn change(&self) -> Option<Record<'static>> {
-        let top = commands().find(|command| command.get_name() == self.name)?;
+    fn change(&self, modules: &[&dyn Module]) -> Option<Record<'static>> {
+        let top = service_commands(modules).find(|command| command.get_name() == self.name)?;
         let (mut command, mut flags) = (&top, &self.flags);
         let mut action = format!("ctl-{}", self.name);
         while let Some((name, inner)) = flags.subcommand() {
@@ -66,9 +77,14 @@ impl ServiceCommand {
         })
     }
 
-    /// Runs the command, and prints its result.
-    pub(crate) async fn run(&self, kv: Arc<dyn Kv>, namespace: &str) -> Result<()> {
-        let mut modules = modules::all().iter();
+    /// Lets the service execute the command, and prints the result.
+    async fn execute(
+        &self,
+        kv: Arc<dyn Kv>,
+        namespace: &str,
+        modules: &[&dyn Module],
+    ) -> Result<()> {
+        let mut modules = modules.iter();
         let module = modules.find(|module| {
             module
                 .commands()
@@ -97,8 +113,9 @@ impl ServiceCommand {
     }
 }
 
-fn commands() -> impl Iterator<Item = Command> {
-    let modules = modules::all().iter();
+/// The commands that these services declare, with the flags that all of them have.
+pub fn service_commands(modules: &[&dyn Module]) -> impl Iterator<Item = Command> {
+    let modules = modules.iter();
     let authority = Arg::new(SERVICES_CA)
         .long(SERVICES_CA)
         .env("CATENA_SERVICES_CA")
@@ -114,34 +131,4 @@ fn commands() -> impl Iterator<Item = Command> {
     modules
         .flat_map(|module| module.commands())
         .map(move |command| command.arg(&authority).arg(&token))
-}
-
-impl clap::FromArgMatches for ServiceCommand {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let missing = || clap::Error::new(ErrorKind::MissingSubcommand);
-        let (name, flags) = matches.subcommand().ok_or_else(missing)?;
-        Ok(Self {
-            name: name.to_owned(),
-            flags: flags.clone(),
-        })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
-    }
-}
-
-impl clap::Subcommand for ServiceCommand {
-    fn augment_subcommands(command: Command) -> Command {
-        command.subcommands(commands())
-    }
-
-    fn augment_subcommands_for_update(command: Command) -> Command {
-        Self::augment_subcommands(command)
-    }
-
-    fn has_subcommand(name: &str) -> bool {
-        commands().any(|command| command.get_name() == name)
-    }
 }

@@ -310,7 +310,13 @@ async fn add_program(program: &Program, Options { dir, days }: &Options) -> Resu
     plan.folders
         .retain(|it| !it.is_machine() && it.path.ends_with(&folder));
     let store = directory.store(&plan.description.hosts)?.connect()?;
-    catena_ctl::grant_to_certificate(&store, plan.description.namespace(), &program.name).await?;
+    catena_ctl::grant_to_certificate(
+        &store,
+        plan.description.namespace(),
+        &program.name,
+        crate::modules::all(),
+    )
+    .await?;
     plan.write_and_announce(*days).await?;
     let warning = match program.uses_tls() {
         true => "",

@@ -5,6 +5,7 @@ use std::{borrow::Cow, process::ExitCode};
 use anyhow::{Context, Result};
 use axum::http::Request;
 use catena_app::{AuthSource, auth::AuthSettings, module::Offer};
+use catena_ctl::AUTH_VARIABLE;
 use catena_gateway::{
     GatewayModule, MIDDLEWARE, annotated_routes, explain_access,
     routes::{Group, TABLE, matches},
@@ -17,7 +18,7 @@ use super::{
     settings::{RunOptions, RunSettings},
     store::Store,
 };
-use crate::{ctl::AUTH_VARIABLE, modules};
+use crate::modules;
 
 /// The target of the routes that the gateway answers itself.
 const BUILT_IN: &str = "built in";

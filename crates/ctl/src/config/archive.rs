@@ -3,6 +3,7 @@
 use std::{fs::File, io::Read, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use catena_app::module::Module;
 use catena_nacos::{
     archive::{self, Document},
     group,
@@ -42,18 +43,23 @@ pub(crate) struct Export {
 }
 
 /// The names of the built-in services.
-fn modules() -> Vec<&'static str> {
-    crate::modules::all().iter().map(|it| it.name()).collect()
+fn module_names(modules: &[&dyn Module]) -> Vec<&'static str> {
+    modules.iter().map(|module| module.name()).collect()
 }
 
 /// Publishes the documents that differ. A refused document does not stop the others, and a second run
 /// completes an interrupted one.
-pub(super) async fn import(center: &ConfigCenter, namespace: &str, command: Import) -> Result<()> {
+pub(super) async fn import(
+    center: &ConfigCenter,
+    namespace: &str,
+    command: Import,
+    modules: &[&dyn Module],
+) -> Result<()> {
     let shown = command.file.display();
     let mut bytes = Vec::new();
     let file = File::open(&command.file);
     let read = file.and_then(|file| file.take(archive::BYTES_MAX as u64).read_to_end(&mut bytes));
-    let documents = read.and_then(|_| archive::read(&bytes, namespace, &modules()));
+    let documents = read.and_then(|_| archive::read(&bytes, namespace, &module_names(modules)));
     let (documents, others) =
         documents.with_context(|| format!("cannot read the archive {shown}"))?;
     for reason in &others {
@@ -122,7 +128,12 @@ pub(super) async fn import(center: &ConfigCenter, namespace: &str, command: Impo
     Ok(())
 }
 
-pub(super) async fn export(center: &ConfigCenter, namespace: &str, command: Export) -> Result<()> {
+pub(super) async fn export(
+    center: &ConfigCenter,
+    namespace: &str,
+    command: Export,
+    modules: &[&dyn Module],
+) -> Result<()> {
     let mut names = center.document_names(namespace).await?;
     let app = |name: &DocumentName| name.app().app().to_owned();
     if let Some(empty) = command
@@ -132,7 +143,7 @@ pub(super) async fn export(center: &ConfigCenter, namespace: &str, command: Expo
     {
         bail!("the application {empty:?} has no documents");
     }
-    let modules = modules();
+    let modules = module_names(modules);
     names.retain(|name| match command.apps.is_empty() {
         true => group(&app(name), &modules).is_some(),
         false => command.apps.contains(&app(name)),

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use catena_app::module::{main_name, table};
+use catena_app::module::{Module, main_name, table};
 use catena_registry::config::{
     AppName, Change, ConfigCenter, DocumentName, ExpectedVersion, Format, Meta,
     center::{FOREIGN_BYTES_MAX, HistoryEntry},
@@ -190,8 +190,12 @@ impl DocumentArgs {
     }
 
     /// The name under which a new document is published.
-    pub(super) fn new_document(&self, namespace: &str) -> Result<DocumentName> {
-        let app = main_name(crate::modules::all(), &self.app).unwrap_or(&self.app);
+    pub(super) fn new_document(
+        &self,
+        namespace: &str,
+        modules: &[&'static dyn Module],
+    ) -> Result<DocumentName> {
+        let app = main_name(modules, &self.app).unwrap_or(&self.app);
         Ok(DocumentName::new(namespace, app, &self.doc)?)
     }
 }
@@ -209,7 +213,12 @@ pub(super) async fn warn_unless_it_parses(center: &ConfigCenter, name: &Document
 }
 
 /// Runs a subcommand.
-pub(crate) async fn run(center: &ConfigCenter, namespace: &str, command: Command) -> Result<()> {
+pub(crate) async fn run(
+    center: &ConfigCenter,
+    namespace: &str,
+    command: Command,
+    modules: &[&'static dyn Module],
+) -> Result<()> {
     match command {
         Command::Ls { app } => list(center, &application(center, namespace, &app).await?).await,
         Command::Get { name, version } => {
@@ -285,12 +294,12 @@ pub(crate) async fn run(center: &ConfigCenter, namespace: &str, command: Command
         Command::Listeners { app } => {
             listeners(center, &application(center, namespace, &app).await?).await
         }
-        Command::Import(command) => archive::import(center, namespace, command).await,
-        Command::Export(command) => archive::export(center, namespace, command).await,
+        Command::Import(command) => archive::import(center, namespace, command, modules).await,
+        Command::Export(command) => archive::export(center, namespace, command, modules).await,
         Command::Gray(command) => gray::run(center, namespace, command).await,
         Command::Schema(command) => schema::run(center, namespace, command).await,
         // `ctl` has handled these commands already, since they need no store.
-        Command::Secret(command) => seal::run(namespace, command),
+        Command::Secret(command) => seal::run(namespace, command, modules),
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use catena_app::module::{CONFIG_KEY_VARIABLE, parse};
+use catena_app::module::{CONFIG_KEY_VARIABLE, Module, parse};
 use catena_registry::config::Keyring;
 
 use super::document::{DocumentArgs, read_input};
@@ -49,7 +49,11 @@ pub(crate) enum Command {
 }
 
 /// Runs a subcommand.
-pub(crate) fn run(namespace: &str, command: Command) -> Result<()> {
+pub(crate) fn run(
+    namespace: &str,
+    command: Command,
+    modules: &[&'static dyn Module],
+) -> Result<()> {
     match command {
         Command::Key { file } => {
             let key = Keyring::generate();
@@ -63,7 +67,7 @@ pub(crate) fn run(namespace: &str, command: Command) -> Result<()> {
             file,
             config_keys,
         } => {
-            let name = name.new_document(namespace)?;
+            let name = name.new_document(namespace, modules)?;
             let keys = parse::keyring(
                 config_keys.as_deref(),
                 std::env::var(CONFIG_KEY_VARIABLE).ok().as_deref(),

@@ -1,7 +1,7 @@
 //! The arguments of the command, its steps, and its output.
 
 use anyhow::{Context, Result, ensure};
-use catena_app::module::parse;
+use catena_app::module::{Module, parse};
 use catena_client::{Kv, Remote, request};
 use catena_registry::{Layout, ServiceName};
 
@@ -9,7 +9,7 @@ use super::{
     rights::{AUTH_APPLICATION, GATEWAY, Rights, Service},
     users::Users,
 };
-use crate::{auth::read_secret, modules};
+use crate::auth::read_secret;
 
 /// The longest password that the store accepts.
 const PASSWORD_BYTES_MAX: usize = 72;
@@ -49,7 +49,7 @@ pub(crate) struct Command {
 }
 
 impl Command {
-    fn service(&self, namespace: &str) -> Result<Service> {
+    fn service(&self, namespace: &str, modules: &[&'static dyn Module]) -> Result<Service> {
         let name = ServiceName::new(&self.service)?;
         let is_gateway = self.gateway || self.service == GATEWAY;
         ensure!(is_gateway || !self.nacos, "--nacos is only for gateways");
@@ -66,7 +66,7 @@ impl Command {
         Ok(Service {
             name,
             namespace: namespace.to_owned(),
-            layouts: self.layouts(namespace)?,
+            layouts: self.layouts(namespace, modules)?,
             discovered: discovered
                 .map(ServiceName::lenient)
                 .collect::<Result<_, _>>()?,
@@ -74,11 +74,12 @@ impl Command {
             is_gateway,
             registers_others: self.nacos,
             reuses_built_in_name: false,
+            modules: modules.to_vec(),
         })
     }
 
-    fn layouts(&self, namespace: &str) -> Result<Vec<Layout>> {
-        let mut modules = modules::all().iter();
+    fn layouts(&self, namespace: &str, modules: &[&'static dyn Module]) -> Result<Vec<Layout>> {
+        let mut modules = modules.iter();
         // As in `catena run`: the layouts of other frameworks have no namespaces.
         let module = modules.find(|module| module.name() == self.service && namespace == "default");
         let mut defaults = module.into_iter().flat_map(|module| module.defaults());
@@ -89,23 +90,33 @@ impl Command {
 }
 
 /// Like `catena ctl grant SERVICE --no-password`, but the service keeps the rights of an earlier grant.
-pub async fn grant_to_certificate(store: &Remote, namespace: &str, service: &str) -> Result<()> {
+pub async fn grant_to_certificate(
+    store: &Remote,
+    namespace: &str,
+    service: &str,
+    modules: &[&'static dyn Module],
+) -> Result<()> {
     let command = Command {
         service: service.to_owned(),
         no_password: true,
         only_adds: true,
         ..Command::default()
     };
-    run(store, namespace, command).await
+    run(store, namespace, command, modules).await
 }
 
 /// Makes the changes that are still missing, so a second run completes an interrupted one.
-pub(crate) async fn run(store: &Remote, namespace: &str, command: Command) -> Result<()> {
-    let mut service = command.service(namespace)?;
-    let unused = catena_app::module::Offer::unused(store, namespace, modules::all()).await;
+pub(crate) async fn run(
+    store: &Remote,
+    namespace: &str,
+    command: Command,
+    modules: &[&'static dyn Module],
+) -> Result<()> {
+    let mut service = command.service(namespace, modules)?;
+    let unused = catena_app::module::Offer::unused(store, namespace, modules).await;
     service.reuses_built_in_name = unused.contains(&command.service.as_str());
     let mut rights = service.rights();
-    let built_in = modules::all()
+    let built_in = modules
         .iter()
         .find(|it| it.name() == command.service && !service.reuses_built_in_name);
     if let Some(name) = built_in

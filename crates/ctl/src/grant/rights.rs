@@ -13,8 +13,6 @@ use catena_regions::REGION;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_scaler::SCALER;
 
-use crate::modules;
-
 /// The name of the built-in gateway.
 pub(super) const GATEWAY: &str = "gateway";
 
@@ -83,6 +81,8 @@ pub(super) struct Service {
     pub(super) registers_others: bool,
     /// Whether it only has the name of a built-in service, which the system does not use.
     pub(super) reuses_built_in_name: bool,
+    /// All built-in services.
+    pub(super) modules: Vec<&'static dyn Module>,
 }
 
 impl Service {
@@ -124,7 +124,9 @@ impl Service {
             // It checks that a gateway runs.
             prefixes.push(self.key("config-listener", &format!("{GATEWAY}/")));
         }
-        if !self.is_gateway && !self.reuses_built_in_name && built_in(self.name.as_str()).is_some()
+        if !self.is_gateway
+            && !self.reuses_built_in_name
+            && self.built_in(self.name.as_str()).is_some()
         {
             prefixes.push(self.key("auth", "visitor-key"));
         }
@@ -158,14 +160,14 @@ impl Service {
         prefixes.push(self.key("registry-client", ""));
         prefixes.push(self.key("databases", &format!("{name}/")));
         prefixes.push(self.key("databases", &format!("{name}.queue/")));
-        if let Some(queue) = built_in(name.as_str()).and_then(Module::queue) {
+        if let Some(queue) = self.built_in(name.as_str()).and_then(Module::queue) {
             prefixes.push(self.key("databases", &format!("{queue}.queue/")));
         }
         let owners = (!self.reuses_built_in_name)
             .then_some(name.as_str())
             .into_iter()
             .chain(self.is_gateway.then_some(GATEWAY));
-        for module in owners.filter_map(built_in) {
+        for module in owners.filter_map(|name| self.built_in(name)) {
             let own = module.key_prefixes().iter().map(|prefix| prefix.root);
             let roots = own.chain(module.foreign_key_roots());
             prefixes.extend(roots.map(|root| self.key(root, "")));
@@ -204,7 +206,7 @@ impl Service {
     /// The applications whose documents the service follows, apart from the shared ones.
     fn applications(&self) -> impl Iterator<Item = &str> {
         let name = self.name.as_str();
-        let built_in = built_in(name);
+        let built_in = self.built_in(name);
         let applications = [
             Some(name),
             // The collector follows the documents of `collector`, and registers as `catena-collector`.
@@ -217,18 +219,19 @@ impl Service {
         applications.into_iter().flatten()
     }
 
+    /// The built-in service with this name in the registry.
+    fn built_in(&self, name: &str) -> Option<&'static dyn Module> {
+        let mut modules = self.modules.iter().copied();
+        modules.find(|module| module.registered_name() == name)
+    }
+
     fn is_built_in(&self, module: &str) -> bool {
-        built_in(self.name.as_str()).is_some_and(|found| found.name() == module)
+        self.built_in(self.name.as_str())
+            .is_some_and(|found| found.name() == module)
     }
 
     /// A key in the namespace of the service.
     fn key(&self, root: &str, rest: &str) -> String {
         format!("/{root}/v1/{}/{rest}", self.namespace)
     }
-}
-
-/// The built-in service with this name in the registry.
-fn built_in(name: &str) -> Option<&'static dyn Module> {
-    let mut modules = modules::all().iter().copied();
-    modules.find(|it| it.registered_name() == name)
 }

@@ -7,6 +7,7 @@ use catena_app::{
     Settings,
     module::{self, Module, Source, Values},
 };
+use catena_ctl::AUTH_VARIABLE;
 use catena_telemetry::log::LogConfig;
 
 use super::{
@@ -16,7 +17,6 @@ use super::{
 };
 use crate::{
     config::{self, FlagAssignment, syntax},
-    ctl::AUTH_VARIABLE,
     modules,
     remote_store::{RemoteStore, TlsFiles},
     shutdown::SUPERVISED_ENV,

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use catena_app::{App, Settings, data::sqlite_file};
 use catena_audit::Record;
 use catena_client::{Kv, request};
+use catena_ctl::{StoreOptions, reported};
 use catena_services::{
     chain::{QueueAction, queue_location},
     run_on_order_service,
@@ -17,7 +18,7 @@ use catena_services::{
 /// Arguments of `catena ctl queue`.
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = None)]
-pub(crate) struct Command {
+pub(super) struct Command {
     /// URL of the queue [default: that of the order service]
     #[arg(
         long,
@@ -38,7 +39,7 @@ pub(crate) struct Command {
 
 impl Command {
     /// The record for the audit log; `None` if the command only reads.
-    pub(crate) fn change(&self) -> Option<Record<'static>> {
+    fn change(&self) -> Option<Record<'static>> {
         let (action, target) = self.action.change()?;
         Some(Record {
             action: format!("ctl-{action}").into(),
@@ -48,7 +49,7 @@ impl Command {
     }
 
     /// The URL in the flag or the variable.
-    pub(crate) fn given_url(&self) -> Option<&str> {
+    fn given_url(&self) -> Option<&str> {
         self.queue_url
             .as_deref()
             .map(catena_text::trim)
@@ -56,7 +57,20 @@ impl Command {
     }
 }
 
-pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> Result<()> {
+/// Runs the command, and reports its change to the audit log.
+pub(super) async fn run(options: &StoreOptions, command: Command) -> Result<()> {
+    let namespace = options.service_namespace()?;
+    let store = match command.given_url() {
+        Some(_) => options.connect_lazily()?,
+        None => options.connect().await?,
+    };
+
+    let change = command.change();
+    let work = execute(Arc::new(store.clone()), namespace, command);
+    reported(&store, change, work).await
+}
+
+async fn execute(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> Result<()> {
     let url = match command.given_url() {
         Some(url) => url.to_owned(),
         None => announced_url(&*kv, namespace).await?,
