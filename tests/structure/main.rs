@@ -7,6 +7,7 @@
 
 mod commands;
 mod generated;
+mod imports;
 mod manifests;
 mod reliability;
 mod sources;

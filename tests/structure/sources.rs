@@ -9,11 +9,11 @@ use std::{
 use crate::root;
 
 /// A source file without tests and comments.
-struct Source {
+pub(crate) struct Source {
     /// Relative to the root of the workspace.
-    path: String,
+    pub(crate) path: String,
     /// The remaining lines with their numbers.
-    lines: Vec<(usize, String)>,
+    pub(crate) lines: Vec<(usize, String)>,
 }
 
 /// Returns all Rust files below `folder`, including tests.
@@ -40,7 +40,7 @@ fn is_test(path: &Path) -> bool {
 }
 
 /// Returns the production code below `folder`. Inline test modules must be at the end of a file.
-fn production(folder: &str) -> Vec<Source> {
+pub(crate) fn production(folder: &str) -> Vec<Source> {
     let root = root();
     let read = |path: PathBuf| {
         let text = fs::read_to_string(&path).unwrap();
