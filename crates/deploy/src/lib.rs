@@ -13,31 +13,18 @@
 //! signs all certificates. The peer ports accept only the common name of members, which no client
 //! can get.
 
-mod adopt;
-mod authority;
-mod command;
-mod description;
-mod directory;
-mod files;
-mod generated;
-mod host;
-mod instructions;
-mod issued_keys;
-mod keys;
+mod commands;
+mod decide;
+mod disk;
 mod kubernetes;
-mod machine;
-mod machines;
-mod members;
-mod plan;
-mod program;
-mod renewals;
-mod settings;
+mod model;
+mod remote;
 #[cfg(test)]
 mod tests;
 
-pub use authority::{Authority, CA, Holder, MEMBER_NAME, ROOT, VALIDITY_DAYS};
 use catena_ctl::modules;
 use catena_terminal::{print, print_to_stderr};
-pub use command::{ClusterCommand, main};
-pub use files::{client_variables, create_folder, replace_file};
-pub use machine::{INSTALLED_AT, STATE_DIR};
+pub use commands::command::{ClusterCommand, main};
+pub use decide::machine::{INSTALLED_AT, STATE_DIR};
+pub use disk::authority::{Authority, CA, Holder, MEMBER_NAME, ROOT, VALIDITY_DAYS};
+pub use disk::files::{client_variables, create_folder, replace_file};

@@ -9,12 +9,12 @@ use std::{
 
 use catena_renewal::{Renewals, is_renewal_of, now};
 
-use super::{
-    description::{Description, Orders},
-    directory::Directory,
-    host::Host,
-    renewals,
-    settings::Settings,
+use crate::{
+    disk::directory::Directory,
+    disk::renewals,
+    model::description::{Description, Orders},
+    model::host::Host,
+    model::settings::Settings,
 };
 
 fn create(path: &Path, hosts: &str) -> anyhow::Result<Directory> {

@@ -18,7 +18,7 @@ use catena_scaler::{Policies, Policy};
 use serde::Deserialize;
 
 use super::{autoscalers, metrics_api, secrets, workloads::Cluster};
-use crate::{files::replace_file, modules};
+use crate::{disk::files::replace_file, modules};
 
 const SECRETS_FILE: &str = "1-secrets.yaml";
 const STORE_FILE: &str = "2-store.yaml";

@@ -12,7 +12,7 @@ use catena_member_cli::server::shell_quoted;
 use catena_scaler::{Metric, Policies, SCALER};
 
 use super::{autoscalers, secrets, workloads::PORT};
-use crate::files::replace_file;
+use crate::disk::files::replace_file;
 
 const NAME: &str = "v1beta2.custom.metrics.k8s.io";
 const FOLDER: &str = "cluster-wide";

@@ -7,7 +7,7 @@ use catena_tls::issue::self_signed;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::authority::validity;
+use crate::disk::authority::validity;
 
 /// The line by which the file's namespace is recognised.
 pub(super) fn title(namespace: &str) -> String {

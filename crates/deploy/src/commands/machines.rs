@@ -5,16 +5,16 @@
 
 use anyhow::{Context, Result, ensure};
 
-use super::{
-    command::Options,
-    description::{DESCRIPTION_FILE, Description, Orders},
-    directory::{CLIENTS, Directory},
-    host::Host,
-    instructions,
-    machine::STATE_DIR,
-    members,
-    plan::{Folder, Plan, check_by_program},
-    renewals,
+use crate::{
+    commands::command::Options,
+    commands::instructions,
+    decide::machine::STATE_DIR,
+    decide::plan::{Folder, Plan, check_by_program},
+    disk::directory::{CLIENTS, Directory},
+    disk::renewals,
+    model::description::{DESCRIPTION_FILE, Description, Orders},
+    model::host::Host,
+    remote::members,
 };
 
 #[tokio::main(flavor = "current_thread")]

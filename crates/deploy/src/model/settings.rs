@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use anyhow::{Result, bail};
 use toml::{Table, Value};
 
-use super::host::Host;
+use crate::model::host::Host;
 
 /// The table whose keys are chosen by users, and so keep their letter case.
 const LABELS: &str = "labels";

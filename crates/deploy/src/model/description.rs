@@ -10,10 +10,10 @@ use catena_util::de::Words;
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::{
-    host::{self, Host},
-    program::Program,
-    settings::{Settings, quoted, quoted_list},
+use crate::{
+    model::host::{self, Host},
+    model::program::Program,
+    model::settings::{Settings, quoted, quoted_list},
 };
 
 pub(crate) const DESCRIPTION_FILE: &str = "cluster.toml";

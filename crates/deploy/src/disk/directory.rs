@@ -14,17 +14,17 @@ use catena_member_cli::{
     server::shell_quoted,
 };
 
-use super::{
-    adopt::adopt,
-    authority::{Authority, CA, Holder, ROOT},
-    description::{DESCRIPTION_FILE, Description},
-    files::{client_variables, create_folder, entries, replace_file},
-    generated,
-    host::Host,
-    issued_keys,
-    machine::{AUTH_FILE, CLIENT_PORT},
-    plan::{Check, Plan},
-    renewals,
+use crate::{
+    decide::machine::{AUTH_FILE, CLIENT_PORT},
+    decide::plan::{Check, Plan},
+    disk::adopt::adopt,
+    disk::authority::{Authority, CA, Holder, ROOT},
+    disk::files::{client_variables, create_folder, entries, replace_file},
+    disk::generated,
+    disk::issued_keys,
+    disk::renewals,
+    model::description::{DESCRIPTION_FILE, Description},
+    model::host::Host,
 };
 use catena_ctl::AUTH_VARIABLE;
 

@@ -19,7 +19,7 @@ use tokio_rustls::rustls::{
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use super::files::replace_file;
+use crate::disk::files::replace_file;
 
 /// The file with the certificate of the authority.
 pub const CA: &str = "ca.pem";

@@ -2,10 +2,10 @@
 
 use catena_member_cli::server::shell_quoted;
 
-use super::{
-    description::{Description, Orders},
-    machine::{self, INSTALLED_AT, SETTINGS_FILE, STATE_DIR},
-    plan::Folder,
+use crate::{
+    decide::machine::{self, INSTALLED_AT, SETTINGS_FILE, STATE_DIR},
+    decide::plan::Folder,
+    model::description::{Description, Orders},
 };
 
 /// The commands that copy these folders to their machines, one in each line.

@@ -9,16 +9,16 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
-use super::{
-    authority::{CA, Holder},
-    description::{DESCRIPTION_FILE, Description, from_toml},
-    directory::{ADMIN, Directory, Keyholder, PROGRAMS, endpoints},
-    files::{create_folder, entries, replace_file},
-    generated::{self, Files},
-    host::Host,
-    machine::{self, AUTH_FILE, SETTINGS_FILE, UNIT, UNIT_FILE},
-    renewals::{self, RENEWALS_FILE},
-    settings::Settings,
+use crate::{
+    decide::machine::{self, AUTH_FILE, SETTINGS_FILE, UNIT, UNIT_FILE},
+    disk::authority::{CA, Holder},
+    disk::directory::{ADMIN, Directory, Keyholder, PROGRAMS, endpoints},
+    disk::files::{create_folder, entries, replace_file},
+    disk::generated::{self, Files},
+    disk::renewals::{self, RENEWALS_FILE},
+    model::description::{DESCRIPTION_FILE, Description, from_toml},
+    model::host::Host,
+    model::settings::Settings,
 };
 
 /// The directory with further files that each machine gets, such as a public certificate.

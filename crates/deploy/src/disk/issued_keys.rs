@@ -8,10 +8,10 @@ use std::{
 use anyhow::{Context, Result};
 use catena_member_cli::files::{PRIVATE, write_file};
 
-use super::{
-    directory::{ADMIN, Directory, Keyholder},
-    generated,
-    renewals::certificate,
+use crate::{
+    disk::directory::{ADMIN, Directory, Keyholder},
+    disk::generated,
+    disk::renewals::certificate,
 };
 
 /// It has lines `KEY-ID FOLDER`, and only grows.

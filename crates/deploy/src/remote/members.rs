@@ -21,9 +21,9 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{
-    host::Host,
-    machine::{CLIENT_PORT, PEER_PORT},
+use crate::{
+    decide::machine::{CLIENT_PORT, PEER_PORT},
+    model::host::Host,
 };
 
 /// A cluster refuses changes during an election.

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use catena_member_cli::{files::write_file, server::shell_quoted};
 use tempfile::Builder;
 
-use super::authority::{CA, Holder, ROOT};
+use crate::disk::authority::{CA, Holder, ROOT};
 
 /// The mode of files without secrets.
 const PUBLIC: u32 = 0o644;

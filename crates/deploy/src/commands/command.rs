@@ -8,20 +8,20 @@ use catena_member_cli::{
     server::shell_quoted,
 };
 
-use super::{
-    authority::VALIDITY_DAYS,
-    description::{DESCRIPTION_FILE, Description, Orders},
-    directory::{ADMIN, BACKUP_KEY, Directory, ENV_FILE},
-    host::Host,
-    instructions,
-    keys::{self, Owner},
+use crate::{
+    commands::instructions,
+    commands::keys::{self, Owner},
+    commands::machines,
+    decide::machine::INSTALLED_AT,
+    decide::plan::{Folder, Plan, check_by_program},
+    disk::authority::VALIDITY_DAYS,
+    disk::directory::{ADMIN, BACKUP_KEY, Directory, ENV_FILE},
+    disk::renewals,
     kubernetes,
-    machine::INSTALLED_AT,
-    machines,
-    plan::{Folder, Plan, check_by_program},
-    program::Program,
-    renewals,
-    settings::Settings,
+    model::description::{DESCRIPTION_FILE, Description, Orders},
+    model::host::Host,
+    model::program::Program,
+    model::settings::Settings,
 };
 
 /// Subcommands of `catena cluster`.

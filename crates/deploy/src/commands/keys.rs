@@ -4,14 +4,15 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
-use super::{
-    command::Options,
-    description::{DESCRIPTION_FILE, Description},
-    directory::{ADMIN, CLIENTS, Directory, Keyholder, PROGRAMS, check_client_name},
-    host::Host,
-    instructions, issued_keys,
-    plan::Plan,
-    renewals::{self, COPY_BY_HAND},
+use crate::{
+    commands::command::Options,
+    commands::instructions,
+    decide::plan::Plan,
+    disk::directory::{ADMIN, CLIENTS, Directory, Keyholder, PROGRAMS, check_client_name},
+    disk::issued_keys,
+    disk::renewals::{self, COPY_BY_HAND},
+    model::description::{DESCRIPTION_FILE, Description},
+    model::host::Host,
 };
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]

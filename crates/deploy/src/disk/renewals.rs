@@ -14,13 +14,13 @@ use catena_renewal::{Renewals, inbox, is_renewal_of, notice, now, pem, schedule}
 use catena_tls::{Identity, Summary, issue::KeyPair};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    authority::{AUTHORITY_DAYS, Holder, read_key_pair, validity},
-    description::Description,
-    directory::{ADMIN, Directory, Keyholder},
-    files::replace_file,
-    host::Host,
-    issued_keys,
+use crate::{
+    disk::authority::{AUTHORITY_DAYS, Holder, read_key_pair, validity},
+    disk::directory::{ADMIN, Directory, Keyholder},
+    disk::files::replace_file,
+    disk::issued_keys,
+    model::description::Description,
+    model::host::Host,
 };
 
 /// The file in `admin` has all that was signed and locked out. That of a machine lacks its own certificates.

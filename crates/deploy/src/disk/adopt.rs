@@ -5,13 +5,13 @@
 
 use anyhow::{Context, Result};
 
-use super::{
-    description::{Description, Orders, from_toml},
-    directory::Directory,
-    generated::{self, Files, checksum},
-    host::Host,
-    machine::{self, SERVICES, SETTINGS_FILE, UNIT_FILE},
-    settings::Settings,
+use crate::{
+    decide::machine::{self, SERVICES, SETTINGS_FILE, UNIT_FILE},
+    disk::directory::Directory,
+    disk::generated::{self, Files, checksum},
+    model::description::{Description, Orders, from_toml},
+    model::host::Host,
+    model::settings::Settings,
 };
 
 /// The checksum of the unit that release 0.3.0 wrote.

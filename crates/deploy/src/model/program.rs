@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, anyhow, ensure};
 use catena_registry::{Endpoint, ServiceName};
 
-use super::{
-    authority::{CA, Holder},
-    generated::Files,
-    host::Host,
-    settings::{quoted, quoted_list},
-};
 use crate::modules;
+use crate::{
+    disk::authority::{CA, Holder},
+    disk::generated::Files,
+    model::host::Host,
+    model::settings::{quoted, quoted_list},
+};
 
 /// The limit of `useradd`, less the prefix `catena-`.
 const NAME_BYTES_MAX: usize = 25;

@@ -3,14 +3,14 @@
 use anyhow::{Result, anyhow};
 use catena_app::module::{Module, Offer, Placement, QUEUE_URL, toml_text};
 
-use super::{
-    authority::{CA, Holder, MEMBER_NAME},
-    description::{Description, Orders},
-    host::Host,
-    renewals::RENEWALS_FILE,
-    settings::{Settings, port_of},
-};
 use crate::modules;
+use crate::{
+    disk::authority::{CA, Holder, MEMBER_NAME},
+    disk::renewals::RENEWALS_FILE,
+    model::description::{Description, Orders},
+    model::host::Host,
+    model::settings::{Settings, port_of},
+};
 
 pub(crate) const CLIENT_PORT: u16 = 2379;
 pub(crate) const PEER_PORT: u16 = 2380;

@@ -1,0 +1,4 @@
+//! What a description yields.
+
+pub(crate) mod machine;
+pub(crate) mod plan;

@@ -1,0 +1,3 @@
+//! Requests to the running cluster.
+
+pub(crate) mod members;
