@@ -6,9 +6,9 @@ use anyhow::{Result, bail, ensure};
 use catena_backup::{
     BucketOption, Connection, Machine, RecoverOptions, RestoreOptions, Source, UploadOptions,
 };
+use catena_deploy::{INSTALLED_AT, STATE_DIR};
 
 use crate::{
-    cluster::{INSTALLED_AT, STATE_DIR},
     config::{self, Action},
     modules,
     run::{self, RunOptions, settings::StoreSettings},

@@ -15,6 +15,7 @@
 //! | `doctor` | `catena doctor`: checks what `catena run` would start |
 //! | `status` | `catena status`: the health of a running system |
 //! | `backup`, `ctl` | the command lines of `catena backup` and `catena ctl` |
+//! | `cluster` | the ports and the standard services of `catena cluster` |
 //! | `demo`, `man` | tools |
 //!
 //! The commands `server`, `restore`, `rebuild` and `migrate` are in [`catena_member_cli`]. The
@@ -24,6 +25,7 @@
 //! so that a test can add a service.
 
 mod backup;
+mod cluster;
 mod ctl;
 mod demo;
 mod dev;
@@ -45,7 +47,6 @@ use catena_app::{
     Language,
     module::{Module, normalize_arguments, parse::exit_with_usage_error},
 };
-use catena_deploy as cluster;
 use catena_etcdctl as etcdctl;
 #[doc(hidden)]
 pub use catena_member_cli::fuzzing;
@@ -73,7 +74,7 @@ enum Command {
     Up(up::UpOptions),
     /// Set up a cluster of several machines, with TLS and authentication on every port
     #[command(subcommand)]
-    Cluster(cluster::ClusterCommand),
+    Cluster(catena_deploy::ClusterCommand),
     /// Start a store and all services in one process, with temporary data
     Dev(dev::Options),
     /// Place a stream of orders through a gateway, and show their progress

@@ -9,9 +9,19 @@
 //! DIR/clients/NAME/         the certificate of a user of the store
 //! ```
 //!
-//! A `plan` generates the folders of machines and programs from the `description`. One authority
-//! signs all certificates. The peer ports accept only the common name of members, which no client
-//! can get.
+//! One CA signs all certificates. The peer ports accept only the common name of members, which no
+//! client can get.
+//!
+//! Each module imports only from the modules above it in this table:
+//!
+//! | module | contents |
+//! |---|---|
+//! | `model` | the description and its values, the names of files, and what the [`Binary`] passes in |
+//! | `decide` | functions without I/O: what the folders contain, and which changes are allowed |
+//! | `disk` | reads and writes the directory |
+//! | `remote` | requests to the running cluster |
+//! | `kubernetes` | `catena cluster kubernetes` |
+//! | `commands` | the command line, and the steps of the other subcommands |
 
 mod commands;
 mod decide;
@@ -22,9 +32,14 @@ mod remote;
 #[cfg(test)]
 mod tests;
 
-use catena_ctl::modules;
-use catena_terminal::{print, print_to_stderr};
-pub use commands::command::{ClusterCommand, main};
-pub use decide::machine::{INSTALLED_AT, STATE_DIR};
-pub use disk::authority::{Authority, CA, Holder, MEMBER_NAME, ROOT, VALIDITY_DAYS};
-pub use disk::files::{client_variables, create_folder, replace_file};
+pub use commands::{ClusterCommand, main};
+pub use disk::{
+    authority::{Authority, VALIDITY_DAYS},
+    files::{create_folder, replace_file},
+    variables::client_variables,
+};
+pub use model::{
+    binary::{Binary, Catalog, Grant, VariableNames},
+    holder::{Holder, MEMBER_NAME, ROOT},
+    layout::{CA, INSTALLED_AT, STATE_DIR},
+};

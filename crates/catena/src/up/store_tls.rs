@@ -3,14 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-
-use crate::{
-    cluster::{
-        Authority, CA, Holder, MEMBER_NAME, ROOT, VALIDITY_DAYS, client_variables, create_folder,
-        replace_file,
-    },
-    server::shell_quoted,
+use catena_deploy::{
+    Authority, CA, Holder, MEMBER_NAME, ROOT, VALIDITY_DAYS, client_variables, create_folder,
+    replace_file,
 };
+
+use crate::server::shell_quoted;
 
 /// Directory below the data directory.
 const DIRECTORY: &str = "store-tls";

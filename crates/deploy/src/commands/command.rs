@@ -1,27 +1,19 @@
-//! The subcommands.
+//! The command line.
 
 use std::{path::PathBuf, process::ExitCode};
 
-use anyhow::{Result, bail, ensure};
-use catena_member_cli::{
-    files::{PRIVATE, write_file},
-    server::shell_quoted,
-};
+use anyhow::Result;
 
+use super::{
+    init::{System, init},
+    keys::{self, Owner},
+    machines, update,
+};
 use crate::{
-    commands::instructions,
-    commands::keys::{self, Owner},
-    commands::machines,
-    decide::machine::INSTALLED_AT,
-    decide::plan::{Folder, Plan, check_by_program},
-    disk::authority::VALIDITY_DAYS,
-    disk::directory::{ADMIN, BACKUP_KEY, Directory, ENV_FILE},
-    disk::renewals,
+    decide::lock_out::Action,
+    disk::{authority::VALIDITY_DAYS, directory::Directory},
     kubernetes,
-    model::description::{DESCRIPTION_FILE, Description, Orders},
-    model::host::Host,
-    model::program::Program,
-    model::settings::Settings,
+    model::{binary::Binary, host::parse_hosts, program::ProgramEntry},
 };
 
 /// Subcommands of `catena cluster`.
@@ -87,7 +79,7 @@ pub enum ClusterCommand {
     )]
     Program {
         #[command(flatten)]
-        program: Program,
+        program: ProgramEntry,
         #[command(flatten)]
         options: Options,
     },
@@ -121,249 +113,67 @@ pub enum ClusterCommand {
     Kubernetes(kubernetes::Options),
 }
 
-// A doc comment would replace the help text of the subcommand.
-#[derive(clap::Args, Clone, Debug)]
-pub struct System {
-    /// Names or IP addresses of the machines, separated by commas
-    #[arg(long, value_name = "HOSTS", value_delimiter = ',', required = true)]
-    hosts: Vec<String>,
-    /// Run the order chain on all machines, with this database: postgres://…, mysql://… or mariadb://…
-    #[arg(long, value_name = "URL", conflicts_with = "orders_on")]
-    database: Option<String>,
-    /// Run the order chain on this machine only, with SQLite files
-    #[arg(long, value_name = "HOST")]
-    orders_on: Option<String>,
-    /// URL that gets a POST request when an incident opens or is resolved
-    #[arg(long, value_name = "URL")]
-    webhook: Option<String>,
-    /// Alertmanagers that each get all alerts, separated by commas
-    #[arg(long, value_name = "URLS", value_delimiter = ',')]
-    alertmanager: Vec<String>,
-    /// Serve clients of Nacos on ports 8848 and 9848
-    #[arg(long)]
-    nacos: bool,
-    /// S3 bucket for encrypted backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL
-    #[arg(long, value_name = "URL")]
-    backup_bucket: Option<String>,
-    /// Lifetime of the automatically renewed certificates of machines and programs, such as 90d [default: as many days as --days]
-    #[arg(long, value_name = "TIME")]
-    certificate_lifetime: Option<String>,
-}
-
-impl System {
-    /// `recipient` is the public key for backups.
-    fn description(&self, days: u32, recipient: Option<&str>) -> Result<Description> {
-        let orders = match (&self.database, &self.orders_on) {
-            (Some(url), _) => Orders::Database(url.clone()),
-            (None, Some(host)) => Orders::On(host.parse()?),
-            (None, None) => Orders::None,
-        };
-        let mut settings = Settings::default();
-        if let Some(url) = &self.webhook {
-            ensure!(!catena_text::trim(url).is_empty(), "--webhook is empty");
-            settings.set("collector.webhook", url.as_str());
-        }
-        if !self.alertmanager.is_empty() {
-            settings.set("collector.alertmanager", self.alertmanager.clone());
-        }
-        if self.nacos {
-            settings.set("nacos", true);
-            settings.set("gateway.nacos-separate-groups", true);
-        }
-        if let (Some(url), Some(recipient)) = (&self.backup_bucket, recipient) {
-            ensure!(
-                !catena_text::trim(url).is_empty(),
-                "--backup-bucket is empty"
-            );
-            settings.set("backup.bucket", url.as_str());
-            settings.set("backup.encrypt-to", recipient);
-        }
-        let lifetime = self
-            .certificate_lifetime
-            .clone()
-            .unwrap_or_else(|| format!("{days}d"));
-        Description::new(&hosts(&self.hosts)?, &orders, &settings, &[])?.unattended(&lifetime)
-    }
-}
-
 // A doc comment would replace the help text of the subcommands.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Options {
     /// Directory for cluster.toml and the folders of the administrator, machines, programs and clients
     #[arg(long, value_name = "DIR", default_value = "catena-cluster")]
-    pub(crate) dir: PathBuf,
+    dir: PathBuf,
     /// Days for which new certificates are valid, from 1 to 3650
     #[arg(long, value_name = "N", default_value_t = VALIDITY_DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
-    pub(crate) days: u32,
+    days: u32,
 }
 
 /// Runs `catena cluster`.
-pub fn main(command: &ClusterCommand) -> Result<ExitCode> {
-    let report = match command {
-        ClusterCommand::Init { system, options } => init(system, options),
-        ClusterCommand::Update { force, options } => update(*force, options),
-        ClusterCommand::Add { host, options } => machines::add(&host.parse()?, options),
-        ClusterCommand::Remove { host, options } => machines::remove(&host.parse()?, options),
+pub fn main(command: &ClusterCommand, binary: Binary) -> Result<ExitCode> {
+    catena_terminal::print(&run(command, binary)?);
+    Ok(ExitCode::SUCCESS)
+}
+
+fn run(command: &ClusterCommand, binary: Binary) -> Result<String> {
+    let open = |options: &Options| Directory::open(&options.dir, binary);
+
+    match command {
+        ClusterCommand::Init { system, options } => {
+            init(&options.dir, binary, system, options.days)
+        }
+        ClusterCommand::Update { force, options } => {
+            update::update(&open(options)?, *force, options.days)
+        }
+        ClusterCommand::Add { host, options } => {
+            let host = host.parse()?;
+            machines::add(&open(options)?, &host, options.days)
+        }
+        ClusterCommand::Remove { host, options } => {
+            let host = host.parse()?;
+            machines::remove(&open(options)?, &host, options.days)
+        }
         ClusterCommand::Replace {
             host,
             new_host,
             options,
         } => {
             let new = new_host.as_ref().unwrap_or(host).parse()?;
-            machines::replace(&host.parse()?, &new, options)
+            let old = host.parse()?;
+            machines::replace(&open(options)?, &old, &new, options.days)
         }
-        ClusterCommand::Move {
-            hosts: new,
-            options,
-        } => machines::move_to(&hosts(new)?, options),
-        ClusterCommand::Program { program, options } => add_program(program, options),
-        ClusterCommand::Client { name, options } => client(name, options),
-        ClusterCommand::Renew { options } => renew(options),
-        ClusterCommand::LockOut { owner, options } => keys::lock_out(owner, false, options),
-        ClusterCommand::Rekey { owner, options } => keys::lock_out(owner, true, options),
-        ClusterCommand::Kubernetes(options) => kubernetes::write(options),
-    };
-    crate::print(&report?);
-    Ok(ExitCode::SUCCESS)
-}
-
-fn hosts(texts: &[String]) -> Result<Vec<Host>> {
-    texts.iter().map(|host| host.parse()).collect()
-}
-
-fn init(system: &System, Options { dir, days }: &Options) -> Result<String> {
-    let keys = system
-        .backup_bucket
-        .is_some()
-        .then(catena_backup::bucket::generate_identity);
-    let (identity, recipient) = keys.transpose()?.unzip();
-    let description = &system.description(*days, recipient.as_deref())?;
-    let directory = Directory::create(dir, description, *days, check_by_program)?;
-    let plan = Plan::new(&directory, description.clone(), directory.token()?)?;
-    let admin = dir.join(ADMIN);
-    if let Some(identity) = identity {
-        write_file(&admin, BACKUP_KEY, &identity, PRIVATE)?;
-    }
-    Ok(format!(
-        "created {}; the certificates of its machines renew themselves\n\n{}\n\n{}\n\n\
-         Do not copy {}: it has the CA's key. To use the cluster as its administrator:\n  \
-         . {}\n  catena status",
-        dir.display(),
-        instructions::risks(description),
-        instructions::start(&Vec::from_iter(&plan.folders)),
-        admin.display(),
-        shell_quoted(admin.join(ENV_FILE)),
-    ))
-}
-
-/// The plan for a description with the present hosts.
-fn plan_for_same_hosts(directory: &Directory, description: Description) -> Result<Plan<'_>> {
-    let (listed, existing) = (&description.hosts, directory.hosts_with_folders()?);
-    if let Some(host) = listed.iter().find(|host| !existing.contains(host)) {
-        bail!(
-            "{host} is in `hosts`, but has no folder: undo the change, and use `catena cluster add`, `replace` or `move`"
-        );
-    }
-    if let Some(host) = existing.iter().find(|host| !listed.contains(host)) {
-        bail!("{host} has a folder, but is not in `hosts`: run `catena cluster remove {host}`");
-    }
-    let plan = Plan::new(directory, description, directory.token()?)?;
-    plan.check_edits()?;
-    plan.check_settings(check_by_program)?;
-    Ok(plan)
-}
-
-fn update(force: bool, Options { dir, days }: &Options) -> Result<String> {
-    let directory = Directory::open(dir)?;
-    let plan = plan_for_same_hosts(&directory, directory.description()?)?;
-    if !force {
-        plan.check_orders_stay()?;
-    }
-    // The machines need the future certificates of a new program.
-    let has_new_keys = plan.description.renewal_lifetime.is_some()
-        && plan.folders.iter().any(|folder| !folder.path.exists());
-    let changed = plan.write(*days)?;
-    let must_be_copied = |folder: &&Folder| {
-        (has_new_keys && folder.is_machine())
-            || changed.iter().any(|other| other.path == folder.path)
-    };
-    Ok(
-        match &Vec::from_iter(plan.folders.iter().filter(must_be_copied))[..] {
-            [] => "no folder has changed".to_owned(),
-            changed => instructions::restart(changed),
-        },
-    )
-}
-
-#[tokio::main(flavor = "current_thread")]
-async fn add_program(program: &Program, Options { dir, days }: &Options) -> Result<String> {
-    let directory = Directory::open(dir)?;
-    let mut description = directory.description()?;
-    if !description.programs.contains(program) {
-        description = description.with_program(program)?;
-    }
-    let (folder, mut plan) = (
-        program.folder()?,
-        plan_for_same_hosts(&directory, description)?,
-    );
-    // Other changes of the description wait for `update`, which says where to copy them.
-    plan.folders
-        .retain(|it| !it.is_machine() && it.path.ends_with(&folder));
-    let store = directory.store(&plan.description.hosts)?.connect()?;
-    catena_ctl::grant_to_certificate(
-        &store,
-        plan.description.namespace(),
-        &program.name,
-        crate::modules::all(),
-    )
-    .await?;
-    plan.write_and_announce(*days).await?;
-    let warning = match program.uses_tls() {
-        true => "",
-        false => {
-            "\n\nCalls of the program, with their tokens, are not encrypted. For TLS, use https:// or grpcs://."
+        ClusterCommand::Move { hosts, options } => {
+            let hosts = parse_hosts(hosts)?;
+            machines::move_to(&open(options)?, &hosts, options.days)
         }
-    };
-    let steps = instructions::start(&Vec::from_iter(&plan.folders));
-    Ok(format!("\n{steps}{warning}"))
-}
-
-fn client(name: &str, Options { dir, days }: &Options) -> Result<String> {
-    let folder = Directory::open(dir)?.add_client(name, *days)?;
-    // The users of services are named SERVICE~NAMESPACE.
-    let commands = match name.split_once('~') {
-        Some((service, namespace)) => {
-            format!("catena ctl grant {service} --namespace {namespace} --no-password")
+        ClusterCommand::Program { program, options } => {
+            update::add_program(&open(options)?, program, options.days)
         }
-        None => format!(
-            "catena etcdctl user add {name} --no-password\n  catena etcdctl user grant-role {name} ROLE"
-        ),
-    };
-    Ok(format!(
-        "created {}, with a certificate for {days} days\n\n\
-         It has the rights of the user {name}. If this user does not exist yet, create it:\n  {commands}",
-        folder.display()
-    ))
-}
-
-fn renew(Options { dir, days }: &Options) -> Result<String> {
-    let directory = Directory::open(dir)?;
-    // A directory of release 0.3.0 has no description, and needs none here.
-    let description = dir
-        .join(DESCRIPTION_FILE)
-        .exists()
-        .then(|| directory.description())
-        .transpose()?;
-    let (paths, mut limit) = (directory.renew(*days)?, "");
-    if let Some(description) = description.filter(|it| it.renewal_lifetime.is_some()) {
-        renewals::write(&directory, &description)?;
-        limit = ", but machines and programs at most for their certificate-lifetime";
+        ClusterCommand::Client { name, options } => {
+            keys::add_client(&open(options)?, name, options.days)
+        }
+        ClusterCommand::Renew { options } => keys::renew(&open(options)?, options.days),
+        ClusterCommand::LockOut { owner, options } => {
+            keys::lock_out(&open(options)?, owner, Action::LockOut, options.days)
+        }
+        ClusterCommand::Rekey { owner, options } => {
+            keys::lock_out(&open(options)?, owner, Action::Rekey, options.days)
+        }
+        ClusterCommand::Kubernetes(options) => kubernetes::write(options, &binary),
     }
-    let lines = paths.iter().map(|path| format!("  {}\n", path.display()));
-    Ok(format!(
-        "renewed for {days} days{limit}:\n{}\n\
-         Copy the file of each machine to {INSTALLED_AT} on that machine, and the files of each program \
-         and client to them. The machines need no restart; restart programs that read the files only once.",
-        lines.collect::<Vec<_>>().concat()
-    ))
 }

@@ -4,208 +4,199 @@
 //! continues after a failure.
 
 use anyhow::{Context, Result, ensure};
+use catena_terminal::print_to_stderr;
 
+use super::instructions;
 use crate::{
-    commands::command::Options,
-    commands::instructions,
-    decide::machine::STATE_DIR,
-    decide::plan::{Folder, Plan, check_by_program},
-    disk::directory::{CLIENTS, Directory},
-    disk::renewals,
-    model::description::{DESCRIPTION_FILE, Description, Orders},
-    model::host::Host,
-    remote::members,
+    decide::{
+        hosts,
+        plan::{Folder, Plan},
+    },
+    disk::{
+        checks::{self, check_by_program},
+        description,
+        directory::Directory,
+        folders, renewals,
+    },
+    model::{
+        host::Host,
+        layout::{CLIENTS, DESCRIPTION_FILE, MEMBER_UNIT, STATE_DIR},
+    },
+    remote::{delivery::write_and_announce, members},
 };
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn add(host: &Host, Options { dir, days }: &Options) -> Result<String> {
-    let directory = Directory::open(dir)?;
-    let description = directory.description()?;
+pub(super) async fn add(directory: &Directory, host: &Host, days: u32) -> Result<String> {
+    let before = description::read(directory)?;
     let folder = directory.machine_folder(host);
     ensure!(
         folder.symlink_metadata().is_err(),
         "{} exists already: to give the machine an empty data directory, run `catena cluster replace {host}`",
         folder.display()
     );
-    // A host without a folder was removed by hand, with etcdctl.
-    let mut hosts = description.hosts.clone();
-    hosts.retain(|it| it == host || directory.machine_folder(it).exists());
-    if !hosts.contains(host) {
-        hosts.push(host.clone());
+
+    let mut with_folders = before.hosts.clone();
+    with_folders.retain(|host| directory.has_folder(host));
+    let after = hosts::add(&before, host, &with_folders)?;
+
+    let mut plan = folders::plan(directory, after, None)?;
+    for edit in checks::spare_edited_settings(directory, &mut plan)? {
+        print_to_stderr(format_args!("warning: {host} lacks a change: {edit}"));
     }
-    let mut plan = Plan::new(&directory, description.with_hosts(&hosts, &[])?, None)?;
-    for problem in plan.spare_edited_settings()? {
-        crate::print_to_stderr(format_args!("warning: {host} lacks a change: {problem}"));
-    }
-    plan.check_orders_stay()?;
-    plan.check_settings(check_by_program)?;
-    members::add(&directory.store(&without(&hosts, host))?, host).await?;
-    let steps = steps(&plan.write_and_announce(*days).await?, Some(host));
+    checks::orders_stay(&plan)?;
+    checks::settings_are_valid(directory, &plan, check_by_program)?;
+
+    let store = directory.store(&plan.description.hosts_without(host))?;
+    members::add(&store, host).await?;
+    let changed = write_and_announce(directory, &plan, days).await?;
+
+    let steps = steps(&changed, Some(host));
     Ok(format!(
         "added {host} to the cluster; it counts towards the quorum when it has started and caught up\n\n{steps}"
     ))
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn remove(host: &Host, Options { dir, days }: &Options) -> Result<String> {
-    let directory = Directory::open(dir)?;
-    let description = directory.description()?;
-    ensure_is_known(&directory, &description, host)?;
-    ensure!(
-        description.orders != Orders::On(host.clone()),
-        "{host} has the orders: `catena cluster replace` gives them to a new machine"
-    );
-    let hosts = without(&description.hosts, host);
-    let plan = checked(&directory, description.with_hosts(&hosts, &[])?)?;
-    plan.check_orders_stay()?;
-    members::remove(&directory.store(&hosts)?, host).await?;
-    directory.retire(host)?;
+pub(super) async fn remove(directory: &Directory, host: &Host, days: u32) -> Result<String> {
+    let before = description::read(directory)?;
+    let after = hosts::remove(&before, host, directory.has_folder(host))?;
+    let plan = folders::checked_plan(directory, after, None)?;
+    checks::orders_stay(&plan)?;
+
+    let store = directory.store(&plan.description.hosts)?;
+    members::remove(&store, host).await?;
+    folders::retire(directory, host)?;
+    let changed = write_and_announce(directory, &plan, days).await?;
+
     Ok(format!(
         "removed {host} from the cluster\n\nIf the machine still exists, run there:\n  \
          systemctl disable --now catena-member && rm -r /etc/catena-member\n\
          Its data and its backups are in {STATE_DIR}.\n\n{}",
-        steps(&plan.write_and_announce(*days).await?, None)
+        steps(&changed, None)
     ))
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn replace(old: &Host, new: &Host, options: &Options) -> Result<String> {
-    let directory = Directory::open(&options.dir)?;
-    let description = directory.description()?;
-    ensure_is_known(&directory, &description, old)?;
-    let others = without(&description.hosts, old);
+pub(super) async fn replace(
+    directory: &Directory,
+    old: &Host,
+    new: &Host,
+    days: u32,
+) -> Result<String> {
+    let before = description::read(directory)?;
+    let after = hosts::replace(&before, old, new, directory.has_folder(old))?;
+    let plan = folders::checked_plan(directory, after, None)?;
+
+    let renewals = renewals::read(directory)?;
+    let is_locked_out = renewals::is_locked_out(&renewals, &directory.machine(old));
     ensure!(
-        !others.is_empty(),
-        "{old} is the only machine, so no other has the data: run `catena cluster move`, and restore a backup"
-    );
-    let hosts = description.hosts.iter();
-    let hosts = Vec::from_iter(hosts.map(|it| if it == old { new } else { it }).cloned());
-    let plan = checked(&directory, description.with_hosts(&hosts, &[(old, new)])?)?;
-    ensure!(
-        renewals::is_locked_out(&directory, &directory.machine(old))?
-            || !members::is_running(old).await,
+        is_locked_out || !members::is_running(old).await,
         "the member on {old} is running: if this is the right machine, first run `systemctl stop catena-member` there"
     );
-    let store = directory.store(&others)?;
-    plan.check_orders_stay()?;
+    let store = directory.store(&before.hosts_without(old))?;
+    checks::orders_stay(&plan)?;
     members::ensure_others_have_started(&store, [old, new]).await?;
+
     members::remove(&store, old).await?;
-    let added = members::add(&store, new).await;
-    added.with_context(|| format!("{old} is removed; to continue, run the command again"))?;
-    directory.retire(old)?;
-    let changed = plan.write_and_announce(options.days).await?;
-    let mut report = match old == new {
-        true => format!(
+    members::add(&store, new)
+        .await
+        .with_context(|| format!("{old} is removed; to continue, run the command again"))?;
+    folders::retire(directory, old)?;
+    let changed = write_and_announce(directory, &plan, days).await?;
+
+    Ok(replacement_report(&plan, old, new) + &steps(&changed, Some(new)))
+}
+
+fn replacement_report(plan: &Plan, old: &Host, new: &Host) -> String {
+    let mut report = if old == new {
+        format!(
             "{old} will rejoin with an empty store\n\n\
              If the machine still has data of the store, first run there:\n  \
              mv {STATE_DIR}/data {STATE_DIR}/data.old\n\n"
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "replaced {old} by {new}, which gets its data from the others. If {new} has the disk of {old}, \
              move {STATE_DIR}/data away before its start.\n\n"
-        ),
+        )
     };
-    let programs = plan.folders.iter().filter(|it| !it.is_machine());
-    for Folder { unit, .. } in programs.filter(|it| it.host == *old && old != new) {
-        report += &format!(
-            "{unit} is still on {old}: change its URL in {DESCRIPTION_FILE}, and run `catena cluster update`.\n\n"
-        );
+
+    for Folder { unit, host, .. } in plan.programs() {
+        if host == old && old != new {
+            report += &format!(
+                "{unit} is still on {old}: change its URL in {DESCRIPTION_FILE}, and run `catena cluster update`.\n\n"
+            );
+        }
     }
-    if plan.description.orders == Orders::On(new.clone()) {
+
+    if plan.description.has_orders_on(new) {
         report.push_str(&format!(
             "The orders were only on {old}. Unless {new} has its *.db files, copy a backup there, \
              and run before the start:\n  {}\n\n",
             instructions::restore(" --databases-only")
         ));
     }
-    Ok(report + &steps(&changed, Some(new)))
+    report
 }
 
-pub(crate) fn move_to(hosts: &[Host], Options { dir, days }: &Options) -> Result<String> {
-    let directory = Directory::open(dir)?;
-    let description = directory.description()?;
-    let leaving = description.hosts.iter().filter(|it| !hosts.contains(it));
-    let coming = hosts.iter().filter(|it| !description.hosts.contains(it));
-    let mut moves = Vec::from_iter(leaving.zip(coming));
-    // The backup has the orders, so any machine can get them.
-    if let (Orders::On(old), Some(first)) = (&description.orders, hosts.first())
-        && !hosts.contains(old)
-        && moves.iter().all(|(from, _)| *from != old)
-    {
-        moves.push((old, first));
+pub(super) fn move_to(directory: &Directory, hosts: &[Host], days: u32) -> Result<String> {
+    let before = description::read(directory)?;
+    let after = hosts::move_to(&before, hosts)?;
+    let plan = folders::checked_plan(directory, after, None)?;
+
+    for host in directory.hosts_with_folders()? {
+        if !hosts.contains(&host) {
+            folders::retire(directory, &host)?;
+        }
     }
-    let plan = checked(&directory, description.with_hosts(hosts, &moves)?)?;
-    let old = directory.hosts_with_folders()?;
-    for host in old.iter().filter(|host| !hosts.contains(host)) {
-        directory.retire(host)?;
-    }
+
     // Machines and programs whose folders are lost get new keys. Clients keep theirs.
     let clients = directory.path.join(CLIENTS);
-    let lost = renewals::lock_out(&directory, |folder| {
+    let lost_keys = renewals::lock_out(directory, |folder| {
         !folder.exists() && !folder.starts_with(&clients)
     })?;
-    let lock_outs = match lost > 0 && description.renewal_lifetime.is_some() {
-        true => {
-            "\n\nThe keys of the machines that leave, and those in lost folders of machines and programs, are locked out."
-        }
-        false => "",
-    };
-    plan.write(*days)?;
-    let (machines, programs): (Vec<_>, Vec<_>) =
-        plan.folders.iter().partition(|it| it.is_machine());
-    Ok(format!(
+    folders::write(directory, &plan, days)?;
+
+    Ok(move_report(&plan, lost_keys))
+}
+
+fn move_report(plan: &Plan, lost_keys: usize) -> String {
+    let mut report = format!(
         "Stop all old machines. Copy each folder, and the same backup, to its machine:\n{}\n\
-         Then run on each machine:\n  {}\n  {}{}{lock_outs}",
-        instructions::copies(&machines),
+         Then run on each machine:\n  {}\n  {}",
+        instructions::copies(&plan.machines()),
         instructions::restore(""),
-        instructions::enable("catena-member"),
-        new_endpoints(&programs),
-    ))
-}
-
-fn checked(directory: &Directory, description: Description) -> Result<Plan<'_>> {
-    let plan = Plan::new(directory, description, None)?;
-    plan.check_edits()?;
-    plan.check_settings(check_by_program)?;
-    Ok(plan)
-}
-
-fn ensure_is_known(directory: &Directory, description: &Description, host: &Host) -> Result<()> {
-    let hosts = Vec::from_iter(description.hosts.iter().map(Host::to_string)).join(", ");
-    ensure!(
-        description.hosts.contains(host) || directory.machine_folder(host).exists(),
-        "{host} is not a machine of this cluster: {DESCRIPTION_FILE} has {hosts}"
+        instructions::enable(MEMBER_UNIT),
     );
-    Ok(())
-}
 
-fn without(hosts: &[Host], host: &Host) -> Vec<Host> {
-    hosts.iter().filter(|it| *it != host).cloned().collect()
+    let programs = plan.programs();
+    if !programs.is_empty() {
+        report += "\n\nThe programs get new endpoints. ";
+        report += &instructions::restart(&programs);
+    }
+    if lost_keys > 0 && plan.description.renews() {
+        report += "\n\nThe keys of the machines that leave, and those in lost folders of machines \
+                   and programs, are locked out.";
+    }
+    report
 }
 
 /// What to do with the changed folders. Those of other machines have changes that were waiting for
 /// `update`, and those of programs have new endpoints.
 fn steps(changed: &[&Folder], new: Option<&Host>) -> String {
-    let is_new = |it: &&Folder| it.is_machine() && Some(&it.host) == new;
+    let is_new = |folder: &&Folder| new.is_some_and(|host| folder.is_machine_at(host));
     let (added, others): (Vec<_>, Vec<_>) = changed.iter().copied().partition(is_new);
-    let others = match others.is_empty() {
-        true => "The other machines need no change.".to_owned(),
-        false => format!(
-            "Other folders have changed too. {}",
-            instructions::restart(&others)
-        ),
-    };
-    let start = instructions::start(&added);
-    let steps = format!("{start}\n\n{others}\n\nadmin/env has the new endpoints.");
-    steps.trim_start().to_owned()
-}
 
-fn new_endpoints(programs: &[&Folder]) -> String {
-    match programs {
-        [] => String::new(),
-        _ => format!(
-            "\n\nThe programs get new endpoints. {}",
-            instructions::restart(programs)
-        ),
+    let mut paragraphs = Vec::new();
+    if !added.is_empty() {
+        paragraphs.push(instructions::start(&added));
     }
+    if others.is_empty() {
+        paragraphs.push("The other machines need no change.".to_owned());
+    } else {
+        let restart = instructions::restart(&others);
+        paragraphs.push(format!("Other folders have changed too. {restart}"));
+    }
+    paragraphs.push("admin/env has the new endpoints.".to_owned());
+    paragraphs.join("\n\n")
 }

@@ -1,6 +1,10 @@
-//! The subcommands.
+//! The subcommands. Each reads the directory, decides, carries out the result, and returns a report.
 
-pub(crate) mod command;
-pub(crate) mod instructions;
-pub(crate) mod keys;
-pub(crate) mod machines;
+mod command;
+mod init;
+mod instructions;
+mod keys;
+mod machines;
+mod update;
+
+pub use command::{ClusterCommand, main};

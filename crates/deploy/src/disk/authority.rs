@@ -19,21 +19,16 @@ use tokio_rustls::rustls::{
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use crate::disk::files::replace_file;
-
-/// The file with the certificate of the authority.
-pub const CA: &str = "ca.pem";
+use super::files::replace_file;
+use crate::model::{
+    holder::{Holder, Keyholder, MEMBER_NAME},
+    layout::CA,
+};
 
 const CA_KEY: &str = "ca.key";
 
-/// The common name of all members. Names of clients have no colon.
-pub const MEMBER_NAME: &str = "catena:member";
-
 /// The common name of the servers of programs.
 const SERVER_NAME: &str = "catena:program";
-
-/// The user of the store that may do everything.
-pub const ROOT: &str = "root";
 
 /// The default validity of a certificate.
 pub const VALIDITY_DAYS: u32 = 365;
@@ -42,37 +37,6 @@ pub const VALIDITY_DAYS: u32 = 365;
 pub(crate) const AUTHORITY_DAYS: u32 = 30 * 365;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// The subject of a certificate.
-#[derive(Clone, Debug)]
-pub enum Holder {
-    /// A member with its services, at this host.
-    Member(String),
-    /// The user of the store with this name.
-    Client(String),
-    /// The server of a program, at this host.
-    Server(String),
-}
-
-impl Holder {
-    /// The name of the file with the certificate.
-    pub fn certificate_file(&self) -> &'static str {
-        match self {
-            Self::Member(_) => "member.pem",
-            Self::Client(_) => "client.pem",
-            Self::Server(_) => "server.pem",
-        }
-    }
-
-    /// The name of the file with the private key.
-    pub fn key_file(&self) -> &'static str {
-        match self {
-            Self::Member(_) => "member.key",
-            Self::Client(_) => "client.key",
-            Self::Server(_) => "server.key",
-        }
-    }
-}
 
 /// The certificate authority of a cluster.
 pub struct Authority {
@@ -149,6 +113,10 @@ impl Authority {
         };
         Summary::of(self.issuer.sign(subject, key)?.der()).context("cannot read a new certificate")
     }
+}
+
+pub(crate) fn read_certificate(keyholder: &Keyholder) -> Result<Summary> {
+    Ok(Summary::read(&keyholder.certificate_path())?)
 }
 
 pub(crate) fn read_key_pair(path: &Path) -> Result<KeyPair> {

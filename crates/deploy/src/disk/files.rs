@@ -8,10 +8,8 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use catena_member_cli::{files::write_file, server::shell_quoted};
+use catena_member_cli::files::{PRIVATE, write_file};
 use tempfile::Builder;
-
-use crate::disk::authority::{CA, Holder, ROOT};
 
 /// The mode of files without secrets.
 const PUBLIC: u32 = 0o644;
@@ -30,19 +28,22 @@ fn ensure_is_new(path: &Path) -> Result<()> {
 /// at the end.
 pub fn create_folder(path: &Path, fill: &dyn Fn(&Path) -> Result<()>) -> Result<()> {
     ensure_is_new(path)?;
-    let create = || -> Result<()> {
-        let path = std::path::absolute(path)?;
-        let parent = path.parent().context("it has no parent")?;
-        fs::create_dir_all(parent)?;
-        let private = Permissions::from_mode(0o700);
-        let mut folder = Builder::new().permissions(private).tempdir_in(parent)?;
-        fill(folder.path())?;
-        File::open(folder.path())?.sync_all()?;
-        fs::rename(folder.path(), &path)?;
-        folder.disable_cleanup(true);
-        Ok(File::open(parent)?.sync_all()?)
-    };
-    create().with_context(|| format!("cannot create {}", path.display()))
+    fill_and_rename(path, fill).with_context(|| format!("cannot create {}", path.display()))
+}
+
+fn fill_and_rename(path: &Path, fill: &dyn Fn(&Path) -> Result<()>) -> Result<()> {
+    let path = std::path::absolute(path)?;
+    let parent = path.parent().context("it has no parent")?;
+    fs::create_dir_all(parent)?;
+
+    let private = Permissions::from_mode(0o700);
+    let mut folder = Builder::new().permissions(private).tempdir_in(parent)?;
+    fill(folder.path())?;
+    File::open(folder.path())?.sync_all()?;
+
+    fs::rename(folder.path(), &path)?;
+    folder.disable_cleanup(true);
+    Ok(File::open(parent)?.sync_all()?)
 }
 
 /// Creates or replaces a file without secrets.
@@ -50,20 +51,17 @@ pub fn replace_file(folder: &Path, name: &str, text: &str) -> Result<()> {
     write_file(folder, name, text, PUBLIC)
 }
 
-/// Shell commands that make etcdctl and `catena ctl` use the certificate of `root` in `folder`.
-pub fn client_variables(folder: &Path) -> Result<String> {
-    let folder = std::path::absolute(folder)?;
-    let root = Holder::Client(ROOT.to_owned());
-    let files = [
-        ("CACERT", CA),
-        ("CERT", root.certificate_file()),
-        ("KEY", root.key_file()),
-    ];
-    let lines = files.map(|(name, file)| {
-        let path = shell_quoted(folder.join(file));
-        format!("export ETCDCTL_{name}={path} CATENA_{name}={path}\n")
-    });
-    Ok(lines.concat())
+/// Creates or replaces a file that only its owner can read.
+pub(crate) fn replace_private_file(folder: &Path, name: &str, text: &str) -> Result<()> {
+    write_file(folder, name, text, PRIVATE)
+}
+
+pub(crate) fn read_if_exists(path: &Path) -> Result<Option<String>> {
+    match fs::read_to_string(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+    }
 }
 
 /// The sorted names of the entries of a directory that `keeps` accepts, without hidden ones. A

@@ -6,56 +6,50 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use catena_member_cli::files::{PRIVATE, write_file};
 
-use crate::{
-    disk::directory::{ADMIN, Directory, Keyholder},
-    disk::generated,
-    disk::renewals::certificate,
+use super::{
+    authority::read_certificate,
+    directory::Directory,
+    files::{read_if_exists, replace_private_file},
 };
+use crate::model::holder::Keyholder;
 
 /// It has lines `KEY-ID FOLDER`, and only grows.
 const FILE: &str = "issued-keys";
 
+const KEY_ID_DIGITS: usize = 32;
+
 fn read(directory: &Directory) -> Result<BTreeSet<(PathBuf, String)>> {
-    let path = directory.path.join(ADMIN).join(FILE);
-    let text = generated::read(&path)?.unwrap_or_default();
-    let parse = |line: &str| {
-        let fields = line
+    let path = directory.admin().join(FILE);
+    let text = read_if_exists(&path)?.unwrap_or_default();
+    let lines = text.lines().map(catena_text::trim);
+
+    let mut keys = BTreeSet::new();
+    for line in lines.filter(|line| !line.is_empty()) {
+        let (key_id, folder) = line
             .split_once(' ')
-            .filter(|(key_id, _)| key_id.len() == 32);
-        let (key_id, folder) =
-            fields.with_context(|| format!("{} has the damaged line {line:?}", path.display()))?;
-        Ok((folder.into(), key_id.to_owned()))
-    };
-    text.lines()
-        .map(catena_text::trim)
-        .filter(|line| !line.is_empty())
-        .map(parse)
-        .collect()
+            .filter(|(key_id, _)| key_id.len() == KEY_ID_DIGITS)
+            .with_context(|| format!("{} has the damaged line {line:?}", path.display()))?;
+        keys.insert((folder.into(), key_id.to_owned()));
+    }
+    Ok(keys)
 }
 
 /// Adds the keys that these holders have now. A folder whose files were moved away adds nothing.
-pub(crate) fn record(directory: &Directory, holders: &[Keyholder]) -> Result<()> {
+pub(crate) fn record(directory: &Directory, keyholders: &[Keyholder]) -> Result<()> {
     let mut keys = read(directory)?;
-    for holder in holders
-        .iter()
-        .filter(|(holder, folder)| folder.join(holder.certificate_file()).exists())
-    {
-        keys.insert((
-            holder.1.strip_prefix(&directory.path)?.to_owned(),
-            certificate(holder)?.key_id,
-        ));
+    for keyholder in keyholders {
+        if keyholder.certificate_path().exists() {
+            let folder = keyholder.folder.strip_prefix(&directory.path)?;
+            keys.insert((folder.to_owned(), read_certificate(keyholder)?.key_id));
+        }
     }
-    let lines = keys
-        .iter()
-        .map(|(folder, key_id)| format!("{key_id} {}\n", folder.display()));
-    write_file(
-        &directory.path.join(ADMIN),
-        FILE,
-        &String::from_iter(lines),
-        PRIVATE,
-    )
+
+    let mut text = String::new();
+    for (folder, key_id) in keys {
+        text += &format!("{key_id} {}\n", folder.display());
+    }
+    replace_private_file(&directory.admin(), FILE, &text)
 }
 
 /// The ids of all keys that were ever in these folders.

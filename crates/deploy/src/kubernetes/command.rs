@@ -18,7 +18,10 @@ use catena_scaler::{Policies, Policy};
 use serde::Deserialize;
 
 use super::{autoscalers, metrics_api, secrets, workloads::Cluster};
-use crate::{disk::files::replace_file, modules};
+use crate::{
+    disk::files::replace_file,
+    model::binary::{Binary, Catalog},
+};
 
 const SECRETS_FILE: &str = "1-secrets.yaml";
 const STORE_FILE: &str = "2-store.yaml";
@@ -105,11 +108,11 @@ struct Table {
 }
 
 /// Writes the manifests, and returns what to do next.
-pub(crate) fn write(options: &Options) -> Result<String> {
+pub(crate) fn write(options: &Options, binary: &Binary) -> Result<String> {
     let Options { dir, namespace, .. } = options;
-    let services = services(&options.services)?;
+    let services = services(&binary.catalog, &options.services)?;
     let (document, policies) = match &options.scaling {
-        Some(path) => read_policies(path, &services)
+        Some(path) => read_policies(path, &binary.catalog, &services)
             .with_context(|| format!("cannot use {}", path.display()))?,
         None => ("scaler: {policies: {}}\n".to_owned(), Policies::default()),
     };
@@ -118,6 +121,7 @@ pub(crate) fn write(options: &Options) -> Result<String> {
         image: &options.image,
         members: options.members,
         policies: &policies,
+        bucket_variable: binary.variables.bucket,
         built_in: catena_app::module::Offer::text_for(&services),
         trusted_proxies: &options.trusted_proxies,
         gateway_tls_secret: options.gateway_tls_secret.as_deref(),
@@ -197,9 +201,9 @@ fn keep_secrets(dir: &Path, namespace: &str) -> Result<String> {
     Ok(text)
 }
 
-fn services(names: &[String]) -> Result<Vec<&'static dyn Module>> {
+fn services(catalog: &Catalog, names: &[String]) -> Result<Vec<&'static dyn Module>> {
     let always = ["collector", "backup", "scaler"];
-    let mut known = modules::all().to_vec();
+    let mut known = catalog.modules.to_vec();
     known.retain(|it| it.is_local() || always.contains(&it.name()));
     if let Some(name) = names
         .iter()
@@ -207,7 +211,7 @@ fn services(names: &[String]) -> Result<Vec<&'static dyn Module>> {
     {
         bail!(
             "unknown service {name:?}: expected {}",
-            modules::names(&known)
+            Vec::from_iter(known.iter().map(|module| module.name())).join(", ")
         );
     }
     known.retain(|it| always.contains(&it.name()) || names.iter().any(|name| name == it.name()));
@@ -215,7 +219,11 @@ fn services(names: &[String]) -> Result<Vec<&'static dyn Module>> {
 }
 
 /// The text of the document, and its policies.
-fn read_policies(path: &Path, services: &[&dyn Module]) -> Result<(String, Policies)> {
+fn read_policies(
+    path: &Path,
+    catalog: &Catalog,
+    services: &[&dyn Module],
+) -> Result<(String, Policies)> {
     let text = catena_text::read_file(path)?.replace("\r\n", "\n");
     let document: Document = Format::Yaml.read("the document", text.as_bytes())?;
     let policies = Policies::new(document.scaler.policies).map_err(anyhow::Error::msg)?;
@@ -223,7 +231,8 @@ fn read_policies(path: &Path, services: &[&dyn Module]) -> Result<(String, Polic
         dns_label(service)
             .map_err(anyhow::Error::msg)
             .context(service.clone())?;
-        let Some(module) = modules::all()
+        let Some(module) = catalog
+            .modules
             .iter()
             .find(|it| [it.name(), it.registered_name()].contains(&&**service))
         else {

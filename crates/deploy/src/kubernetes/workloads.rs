@@ -1,7 +1,6 @@
 //! The store and the services: their pods, addresses, disruption budgets and network policies.
 
 use catena_app::module::{Module, Placement};
-use catena_backup::BUCKET_VARIABLE;
 use catena_scaler::{Metric, Policies};
 use serde_json::json;
 
@@ -27,6 +26,7 @@ const CONTAINER_SECURITY: &str =
 pub(super) struct Cluster<'a> {
     pub(super) namespace: &'a str,
     pub(super) image: &'a str,
+    pub(super) bucket_variable: &'a str,
     pub(super) members: u8,
     pub(super) policies: &'a Policies,
     pub(super) trusted_proxies: &'a str,
@@ -153,6 +153,7 @@ spec:
             "--identity=/etc/catena/backups/identity",
             "--",
         ];
+        let bucket_variable = self.bucket_variable;
         let (image, command, flags) = (json!(self.image), json!(command), json!(flags));
         format!(
             "name: restore
@@ -161,7 +162,7 @@ spec:
           args: {flags}
           env:
             - {{name: POD, valueFrom: {{fieldRef: {{fieldPath: metadata.name}}}}}}
-            - {{name: {BUCKET_VARIABLE}, valueFrom: {{secretKeyRef: {{name: {BACKUPS}, key: backup-bucket, optional: true}}}}}}
+            - {{name: {bucket_variable}, valueFrom: {{secretKeyRef: {{name: {BACKUPS}, key: backup-bucket, optional: true}}}}}}
           volumeMounts: [{{name: data, mountPath: /data}}, {{name: backups, mountPath: /etc/catena/backups}}]
           {CONTAINER_SECURITY}"
         )

@@ -1,27 +1,24 @@
 //! [`Program`]: a service in any language, which runs under `catena register`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, ensure};
 use catena_registry::{Endpoint, ServiceName};
 
-use crate::modules;
-use crate::{
-    disk::authority::{CA, Holder},
-    disk::generated::Files,
-    model::host::Host,
-    model::settings::{quoted, quoted_list},
+use super::{
+    binary::Catalog,
+    holder::Holder,
+    host::{Host, HostError},
+    layout::PROGRAMS,
+    settings::{quoted, quoted_list},
 };
 
 /// The limit of `useradd`, less the prefix `catena-`.
 const NAME_BYTES_MAX: usize = 25;
 
-const ENV_FILE: &str = "env";
-
-// A doc comment would replace the help text of the subcommand.
+// A program as the user has entered it. A doc comment would replace the help text of the subcommand.
 #[derive(clap::Args, serde::Deserialize, Clone, Debug, PartialEq, Eq)]
-#[serde(deny_unknown_fields)]
-pub struct Program {
+#[serde(deny_unknown_fields, expecting = "struct Program")]
+pub struct ProgramEntry {
     /// Name of the service
     pub(crate) name: String,
     /// Where callers reach the program: https://, grpcs://, or without TLS http:// or grpc://, and HOST:PORT
@@ -29,133 +26,126 @@ pub struct Program {
     url: String,
     /// Health check, as for `catena register`: a path for HTTP GET, tcp or grpc
     #[arg(long, value_name = "CHECK")]
-    health: Option<String>,
+    pub(crate) health: Option<String>,
     /// The program on its machine, with its arguments
     #[arg(last = true, required = true)]
     #[serde(deserialize_with = "catena_util::de::words")]
-    command: Vec<String>,
+    pub(crate) command: Vec<String>,
+}
+
+/// A valid entry.
+#[derive(Clone, Debug)]
+pub(crate) struct Program {
+    pub(crate) entry: ProgramEntry,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) host: Host,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProgramError {
+    #[error(transparent)]
+    InvalidName(Box<catena_registry::Error>),
+    #[error(
+        "the name {0} is too long for a user of the system: it may have {NAME_BYTES_MAX} characters"
+    )]
+    LongName(String),
+    #[error("Catena itself uses the name {0}: choose another one for the program")]
+    ReservedName(String),
+    #[error("the program {0} has no command")]
+    NoCommand(String),
+    #[error(
+        "invalid health check of the program {0}: expected a path such as /healthz, tcp or grpc"
+    )]
+    HealthCheck(String),
+    #[error(
+        "invalid URL of the program {0}: expected https://, grpcs://, http:// or grpc://, and HOST:PORT"
+    )]
+    Url(String),
+    #[error(transparent)]
+    Host(#[from] HostError),
+}
+
+impl ProgramEntry {
+    pub(crate) fn to_toml(&self) -> String {
+        let mut text = "[[programs]]\n".to_owned();
+        text += &format!("name = {}\n", quoted(&self.name));
+        text += &format!("url = {}\n", quoted(&self.url));
+        if let Some(check) = &self.health {
+            text += &format!("health = {}\n", quoted(check));
+        }
+        text += &format!("command = {}\n", quoted_list(&self.command));
+        text
+    }
 }
 
 impl Program {
-    fn endpoint(&self) -> Result<Endpoint> {
-        let text = catena_text::trim(&self.url).to_ascii_lowercase();
-        text.trim_end_matches('/').parse().map_err(|_| {
-            anyhow!(
-                "invalid URL of the program {}: expected https://, grpcs://, http:// or grpc://, and HOST:PORT",
-                self.name
-            )
+    pub(crate) fn new(entry: ProgramEntry, catalog: &Catalog) -> Result<Self, ProgramError> {
+        check_name(&entry.name, catalog)?;
+        if entry.command.first().is_none_or(String::is_empty) {
+            return Err(ProgramError::NoCommand(entry.name));
+        }
+        if !entry.health.as_deref().is_none_or(is_health_check) {
+            return Err(ProgramError::HealthCheck(entry.name));
+        }
+
+        let url = catena_text::trim(&entry.url).to_ascii_lowercase();
+        let Ok(endpoint) = url.trim_end_matches('/').parse::<Endpoint>() else {
+            return Err(ProgramError::Url(entry.name));
+        };
+        let host = endpoint.host.parse()?;
+
+        Ok(Self {
+            entry,
+            endpoint,
+            host,
         })
     }
 
-    pub(crate) fn host(&self) -> Result<Host> {
-        self.endpoint()?.host.parse()
-    }
-
-    pub(crate) fn port(&self) -> Result<u16> {
-        Ok(self.endpoint()?.port)
+    pub(crate) fn name(&self) -> &str {
+        &self.entry.name
     }
 
     pub(crate) fn uses_tls(&self) -> bool {
-        let scheme = catena_text::trim(&self.url).split(':').next();
+        let scheme = catena_text::trim(&self.entry.url).split(':').next();
         scheme.is_some_and(|scheme| scheme.ends_with(['s', 'S']))
     }
 
-    /// Checks the program, and returns its folder within that of all programs.
-    pub(crate) fn folder(&self) -> Result<PathBuf> {
-        let name = &self.name;
-        ServiceName::new(name)?;
-        ensure!(
-            name.len() <= NAME_BYTES_MAX,
-            "the name {name} is too long for a user of the system: it may have {NAME_BYTES_MAX} characters"
-        );
-        // Built-in services have more rights in the store.
-        // `user` and `chat` are free if the cluster does not run them, which the plan checks.
-        let mut built_in = modules::all()
-            .iter()
-            .filter(|it| !it.has_routes() || it.name() != it.registered_name());
-        ensure!(
-            built_in.all(|it| it.registered_name() != name) && name != "member",
-            "Catena itself uses the name {name}: choose another one for the program"
-        );
-        let path = self.command.first().filter(|path| !path.is_empty());
-        path.with_context(|| format!("the program {name} has no command"))?;
-        ensure!(
-            (self.health.as_deref())
-                .is_none_or(|it| it.starts_with('/') || ["tcp", "grpc"].contains(&it)),
-            "invalid health check of the program {name}: expected a path such as /healthz, tcp or grpc"
-        );
-        Ok([name, &self.host()?.member_name()].iter().collect())
+    pub(crate) fn folder(&self, root: &Path) -> PathBuf {
+        root.join(PROGRAMS)
+            .join(self.name())
+            .join(self.host.member_name())
     }
 
     /// The name of its unit, of its user on the machine, and of its directories there.
     pub(crate) fn system_name(&self) -> String {
-        format!("catena-{}", self.name)
+        format!("catena-{}", self.name())
     }
 
     /// The owners of its certificates: its user in the store, and its server.
-    pub(crate) fn holders(&self, namespace: &str) -> Result<Vec<Holder>> {
-        let user = Holder::Client(format!("{}~{namespace}", self.name));
-        Ok(vec![user, Holder::Server(self.host()?.to_string())])
-    }
-
-    pub(crate) fn to_toml(&self) -> String {
-        let health = self.health.as_deref().map(quoted);
-        format!(
-            "[[programs]]\nname = {}\nurl = {}\n{}command = {}\n",
-            quoted(&self.name),
-            quoted(&self.url),
-            health.map_or(String::new(), |it| format!("health = {it}\n")),
-            quoted_list(&self.command)
-        )
-    }
-
-    /// Its variables and its unit.
-    pub(crate) fn files(&self, endpoints: &str, namespace: &str, renews: bool) -> Result<Files> {
-        let (name, system) = (&self.name, self.system_name());
-        let [client, server] = [Holder::Client(String::new()), Holder::Server(String::new())];
-        let paths = [
-            ("CACERT", CA),
-            ("CERT", client.certificate_file()),
-            ("KEY", client.key_file()),
-            ("SERVICES_CA", CA),
-            ("SERVICES_CERT", client.certificate_file()),
-            ("SERVICES_KEY", client.key_file()),
-            ("TLS_CERT", server.certificate_file()),
-            ("TLS_KEY", server.key_file()),
-        ];
-        let paths = paths.map(|(key, file)| format!("CATENA_{key}=/etc/{system}/{file}\n"));
-        let variables = format!(
-            "CATENA_ENDPOINTS={endpoints}\nCATENA_NAMESPACE={namespace}\n{}PORT={}\n",
-            paths.concat(),
-            self.port()?
-        );
-        let mut words = vec![name.clone(), format!("--url={}", self.endpoint()?)];
-        words.extend(self.health.iter().map(|check| format!("--health={check}")));
-        if renews {
-            words.extend(
-                [client, server]
-                    .map(|holder| format!("--renew=/etc/{system}/{}", holder.certificate_file())),
-            );
-        }
-        words.push("--".to_owned());
-        words.extend(self.command.iter().cloned());
-        let words = Vec::from_iter(words.iter().map(|word| unit_word(word))).join(" ");
-        let unit = include_str!("program.service")
-            .replace("@SYSTEM@", &system)
-            .replace("@NAME@", name)
-            .replace("@ARGUMENTS@", &words);
-        Ok(Files::from([
-            (ENV_FILE.to_owned(), variables),
-            (format!("{system}.service"), unit),
-        ]))
+    pub(crate) fn holders(&self, namespace: &str) -> [Holder; 2] {
+        let user = Holder::Client(format!("{}~{namespace}", self.name()));
+        [user, Holder::Server(self.host.to_string())]
     }
 }
 
-/// An argument in `ExecStart`, which systemd passes on unchanged.
-fn unit_word(word: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./:=,@".contains(it);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => quoted(word).replace('%', "%%").replace('$', "$$"),
+fn check_name(name: &str, catalog: &Catalog) -> Result<(), ProgramError> {
+    ServiceName::new(name).map_err(|error| ProgramError::InvalidName(error.into()))?;
+    if name.len() > NAME_BYTES_MAX {
+        return Err(ProgramError::LongName(name.to_owned()));
     }
+
+    // Built-in services have more rights in the store. The name of a service with routes is free if
+    // the cluster does not run that service, which the plan checks.
+    let is_reserved = catalog.modules.iter().any(|module| {
+        let can_be_free = module.has_routes() && module.name() == name;
+        module.registered_name() == name && !can_be_free
+    });
+    if is_reserved || name == "member" {
+        return Err(ProgramError::ReservedName(name.to_owned()));
+    }
+    Ok(())
+}
+
+fn is_health_check(text: &str) -> bool {
+    text.starts_with('/') || ["tcp", "grpc"].contains(&text)
 }

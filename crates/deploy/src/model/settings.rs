@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use anyhow::{Result, bail};
 use toml::{Table, Value};
 
-use crate::model::host::Host;
+use super::host::Host;
 
 /// The table whose keys are chosen by users, and so keep their letter case.
 const LABELS: &str = "labels";
@@ -15,9 +14,26 @@ const LABELS: &str = "labels";
 #[serde(try_from = "Table")]
 pub(crate) struct Settings(BTreeMap<String, Value>);
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SettingsError {
+    #[error(
+        "{0}: expected a text, a number, true, false, or a list of these; \
+         a host needs quotes: [machines.\"10.0.0.1\"]"
+    )]
+    Nested(String),
+    #[error("{0} is set twice")]
+    Duplicate(String),
+}
+
 impl Settings {
     pub(crate) fn set(&mut self, name: &str, value: impl Into<Value>) {
         self.0.insert(name.to_owned(), value.into());
+    }
+
+    pub(crate) fn extend(&mut self, settings: Vec<(String, String)>) {
+        for (name, value) in settings {
+            self.set(&name, value);
+        }
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Value> {
@@ -74,6 +90,7 @@ impl Settings {
             let line = format!("{} = {}\n", Key(key), Literal(value));
             tables.entry(table).or_default().push_str(&line);
         }
+
         let tables = tables.into_iter().filter(|(_, lines)| !lines.is_empty());
         let tables = tables.map(|(table, lines)| match (parent, table) {
             ("", "") => lines,
@@ -83,41 +100,42 @@ impl Settings {
         });
         tables.collect()
     }
+
+    /// Adds a value from a file.
+    fn add(&mut self, name: String, value: Value) -> Result<(), SettingsError> {
+        let is_scalar = |item: &Value| !(item.is_table() || item.is_array() || item.is_datetime());
+        let is_flat = match &value {
+            Value::Array(items) => items.iter().all(is_scalar),
+            single => is_scalar(single),
+        };
+        if !is_flat {
+            return Err(SettingsError::Nested(name));
+        }
+        if self.0.contains_key(&name) {
+            return Err(SettingsError::Duplicate(name));
+        }
+
+        self.0.insert(name, value);
+        Ok(())
+    }
 }
 
 impl TryFrom<Table> for Settings {
-    type Error = anyhow::Error;
+    type Error = SettingsError;
 
-    fn try_from(table: Table) -> Result<Self> {
+    fn try_from(table: Table) -> Result<Self, SettingsError> {
         let mut settings = Self::default();
-        let mut add = |name: String, value: Value| {
-            let items = value
-                .as_array()
-                .map_or(std::slice::from_ref(&value), |it| it);
-            if items
-                .iter()
-                .any(|it| it.is_table() || it.is_array() || it.is_datetime())
-            {
-                bail!(
-                    r#"{name}: expected a text, a number, true, false, or a list of these; a host needs quotes: [machines."10.0.0.1"]"#
-                );
-            }
-            match settings.0.insert(name.clone(), value) {
-                Some(_) => bail!("{name} is set twice"),
-                None => Ok(()),
-            }
-        };
         for (name, value) in table {
             let name = name.to_ascii_lowercase();
             let Value::Table(inner) = value else {
-                add(name, value)?;
+                settings.add(name, value)?;
                 continue;
             };
             for (mut key, value) in inner {
                 if name != LABELS {
                     key.make_ascii_lowercase();
                 }
-                add(format!("{name}.{key}"), value)?;
+                settings.add(format!("{name}.{key}"), value)?;
             }
         }
         Ok(settings)
@@ -133,10 +151,11 @@ struct Key<'a>(&'a str);
 
 impl fmt::Display for Key<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_bare = |it: char| it.is_ascii_alphanumeric() || "-_".contains(it);
-        match !self.0.is_empty() && self.0.chars().all(is_bare) {
-            true => f.write_str(self.0),
-            false => f.write_str(&quoted(self.0)),
+        let is_bare = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+        if !self.0.is_empty() && self.0.chars().all(is_bare) {
+            f.write_str(self.0)
+        } else {
+            f.write_str(&quoted(self.0))
         }
     }
 }
@@ -151,7 +170,7 @@ impl fmt::Display for Literal<'_> {
             Value::Float(number) => write!(f, "{number:?}"),
             Value::Boolean(value) => value.fmt(f),
             Value::Array(items) => {
-                let items = Vec::from_iter(items.iter().map(|it| Literal(it).to_string()));
+                let items = Vec::from_iter(items.iter().map(|item| Literal(item).to_string()));
                 write!(f, "[{}]", items.join(", "))
             }
             Value::Datetime(_) | Value::Table(_) => unreachable!("`try_from` refuses these"),
@@ -167,6 +186,6 @@ pub(crate) fn quoted(text: &str) -> String {
 
 /// A list of texts in TOML.
 pub(crate) fn quoted_list<T: fmt::Display>(items: &[T]) -> String {
-    let items = items.iter().map(|it| Value::from(it.to_string()));
+    let items = items.iter().map(|item| Value::from(item.to_string()));
     Literal(&Value::Array(items.collect())).to_string()
 }

@@ -15,16 +15,14 @@ use catena_api::{
 };
 use catena_client::{Error, Remote, Retry};
 use catena_member_cli::remote_store::RemoteStore;
+use catena_terminal::print_to_stderr;
 use catena_util::task::join_all;
 use tokio::{
     net::TcpStream,
     time::{Instant, sleep, timeout},
 };
 
-use crate::{
-    decide::machine::{CLIENT_PORT, PEER_PORT},
-    model::host::Host,
-};
+use crate::model::host::{CLIENT_PORT, Host, PEER_PORT};
 
 /// A cluster refuses changes during an election.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,13 +35,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Adds the member, unless it was added before and has not started yet.
 pub(crate) async fn add(store: &RemoteStore, host: &Host) -> Result<()> {
     let url = host.url(PEER_PORT);
-    let known = repeat(store, async |remote| add_if_missing(remote, &url).await).await;
-    let known = known.with_context(|| {
+    let add = async |remote: &Remote| add_if_missing(remote, &url).await;
+    let known = retry(store, add).await.with_context(|| {
         format!("cannot add {host} to the cluster at {store}, all of whose members must run")
     })?;
-    // A member has no name before its first start.
+
     ensure!(
-        known.is_none_or(|member| member.name.is_empty()),
+        !known.as_ref().is_some_and(has_started),
         "{host} is a member already: to give it an empty data directory, run `catena cluster replace {host}`"
     );
     Ok(())
@@ -51,26 +49,30 @@ pub(crate) async fn add(store: &RemoteStore, host: &Host) -> Result<()> {
 
 /// Fails if another member has never started, because the store then refuses to add one.
 pub(crate) async fn ensure_others_have_started(store: &RemoteStore, own: [&Host; 2]) -> Result<()> {
-    let members = repeat(store, async |remote| list(remote, true).await).await;
-    let members = members.with_context(|| format!("the cluster at {store} has no quorum"))?;
-    let unstarted = members.iter().filter(|member| member.name.is_empty());
-    let mut urls = unstarted.flat_map(|member| &member.peer_urls);
-    match urls.find(|url| own.iter().all(|host| host.url(PEER_PORT) != **url)) {
-        Some(url) => bail!("the member at {url} has never started: first start it, or remove it"),
-        None => Ok(()),
+    let members = retry(store, async |remote| list(remote, true).await)
+        .await
+        .with_context(|| format!("the cluster at {store} has no quorum"))?;
+
+    let own_urls = own.map(|host| host.url(PEER_PORT));
+    if let Some(url) = other_unstarted_url(&members, &own_urls) {
+        bail!("the member at {url} has never started: first start it, or remove it");
     }
+    Ok(())
 }
 
 /// Removes the member, unless it is removed already. Also clears its alarms, which stop all writes.
 pub(crate) async fn remove(store: &RemoteStore, host: &Host) -> Result<()> {
     let url = host.url(PEER_PORT);
-    let removed = repeat(store, async |remote| {
+    let remove = async |remote: &Remote| {
         remove_if_present(remote, &url).await?;
         clear_alarms_of_removed(remote).await
-    })
-    .await;
-    removed.with_context(|| {
-        format!("cannot remove {host} from the cluster at {store}: a majority of the members must run, before and afterwards")
+    };
+
+    retry(store, remove).await.with_context(|| {
+        format!(
+            "cannot remove {host} from the cluster at {store}: \
+             a majority of the members must run, before and afterwards"
+        )
     })
 }
 
@@ -83,28 +85,48 @@ pub(crate) async fn is_running(host: &Host) -> bool {
     matches!(connected.await, Ok(Ok(_)))
 }
 
-async fn repeat<T>(
+/// A member has no name before its first start.
+fn has_started(member: &pb::Member) -> bool {
+    !member.name.is_empty()
+}
+
+fn other_unstarted_url<'a>(members: &'a [pb::Member], own_urls: &[String]) -> Option<&'a String> {
+    members
+        .iter()
+        .filter(|member| !has_started(member))
+        .flat_map(|member| &member.peer_urls)
+        .find(|url| !own_urls.contains(url))
+}
+
+/// Whether the member of an alarm has left. The id 0 says that the corrupt member is unknown.
+fn is_removed(members: &[pb::Member], id: u64) -> bool {
+    id != 0 && members.iter().all(|member| member.id != id)
+}
+
+async fn retry<T>(
     store: &RemoteStore,
     change: impl AsyncFn(&Remote) -> Result<T, Error>,
 ) -> Result<T> {
-    let (remote, deadline) = (store.connect()?, Instant::now() + CHANGE_TIMEOUT);
+    let remote = store.connect()?;
+    let deadline = Instant::now() + CHANGE_TIMEOUT;
     let mut is_reported = false;
+
     loop {
-        match change(&remote).await {
-            Err(error) if may_pass(&error) && Instant::now() < deadline => {
-                if !std::mem::replace(&mut is_reported, true) {
-                    report_wait(store, &error).await;
-                }
-                sleep(RETRY_PAUSE).await;
-            }
+        let error = match change(&remote).await {
+            Err(error) if may_pass(&error) && Instant::now() < deadline => error,
             result => return Ok(result?),
+        };
+        if !is_reported {
+            report_wait(store, &error).await;
+            is_reported = true;
         }
+        sleep(RETRY_PAUSE).await;
     }
 }
 
 /// Prints the cause of the wait, and the machines that do not answer.
 async fn report_wait(store: &RemoteStore, error: &Error) {
-    crate::print_to_stderr(format_args!(
+    print_to_stderr(format_args!(
         "waiting up to {CHANGE_TIMEOUT:?} for the cluster: {error}"
     ));
     let probes = store.endpoints.iter().map(|endpoint| async move {
@@ -113,7 +135,7 @@ async fn report_wait(store: &RemoteStore, error: &Error) {
         if let Ok(remote) = machine.connect()
             && let Err(error) = list(&remote, false).await
         {
-            crate::print_to_stderr(format_args!("{machine} does not answer: {error}"));
+            print_to_stderr(format_args!("{machine} does not answer: {error}"));
         }
     });
     join_all(probes).await;
@@ -176,8 +198,7 @@ async fn clear_alarms_of_removed(remote: &Remote) -> Result<(), Error> {
     };
     let members = list(remote, true).await?;
     for alarm in call(pb::AlarmRequest::default()).await?.alarms {
-        // The id 0 says that the corrupt member is unknown.
-        if alarm.member_id != 0 && members.iter().all(|it| it.id != alarm.member_id) {
+        if is_removed(&members, alarm.member_id) {
             let request = pb::AlarmRequest {
                 action: AlarmAction::Deactivate.into(),
                 member_id: alarm.member_id,
@@ -187,4 +208,35 @@ async fn clear_alarms_of_removed(remote: &Remote) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The member 1 has started, and the member 2 has not.
+    fn members() -> [pb::Member; 2] {
+        [(1, "a"), (2, "")].map(|(id, name)| pb::Member {
+            id,
+            name: name.to_owned(),
+            peer_urls: vec![format!("url-{id}")],
+            ..pb::Member::default()
+        })
+    }
+
+    #[test]
+    fn only_another_unstarted_member_prevents_a_replacement() {
+        let members = members();
+        for (own, expected) in [("url-1", Some("url-2")), ("url-2", None)] {
+            let found = other_unstarted_url(&members, &[own.to_owned()]);
+            assert_eq!(found.map(String::as_str), expected);
+        }
+    }
+
+    #[test]
+    fn alarms_of_present_and_of_unknown_members_stay() {
+        for (id, expected) in [(0, false), (1, false), (2, false), (3, true)] {
+            assert_eq!(is_removed(&members(), id), expected, "{id}");
+        }
+    }
 }

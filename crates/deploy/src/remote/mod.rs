@@ -1,3 +1,4 @@
 //! Requests to the running cluster.
 
+pub(crate) mod delivery;
 pub(crate) mod members;

@@ -1,4 +1,4 @@
-//! Tests of hosts and of the written files. `tests/e2e` runs the clusters.
+//! The written files.
 
 use std::{
     collections::BTreeMap,
@@ -9,22 +9,16 @@ use std::{
 
 use catena_renewal::{Renewals, is_renewal_of, now};
 
-use crate::{
-    disk::directory::Directory,
-    disk::renewals,
-    model::description::{Description, Orders},
-    model::host::Host,
-    model::settings::Settings,
+use super::fixtures::{BINARY, describe, message};
+use crate::disk::{
+    authority::read_certificate,
+    directory::Directory,
+    folders::{self, add_client},
+    renewals::renew_all,
 };
 
 fn create(path: &Path, hosts: &str) -> anyhow::Result<Directory> {
-    let hosts: Vec<Host> = hosts.split(',').map(|host| host.parse().unwrap()).collect();
-    let description = Description::new(&hosts, &Orders::None, &Settings::default(), &[])?;
-    Directory::create(path, &description, 30, |_| Ok(()))
-}
-
-fn message<T>(result: anyhow::Result<T>) -> String {
-    format!("{:#}", result.err().unwrap())
+    folders::create(path, BINARY, &describe(hosts, "")?, 30, |_| Ok(()))
 }
 
 /// The contents of all files below a folder.
@@ -42,38 +36,6 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, String> {
 
 fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777
-}
-
-#[test]
-fn hosts_have_one_spelling() {
-    for (text, url, name) in [
-        (" Db-1.Example. ", "https://db-1.example:1", "db-1.example"),
-        ("10.0.0.1", "https://10.0.0.1:1", "10.0.0.1"),
-        ("::ffff:10.0.0.1", "https://10.0.0.1:1", "10.0.0.1"),
-        ("[FD00:0::1]", "https://[fd00::1]:1", "fd00__1"),
-    ] {
-        let host: Host = text.parse().unwrap();
-        assert_eq!((&*host.url(1), &*host.member_name()), (url, name));
-        assert_eq!(Host::from_member_name(name).unwrap(), host);
-    }
-}
-
-#[test]
-fn invalid_hosts_are_refused_with_the_cause() {
-    let long = "a".repeat(64);
-    for (cause, texts) in [
-        ("empty", &["", "."][..]),
-        ("scheme or a port", &["a:1", "https://a", "../a", "[::1]:1"]),
-        ("letters", &["a b", "-a", "a..b", "*.a", "ü", "a_b", &long]),
-        ("not an IPv4", &["10.0.0.256", "10.0.1", "010.0.0.1"]),
-        ("reach", &["0.0.0.0", "::", "224.0.0.1", "fe80::1"]),
-    ] {
-        for text in texts {
-            let error = message(text.parse::<Host>());
-            assert!(error.contains(cause), "{text}: {error}");
-        }
-    }
-    assert!(!message("https://ann:secret@a".parse::<Host>()).contains("secret"));
 }
 
 #[test]
@@ -95,7 +57,7 @@ fn secrets_are_private_and_machines_get_none_of_the_administrator() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("new");
     let directory = create(&path, "admin,10.0.0.2,fd00::3").unwrap();
-    directory.add_client("shop", 1).unwrap();
+    add_client(&directory, "shop", 1).unwrap();
     let all = files(&path);
     let secrets = all.iter().filter(|(_, text)| text.contains("PRIVATE KEY"));
     let modes = secrets.map(|(file, _)| (mode(file), mode(file.parent().unwrap())));
@@ -113,12 +75,12 @@ fn nothing_is_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("new");
     let directory = create(&path, "a").unwrap();
-    directory.add_client("shop", 1).unwrap();
+    add_client(&directory, "shop", 1).unwrap();
     let before = files(dir.path());
     assert!(message(create(&path, "b")).contains("exists already"));
-    assert!(message(directory.add_client("shop", 1)).contains("exists already"));
-    for name in ["root", super::MEMBER_NAME, "../x", ""] {
-        assert!(message(directory.add_client(name, 1)).contains("name"));
+    assert!(message(add_client(&directory, "shop", 1)).contains("exists already"));
+    for name in ["root", crate::MEMBER_NAME, "../x", ""] {
+        assert!(message(add_client(&directory, name, 1)).contains("name"));
     }
     assert_eq!(files(dir.path()), before);
 }
@@ -128,13 +90,13 @@ fn renewal_replaces_only_the_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("new");
     let directory = create(&path, "a,fd00::2").unwrap();
-    directory.add_client("shop", 1).unwrap();
+    add_client(&directory, "shop", 1).unwrap();
     let key = path.join("admin/ca.key");
     let from_windows = fs::read_to_string(&key).unwrap().replace('\n', "\r\n");
     fs::write(&key, format!("\u{feff}{from_windows}")).unwrap();
     let before = files(&path);
     drop(directory);
-    let mut renewed = Directory::open(&path).unwrap().renew(60).unwrap();
+    let mut renewed = renew_all(&Directory::open(&path, BINARY).unwrap(), 60).unwrap();
     renewed.sort();
     let mut changed = files(&path);
     changed.retain(|file, text| before[file] != *text);
@@ -152,7 +114,7 @@ fn renewal_with_an_unusable_key_changes_nothing() {
     fs::copy(one.join("admin/ca.key"), other.join("admin/ca.key")).unwrap();
     let before = files(dir.path());
     for (path, cause) in [(one, "b/member.key"), (other, "not the authority")] {
-        let error = message(Directory::open(&path).unwrap().renew(1));
+        let error = message(renew_all(&Directory::open(&path, BINARY).unwrap(), 1));
         assert!(error.contains(cause), "{error}");
     }
     assert_eq!(files(dir.path()), before);
@@ -163,19 +125,13 @@ fn renewal_with_an_unusable_key_changes_nothing() {
 fn only_other_machines_can_renew_a_certificate_and_for_thirty_years() {
     const DAY: i64 = 24 * 60 * 60;
     let dir = tempfile::tempdir().unwrap();
-    let hosts = ["a", "b"].map(|host| host.parse().unwrap());
-    let description = Description::new(&hosts, &Orders::None, &Settings::default(), &[]).unwrap();
-    let directory = Directory::create(
-        &dir.path().join("new"),
-        &description.unattended("365d").unwrap(),
-        365,
-        |_| Ok(()),
-    )
-    .unwrap();
+    let description = describe("a,b", "auto-renew = true").unwrap();
+    let path = dir.path().join("new");
+    let directory = folders::create(&path, BINARY, &description, 365, |_| Ok(())).unwrap();
     let machines = directory.machines().unwrap();
     let [own, mut other] =
-        [0, 1].map(|index| Renewals::read(&machines[index].1.join("renewals")).unwrap());
-    let mut held = renewals::certificate(&machines[0]).unwrap();
+        [0, 1].map(|index| Renewals::read(&machines[index].folder.join("renewals")).unwrap());
+    let mut held = read_certificate(&machines[0]).unwrap();
     for time in (0..30 * 365).map(|day| now() + day * DAY) {
         assert!(own.due(time).all(|due| due.key_id != held.key_id));
         if let Some(due) = other.due(time).find(|due| is_renewal_of(due, &held, time)) {

@@ -1,0 +1,6 @@
+//! Quick tests, with services of their own. `tests/cli` runs the commands, and `tests/system` the clusters.
+
+mod decide;
+mod disk;
+mod fixtures;
+mod model;
