@@ -1,11 +1,17 @@
 //! A HorizontalPodAutoscaler for each policy.
 
 use catena_scaler::{Metric, Policies, Policy};
+use serde_json::{Value, json};
 
-pub(super) fn manifests(namespace: &str, policies: &Policies) -> String {
-    let mut text = "# The autoscalers, from the policies of the scaler.\n".to_owned();
-    text.extend(scaled(policies).map(|policy| autoscaler(namespace, policy)));
-    text
+use super::manifest::{Manifest, quantity};
+
+pub(super) fn manifest(namespace: &str, policies: &Policies) -> Manifest {
+    Manifest {
+        comment: "The autoscalers, from the policies of the scaler.".to_owned(),
+        objects: scaled(policies)
+            .map(|policy| autoscaler(namespace, policy))
+            .collect(),
+    }
 }
 
 /// The policies that get an autoscaler.
@@ -13,46 +19,40 @@ pub(super) fn scaled(policies: &Policies) -> impl Iterator<Item = &Policy> {
     policies.0.iter().filter(|policy| policy.min < policy.max)
 }
 
-fn autoscaler(namespace: &str, policy: &Policy) -> String {
-    let Policy {
-        service, min, max, ..
-    } = policy;
-    let metric = |(metric, target): (Metric, f64)| {
-        let target = format!(
-            "target: {{type: AverageValue, averageValue: {:.0}m}}",
-            target * 1000.0
-        );
-        match metric {
-            Metric::Cpu => format!(
-                "    - type: Resource\n      resource:\n        name: cpu\n        {target}\n"
-            ),
-            _ => format!(
-                "    - type: Object
-      object:
-        describedObject: {{apiVersion: v1, kind: Service, name: '{service}'}}
-        metric: {{name: {}}}
-        {target}
-",
-                metric.name()
-            ),
-        }
-    };
-    let (metrics, window): (String, _) = (
-        policy.targets().map(metric).collect(),
-        policy.scale_down_after.as_secs(),
-    );
-    format!(
-        "---
-apiVersion: autoscaling/v2
-kind: HorizontalPodAutoscaler
-metadata: {{name: '{service}', namespace: '{namespace}'}}
-spec:
-  scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: '{service}'}}
-  minReplicas: {min}
-  maxReplicas: {max}
-  behavior:
-    scaleDown: {{stabilizationWindowSeconds: {window}}}
-  metrics:
-{metrics}"
-    )
+fn autoscaler(namespace: &str, policy: &Policy) -> Value {
+    let service = &policy.service;
+    let window = policy.scale_down_after.as_secs();
+    let metrics: Vec<Value> = policy
+        .targets()
+        .map(|(metric, target)| metric_spec(service, metric, target))
+        .collect();
+
+    json!({
+        "apiVersion": "autoscaling/v2",
+        "kind": "HorizontalPodAutoscaler",
+        "metadata": {"name": service, "namespace": namespace},
+        "spec": {
+            "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": service},
+            "minReplicas": policy.min,
+            "maxReplicas": policy.max,
+            "behavior": {"scaleDown": {"stabilizationWindowSeconds": window}},
+            "metrics": metrics,
+        },
+    })
+}
+
+fn metric_spec(service: &str, metric: Metric, target: f64) -> Value {
+    let target = json!({"type": "AverageValue", "averageValue": quantity(target)});
+    if metric == Metric::Cpu {
+        return json!({"type": "Resource", "resource": {"name": "cpu", "target": target}});
+    }
+
+    json!({
+        "type": "Object",
+        "object": {
+            "describedObject": {"apiVersion": "v1", "kind": "Service", "name": service},
+            "metric": {"name": metric.name()},
+            "target": target,
+        },
+    })
 }

@@ -1,12 +1,20 @@
 //! `catena cluster kubernetes`: manifests for the store, the services and their autoscalers.
 //!
-//! All names in the manifests are checked to be DNS labels. Other text is written as a JSON string,
-//! which YAML reads unchanged.
+//! The objects are JSON values, which `manifest` serialises. Pods get their settings from
+//! `decide::process`, as machines do. Only `command` reads and writes files.
 
 mod autoscalers;
+mod cluster;
 mod command;
+mod manifest;
 mod metrics_api;
+mod options;
 mod secrets;
-mod workloads;
+mod services;
+mod store;
+#[cfg(test)]
+mod tests;
+mod workload;
 
-pub(crate) use command::{Options, write};
+pub(crate) use command::write;
+pub(crate) use options::Options;

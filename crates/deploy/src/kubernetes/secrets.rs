@@ -7,57 +7,76 @@ use catena_tls::issue::self_signed;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::manifest::{Manifest, SEPARATOR};
 use crate::disk::authority::validity;
 
-/// The line by which the file's namespace is recognised.
-pub(super) fn title(namespace: &str) -> String {
-    format!("# The namespace {namespace} and its keys.")
-}
+/// The Secret with the key that signs tokens.
+pub(super) const AUTH_SECRET: &str = "catena-auth";
 
-pub(super) fn manifests(namespace: &str) -> Result<String> {
-    let auth = json!(AuthSettings::template("catena").map_err(anyhow::Error::msg)?);
+/// Generates new keys.
+pub(super) fn manifest(namespace: &str) -> Result<Manifest> {
+    let auth = AuthSettings::template("catena").map_err(anyhow::Error::msg)?;
+
     // The API server trusts exactly this certificate, so there is no authority and no expiry to manage.
     let hosts = vec![format!("{SCALER}.{namespace}.svc")];
     let (certificate, key) = self_signed("Catena", hosts, &validity(1000 * 365))?;
-    let (certificate, key) = (json!(certificate), json!(key));
-    let title = title(namespace);
-    Ok(format!(
-        "{title}
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: '{namespace}'
-  labels: {{pod-security.kubernetes.io/warn: restricted}}
----
-apiVersion: v1
-kind: Secret
-metadata: {{name: catena-auth, namespace: '{namespace}'}}
-stringData:
-  auth.yaml: {auth}
----
-apiVersion: v1
-kind: Secret
-metadata: {{name: {SCALER}, namespace: '{namespace}'}}
-type: kubernetes.io/tls
-stringData:
-  tls.crt: {certificate}
-  tls.key: {key}
-"
-    ))
+
+    let objects = vec![
+        json!({
+            "apiVersion": "v1",
+            "kind": "Namespace",
+            "metadata": {
+                "name": namespace,
+                "labels": {"pod-security.kubernetes.io/warn": "restricted"},
+            },
+        }),
+        json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": AUTH_SECRET, "namespace": namespace},
+            "stringData": {"auth.yaml": auth},
+        }),
+        json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": SCALER, "namespace": namespace},
+            "type": "kubernetes.io/tls",
+            "stringData": {"tls.crt": certificate, "tls.key": key},
+        }),
+    ];
+    Ok(Manifest {
+        comment: title(namespace),
+        objects,
+    })
 }
 
-/// The scaler's certificate in the manifests, in PEM format.
-pub(super) fn scaler_certificate(manifests: &str) -> Result<String> {
-    let documents = serde_yaml_ng::Deserializer::from_str(manifests);
-    let mut objects = documents.map_while(|document| Value::deserialize(document).ok());
-    let scaler = objects.find(|it| it["kind"] == "Secret" && it["metadata"]["name"] == SCALER);
-    let certificate = scaler.and_then(|it| Some(it["stringData"]["tls.crt"].as_str()?.to_owned()));
-    certificate
+/// The comment by which the file's namespace is recognised.
+fn title(namespace: &str) -> String {
+    format!("The namespace {namespace} and its keys.")
+}
+
+pub(super) fn is_for_namespace(text: &str, namespace: &str) -> bool {
+    let expected = format!("# {}", title(namespace));
+    text.lines().any(|line| line == expected)
+}
+
+/// The scaler's certificate in the file, in PEM format.
+pub(super) fn scaler_certificate(text: &str) -> Result<String> {
+    let secret = serde_yaml_ng::Deserializer::from_str(text)
+        .map_while(|document| Value::deserialize(document).ok())
+        .find(|object| object["kind"] == "Secret" && object["metadata"]["name"] == SCALER)
+        .unwrap_or_default();
+
+    secret["stringData"]["tls.crt"]
+        .as_str()
+        .map(str::to_owned)
         .with_context(|| format!("the file with the secrets has no Secret {SCALER} with tls.crt"))
 }
 
-/// The manifests without the APIService, which 0.3.0 has put among them.
-pub(super) fn without_metrics_api(manifests: &str) -> String {
-    let documents = manifests.split("---\n");
-    Vec::from_iter(documents.filter(|it| !it.contains("\nkind: APIService\n"))).join("---\n")
+/// The file without the APIService, which 0.3.0 has put there. Users can edit the file, so the
+/// other documents keep their text.
+pub(super) fn without_metrics_api(text: &str) -> String {
+    let mut documents: Vec<&str> = text.split(SEPARATOR).collect();
+    documents.retain(|document| !document.contains("\nkind: APIService\n"));
+    documents.join(SEPARATOR)
 }

@@ -2,5 +2,5 @@
 
 mod decide;
 mod disk;
-mod fixtures;
+pub(crate) mod fixtures;
 mod model;

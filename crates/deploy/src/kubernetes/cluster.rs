@@ -1,0 +1,126 @@
+//! [`Cluster`]: the checked input of all manifests.
+
+use std::collections::BTreeMap;
+
+use catena_app::module::{Module, Placement};
+use catena_registry::config::Format;
+use catena_scaler::{Policies, Policy};
+use serde::Deserialize;
+
+use super::options::{Options, ValueError, dns_label};
+use crate::{decide::process::placement, model::binary::Binary};
+
+const REQUIRED_SERVICES: [&str; 3] = ["collector", "backup", "scaler"];
+
+pub(super) struct Cluster<'a> {
+    pub(super) options: &'a Options,
+    pub(super) binary: &'a Binary,
+    pub(super) services: Vec<&'static dyn Module>,
+    pub(super) policies: Policies,
+    /// The text of the policies, which the scaler's pods publish when they start.
+    pub(super) scaling_document: String,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ClusterError {
+    #[error("unknown service {name:?}: expected {}", known.join(", "))]
+    UnknownService {
+        name: String,
+        known: Vec<&'static str>,
+    },
+    #[error(transparent)]
+    Document(#[from] catena_registry::config::Error),
+    #[error("{0}")]
+    InvalidPolicy(String),
+    #[error("{0}")]
+    InvalidName(String, #[source] ValueError),
+    #[error("{name} is registered as {registered}: use that name")]
+    NotRegisteredName {
+        name: &'static str,
+        registered: &'static str,
+    },
+    #[error("{0} cannot be scaled: each instance has a volume")]
+    HasVolume(&'static str),
+    #[error("{registered} has a policy: add {name} to --services")]
+    NotSelected {
+        name: &'static str,
+        registered: &'static str,
+    },
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Document {
+    scaler: Table,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Table {
+    policies: BTreeMap<String, Policy>,
+}
+
+impl<'a> Cluster<'a> {
+    /// A cluster without scaling policies.
+    pub(super) fn new(options: &'a Options, binary: &'a Binary) -> Result<Self, ClusterError> {
+        let catalog = &binary.catalog;
+        let known = catalog
+            .select(|module| module.is_local() || REQUIRED_SERVICES.contains(&module.name()));
+        let known: Vec<&str> = known.iter().map(|module| module.name()).collect();
+
+        let mut names = REQUIRED_SERVICES.map(str::to_owned).to_vec();
+        for name in options.services.iter().cloned() {
+            if !known.contains(&name.as_str()) {
+                return Err(ClusterError::UnknownService { name, known });
+            }
+            names.push(name);
+        }
+
+        Ok(Self {
+            options,
+            binary,
+            services: catalog.named(&names),
+            policies: Policies::default(),
+            scaling_document: "scaler: {policies: {}}\n".to_owned(),
+        })
+    }
+
+    pub(super) fn set_scaling_document(&mut self, text: &str) -> Result<(), ClusterError> {
+        let text = text.replace("\r\n", "\n");
+        let document: Document = Format::Yaml.read("the document", text.as_bytes())?;
+        let policies =
+            Policies::new(document.scaler.policies).map_err(ClusterError::InvalidPolicy)?;
+        for policy in &policies.0 {
+            self.check_can_scale(&policy.service)?;
+        }
+
+        self.policies = policies;
+        self.scaling_document = text;
+        Ok(())
+    }
+
+    fn check_can_scale(&self, service: &str) -> Result<(), ClusterError> {
+        dns_label(service).map_err(|error| ClusterError::InvalidName(service.to_owned(), error))?;
+
+        let catalog = &self.binary.catalog;
+        let built_in = catalog
+            .select(|module| module.name() == service || module.registered_name() == service);
+        // Users deploy their own services.
+        let Some(&module) = built_in.first() else {
+            return Ok(());
+        };
+
+        let name = module.name();
+        let registered = module.registered_name();
+        if registered != service {
+            return Err(ClusterError::NotRegisteredName { name, registered });
+        }
+        if placement(module) == Some(Placement::Volume) || name == "backup" {
+            return Err(ClusterError::HasVolume(registered));
+        }
+        if !self.services.iter().any(|selected| selected.name() == name) {
+            return Err(ClusterError::NotSelected { name, registered });
+        }
+        Ok(())
+    }
+}

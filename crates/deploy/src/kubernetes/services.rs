@@ -1,0 +1,196 @@
+//! The workloads of the built-in services.
+
+use catena_app::module::{Module, Offer, Placement};
+use catena_scaler::{Metric, Policy};
+use serde_json::{Value, json};
+
+use super::{
+    cluster::Cluster,
+    manifest::Manifest,
+    options::Options,
+    secrets::AUTH_SECRET,
+    store,
+    workload::{DATA_DIR, Secret, Workload, config_mount, container},
+};
+use crate::decide::process::{Address, Instance, placement, server_settings};
+
+/// The port of every service in its pod.
+pub(super) const PORT: u16 = 8080;
+
+/// The most collectors. Alerts are delivered while one of them lives.
+const COLLECTORS_MAX: u8 = 3;
+
+const SCALING_CONFIG_MAP: &str = "catena-scaling";
+
+pub(super) fn manifest(cluster: &Cluster<'_>) -> Manifest {
+    let mut objects = vec![json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": SCALING_CONFIG_MAP, "namespace": cluster.options.namespace},
+        "data": {"scaling.yaml": cluster.scaling_document},
+    })];
+    for module in &cluster.services {
+        objects.extend(workload(cluster, *module).objects(cluster.options));
+    }
+
+    Manifest {
+        comment: "The built-in services.".to_owned(),
+        objects,
+    }
+}
+
+pub(super) fn workload(cluster: &Cluster<'_>, module: &dyn Module) -> Workload {
+    let options = cluster.options;
+    let name = module.registered_name();
+    let mut workload = Workload {
+        name,
+        replicas: Some(2),
+        cores: 0.1,
+        args: vec!["run".to_owned(), module.name().to_owned()],
+        ports: &[PORT],
+        liveness_path: "/healthz",
+        ..Workload::default()
+    };
+
+    let policies = &cluster.policies.0;
+    if let Some(policy) = policies.iter().find(|policy| policy.service == name) {
+        apply_policy(&mut workload, policy);
+    }
+    if placement(module) == Some(Placement::Volume) {
+        workload.replicas = Some(1);
+        workload.storage = Some("1Gi");
+    }
+
+    workload.set("endpoints", &store::endpoints(options));
+    workload.mount("auth", secret_source(AUTH_SECRET));
+    workload.set("auth", "/etc/catena/auth/auth.yaml");
+
+    let instance = Instance {
+        module,
+        address: Some(Address {
+            listen: format!("0.0.0.0:{PORT}"),
+            advertise: format!("$(POD_IP):{PORT}"),
+        }),
+        id: Some("$(POD)"),
+        volume: Some(DATA_DIR),
+    };
+    workload.set_all(instance.settings());
+    for setting in server_settings(module) {
+        workload.set_from(&setting, &Secret::DATABASES);
+    }
+
+    match module.name() {
+        "gateway" => complete_gateway(&mut workload, cluster),
+        "console" => complete_console(&mut workload, options),
+        "collector" => complete_collector(&mut workload, options),
+        "backup" => complete_backup(&mut workload),
+        "scaler" => complete_scaler(&mut workload, cluster),
+        _ => {}
+    }
+    workload
+}
+
+fn apply_policy(workload: &mut Workload, policy: &Policy) {
+    let is_fixed = policy.min == policy.max;
+    workload.replicas = is_fixed.then_some(policy.min);
+
+    if let Some((_, cores)) = policy.targets().find(|(metric, _)| *metric == Metric::Cpu) {
+        workload.cores = cores;
+    }
+}
+
+fn complete_gateway(workload: &mut Workload, cluster: &Cluster<'_>) {
+    workload.set(Offer::SETTING, &Offer::text_for(&cluster.services));
+    put_behind_ingress(workload, cluster.options);
+
+    if let Some(secret) = &cluster.options.gateway_tls_secret {
+        workload.uses_tls = true;
+        workload.mount("tls", secret_source(secret));
+        workload.set("gateway.tls-cert", "/etc/catena/tls/tls.crt");
+        workload.set("gateway.tls-key", "/etc/catena/tls/tls.key");
+    }
+}
+
+fn complete_console(workload: &mut Workload, options: &Options) {
+    put_behind_ingress(workload, options);
+    let Some(secret) = &options.gateway_tls_secret else {
+        workload.set("console.gateway", &format!("http://gateway:{PORT}"));
+        return;
+    };
+
+    // The console does not get the gateway's key.
+    let mut source = secret_source(secret);
+    source["secret"]["items"] = json!([{"key": "ca.crt", "path": "ca.crt"}]);
+    workload.mount("ca", source);
+
+    let url = format!("https://gateway.{}.svc:{PORT}", options.namespace);
+    workload.set("console.gateway", &url);
+    workload.set("console.gateway-ca", "/etc/catena/ca/ca.crt");
+}
+
+fn complete_collector(workload: &mut Workload, options: &Options) {
+    workload.replicas = Some(options.members.min(COLLECTORS_MAX).into());
+    workload.set_from("collector.webhook", &Secret::ALERTS);
+    workload.set_from("collector.alertmanager", &Secret::ALERTS);
+    workload.set_from("collector.repeat-interval", &Secret::ALERTS);
+}
+
+fn complete_backup(workload: &mut Workload) {
+    workload.storage = Some("16Gi");
+    workload.set("backup.dir", "/data/backups");
+    workload.set_from("backup.bucket", &Secret::BACKUPS);
+    workload.set_from("backup.bucket-keep", &Secret::BACKUPS);
+    workload.set_from("backup.encrypt-to", &Secret::BACKUPS);
+}
+
+fn complete_scaler(workload: &mut Workload, cluster: &Cluster<'_>) {
+    workload.set("scaler.kubernetes", "true");
+    workload.set("scaler.kubernetes-namespace", &cluster.options.namespace);
+
+    workload.uses_tls = true;
+    workload.mount("tls", secret_source(workload.name));
+    workload.set("tls-cert", "/etc/catena/tls/tls.crt");
+    workload.set("tls-key", "/etc/catena/tls/tls.key");
+
+    // Without the store, the scaler is not ready, but still lists its metrics. Kubernetes needs
+    // that list to delete any namespace.
+    workload.serves_when_not_ready = true;
+
+    workload.mount(
+        "scaling",
+        json!({"configMap": {"name": SCALING_CONFIG_MAP}}),
+    );
+    workload.init_containers = vec![publish_container(cluster.options)];
+
+    // Another document replaces the pods, which publish it.
+    let mut checksum = flate2::Crc::new();
+    checksum.update(cluster.scaling_document.as_bytes());
+    workload.annotations.insert(
+        "catena/scaling-checksum".to_owned(),
+        format!("{:08x}", checksum.sum()).into(),
+    );
+}
+
+fn publish_container(options: &Options) -> Value {
+    let endpoints = format!("--endpoints={}", store::endpoints(options));
+    let command = [
+        "ctl",
+        "config",
+        "put",
+        "scaler",
+        "scaling.yaml",
+        "/etc/catena/scaling/scaling.yaml",
+        &endpoints,
+    ];
+    let mounts = [config_mount("scaling")];
+    container("publish", &options.image, &command, &mounts)
+}
+
+fn put_behind_ingress(workload: &mut Workload, options: &Options) {
+    workload.set("trusted-proxies", &options.trusted_proxies);
+    workload.is_behind_ingress = true;
+}
+
+fn secret_source(name: &str) -> Value {
+    json!({"secret": {"secretName": name}})
+}

@@ -1,0 +1,133 @@
+//! The objects of the manifests. `tests/system` applies them to a real API server.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    Options,
+    cluster::{Cluster, ClusterError},
+    manifest::Manifest,
+    metrics_api, services, store,
+    workload::Workload,
+};
+use crate::tests::fixtures::{ACCEPTED, BINARY, assert_outcome};
+
+fn options() -> Options {
+    Options {
+        image: "catena:1".to_owned(),
+        services: ["gateway", "notes", "ledger"].map(str::to_owned).to_vec(),
+        scaling: None,
+        namespace: "test".to_owned(),
+        members: 5,
+        trusted_proxies: "none".to_owned(),
+        gateway_tls_secret: None,
+        dir: "unused".into(),
+    }
+}
+
+fn cluster<'a>(options: &'a Options, policies: &str) -> Result<Cluster<'a>, ClusterError> {
+    let mut cluster = Cluster::new(options, &BINARY)?;
+    cluster.set_scaling_document(&format!("scaler: {{policies: {{{policies}}}}}"))?;
+    Ok(cluster)
+}
+
+fn workload(cluster: &Cluster<'_>, service: &str) -> Workload {
+    services::workload(cluster, BINARY.catalog.named(&[service.to_owned()])[0])
+}
+
+fn parse(yaml: &str) -> Vec<Value> {
+    serde_yaml_ng::Deserializer::from_str(yaml)
+        .map(|document| Value::deserialize(document).unwrap())
+        .collect()
+}
+
+#[test]
+fn store_has_the_account_of_the_chart() {
+    let chart = include_str!("../../../../cluster/chart/templates/account.yaml");
+    let account = store::account("{{ .Release.Name }}", "{{ .Release.Namespace }}");
+    assert_eq!(parse(chart), account);
+}
+
+#[test]
+fn strings_stay_strings_in_both_versions_of_yaml() {
+    for text in [
+        "no", "y", "Off", "true", "null", "1_000", "1:30", "01234567", "01234589", "12345e12",
+        "0b101010",
+    ] {
+        let manifest = Manifest {
+            comment: "Two\nlines.".to_owned(),
+            objects: vec![json!({"names": [text]}); 2],
+        };
+
+        let yaml = manifest.to_yaml().unwrap();
+
+        assert!(
+            yaml.replace('"', "'").contains(&format!("'{text}'")),
+            "{yaml}"
+        );
+        assert_eq!(parse(&yaml), manifest.objects);
+    }
+}
+
+#[test]
+fn only_selected_services_without_volumes_are_scaled() {
+    for (service, outcome) in [
+        ("notes", ACCEPTED),
+        ("own-service", ACCEPTED),
+        ("console", "add console to --services"),
+        ("collector", "is registered as catena-collector"),
+        ("catena-collector", "has a volume"),
+        ("backup", "has a volume"),
+    ] {
+        let policy = format!("{service}: {{min: 1, max: 2, cpu: 1}}");
+        assert_outcome(cluster(&options(), &policy), outcome);
+    }
+}
+
+#[test]
+fn policy_decides_replicas_cores_and_the_metrics_api() {
+    let options = options();
+    for (policy, replicas, cores, needs_api) in [
+        ("", Some(2), 0.1, false),
+        ("notes: {min: 1, max: 4, cpu: 0.5}", None, 0.5, false),
+        ("notes: {min: 1, max: 4, queue-lag: 5}", None, 0.1, true),
+        ("notes: {min: 3, max: 3, queue-lag: 5}", Some(3), 0.1, false),
+    ] {
+        let cluster = cluster(&options, policy).unwrap();
+        let workload = workload(&cluster, "notes");
+
+        assert_eq!(workload.replicas, replicas, "{policy}");
+        assert_eq!(workload.cores, cores, "{policy}");
+        assert_eq!(metrics_api::is_needed(&cluster.policies), needs_api);
+    }
+}
+
+#[test]
+fn data_of_a_pod_is_in_the_store_on_a_server_or_on_a_volume() {
+    let options = options();
+    let cluster = cluster(&options, "").unwrap();
+    for (service, kind, setting) in [
+        ("notes", "Deployment", "--notes-database=store:"),
+        ("ledger", "Deployment", "CATENA_LEDGER_DATABASE"),
+        ("ledger", "Deployment", "CATENA_QUEUE_URL"),
+        ("collector", "StatefulSet", "-database=sqlite:/data/data.db"),
+        ("backup", "StatefulSet", "--backup-dir=/data/backups"),
+    ] {
+        let [.., object] = workload(&cluster, service).objects(&options);
+
+        assert_eq!(object["kind"], kind, "{service}");
+        assert!(object.to_string().contains(setting), "{object}");
+    }
+}
+
+#[test]
+fn store_of_an_early_release_keeps_its_number_of_members() {
+    let present = store::manifest(&cluster(&options(), "").unwrap());
+    for (text, members, expected) in [
+        ("spec:\n  replicas: 3\n", 3, true),
+        ("spec:\n  replicas: 3\n", 5, false),
+        (&present.to_yaml().unwrap(), 1, true),
+    ] {
+        assert_eq!(store::allows_members(text, members), expected, "{text}");
+    }
+}

@@ -1,0 +1,270 @@
+//! [`Workload`]: the pods of the store or of a service, with their Service and disruption budget.
+
+use serde_json::{Value, json};
+
+use super::{manifest::quantity, options::Options};
+use crate::decide::process::SettingList;
+
+const PROGRAM: &str = "/usr/local/bin/catena";
+
+/// Where a pod of a StatefulSet has its own volume.
+pub(super) const DATA_DIR: &str = "/data";
+
+/// A Deployment or a StatefulSet with one container.
+#[derive(Default)]
+pub(super) struct Workload {
+    pub(super) name: &'static str,
+    /// `None` if an autoscaler sets them.
+    pub(super) replicas: Option<u32>,
+    /// The size of the volume at [`DATA_DIR`], which makes it a StatefulSet.
+    pub(super) storage: Option<&'static str>,
+    pub(super) cores: f64,
+
+    pub(super) args: Vec<String>,
+    pub(super) variables: Vec<Value>,
+    pub(super) volumes: Vec<Value>,
+    pub(super) mounts: Vec<Value>,
+    pub(super) init_containers: Vec<Value>,
+    pub(super) annotations: serde_json::Map<String, Value>,
+    /// Whether it uses the service account with its name.
+    pub(super) has_account: bool,
+
+    /// The probes use the first port.
+    pub(super) ports: &'static [u16],
+    pub(super) uses_tls: bool,
+    pub(super) liveness_path: &'static str,
+    /// Whether its Service also has the pods that are not ready.
+    pub(super) serves_when_not_ready: bool,
+    pub(super) is_behind_ingress: bool,
+}
+
+impl Workload {
+    /// Adds the flag for a setting with a dotted name.
+    pub(super) fn set(&mut self, setting: &str, value: &str) {
+        self.args.push(format!("--{}={value}", flag_name(setting)));
+    }
+
+    pub(super) fn set_all(&mut self, settings: SettingList) {
+        for (setting, value) in settings {
+            self.set(&setting, &value);
+        }
+    }
+
+    /// Takes a setting from a Secret, whose key is the name of the flag.
+    pub(super) fn set_from(&mut self, setting: &str, secret: &Secret) {
+        let key = flag_name(setting);
+        let variable = format!("CATENA_{}", key.to_uppercase().replace('-', "_"));
+        self.variables.push(secret.variable(&variable, &key));
+    }
+
+    /// Mounts a volume at `/etc/catena/NAME`.
+    pub(super) fn mount(&mut self, name: &str, mut source: Value) {
+        source["name"] = json!(name);
+        self.volumes.push(source);
+        self.mounts.push(config_mount(name));
+    }
+
+    pub(super) fn objects(&self, options: &Options) -> [Value; 3] {
+        let metadata = json!({"name": self.name, "namespace": options.namespace});
+        let selector = json!({"matchLabels": self.labels()});
+
+        let (kind, mut spec) = match self.storage {
+            Some(size) => ("StatefulSet", self.stateful_set_spec(size)),
+            None => (
+                "Deployment",
+                json!({"strategy": {"rollingUpdate": {"maxUnavailable": 0}}}),
+            ),
+        };
+        if let Some(replicas) = self.replicas {
+            spec["replicas"] = json!(replicas);
+        }
+        spec["selector"] = selector.clone();
+        spec["template"] = json!({
+            "metadata": {"labels": self.labels(), "annotations": self.annotations},
+            "spec": self.pod_spec(&options.image),
+        });
+
+        [
+            json!({
+                "apiVersion": "v1",
+                "kind": "Service",
+                "metadata": metadata,
+                "spec": self.service_spec(),
+            }),
+            json!({
+                "apiVersion": "policy/v1",
+                "kind": "PodDisruptionBudget",
+                "metadata": metadata,
+                "spec": {"maxUnavailable": 1, "selector": selector},
+            }),
+            json!({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata, "spec": spec}),
+        ]
+    }
+
+    pub(super) fn labels(&self) -> Value {
+        json!({"app.kubernetes.io/name": self.name})
+    }
+
+    fn service_spec(&self) -> Value {
+        let port = |port: &u16| {
+            if self.uses_tls {
+                // Some Ingress controllers learn from this that they must connect with TLS.
+                json!({"name": format!("https-{port}"), "port": port, "appProtocol": "https"})
+            } else {
+                json!({"name": format!("tcp-{port}"), "port": port})
+            }
+        };
+        let ports: Vec<Value> = self.ports.iter().map(port).collect();
+        let mut spec = json!({"selector": self.labels(), "ports": ports});
+
+        // Members must find each other before they are ready.
+        let is_stateful = self.storage.is_some();
+        if is_stateful {
+            spec["clusterIP"] = json!("None");
+        }
+        if is_stateful || self.serves_when_not_ready {
+            spec["publishNotReadyAddresses"] = json!(true);
+        }
+        spec
+    }
+
+    fn stateful_set_spec(&self, size: &str) -> Value {
+        json!({
+            "serviceName": self.name,
+            "podManagementPolicy": "Parallel",
+            "volumeClaimTemplates": [{
+                "metadata": {"name": "data"},
+                "spec": {
+                    "accessModes": ["ReadWriteOnce"],
+                    "resources": {"requests": {"storage": size}},
+                },
+            }],
+        })
+    }
+
+    fn pod_spec(&self, image: &str) -> Value {
+        let mut spec = json!({
+            // The variables for Services would begin with CATENA_, as settings do.
+            "enableServiceLinks": false,
+            "terminationGracePeriodSeconds": 60,
+            "securityContext": {
+                "runAsNonRoot": true,
+                "runAsUser": 65532,
+                "fsGroup": 65532,
+                "seccompProfile": {"type": "RuntimeDefault"},
+            },
+            "topologySpreadConstraints": [{
+                "maxSkew": 1,
+                "topologyKey": "kubernetes.io/hostname",
+                "whenUnsatisfiable": "ScheduleAnyway",
+                "labelSelector": {"matchLabels": self.labels()},
+            }],
+            "volumes": self.volumes,
+            "initContainers": self.init_containers,
+            "containers": [self.main_container(image)],
+        });
+
+        if self.has_account {
+            spec["serviceAccountName"] = json!(self.name);
+        } else {
+            spec["automountServiceAccountToken"] = json!(false);
+        }
+        spec
+    }
+
+    fn main_container(&self, image: &str) -> Value {
+        let mut mounts = self.mounts.clone();
+        if self.storage.is_some() {
+            mounts.push(data_mount());
+        }
+        let mut variables = vec![pod_variable(), field_variable("POD_IP", "status.podIP")];
+        variables.extend_from_slice(&self.variables);
+
+        let mut main = container("catena", image, &[], &mounts);
+        main["args"] = json!(self.args);
+        main["env"] = json!(variables);
+        main["resources"] = json!({"requests": {"cpu": quantity(self.cores), "memory": "128Mi"}});
+
+        // An Ingress controller needs some seconds to learn that a pod stops, and sends it requests
+        // meanwhile.
+        main["lifecycle"] = if self.is_behind_ingress {
+            json!({"preStop": {"exec": {"command": ["sleep", "5"]}}})
+        } else {
+            json!({})
+        };
+
+        let startup = json!({"periodSeconds": 2, "failureThreshold": 300});
+        main["startupProbe"] = self.probe(self.liveness_path, startup);
+        main["livenessProbe"] = self.probe(self.liveness_path, json!({"failureThreshold": 6}));
+        main["readinessProbe"] = self.probe("/readyz", json!({"periodSeconds": 2}));
+        main
+    }
+
+    fn probe(&self, path: &str, mut fields: Value) -> Value {
+        let scheme = if self.uses_tls { "HTTPS" } else { "HTTP" };
+        fields["httpGet"] = json!({"path": path, "port": self.ports[0], "scheme": scheme});
+        fields["timeoutSeconds"] = json!(5);
+        fields
+    }
+}
+
+/// A Secret with settings, which the user creates.
+pub(super) struct Secret {
+    pub(super) name: &'static str,
+    /// Whether pods start without it.
+    is_optional: bool,
+}
+
+impl Secret {
+    pub(super) const ALERTS: Self = Self {
+        name: "catena-alerts",
+        is_optional: true,
+    };
+    pub(super) const BACKUPS: Self = Self {
+        name: "catena-backups",
+        is_optional: true,
+    };
+    pub(super) const DATABASES: Self = Self {
+        name: "catena-databases",
+        is_optional: false,
+    };
+
+    pub(super) fn variable(&self, name: &str, key: &str) -> Value {
+        let reference = json!({"name": self.name, "key": key, "optional": self.is_optional});
+        json!({"name": name, "valueFrom": {"secretKeyRef": reference}})
+    }
+}
+
+/// The flag for a dotted name, without `--`. The flags of a member are etcd's, and have no prefix.
+pub(super) fn flag_name(setting: &str) -> String {
+    setting.trim_start_matches("member.").replace('.', "-")
+}
+
+/// A container that runs `catena` with these arguments.
+pub(super) fn container(name: &str, image: &str, arguments: &[&str], mounts: &[Value]) -> Value {
+    let command = [&[PROGRAM], arguments].concat();
+    json!({
+        "name": name,
+        "image": image,
+        "command": command,
+        "volumeMounts": mounts,
+        "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
+    })
+}
+
+pub(super) fn config_mount(volume: &str) -> Value {
+    json!({"name": volume, "mountPath": format!("/etc/catena/{volume}")})
+}
+
+pub(super) fn data_mount() -> Value {
+    json!({"name": "data", "mountPath": DATA_DIR})
+}
+
+/// Makes `$(POD)` in an argument the name of the pod.
+pub(super) fn pod_variable() -> Value {
+    field_variable("POD", "metadata.name")
+}
+
+fn field_variable(name: &str, path: &str) -> Value {
+    json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}})
+}
