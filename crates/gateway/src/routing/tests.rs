@@ -160,6 +160,51 @@ fn settings_for_forwarding_that_cannot_work_are_refused() {
     }
 }
 
+#[test]
+fn an_option_is_accepted_only_with_the_targets_that_use_it() {
+    let targets = [
+        ("service", json!({"service": "a"})),
+        ("service", json!({"services": ["a"]})),
+        ("url", json!({"url": "http://a"})),
+        ("grpc", json!({"service": "a", "grpc": "a.B/C"})),
+        ("folder", json!({"folder": "/srv"})),
+        ("redirect", json!({"redirect": "/b", "status": 301})),
+        ("status", json!({"status": 200})),
+    ];
+    let headers = json!({"set": {"grpc-metadata-a": "1"}});
+    let options = [
+        ("preserve-host", json!(true), &["service", "url"][..]),
+        ("decompress-requests", json!(true), &["service", "url"]),
+        (
+            "compress-responses",
+            json!(true),
+            &["service", "url", "folder"],
+        ),
+        ("default-language", json!(false), &["service", "url"]),
+        ("request-headers", headers, &["service", "url", "grpc"]),
+        ("single-writer", json!(true), &["service", "url", "grpc"]),
+        ("mirror", json!("b"), &["service", "url"]),
+        ("rewrite", json!("/b"), &["service", "url", "folder"]),
+        ("fallback", json!("/index.html"), &["folder"]),
+        ("body", json!("text"), &["status"]),
+    ];
+
+    for (key, value, accepting) in options {
+        for (target, mut route) in targets.clone() {
+            route["path"] = json!("/a");
+            route[key] = value.clone();
+
+            let parsed = serde_json::from_value::<RoutingSettings>(json!([route]));
+            assert_eq!(parsed.is_ok(), accepting.contains(&target), "{route}");
+            if let Err(error) = parsed {
+                let message = error.to_string();
+                assert!(message.contains(&format!("no `{key}`")), "{message}");
+                assert!(message.contains(&format!("with `{target}`")), "{message}");
+            }
+        }
+    }
+}
+
 #[tokio::test]
 async fn errors_name_the_routes_and_no_values() {
     let error = async |routes: Value| {

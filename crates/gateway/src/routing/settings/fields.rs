@@ -76,6 +76,48 @@ struct Fields {
     body: Option<String>,
 }
 
+/// What answers the requests of a route.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TargetKind {
+    Grpc,
+    Service,
+    Url,
+    Folder,
+    Redirect,
+    Status,
+}
+
+impl TargetKind {
+    /// The key that selects this target.
+    fn key(self) -> &'static str {
+        match self {
+            Self::Grpc => "grpc",
+            Self::Service => "service",
+            Self::Url => "url",
+            Self::Folder => "folder",
+            Self::Redirect => "redirect",
+            Self::Status => "status",
+        }
+    }
+}
+
+/// An option of a route, and the targets that it applies to.
+struct RouteOption {
+    key: &'static str,
+    is_set: bool,
+    targets: &'static [TargetKind],
+}
+
+impl RouteOption {
+    fn new<T>(key: &'static str, value: &Option<T>, targets: &'static [TargetKind]) -> Self {
+        Self {
+            key,
+            is_set: value.is_some(),
+            targets,
+        }
+    }
+}
+
 impl Fields {
     fn timeout<E: Error>(&self) -> Result<Option<Duration>, E> {
         match self.timeout.as_ref().map(|Parsed(timeout)| *timeout) {
@@ -108,41 +150,100 @@ impl Fields {
                 "`request-headers` named grpc-metadata-… together with `grpc`",
             ));
         }
-        let targets = [
-            ("grpc", self.grpc.is_some()),
-            ("service", self.service.is_some() || self.services.is_some()),
-            ("url", self.url.is_some()),
-            ("folder", self.folder.is_some()),
-            ("redirect", self.redirect.is_some()),
-            ("status", self.status.is_some()),
-        ];
-        let Some((target, _)) = targets.into_iter().find(|(_, is_set)| *is_set) else {
+
+        let Some(target) = self.target_kind() else {
             return Ok(());
         };
-        // Each setting, and the targets that use it.
-        #[rustfmt::skip]
-        let settings = [
-            ("preserve-host", self.preserve_host.is_some(), "service url"),
-            ("decompress-requests", self.decompress_requests.is_some(), "service url"),
-            ("compress-responses", self.compress_responses.is_some(), "service url folder"),
-            ("default-language", self.default_language.is_some(), "service url"),
-            ("request-headers", self.request_headers.is_some(), "service url grpc"),
-            ("single-writer", self.single_writer.is_some(), "service url grpc"),
-            ("mirror", self.mirror.is_some(), "service url"),
-            ("rewrite", self.rewrite.is_some(), "service url folder"),
-            ("folder", self.folder.is_some(), "folder"),
-            ("fallback", self.fallback.is_some(), "folder"),
-            ("redirect", self.redirect.is_some(), "redirect"),
-            ("status", self.status.is_some(), "redirect status"),
-            ("body", self.body.is_some(), "status"),
-        ];
-        match settings
-            .iter()
-            .find(|(_, is_set, targets)| *is_set && !targets.contains(target))
-        {
-            Some((name, ..)) => Err(invalid(&format!("no `{name}` together with `{target}`"))),
+        match self.unused_option(target) {
+            Some(key) => Err(invalid(&format!(
+                "no `{key}` together with `{}`",
+                target.key()
+            ))),
             None => Ok(()),
         }
+    }
+
+    /// The first target that is set. `grpc` goes with a `service`, and `redirect` with a `status`.
+    fn target_kind(&self) -> Option<TargetKind> {
+        let has_service = self.service.is_some() || self.services.is_some();
+        let kinds = [
+            (TargetKind::Grpc, self.grpc.is_some()),
+            (TargetKind::Service, has_service),
+            (TargetKind::Url, self.url.is_some()),
+            (TargetKind::Folder, self.folder.is_some()),
+            (TargetKind::Redirect, self.redirect.is_some()),
+            (TargetKind::Status, self.status.is_some()),
+        ];
+        kinds
+            .into_iter()
+            .find_map(|(kind, is_set)| is_set.then_some(kind))
+    }
+
+    /// The key of the first option that is set, but does not apply to `target`.
+    ///
+    /// The pattern names every field, so a new option compiles only once it has a place here.
+    #[deny(unused_variables)]
+    fn unused_option(&self, target: TargetKind) -> Option<&'static str> {
+        use TargetKind::{Folder, Grpc, Redirect, Service, Status, Url};
+
+        let Self {
+            // Every target accepts these options.
+            path: _,
+            host: _,
+            hosts: _,
+            methods: _,
+            headers: _,
+            cookies: _,
+            timeout: _,
+            body_bytes_max: _,
+            allow: _,
+            deny: _,
+            response_headers: _,
+            // `take_target` and `refuse_unused` have rules of their own for these.
+            service: _,
+            services: _,
+            url: _,
+            grpc: _,
+            trust: _,
+            // The others apply only to some targets.
+            preserve_host,
+            decompress_requests,
+            compress_responses,
+            default_language,
+            request_headers,
+            single_writer,
+            mirror,
+            rewrite,
+            folder,
+            fallback,
+            redirect,
+            status,
+            body,
+        } = self;
+
+        let options = [
+            RouteOption::new("preserve-host", preserve_host, &[Service, Url]),
+            RouteOption::new("decompress-requests", decompress_requests, &[Service, Url]),
+            RouteOption::new(
+                "compress-responses",
+                compress_responses,
+                &[Service, Url, Folder],
+            ),
+            RouteOption::new("default-language", default_language, &[Service, Url]),
+            RouteOption::new("request-headers", request_headers, &[Service, Url, Grpc]),
+            RouteOption::new("single-writer", single_writer, &[Service, Url, Grpc]),
+            RouteOption::new("mirror", mirror, &[Service, Url]),
+            RouteOption::new("rewrite", rewrite, &[Service, Url, Folder]),
+            RouteOption::new("folder", folder, &[Folder]),
+            RouteOption::new("fallback", fallback, &[Folder]),
+            RouteOption::new("redirect", redirect, &[Redirect]),
+            RouteOption::new("status", status, &[Redirect, Status]),
+            RouteOption::new("body", body, &[Status]),
+        ];
+        options
+            .into_iter()
+            .find(|option| option.is_set && !option.targets.contains(&target))
+            .map(|option| option.key)
     }
 
     fn take_target<E: Error>(&mut self) -> Result<Target, E> {
