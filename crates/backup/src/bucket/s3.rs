@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, env, path::Path, time::Duration};
 use anyhow::{Context, Result, anyhow, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use catena_middleware::web_client::{WebClient, WebOptions};
+use catena_middleware::web_client::{Retries, WebClient, WebOptions};
 use catena_text::printable;
 use catena_tls::Trust;
 use catena_util::private;
@@ -18,7 +18,7 @@ use rusty_s3::{
 use tokio::{
     fs::File,
     io::{AsyncReadExt, AsyncWriteExt},
-    time::{sleep, timeout},
+    time::timeout,
 };
 
 use super::Address;
@@ -32,8 +32,10 @@ const PART_TIMEOUT: Duration = Duration::from_secs(300);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Every failure is retried, because servers report transient ones with many statuses, including 400.
-const ATTEMPTS: u32 = 3;
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRIES: Retries = Retries {
+    attempts: 3,
+    pause: Duration::from_secs(1),
+};
 
 /// A signature outlasts all attempts.
 const SIGNATURE_VALIDITY: Duration = Duration::from_secs(3600);
@@ -229,13 +231,7 @@ impl Client {
         let request = request
             .header(header::CONTENT_LENGTH, body.len())
             .body(body)?;
-        for attempt in 1..ATTEMPTS {
-            match self.send_once(request.clone(), limit).await {
-                Err(_) => sleep(RETRY_PAUSE * attempt).await,
-                response => return response,
-            }
-        }
-        self.send_once(request, limit).await
+        RETRIES.run(|| self.send_once(request.clone(), limit)).await
     }
 
     async fn send_once(&self, request: Request<Bytes>, limit: Duration) -> Result<Response<Bytes>> {

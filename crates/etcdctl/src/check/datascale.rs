@@ -1,14 +1,10 @@
 //! `etcdctl check datascale`.
 
-use std::io;
-
+use anyhow::bail;
 use catena_client::Retry;
+use catena_web_client::{Error, WebClient, WebOptions};
 use http_body_util::{BodyExt, Limited};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
+use tokio::time::timeout;
 use tonic::{Response, Status, body::Body, codegen::http, transport::Channel};
 use tower::ServiceExt;
 
@@ -103,22 +99,48 @@ async fn get_on_channel(channel: Channel) -> Result<Response<String>, Status> {
     Ok(Response::new(String::from_utf8_lossy(&body).into_owned()))
 }
 
-/// Returns the response with its head. In HTTP/1.0, a body has no chunks and ends with the connection.
-async fn get_without_tls(endpoint: &str) -> io::Result<String> {
+async fn get_without_tls(endpoint: &str) -> anyhow::Result<String> {
     // Without the scheme and the user.
     let address = endpoint.trim_end_matches('/').rsplit(['/', '@']).next();
     let address = with_host(address.unwrap_or_default());
-    let authority: http::uri::Authority = address.parse().map_err(io::Error::other)?;
-    let host = authority.host().trim_matches(['[', ']']);
-    let port = authority.port_u16().unwrap_or(80);
-    let mut stream = TcpStream::connect((host, port)).await?;
-    let request = format!("GET /metrics HTTP/1.0\r\nHost: {authority}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = Vec::new();
-    let mut limited = stream.take(METRICS_BYTES_MAX as u64);
-    limited.read_to_end(&mut response).await?;
-    if limited.limit() == 0 {
-        return Err(io::Error::other("the response is too large"));
+    let url = http::Uri::builder()
+        .scheme("http")
+        .authority(address)
+        .path_and_query("/metrics")
+        .build()?;
+
+    let options = WebOptions {
+        body_bytes_max: METRICS_BYTES_MAX,
+        ..WebOptions::default()
+    };
+    let client = WebClient::with_options(&url, options)?;
+    match client.get(url).await {
+        Ok(response) => Ok(String::from_utf8_lossy(response.body()).into_owned()),
+        Err(Error::TooLarge) => bail!("the response is too large"),
+        Err(error) => Err(error.into()),
     }
-    Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::{Router, routing::get};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn metrics_are_read_from_each_form_of_an_endpoint() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let router = Router::new().route("/metrics", get(async || "up 1"));
+        tokio::spawn(async { axum::serve(listener, router).await });
+
+        for endpoint in [
+            format!(":{port}"),
+            format!("127.0.0.1:{port}"),
+            format!("http://ann:secret@127.0.0.1:{port}/"),
+        ] {
+            assert_eq!(get_without_tls(&endpoint).await.unwrap(), "up 1");
+        }
+    }
 }

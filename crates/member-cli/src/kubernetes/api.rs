@@ -1,13 +1,15 @@
 //! Calls the API server with the service account of the pod. The crate kube is not used, because three
 //! requests do not justify its build time.
 
-use std::{env, fs, path::Path, time::Duration};
+use std::{env, fs, net::Ipv6Addr, path::Path, time::Duration};
 
-use anyhow::{Context, Result, anyhow, ensure};
-use catena_tls::{TlsContext, TlsSettings};
-use http::{Method, Request, header};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use bytes::Bytes;
+use catena_tls::Trust;
+use catena_web_client::{Error, WebClient, WebOptions};
+use http::{Request, Response, header};
 use serde_json::Value;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::time::timeout;
 
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
@@ -18,75 +20,105 @@ const BODY_BYTES_MAX: usize = 2 << 20;
 
 /// Reads an object in the pod's namespace, or applies a JSON merge patch. `api` is a path such as `api/v1`.
 pub(super) async fn call(api: &str, object: &str, patch: Option<Value>) -> Result<Value> {
-    let answer = timeout(CALL_TIMEOUT, Box::pin(send(api, object, patch))).await;
+    let call = async { ApiServer::of_pod()?.send(api, object, patch).await };
+    let answer = timeout(CALL_TIMEOUT, Box::pin(call)).await;
     let answer = answer.unwrap_or_else(|_elapsed| Err(anyhow!("no answer")));
     answer.with_context(|| format!("cannot use {object} in the API of Kubernetes"))
 }
 
-async fn send(api: &str, object: &str, patch: Option<Value>) -> Result<Value> {
-    let variable =
-        |name| env::var(name).with_context(|| format!("{name} is not set, so this is no pod"));
-    let (host, port) = (
-        variable("KUBERNETES_SERVICE_HOST")?,
-        variable("KUBERNETES_SERVICE_PORT")?,
-    );
-    // The token is read for each call, because Kubernetes rotates it.
-    let read = |name| {
-        fs::read_to_string(Path::new(ACCOUNT).join(name))
-            .with_context(|| format!("cannot read {ACCOUNT}/{name}"))
-    };
-    let request = Request::builder()
-        .method(if patch.is_some() {
-            Method::PATCH
-        } else {
-            Method::GET
+/// The API server, and the service account for it.
+struct ApiServer {
+    origin: String,
+    namespace: String,
+    token: String,
+    trust: Trust,
+}
+
+impl ApiServer {
+    /// Each call reads the account again, because Kubernetes rotates its token.
+    fn of_pod() -> Result<Self> {
+        let host = variable("KUBERNETES_SERVICE_HOST")?;
+        let port = variable("KUBERNETES_SERVICE_PORT")?;
+        Ok(Self {
+            namespace: account_file("namespace")?,
+            token: account_file("token")?,
+            trust: Trust::read(&Path::new(ACCOUNT).join("ca.crt"))?,
+            origin: origin(&host, port.parse()?),
         })
-        .uri(format!(
-            "https://kubernetes.default.svc/{api}/namespaces/{}/{object}",
-            read("namespace")?.trim()
-        ))
-        .header(
-            header::AUTHORIZATION,
-            format!("Bearer {}", read("token")?.trim()),
-        )
-        .header(header::CONTENT_TYPE, "application/merge-patch+json")
-        .header(header::USER_AGENT, "catena")
-        .body(())?;
-    let mut settings = TlsSettings::default();
-    settings.authorities = Some(Path::new(ACCOUNT).join("ca.crt"));
-    let tls = TlsContext::open(settings)?;
-    let socket = TcpStream::connect((host.as_str(), port.parse::<u16>()?)).await?;
-    let (client, connection) =
-        h2::client::handshake(tls.connect(&host, Box::new(socket)).await?).await?;
-    let exchange = async {
-        let (response, mut body) = client
-            .ready()
-            .await?
-            .send_request(request, patch.is_none())?;
-        if let Some(patch) = patch {
-            body.send_data(patch.to_string().into(), true)?;
+    }
+
+    async fn send(self, api: &str, object: &str, patch: Option<Value>) -> Result<Value> {
+        let url = format!(
+            "{}/{api}/namespaces/{}/{object}",
+            self.origin, self.namespace
+        );
+        let (request, body) = match patch {
+            Some(patch) => (Request::patch(url), patch.to_string().into()),
+            None => (Request::get(url), Bytes::new()),
+        };
+        let request = request
+            .header(header::HOST, "kubernetes.default.svc")
+            .header(header::AUTHORIZATION, format!("Bearer {}", self.token))
+            .header(header::CONTENT_TYPE, "application/merge-patch+json")
+            .body(body)?;
+
+        let options = WebOptions {
+            trust: Some(self.trust),
+            identity: None,
+            body_bytes_max: BODY_BYTES_MAX,
+        };
+        let client = WebClient::with_options(request.uri(), options)?;
+        match client.send(request).await {
+            Ok(response) => read_json(&response),
+            Err(Error::TooLarge) => bail!("the answer is too large"),
+            Err(error) => Err(error.into()),
         }
-        read_json(response.await?).await
-    };
-    tokio::select! {
-        answer = exchange => answer,
-        Err(error) = connection => Err(error.into()),
     }
 }
 
-async fn read_json(response: http::Response<h2::RecvStream>) -> Result<Value> {
-    let (status, mut stream, mut body) = (response.status(), response.into_body(), Vec::new());
-    while let Some(data) = stream.data().await.transpose()? {
-        stream.flow_control().release_capacity(data.len())?;
-        body.extend_from_slice(&data);
-        ensure!(body.len() <= BODY_BYTES_MAX, "the answer is too large");
+fn variable(name: &str) -> Result<String> {
+    env::var(name).with_context(|| format!("{name} is not set, so this is no pod"))
+}
+
+fn account_file(name: &str) -> Result<String> {
+    let text = fs::read_to_string(Path::new(ACCOUNT).join(name))
+        .with_context(|| format!("cannot read {ACCOUNT}/{name}"))?;
+    Ok(text.trim().to_owned())
+}
+
+/// Kubernetes gives an IPv6 address without the brackets that a URL needs.
+fn origin(host: &str, port: u16) -> String {
+    if host.parse::<Ipv6Addr>().is_ok() {
+        format!("https://[{host}]:{port}")
+    } else {
+        format!("https://{host}:{port}")
     }
-    let json: Value =
-        serde_json::from_slice(&body).with_context(|| format!("the answer is {status}"))?;
+}
+
+fn read_json(response: &Response<Bytes>) -> Result<Value> {
+    let status = response.status();
+    let json: Value = serde_json::from_slice(response.body())
+        .with_context(|| format!("the answer is {status}"))?;
     ensure!(
         status.is_success(),
         "{}",
         json["message"].as_str().unwrap_or(status.as_str())
     );
     Ok(json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_ipv6_address_gets_brackets() {
+        for (host, expected) in [
+            ("10.96.0.1", "https://10.96.0.1:443"),
+            ("fd00::1", "https://[fd00::1]:443"),
+            ("api.example", "https://api.example:443"),
+        ] {
+            assert_eq!(origin(host, 443), expected);
+        }
+    }
 }

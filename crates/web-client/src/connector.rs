@@ -1,0 +1,41 @@
+//! Opens the connections of every client. They go directly to the host of the URL; support for a
+//! proxy belongs here, between TCP and TLS.
+
+use std::sync::Arc;
+
+use catena_tls::Trust;
+use http::{Uri, uri::Scheme};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::HttpConnector;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring};
+
+use crate::{Error, WebOptions};
+
+pub(crate) type Connector = HttpsConnector<HttpConnector>;
+
+/// A connector for URLs with the scheme of `url`.
+pub(crate) fn connector(url: &Uri, options: &WebOptions) -> Result<Connector, Error> {
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(tls_config(url, options)?)
+        .https_or_http()
+        .enable_http1()
+        .build();
+    Ok(connector)
+}
+
+fn tls_config(url: &Uri, options: &WebOptions) -> Result<ClientConfig, Error> {
+    let config = match &options.trust {
+        Some(trust) => trust.client_config(),
+        None if url.scheme() == Some(&Scheme::HTTPS) => Trust::system()?.client_config(),
+        // Plain HTTP must also work on a system without CA certificates.
+        None => ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("ring supports both versions of TLS")
+            .with_root_certificates(RootCertStore::empty()),
+    };
+
+    Ok(match &options.identity {
+        Some(identity) => config.with_client_cert_resolver(identity.clone()),
+        None => config.with_no_client_auth(),
+    })
+}
