@@ -11,8 +11,7 @@ use serde_json::{Value, json};
 
 use crate::{
     fixture::{
-        deployment::STEP_TIMEOUT,
-        full_gateway::FullGateway,
+        STEP_TIMEOUT, TestGateway,
         http_client::{Client, Version},
     },
     transcoding::Users,
@@ -74,15 +73,15 @@ fn descriptors(annotation: &str) -> Vec<u8> {
 }
 
 /// Starts the service without reflection, and serves its routes.
-async fn serve(gateway: &FullGateway) -> Client {
-    let features = gateway.features();
+async fn serve(gateway: &TestGateway) -> Client {
+    let features = &gateway.features;
     features
         .serve_annotated("people", &descriptors(ROUTES), USERS)
         .unwrap();
     let service = Service::new("people").grpc(UserServiceServer::new(Users));
     let service = service.listen("127.0.0.1:0", "--listen");
-    gateway.app().start(service).await.unwrap();
-    let channel = gateway.app().channel("people").unwrap();
+    gateway.app.start(service).await.unwrap();
+    let channel = gateway.app.channel("people").unwrap();
     let is_known = async || channel.instances().first().map(|_| ());
     wait_until("the service is registered", STEP_TIMEOUT, is_known)
         .await
@@ -92,7 +91,7 @@ async fn serve(gateway: &FullGateway) -> Client {
 
 #[tokio::test]
 async fn annotated_methods_are_served_unless_a_route_is_configured() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let mut client = serve(&gateway).await;
     let user = client.call("GET", "/v1/people/7", None).await;
     let expected = json!({"name": "Alice", "age": 0, "id": "0", "friends": []});
@@ -124,7 +123,7 @@ async fn annotated_methods_are_served_unless_a_route_is_configured() {
 
 #[tokio::test]
 async fn a_get_is_retried_and_a_post_is_not() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let mut client = serve(&gateway).await;
     for (method, path, body, status) in [
         ("GET", "/v1/people/flaky1", None, 200),
@@ -136,14 +135,14 @@ async fn a_get_is_retried_and_a_post_is_not() {
 
 #[tokio::test]
 async fn the_rule_for_a_grpc_method_protects_its_rest_paths() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let routes = json!([
         {"path": "/watch", "service": "other", "grpc": "example.Other/Watch"},
         {"path": "/open", "service": "other", "grpc": "example.Other/Watch"},
         {"path": "/v1/other", "service": "other", "grpc": "annotated"},
     ]);
     let sets = json!({"other": BASE64_STANDARD.encode(descriptors(ROUTES))});
-    gateway.features().apply(&LiveFeatureSettings {
+    gateway.features.apply(&LiveFeatureSettings {
         routes: serde_json::from_value(routes).unwrap(),
         descriptor_sets: serde_json::from_value(sets).unwrap(),
         ..LiveFeatureSettings::default()
@@ -167,7 +166,7 @@ async fn the_rule_for_a_grpc_method_protects_its_rest_paths() {
 
 #[tokio::test]
 async fn annotated_routes_have_tokens_policies_and_jobs() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let mut client = serve(&gateway).await;
     let anonymous = client.call("GET", "/v1/people/7", None).await;
     assert_eq!(anonymous.reason(), "TOKEN_MISSING");
@@ -203,10 +202,10 @@ async fn annotated_routes_have_tokens_policies_and_jobs() {
 
 #[tokio::test]
 async fn description_comes_from_the_descriptors() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let all = [USERS[0], "example.Other"];
     gateway
-        .features()
+        .features
         .serve_annotated("people", &descriptors(ROUTES), &all)
         .unwrap();
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
@@ -256,7 +255,7 @@ async fn description_comes_from_the_descriptors() {
 
 #[tokio::test]
 async fn invalid_annotations_are_refused() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let twice = r#"get: "/a/{user_id}" additional_bindings { get: "/a/*" }"#;
     for (annotation, expected) in [
         (r#"get: "a""#, "not a valid path"),
@@ -266,7 +265,7 @@ async fn invalid_annotations_are_refused() {
         (twice, "both declare GET"),
     ] {
         let served = gateway
-            .features()
+            .features
             .serve_annotated("people", &descriptors(annotation), USERS);
         let error = served.unwrap_err();
         assert!(error.contains(expected), "{error}");

@@ -3,27 +3,15 @@
 use std::collections::BTreeSet;
 
 use catena_registry::config::center::schema::{Coercion, Schema};
-use framework::{programs, skip};
 use serde_json::{Value, json};
 
 use crate::{
     fixture::{
-        full_gateway::FullGateway,
+        TestGateway,
         http_client::{Client, Response, VERSIONS, Version},
     },
     request_table::ROWS,
 };
-
-/// The Python packages of Schemathesis, which generates requests from the description.
-const SCHEMATHESIS: &str = "schemathesis==4.32.5 anyio==4.16.0 certifi==2026.10.19.post1 \
-    charset-normalizer==3.5.3 click==8.5.1 graphql-core==3.3.2 harfile==0.6.0 hypothesis==6.177.1 \
-    hypothesis-graphql==0.13.7 idna==3.22 iniconfig==2.3.1 jsonschema-rs==0.60.3 \
-    markdown-it-py==4.4.0 markupsafe==3.0.4 mdurl==0.1.2 packaging==26.4 pluggy==1.7.0 \
-    pygments==2.21.0 pyrate-limiter==4.6.0 pytest==9.2.0 pyyaml==6.0.5 requests==2.34.2 \
-    rich==15.0.0 sortedcontainers==2.4.0 typing-extensions==4.16.0 urllib3==2.8.1 werkzeug==3.1.9";
-
-/// The seed of the random requests that Schemathesis generates.
-const SEED: &str = "2";
 
 /// The description that a gateway serves.
 struct Description(Value);
@@ -134,7 +122,7 @@ fn is_stream(operation: &Value) -> bool {
 
 #[tokio::test]
 async fn every_described_route_is_served() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         let description = Description::read(&mut client).await;
@@ -158,7 +146,7 @@ async fn every_described_route_is_served() {
 
 #[tokio::test]
 async fn every_method_is_described() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let description = Description::read(&mut client).await;
     for (path, methods) in description.0["paths"].as_object().unwrap() {
@@ -173,7 +161,7 @@ async fn every_method_is_described() {
 
 #[tokio::test]
 async fn successful_responses_have_the_described_form() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let description = Description::read(&mut client).await;
     let user = json!({"name": "a", "email": "a@b.c", "age": 30});
@@ -230,7 +218,7 @@ async fn successful_responses_have_the_described_form() {
 /// The requests in `request_table.rs` cause the errors of the user API and of the middleware.
 #[tokio::test]
 async fn all_errors_are_described() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let description = Description::read(&mut client).await;
     let mut count = 0;
@@ -250,7 +238,7 @@ async fn all_errors_are_described() {
 
 #[tokio::test]
 async fn routes_need_a_token_if_the_description_says_so() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         let description = Description::read(&mut client).await;
@@ -269,7 +257,7 @@ async fn routes_need_a_token_if_the_description_says_so() {
 /// Whoever can register an instance receives requests of its service.
 #[tokio::test]
 async fn naming_routes_of_nacos_need_the_scope_admin() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let path = "/nacos/v1/ns/instance?serviceName=shop&ip=127.0.0.1&port=1";
     for (scope, status) in [("metrics", 403), ("admin", 200)] {
@@ -283,7 +271,7 @@ async fn naming_routes_of_nacos_need_the_scope_admin() {
 /// The handlers below `/nacos` check tokens themselves, but they do not see these requests.
 #[tokio::test]
 async fn configured_route_below_nacos_needs_the_scope_admin() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     gateway.set_routes(serde_json::json!([{"path": "/nacos/{*rest}", "service": "shop"}]));
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let token = gateway.log_in("shop", &["nacos:*"]).await;
@@ -295,53 +283,9 @@ async fn configured_route_below_nacos_needs_the_scope_admin() {
     }
 }
 
-/// The requests are generated from the description.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn generated_requests_get_described_responses() {
-    let program = match programs::python("openapi.py", SCHEMATHESIS) {
-        Ok(program) => program,
-        Err(missing) => {
-            let test = "generated_requests_get_described_responses";
-            skip(test, &missing).unwrap();
-            return;
-        }
-    };
-    let gateway = FullGateway::with_authentication().await;
-    let authorization = gateway.log_in("ann", &["admin", "metrics"]).await;
-    let mut client = Client::connect(Version::Http1, gateway.address()).await;
-    let headers = [
-        ("authorization", authorization.as_str()),
-        ("content-type", "application/json"),
-        ("if-none-match", "\"9\""),
-    ];
-    // The users and documents that the generated requests read and change.
-    let users = (1..=10).map(|number| {
-        let user = json!({"name": "a", "email": format!("{number}@b.c")});
-        ("POST", "/users", user)
-    });
-    let document = "/v1/config/default/shop/a.txt";
-    let rule = json!({"rule": "some", "match": {"ids": ["one"]}, "content": "c"});
-    let documents = [
-        ("PUT", document, json!({"content": "a"})),
-        ("PUT", document, json!({"content": "b"})),
-        ("POST", "/v1/config/default/shop/a.txt/gray", rule),
-    ];
-    for (method, path, body) in users.chain(documents) {
-        let body = body.to_string();
-        let created = client.call_with(method, path, &headers, &body).await;
-        assert!(created.status < 300, "{created:?}");
-    }
-    let url = format!("http://{}", gateway.address());
-    // The gateway runs in the other threads.
-    let output = program
-        .run(&[url.as_str(), authorization.as_str(), SEED])
-        .unwrap();
-    output.ok().unwrap();
-}
-
 #[tokio::test]
 async fn missing_document_has_the_text_of_nacos() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let path = "/nacos/v1/cs/configs?dataId=a.toml&group=shop";
     let missing = client.call("GET", path, None).await;
@@ -351,7 +295,7 @@ async fn missing_document_has_the_text_of_nacos() {
 
 #[tokio::test]
 async fn the_documentation_page_loads_nothing_from_other_sites() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let page = client.call("GET", "/docs", None).await;
     let policy = page.headers["content-security-policy"].to_str().unwrap();

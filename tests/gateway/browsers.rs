@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::fixture::{
-    full_gateway::FullGateway,
+    TestGateway,
     http_client::{Client, Response, VERSIONS, Version},
 };
 
@@ -27,7 +27,7 @@ async fn preflight(client: &mut Client, origin: &str) -> Response {
 
 #[tokio::test]
 async fn pages_of_listed_origins_may_read_all_responses() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         // CORS is off by default. Browsers take the missing headers for a refusal.
@@ -66,7 +66,7 @@ async fn pages_of_listed_origins_may_read_all_responses() {
 
 #[tokio::test]
 async fn pages_of_other_origins_may_read_nothing() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     gateway.set_web(json!({"cors": {"origins": [LISTED]}}));
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
@@ -86,7 +86,7 @@ async fn pages_of_other_origins_may_read_nothing() {
 
 #[tokio::test]
 async fn pages_of_listed_origins_may_open_websockets() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     gateway.set_web(json!({"cors": {"origins": [LISTED]}}));
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     // The path has no WebSocket, so an admitted request gets the normal response.

@@ -6,7 +6,7 @@ use axum::Router;
 use framework::wait_until;
 use serde_json::{Value, json};
 
-use crate::fixture::{deployment::STEP_TIMEOUT, live_gateway::LiveGateway};
+use crate::fixture::{STEP_TIMEOUT, TestGateway};
 
 /// The number of requests that show which instances are in use.
 const REQUESTS: usize = 60;
@@ -16,12 +16,12 @@ fn answering(text: &'static str) -> Router {
     Router::new().fallback(async move |body: String| format!("{text}{body}"))
 }
 
-fn set_services(gateway: &LiveGateway, services: Value) {
+fn set_services(gateway: &TestGateway, services: Value) {
     gateway.set_routes(json!([{"path": "/shop", "services": services}]));
 }
 
 /// The instances that answer. No request may fail or lose its body.
-async fn used(gateway: &LiveGateway) -> Vec<String> {
+async fn used(gateway: &TestGateway) -> Vec<String> {
     let mut client = gateway.client().await;
     let mut used = BTreeSet::new();
     for method in ["POST", "PUT"].into_iter().cycle().take(REQUESTS) {
@@ -35,7 +35,7 @@ async fn used(gateway: &LiveGateway) -> Vec<String> {
 
 /// Moves the requests to the canary, and then ends it. `canary` is its entry without a weight.
 async fn release(canary: Value, service: &str) {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let set_percent = |percent: u32| {
         let mut canary = canary.clone();
         canary["weight"] = percent.into();
@@ -93,7 +93,7 @@ async fn canary_with_a_name_of_its_own_ends_without_a_failed_request() {
 
 #[tokio::test]
 async fn route_uses_only_the_instances_that_it_selects() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let _stable = gateway.service(("shop", ""), answering("stable")).await;
     set_services(&gateway, json!(["shop", "Order.Rpc", "shop/order"]));
     gateway.wait_for("/shop").await;

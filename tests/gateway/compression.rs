@@ -8,9 +8,8 @@ use http_body_util::Full;
 use serde_json::json;
 
 use crate::fixture::{
-    full_gateway::FullGateway,
+    TestGateway,
     http_client::{Client, VERSIONS},
-    testbed::{Testbed, TestbedOptions},
 };
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
@@ -21,9 +20,9 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn compressed_bodies_are_accepted_up_to_the_limit() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     for version in VERSIONS {
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let user = json!({"name": "a", "email": format!("{version:?}@example.com")});
         // A thousand bytes that become more than 1 MiB.
         let bomb = gzip(&vec![b' '; (1 << 20) + 1]);
@@ -49,7 +48,7 @@ async fn compressed_bodies_are_accepted_up_to_the_limit() {
 
 #[tokio::test]
 async fn responses_are_compressed_for_clients_that_accept_it() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         for (is_on, accepted, path, expected) in [

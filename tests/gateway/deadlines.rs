@@ -23,8 +23,8 @@ use tonic::{Code, Status};
 use tower::{ServiceExt, service_fn};
 
 use crate::fixture::{
+    Options, TestGateway, Transport,
     http_client::{Client, Version},
-    testbed::{Testbed, TestbedOptions, Transport},
 };
 
 /// The timeout that the client sends.
@@ -37,10 +37,10 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 const CREATE_USER: &str = "\0\0\0\0\n\n\u{1}a\u{12}\u{5}a@b.c";
 
 /// Takes SQLite's only write lock on another connection.
-async fn lock(testbed: &Testbed) -> SqliteConnection {
+async fn lock(gateway: &TestGateway) -> SqliteConnection {
     let url = format!(
         "sqlite:{}",
-        testbed.directory.path().join("users.db").display()
+        gateway.directory.path().join("users.db").display()
     );
     let mut other = SqliteConnection::connect(&url).await.unwrap();
     sqlx::query("BEGIN IMMEDIATE")
@@ -71,13 +71,13 @@ async fn retry_until(client: &mut Client, (method, body): (&str, Option<&str>), 
 #[tokio::test]
 async fn blocked_write_ends_at_its_deadline() {
     for transport in [Transport::Local, Transport::Channel] {
-        let testbed = Testbed::start(TestbedOptions {
+        let gateway = TestGateway::start_with(Options {
             transport,
-            ..TestbedOptions::default()
+            ..Options::default()
         })
         .await;
-        let other = lock(&testbed).await;
-        let mut client = Client::connect(Version::Http1, testbed.address()).await;
+        let other = lock(&gateway).await;
+        let mut client = Client::connect(Version::Http1, gateway.address()).await;
         let body = json!({"name": "a", "email": "a@b.c"}).to_string();
         let timeout = CLIENT_TIMEOUT.as_millis().to_string();
         let headers = [
@@ -102,11 +102,11 @@ async fn blocked_write_ends_at_its_deadline() {
 
 #[tokio::test]
 async fn late_grpc_call_returns_deadline_exceeded() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let other = lock(&testbed).await;
+    let gateway = TestGateway::start().await;
+    let other = lock(&gateway).await;
     // A plain HTTP/2 client, because tonic's channel has a timeout of its own and would return
     // `Cancelled`.
-    let mut client = Client::connect(Version::Http2, testbed.grpc.address()).await;
+    let mut client = Client::connect(Version::Http2, gateway.user_address).await;
     let create = "/catena.user.v1.Users/Create";
     let headers = [
         ("content-type", "application/grpc"),
@@ -137,8 +137,8 @@ async fn late_grpc_call_returns_deadline_exceeded() {
 
 #[tokio::test]
 async fn malformed_timeout_is_refused() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let mut client = UserServiceClient::new(testbed.channel());
+    let gateway = TestGateway::start().await;
+    let mut client = UserServiceClient::new(gateway.user_channel());
     for text in ["soon", "5", "123456789S", "-1S"] {
         let mut request = tonic::Request::new(UserRequest {
             user_id: "1".to_owned(),

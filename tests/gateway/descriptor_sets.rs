@@ -5,11 +5,11 @@ use catena_registry::Scheme;
 use serde_json::json;
 use tonic::service::Routes;
 
-use crate::fixture::{deployment::STEP_TIMEOUT, grpc_server, live_gateway::LiveGateway};
+use crate::fixture::{TestGateway, grpc_server};
 
 #[tokio::test]
 async fn service_without_reflection_needs_a_descriptor_set() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let (_reporter, health) = tonic_health::server::health_reporter();
     let address = grpc_server::start(Routes::new(health)).await;
     let _health = gateway
@@ -26,7 +26,7 @@ async fn service_without_reflection_needs_a_descriptor_set() {
     assert_eq!(found, (501, "UNKNOWN_METHOD".to_owned()));
 
     let set = BASE64_STANDARD.encode(tonic_health::pb::FILE_DESCRIPTOR_SET);
-    gateway.set_routes_and_descriptor_sets(routes, json!({ "health": set }));
+    gateway.configure(json!({"routes": routes, "descriptor-sets": {"health": set}}));
     let response = client.call("GET", "/health", None).await;
     assert_eq!(response.status, 200, "{response:?}");
     assert_eq!(response.json()["data"], json!({"status": "SERVING"}));

@@ -16,7 +16,7 @@ use catena_telemetry::metrics::Registry;
 
 use crate::fixture::{
     http_client::{Client, VERSIONS},
-    testbed::loopback,
+    loopback,
 };
 
 const FORM: &str = "application/x-www-form-urlencoded";

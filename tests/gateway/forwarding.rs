@@ -17,20 +17,19 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use crate::fixture::{
-    deployment::STEP_TIMEOUT,
+    STEP_TIMEOUT, TestGateway,
     echo_service::{EchoService, Message},
     http_client::Version,
-    live_gateway::LiveGateway,
 };
 
-async fn get(gateway: &LiveGateway, path: &str, headers: &[(&'static str, &str)]) -> Message {
+async fn get(gateway: &TestGateway, path: &str, headers: &[(&'static str, &str)]) -> Message {
     let request = Message::new(&format!("GET {path}"), headers);
     request.send(Version::Http1, gateway.address()).await
 }
 
 #[tokio::test]
 async fn servers_of_a_url_share_the_requests_and_a_dead_one_is_skipped() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let servers = [EchoService::start().await, EchoService::start().await];
     let dead = format!("http://127.0.0.1:{}", free_port());
     let urls = [dead, servers[0].url(), servers[1].url()].map(|url| format!("{url}/v1"));
@@ -50,7 +49,7 @@ async fn servers_of_a_url_share_the_requests_and_a_dead_one_is_skipped() {
 
 #[tokio::test]
 async fn a_route_trusts_only_its_own_certificates() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let create = |()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let [own, other] = [(); 2].map(create);
     let dir = tempfile::tempdir().unwrap();
@@ -83,7 +82,7 @@ async fn a_route_trusts_only_its_own_certificates() {
 
 #[tokio::test]
 async fn redirects_stay_below_the_path_of_the_route() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let service = EchoService::start().await;
     let url = format!("{}/v1", service.url());
     gateway.set_routes(json!([
@@ -108,7 +107,7 @@ async fn redirects_stay_below_the_path_of_the_route() {
 
 #[tokio::test]
 async fn trailers_after_a_body_of_known_length_reach_the_service_and_its_mirror() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let (service, mirror) = (EchoService::start().await, EchoService::start().await);
     let _registered = gateway
         .register(Scheme::Http, mirror.address, ("next", ""))
@@ -149,7 +148,7 @@ async fn check_origin(headers: HeaderMap, upgrade: WebSocketUpgrade) -> impl Int
 
 #[tokio::test]
 async fn own_pages_can_open_websockets_however_the_service_checks_the_origin() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let router = Router::new().fallback(check_origin);
     let _service = gateway.service(("socket", ""), router).await;
     gateway.set_routes(json!([{"path": "/socket", "service": "socket"}]));

@@ -10,11 +10,8 @@ use tonic::service::Routes;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use crate::fixture::{
-    deployment::STEP_TIMEOUT,
-    full_gateway::FullGateway,
-    grpc_server,
+    TestGateway, grpc_server,
     http_client::{Client, VERSIONS, Version},
-    live_gateway::LiveGateway,
 };
 
 const BINARY: &str = "application/grpc-web+proto";
@@ -31,8 +28,8 @@ const SERVING: &[u8] = b"\0\0\0\0\x02\x08\x01";
 const NOT_SERVING: &[u8] = b"\0\0\0\0\x02\x08\x02";
 
 /// A gateway with a route to a health service, which is the only service of its server.
-async fn start() -> (LiveGateway, HealthReporter) {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+async fn start() -> (TestGateway, HealthReporter) {
+    let gateway = TestGateway::start().await;
     let (reporter, health) = tonic_health::server::health_reporter();
     let address = grpc_server::start(Routes::new(health)).await;
     gateway.set_routes(json!([
@@ -153,7 +150,7 @@ async fn errors_of_service_and_gateway_are_in_the_headers() {
 
 #[tokio::test]
 async fn pages_of_listed_origins_may_read_the_status() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let origin = "https://shop.example.com";
     gateway.set_web(json!({"cors": {"origins": [origin]}}));
     let mut client = Client::connect(Version::Http1, gateway.address()).await;

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 use crate::fixture::{
-    full_gateway::FullGateway,
+    TestGateway,
     http_client::{Client, Response, VERSIONS, Version},
 };
 
@@ -26,7 +26,7 @@ fn is_replayed(response: &Response) -> bool {
 
 #[tokio::test]
 async fn a_repeated_request_gets_the_stored_response() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         let (key, name) = (format!("{version:?}"), format!("alice{version:?}"));
@@ -55,7 +55,7 @@ async fn a_repeated_request_gets_the_stored_response() {
 
 #[tokio::test]
 async fn concurrent_requests_with_one_key_are_executed_once() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let address = gateway.address();
     let responses = join_all((0..CONCURRENT).map(|_| async move {
         let mut client = Client::connect(Version::Http1, address).await;
@@ -74,7 +74,7 @@ async fn concurrent_requests_with_one_key_are_executed_once() {
 
 #[tokio::test]
 async fn each_user_has_keys_of_their_own() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     for name in ["alice", "bob"] {
         let token = gateway.log_in(name, &[]).await;

@@ -34,10 +34,8 @@ use tonic_health::pb::{
 };
 
 use crate::fixture::{
-    deployment::STEP_TIMEOUT,
+    Options, STEP_TIMEOUT, TestGateway, channel,
     http_client::{Client, VERSIONS},
-    live_gateway::LiveGateway,
-    testbed::{Testbed, TestbedOptions, channel},
 };
 
 /// The time limit of built-in routes in tests of long requests. Every request takes longer, so the
@@ -46,6 +44,14 @@ const DEFAULT_LIMIT: Duration = Duration::from_nanos(1);
 
 /// Requests in which the share of a service is measured.
 const REQUESTS: usize = 1000;
+
+async fn start_with_short_timeout() -> TestGateway {
+    let options = Options {
+        timeout: DEFAULT_LIMIT,
+        ..Options::default()
+    };
+    TestGateway::start_with(options).await
+}
 
 /// A service that answers every request with a text.
 fn answering(text: &'static str) -> Router {
@@ -74,7 +80,7 @@ fn echo() -> Router {
 
 #[tokio::test]
 async fn weights_change_without_a_failed_request() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let _old = gateway.service(("old", ""), answering("old")).await;
     let _new = gateway.service(("new", ""), answering("new")).await;
     let set_weights = |old: u32, new: u32| {
@@ -128,7 +134,7 @@ async fn weights_change_without_a_failed_request() {
 
 #[tokio::test]
 async fn canary_gets_the_requests_with_its_header() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let _stable = gateway
         .service(("shop", "stable"), answering("stable"))
         .await;
@@ -159,7 +165,7 @@ async fn canary_gets_the_requests_with_its_header() {
 
 #[tokio::test]
 async fn service_gets_the_request_with_changed_path_and_headers() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let _echo = gateway.service(("echo", ""), echo()).await;
     gateway.set_routes(json!([
         {"path": "/items/{id}/{*rest}", "service": "echo", "rewrite": "/v2/{*rest}/{id}"},
@@ -212,7 +218,7 @@ async fn redirect(request: Request) -> impl IntoResponse {
 
 #[tokio::test]
 async fn redirects_to_the_address_of_a_service_lead_to_the_gateway() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let router = Router::new().fallback(redirect);
     let _docs = gateway.service(("docs", ""), router.clone()).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -240,7 +246,7 @@ async fn redirects_to_the_address_of_a_service_lead_to_the_gateway() {
 
 #[tokio::test]
 async fn mirror_gets_a_copy_and_does_not_delay_the_request() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let _shop = gateway.service(("shop", ""), answering("shop")).await;
     let (sender, mut copies) = mpsc::channel(1);
     let mirror = Router::new().fallback(async move |request: Request| {
@@ -277,7 +283,7 @@ async fn mirror_gets_a_copy_and_does_not_delay_the_request() {
 
 #[tokio::test]
 async fn event_streams_have_no_default_time_limit() {
-    let gateway = LiveGateway::start(DEFAULT_LIMIT).await;
+    let gateway = start_with_short_timeout().await;
     let gate = Arc::new(Notify::new());
     let opened = gate.clone();
     let events = Router::new().route(
@@ -318,7 +324,7 @@ async fn repeat(mut socket: WebSocket) {
 
 #[tokio::test]
 async fn websockets_are_passed_on() {
-    let gateway = LiveGateway::start(DEFAULT_LIMIT).await;
+    let gateway = start_with_short_timeout().await;
     let open = async |upgrade: WebSocketUpgrade| upgrade.on_upgrade(repeat);
     let service = Router::new().route("/socket", any(open));
     let _socket = gateway.service(("socket", ""), service).await;
@@ -346,7 +352,7 @@ async fn websockets_are_passed_on() {
 
 #[tokio::test]
 async fn get_requests_of_unknown_length_keep_their_body() {
-    let gateway = LiveGateway::start(DEFAULT_LIMIT).await;
+    let gateway = start_with_short_timeout().await;
     let _service = gateway.service(("echo", ""), echo()).await;
     gateway.set_routes(json!([{"path": "/{*rest}", "service": "echo"}]));
     gateway.wait_for("/other").await;
@@ -361,9 +367,9 @@ async fn get_requests_of_unknown_length_keep_their_body() {
 
 #[tokio::test]
 async fn grpc_calls_and_streams_are_passed_on() {
-    let gateway = LiveGateway::start(DEFAULT_LIMIT).await;
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let address = testbed.grpc.address();
+    let gateway = start_with_short_timeout().await;
+    let upstream = TestGateway::start().await;
+    let address = upstream.user_address;
     let _user = gateway.register(Scheme::Grpc, address, ("user", "")).await;
     gateway.set_routes(json!([
         {"path": "/example.UserService/{method}", "service": "user"},
@@ -395,9 +401,9 @@ async fn grpc_calls_and_streams_are_passed_on() {
 
 #[tokio::test]
 async fn grpc_stream_of_a_service_that_dies_ends_as_unavailable() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let service = testbed.grpc.address();
+    let gateway = TestGateway::start().await;
+    let upstream = TestGateway::start().await;
+    let service = upstream.user_address;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let connection = tokio::spawn(async move {
@@ -425,7 +431,7 @@ async fn grpc_stream_of_a_service_that_dies_ends_as_unavailable() {
 
 #[tokio::test]
 async fn failures_of_a_service_have_their_own_reasons() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let (sender, mut begun) = mpsc::channel(1);
     let slow = Router::new()
         .route("/", get(async || "fine"))
@@ -485,7 +491,7 @@ async fn failures_of_a_service_have_their_own_reasons() {
 
 #[tokio::test]
 async fn a_response_that_the_service_does_not_complete_counts_as_failed() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -508,7 +514,7 @@ async fn a_response_that_the_service_does_not_complete_counts_as_failed() {
 
 #[tokio::test]
 async fn a_route_can_allow_larger_bodies() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let _echo = gateway.service(("echo", ""), echo()).await;
     let body = "x".repeat(2 << 20);
     gateway.set_routes(json!([

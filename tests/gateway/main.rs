@@ -41,6 +41,7 @@
     reason = "a test fails at the first unexpected result, in its helpers too"
 )]
 
+mod access_rules;
 mod annotated_routes;
 mod api_documentation;
 mod authentication;
@@ -57,12 +58,15 @@ mod grpc_gateway;
 mod grpc_web;
 mod idempotency;
 mod issuers;
+mod limits_in_redis;
 mod live_routes;
 mod malformed_http;
 mod nginx_comparison;
 mod overload;
 mod own_endpoints;
 mod policies;
+mod process;
+mod program;
 mod request_table;
 mod respond_async;
 mod rest_contract;
@@ -70,6 +74,7 @@ mod rest_grpc_agreement;
 mod revocation;
 mod rolling_restart;
 mod rule_bypasses;
+mod schemathesis;
 mod shutdown;
 mod subject_revocation;
 mod tls;

@@ -4,14 +4,11 @@ use std::time::Duration;
 
 use catena_middleware::{admit::body::BodyLimits, serve::ConnectionLimits};
 
-use crate::fixture::{
-    http_client::exchange,
-    testbed::{Testbed, TestbedOptions},
-};
+use crate::fixture::{Options, TestGateway, http_client::exchange};
 
 #[tokio::test]
 async fn ambiguous_requests_are_refused_and_close_the_connection() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     for bytes in [
         "POST /users HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\ncontent-length: 3\r\n\r\n{}",
         "GET /ping HTTP/1.1\r\nhost : localhost\r\n\r\n",
@@ -19,7 +16,7 @@ async fn ambiguous_requests_are_refused_and_close_the_connection() {
         "POST /users HTTP/1.0\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n",
         "nonsense\r\n\r\n",
     ] {
-        let response = exchange(testbed.address(), bytes).await;
+        let response = exchange(gateway.address(), bytes).await;
         assert!(
             response.starts_with("HTTP/1.1 400") || response.starts_with("HTTP/1.0 400"),
             "{bytes:?}: {response:?}"
@@ -29,7 +26,7 @@ async fn ambiguous_requests_are_refused_and_close_the_connection() {
 
 #[tokio::test]
 async fn request_needs_exactly_one_host() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     for (target, head) in [
         ("/ping", ""),
         ("http://localhost/ping", ""),
@@ -37,7 +34,7 @@ async fn request_needs_exactly_one_host() {
         ("/ping", "host: \r\n"),
     ] {
         let bytes = format!("GET {target} HTTP/1.1\r\n{head}connection: close\r\n\r\n");
-        let response = exchange(testbed.address(), &bytes).await;
+        let response = exchange(gateway.address(), &bytes).await;
         assert!(
             response.starts_with("HTTP/1.1 400") && response.contains("HOST_REQUIRED"),
             "{target} {head:?}: {response}"
@@ -49,10 +46,10 @@ async fn request_needs_exactly_one_host() {
 /// last chunk belong to the next request.
 #[tokio::test]
 async fn chunked_encoding_overrides_content_length() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     let bytes = "POST /users HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 100\r\n\
         transfer-encoding: chunked\r\nconnection: close\r\n\r\n2\r\n{}\r\n0\r\n\r\n";
-    let response = exchange(testbed.address(), bytes).await;
+    let response = exchange(gateway.address(), bytes).await;
     let refused = response.starts_with("HTTP/1.1 400");
     assert!(
         refused && response.matches("HTTP/1.1").count() == 1,
@@ -62,20 +59,20 @@ async fn chunked_encoding_overrides_content_length() {
 
 #[tokio::test]
 async fn more_than_100_headers_are_refused() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     let headers: String = (0..101)
         .map(|number| format!("x-{number}: a\r\n"))
         .collect();
     let bytes =
         format!("GET /ping HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}\r\n");
-    let response = exchange(testbed.address(), &bytes).await;
+    let response = exchange(gateway.address(), &bytes).await;
     assert!(response.starts_with("HTTP/1.1 431"), "{response}");
 }
 
 #[tokio::test]
 async fn slow_requests_time_out() {
     let soon = Duration::from_millis(200);
-    let testbed = Testbed::start(TestbedOptions {
+    let gateway = TestGateway::start_with(Options {
         connections: ConnectionLimits {
             head: soon,
             idle: soon,
@@ -85,12 +82,12 @@ async fn slow_requests_time_out() {
             idle: soon,
             ..BodyLimits::default()
         },
-        ..TestbedOptions::default()
+        ..Options::default()
     })
     .await;
     // The request headers are missing or incomplete.
     for bytes in ["", "GET /ping HTTP/1.1\r\nho"] {
-        let response = exchange(testbed.address(), bytes).await;
+        let response = exchange(gateway.address(), bytes).await;
         assert!(
             response.starts_with("HTTP/1.1 408") && response.contains("REQUEST_TIMEOUT"),
             "{bytes:?}: {response:?}"
@@ -98,7 +95,7 @@ async fn slow_requests_time_out() {
     }
     // The body is incomplete.
     let head = "POST /users HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 10\r\n\r\n{";
-    let response = exchange(testbed.address(), head).await;
+    let response = exchange(gateway.address(), head).await;
     assert!(
         response.starts_with("HTTP/1.1 408") && response.contains("REQUEST_TIMEOUT"),
         "{response}"
@@ -107,16 +104,16 @@ async fn slow_requests_time_out() {
 
 #[tokio::test]
 async fn idle_connection_is_closed_without_a_response() {
-    let testbed = Testbed::start(TestbedOptions {
+    let gateway = TestGateway::start_with(Options {
         connections: ConnectionLimits {
             idle: Duration::from_millis(200),
             ..ConnectionLimits::HTTP
         },
-        ..TestbedOptions::default()
+        ..Options::default()
     })
     .await;
     let response = exchange(
-        testbed.address(),
+        gateway.address(),
         "GET /ping HTTP/1.1\r\nhost: localhost\r\n\r\n",
     )
     .await;
@@ -128,17 +125,17 @@ async fn idle_connection_is_closed_without_a_response() {
 
 #[tokio::test]
 async fn chunked_body_size_is_limited() {
-    let testbed = Testbed::start(TestbedOptions {
+    let gateway = TestGateway::start_with(Options {
         body: BodyLimits {
             bytes_max: 10,
             ..BodyLimits::default()
         },
-        ..TestbedOptions::default()
+        ..Options::default()
     })
     .await;
     let bytes = "POST /users HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
         transfer-encoding: chunked\r\nconnection: close\r\n\r\nb\r\n{         }\r\n0\r\n\r\n";
-    let response = exchange(testbed.address(), bytes).await;
+    let response = exchange(gateway.address(), bytes).await;
     assert!(
         response.starts_with("HTTP/1.1 413") && response.contains("BODY_TOO_LARGE"),
         "{response}"
@@ -148,9 +145,9 @@ async fn chunked_body_size_is_limited() {
 /// A body that is too large is refused without a "100 Continue" response.
 #[tokio::test]
 async fn oversized_body_gets_no_100_continue() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     let bytes = "POST /users HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 1048577\r\n\
         expect: 100-continue\r\nconnection: close\r\n\r\n";
-    let response = exchange(testbed.address(), bytes).await;
+    let response = exchange(gateway.address(), bytes).await;
     assert!(response.starts_with("HTTP/1.1 413"), "{response}");
 }

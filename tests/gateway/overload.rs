@@ -18,9 +18,8 @@ use tokio::{
 };
 
 use crate::fixture::{
-    deployment::STEP_TIMEOUT,
+    TestGateway,
     http_client::{Client, VERSIONS},
-    live_gateway::LiveGateway,
 };
 
 /// The most requests that the pool sends to the service at the same time.
@@ -101,7 +100,7 @@ async fn send_requests(mut client: Client, count: usize) -> Responses {
 /// ```
 #[tokio::test]
 async fn overloaded_pool_answers_or_refuses_each_request() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let reports = Arc::new(ReportService::default());
     let handler = reports.clone();
     let service = Router::new()

@@ -7,7 +7,7 @@ use catena_gateway::routes::{Route, TABLE};
 use serde_json::json;
 
 use crate::fixture::{
-    full_gateway::FullGateway,
+    TestGateway,
     http_client::{Client, VERSIONS, Version},
 };
 
@@ -47,7 +47,7 @@ fn bearer(settings: &AuthSettings, scopes: &str) -> String {
 }
 
 /// Reads only the head of the response, which can be a stream.
-async fn status(gateway: &FullGateway, route: &Route, authorization: &str) -> u16 {
+async fn status(gateway: &TestGateway, route: &Route, authorization: &str) -> u16 {
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let path = route.path.replace(['{', '}'], "");
     let headers = [
@@ -64,7 +64,7 @@ fn is_refusal(status: u16) -> bool {
 
 #[tokio::test]
 async fn only_a_rule_that_names_an_endpoint_opens_it() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let staff = bearer(&gateway.set_access(json!([])), "staff");
     let mut protected = 0;
     for route in TABLE {
@@ -104,7 +104,7 @@ async fn only_a_rule_that_names_an_endpoint_opens_it() {
 
 #[tokio::test]
 async fn a_broad_rule_adds_its_scopes_but_leaves_logins_and_health_checks_open() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let settings = gateway.set_access(json!([{"path": "/{*rest}", "scopes": ["staff"]}]));
     let [admin, both] =
         ["admin metrics", "admin metrics staff"].map(|scopes| bearer(&settings, scopes));
@@ -131,7 +131,7 @@ async fn a_broad_rule_adds_its_scopes_but_leaves_logins_and_health_checks_open()
 
 #[tokio::test]
 async fn only_a_route_that_names_login_or_configuration_replaces_its_handler() {
-    let (gateway, url) = (FullGateway::with_authentication().await, start_site().await);
+    let (gateway, url) = (TestGateway::with_authentication().await, start_site().await);
     gateway.set_access(json!([{"path": "/{*rest}", "public": true}]));
     for route in TABLE {
         let first = route.path.split('/').nth(1).unwrap();
@@ -170,10 +170,10 @@ async fn only_a_route_that_names_login_or_configuration_replaces_its_handler() {
 #[tokio::test]
 async fn a_site_keeps_the_login_requests_that_the_gateway_does_not_serve() {
     for (gateway, method) in [
-        (FullGateway::start().await, "POST"),
-        (FullGateway::with_authentication().await, "GET"),
+        (TestGateway::start().await, "POST"),
+        (TestGateway::with_authentication().await, "GET"),
     ] {
-        if gateway.app().authenticator().is_some() {
+        if gateway.app.authenticator().is_some() {
             gateway.set_access(json!([{"path": "/{*rest}", "public": true}]));
         }
         gateway.set_routes(json!([{"path": "/{*rest}", "url": start_site().await}]));
@@ -184,7 +184,7 @@ async fn a_site_keeps_the_login_requests_that_the_gateway_does_not_serve() {
 
 #[tokio::test]
 async fn a_rule_applies_only_to_its_hosts() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     gateway.set_routes(json!([{"path": "/{*rest}", "url": start_site().await}]));
     let settings = gateway.set_access(json!([
         {"path": "/{*rest}", "hosts": ["*.shop.test", "Shop.test"], "public": true},
@@ -212,7 +212,7 @@ async fn a_rule_applies_only_to_its_hosts() {
 
 #[tokio::test]
 async fn a_stored_rule_with_a_mistake_allows_nothing_and_still_restricts() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let methods = ["GET", "PSOT"];
     let settings = gateway.set_access(json!([
         {"path": "/metrics", "methods": methods, "public": true},

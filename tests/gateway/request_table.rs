@@ -3,8 +3,8 @@
 use catena_middleware::admit::body::BodyLimits;
 
 use crate::fixture::{
+    Options, TestGateway,
     http_client::{Client, VERSIONS, Version},
-    testbed::{Testbed, TestbedOptions},
 };
 
 type Headers = &'static [(&'static str, &'static str)];
@@ -257,9 +257,9 @@ pub(crate) const ROWS: &[Row] = &[
 
 #[tokio::test]
 async fn requests_get_the_expected_status_and_reason() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     for version in VERSIONS {
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         for (method, path, headers, body, status, reason) in ROWS {
             let response = client.call_with(method, path, headers, body).await;
             let row = format!("{version:?} {method} {path} {headers:?} {body}: {response:?}");
@@ -291,9 +291,9 @@ async fn requests_get_the_expected_status_and_reason() {
 
 #[tokio::test]
 async fn allowed_methods_are_listed_and_head_has_no_body() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     for version in VERSIONS {
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let refused = client.call("PUT", "/users", Some("{}")).await;
         let allowed = refused.headers["allow"].to_str().unwrap().to_owned();
         assert!(
@@ -316,9 +316,9 @@ async fn allowed_methods_are_listed_and_head_has_no_body() {
 
 #[tokio::test]
 async fn trailing_slash_is_redirected() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     for version in VERSIONS {
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let read = client.call("GET", "/users/?limit=5", None).await;
         assert_eq!(
             (read.status, read.headers["location"].to_str().unwrap()),
@@ -339,20 +339,20 @@ async fn oversized_requests_are_refused() {
         bytes_max: BODY_BYTES_MAX,
         ..BodyLimits::default()
     };
-    let testbed = Testbed::start(TestbedOptions {
+    let gateway = TestGateway::start_with(Options {
         body,
-        ..TestbedOptions::default()
+        ..Options::default()
     })
     .await;
     for version in VERSIONS {
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let path = format!("/{}", "a".repeat(8 << 10));
         assert_eq!(
             client.call("GET", &path, None).await.reason(),
             "URI_TOO_LONG"
         );
 
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let long = "a".repeat(17 << 10);
         let response = client
             .call_with("GET", "/ping", &[("x-long", &long)], "")
@@ -362,7 +362,7 @@ async fn oversized_requests_are_refused() {
         // The body is small enough to be sent completely before the response. With a larger one,
         // the connection could be closed during the upload.
         let body = format!("{{\"name\":\"{}\"}}", "a".repeat(BODY_BYTES_MAX as usize));
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let response = client.call("POST", "/users", Some(&body)).await;
         assert_eq!(
             (response.status, response.reason().as_str()),
@@ -373,9 +373,9 @@ async fn oversized_requests_are_refused() {
 
 #[tokio::test]
 async fn validation_errors_name_each_field_in_the_requested_language() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     for version in VERSIONS {
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let body = r#"{"name":"  ","email":"nobody","age":151}"#;
         let zh = client.call("POST", "/users", Some(body)).await;
         let pairs = [("name", "not_blank"), ("email", "email"), ("age", "lte")];
@@ -403,11 +403,11 @@ async fn validation_errors_name_each_field_in_the_requested_language() {
 
 #[tokio::test]
 async fn trace_id_is_propagated() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
+    let gateway = TestGateway::start().await;
     let id = "0af7651916cd43dd8448eb211c80319c";
     let parent = format!("00-{id}-b7ad6b7169203331-01");
     for version in VERSIONS {
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         for path in ["/ping", "/user/1", "/nowhere"] {
             let response = client
                 .call_with("GET", path, &[("traceparent", &parent)], "")
@@ -419,8 +419,8 @@ async fn trace_id_is_propagated() {
 
 #[tokio::test]
 async fn health_and_metrics_report_requests() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let mut client = Client::connect(Version::Http1, testbed.address()).await;
+    let gateway = TestGateway::start().await;
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
     assert_eq!(client.call("GET", "/healthz", None).await.status, 200);
     let ready = client.call("GET", "/readyz", None).await;
     assert_eq!(
@@ -430,8 +430,9 @@ async fn health_and_metrics_report_requests() {
     client.call("GET", "/trouble/panic", None).await;
     client.call("GET", "/nowhere", None).await;
     client.call("GET", "/user/7", None).await;
-    testbed
-        .health
+    gateway
+        .app
+        .health()
         .set("registration", Err("lease lost".to_owned()));
     assert_eq!(client.call("GET", "/readyz", None).await.status, 503);
     let metrics = client.call("GET", "/metrics", None).await.body;
@@ -457,11 +458,11 @@ async fn health_and_metrics_report_requests() {
 #[tokio::test]
 async fn panicking_stream_breaks_only_its_response() {
     for version in VERSIONS {
-        let testbed = Testbed::start(TestbedOptions::default()).await;
-        let mut client = Client::connect(version, testbed.address()).await;
+        let gateway = TestGateway::start().await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let request = client.request("GET", "/trouble/stream", &[], "");
         assert!(client.try_send(request).await.is_err(), "{version:?}");
-        let mut other = Client::connect(version, testbed.address()).await;
+        let mut other = Client::connect(version, gateway.address()).await;
         let metrics = other.call("GET", "/metrics", None).await.body;
         assert!(
             metrics.contains("catena_request_panics_total 1\n"),
@@ -474,8 +475,8 @@ async fn panicking_stream_breaks_only_its_response() {
 /// connection stays usable. From a foreign origin it is refused.
 #[tokio::test]
 async fn unsupported_upgrade_is_ignored() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let mut client = Client::connect(Version::Http1, testbed.address()).await;
+    let gateway = TestGateway::start().await;
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let handshake = [
         ("connection", "upgrade"),
         ("upgrade", "websocket"),

@@ -1,35 +1,22 @@
 //! Requests with `Prefer: respond-async`, which run in the background.
 
-use std::{
-    net::{SocketAddr, TcpListener},
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::TcpListener, sync::Arc};
 
 use axum::{Router, http::HeaderMap, routing::post};
 use catena_app::{
-    App, Language, Settings,
+    App, Settings,
     auth::{self, Account, Accounts, SCOPE_MISSING, TOKEN_INVALID},
 };
 use catena_client::{Kv, request};
-use catena_gateway::{LiveFeatureSettings, LiveFeatures, UserClient};
-use catena_middleware::{Limits, admit::body::BodyLimits};
-use framework::{Cluster, Setup, Target, wait_until};
+use catena_middleware::admit::body::BodyLimits;
+use framework::wait_until;
 use serde_json::{Value, json};
-use tokio::{
-    runtime::{self, Runtime},
-    sync::Semaphore,
-    time::timeout,
-};
 
 use crate::fixture::{
-    full_gateway::FullGateway,
+    Gate, Killable, Options, STEP_TIMEOUT, TestGateway,
     http_client::{Client, Response, VERSIONS, Version},
-    live_gateway::LiveGateway,
+    start_store,
 };
-
-/// Time limit for any step, longer than the lease of a gateway that was killed.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 const ASYNC: (&str, &str) = ("prefer", "respond-async");
@@ -41,105 +28,39 @@ const WITH_KEY: &str = "/v1/config/{ns}/{app}/{doc}/rollback";
 /// More jobs than a gateway runs at once.
 const MANY: usize = 20;
 
-/// A gateway with a runtime of its own, so that it can be stopped abruptly with all its tasks.
-struct JobGateway {
-    runtime: Option<Runtime>,
-    app: App,
-    address: SocketAddr,
-    /// Has a permit for each request that has reached the handler of `/work`.
-    entered: Arc<Semaphore>,
-    /// Each permit lets one request for `/work` complete.
-    gate: Arc<Semaphore>,
+/// Starts a gateway on which requests for `/work` can become jobs.
+async fn start(kv: &Arc<dyn Kv>) -> Killable<TestGateway> {
+    start_with_policy(kv, json!({"path": "/{*rest}", "respond-async": true})).await
 }
 
-impl JobGateway {
-    /// Starts a gateway on which requests for `/work` can become jobs.
-    async fn start(store: &Cluster) -> Self {
-        Self::with_policy(store, json!({"path": "/{*rest}", "respond-async": true})).await
-    }
-
-    async fn with_policy(store: &Cluster, policy: Value) -> Self {
-        let kv = store.members[0].embedded().unwrap();
-        let runtime = runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .unwrap();
-        let entered = Arc::new(Semaphore::new(0));
-        let gate = Arc::new(Semaphore::new(0));
-        let starting = serve(kv, policy, entered.clone(), gate.clone());
-        let (app, address) = runtime.spawn(starting).await.unwrap();
-        Self {
-            runtime: Some(runtime),
-            app,
-            address,
-            entered,
-            gate,
-        }
-    }
-
-    async fn client(&self, version: Version) -> Client {
-        Client::connect(version, self.address).await
-    }
-
-    /// Waits until another request has reached the handler.
-    async fn wait_for_handler(&self) {
-        let entered = timeout(STEP_TIMEOUT, self.entered.acquire()).await;
-        entered.unwrap().unwrap().forget();
-    }
+async fn start_with_policy(kv: &Arc<dyn Kv>, policy: Value) -> Killable<TestGateway> {
+    let options = Options {
+        store: Some(kv.clone()),
+        routes: Some(work_routes),
+        body: BodyLimits {
+            bytes_max: 4 << 20,
+            ..BodyLimits::default()
+        },
+        ..Options::default()
+    };
+    Killable::start(async move || {
+        let gateway = TestGateway::start_with(options).await;
+        gateway.set_policies(json!({"paths": [policy]}));
+        gateway
+    })
+    .await
 }
 
-/// Kills the gateway.
-impl Drop for JobGateway {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-async fn serve(
-    kv: Arc<dyn Kv>,
-    policy: Value,
-    entered: Arc<Semaphore>,
-    gate: Arc<Semaphore>,
-) -> (App, SocketAddr) {
-    // The language applies to the whole process, and other tests expect this one.
-    let settings = Settings::new("gateway")
-        .language(Language::Chinese)
-        .drain_delay(Duration::ZERO);
-    let app = App::with_store(kv, settings).unwrap();
-    let features = LiveFeatures::new(&app);
-    features.apply(&LiveFeatureSettings {
-        policies: serde_json::from_value(json!({ "paths": [policy] })).unwrap(),
-        ..LiveFeatureSettings::default()
-    });
+/// Routes that wait at the gate, and return the body of their request.
+fn work_routes(_app: &App, gate: &Gate) -> Router {
+    let gate = gate.clone();
     let work = async move |body: String| {
-        entered.add_permits(1);
-        gate.acquire().await.unwrap().forget();
+        gate.pass().await;
         body
     };
-    let routes = Router::new()
+    Router::new()
         .route("/work", post(work.clone()))
-        .route(WITH_KEY, post(work));
-    let users = UserClient::remote(app.grpc_client("user").unwrap());
-    let definition = catena_gateway::definition(users, routes, Some(features))
-        .limits(Limits {
-            body: BodyLimits {
-                bytes_max: 4 << 20,
-                ..BodyLimits::default()
-            },
-            route: Some(STEP_TIMEOUT),
-        })
-        .listen("127.0.0.1:0", "--listen")
-        .without_registration();
-    let address = app.start(definition).await.unwrap().address();
-    (app, address)
-}
-
-async fn store() -> Cluster {
-    let setup = Setup::new(Target::InProcess, 1);
-    Cluster::start(setup).await.unwrap()
+        .route(WITH_KEY, post(work))
 }
 
 /// Creates a job, and returns its path.
@@ -175,15 +96,15 @@ async fn wait_for_response(client: &mut Client, path: &str, headers: &[(&str, &s
 
 #[tokio::test]
 async fn a_job_runs_in_the_background() {
-    let store = store().await;
-    let gateway = JobGateway::start(&store).await;
+    let (_store, kv) = start_store().await;
+    let gateway = start(&kv).await;
     for version in VERSIONS {
-        let mut client = gateway.client(version).await;
+        let mut client = gateway.connect(version).await;
         let job = create(&mut client, "{}").await;
-        gateway.wait_for_handler().await;
+        gateway.gate.wait_for_request().await;
         let running = client.call("GET", &job, None).await.json();
         assert_eq!(running["data"]["state"], "running");
-        gateway.gate.add_permits(1);
+        gateway.gate.release(1);
         let response = wait_for_response(&mut client, &job, &[]).await;
         assert_eq!(
             (&response["status"], &response["body"]),
@@ -195,10 +116,10 @@ async fn a_job_runs_in_the_background() {
 /// As Java's client does with each first request of a connection.
 #[tokio::test]
 async fn a_client_that_offers_http2_can_create_jobs() {
-    let store = store().await;
-    let gateway = JobGateway::start(&store).await;
-    gateway.gate.add_permits(1);
-    let mut client = gateway.client(Version::Http1).await;
+    let (_store, kv) = start_store().await;
+    let gateway = start(&kv).await;
+    gateway.gate.release(1);
+    let mut client = gateway.client().await;
     let offer = [
         ("connection", "Upgrade, HTTP2-Settings"),
         ("upgrade", "h2c"),
@@ -211,10 +132,10 @@ async fn a_client_that_offers_http2_can_create_jobs() {
 
 #[tokio::test]
 async fn the_preference_is_ignored_where_it_is_not_permitted() {
-    let store = store().await;
-    let gateway = JobGateway::with_policy(&store, json!({"path": "/work"})).await;
-    gateway.gate.add_permits(1);
-    let mut client = gateway.client(Version::Http1).await;
+    let (_store, kv) = start_store().await;
+    let gateway = start_with_policy(&kv, json!({"path": "/work"})).await;
+    gateway.gate.release(1);
+    let mut client = gateway.client().await;
     let response = client
         .call_with("POST", "/work", &[JSON, ASYNC], "{}")
         .await;
@@ -225,19 +146,19 @@ async fn the_preference_is_ignored_where_it_is_not_permitted() {
 /// Some of the jobs are running when the gateway is killed, and the others are waiting.
 #[tokio::test]
 async fn another_gateway_finishes_the_jobs_of_a_killed_one() {
-    let store = store().await;
-    let killed = JobGateway::start(&store).await;
-    let mut client = killed.client(Version::Http1).await;
+    let (_store, kv) = start_store().await;
+    let killed = start(&kv).await;
+    let mut client = killed.client().await;
     let mut jobs = Vec::new();
     for _ in 0..MANY {
         jobs.push(create(&mut client, "{}").await);
     }
-    killed.wait_for_handler().await;
+    killed.gate.wait_for_request().await;
     drop(killed);
 
-    let other = JobGateway::start(&store).await;
-    other.gate.add_permits(MANY);
-    let mut client = other.client(Version::Http1).await;
+    let other = start(&kv).await;
+    other.gate.release(MANY);
+    let mut client = other.client().await;
     for job in &jobs {
         let response = wait_for_response(&mut client, job, &[]).await;
         assert_eq!(response["status"], 200);
@@ -254,54 +175,52 @@ async fn leases(kv: &dyn Kv, prefix: &str) -> Vec<i64> {
 /// The idempotency key is free as soon as another gateway can claim the job.
 #[tokio::test]
 async fn the_idempotency_key_of_a_job_has_the_lease_of_its_claim() {
-    let store = store().await;
-    let kv = store.members[0].embedded().unwrap();
-    let killed = JobGateway::start(&store).await;
-    let mut client = killed.client(Version::Http1).await;
+    let (_store, kv) = start_store().await;
+    let killed = start(&kv).await;
+    let mut client = killed.client().await;
     let path = "/v1/config/default/shop/main.yaml/rollback";
     let accepted = client.call_with("POST", path, &[JSON, ASYNC], "{}").await;
     let job = location(&accepted);
-    killed.wait_for_handler().await;
+    killed.gate.wait_for_request().await;
     let keys = leases(&*kv, "/idempotency/v1/").await;
     assert_eq!(keys.len(), 1);
     assert!(leases(&*kv, "/jobs/v1/").await.contains(&keys[0]));
     drop(killed);
 
-    let other = JobGateway::start(&store).await;
-    other.gate.add_permits(1);
-    let mut client = other.client(Version::Http1).await;
+    let other = start(&kv).await;
+    other.gate.release(1);
+    let mut client = other.client().await;
     let response = wait_for_response(&mut client, &job, &[]).await;
     assert_eq!(response["status"], 200);
 }
 
 #[tokio::test]
 async fn a_gateway_that_stops_releases_its_jobs() {
-    let store = store().await;
-    let kv = store.members[0].embedded().unwrap();
-    let stopped = JobGateway::start(&store).await;
-    let mut client = stopped.client(Version::Http1).await;
+    let (_store, kv) = start_store().await;
+    let stopped = start(&kv).await;
+    let mut client = stopped.client().await;
     let job = create(&mut client, "{}").await;
-    stopped.wait_for_handler().await;
+    stopped.gate.wait_for_request().await;
     drop(client);
     stopped.app.shut_down().await;
     // The request and its place in the queue remain, without a claim.
     assert_eq!(leases(&*kv, "/jobs/v1/").await.len(), 2);
 
-    let other = JobGateway::start(&store).await;
-    other.gate.add_permits(1);
-    let mut client = other.client(Version::Http1).await;
+    let other = start(&kv).await;
+    other.gate.release(1);
+    let mut client = other.client().await;
     let response = wait_for_response(&mut client, &job, &[]).await;
     assert_eq!(response["status"], 200);
 }
 
 #[tokio::test]
 async fn rate_limits_count_a_job_once() {
-    let store = store().await;
+    let (_store, kv) = start_store().await;
     let limit = json!({"rate": "2/h", "burst": 2});
     let policy = json!({"path": "/work", "respond-async": true, "limits": [limit]});
-    let gateway = JobGateway::with_policy(&store, policy).await;
-    gateway.gate.add_permits(2);
-    let mut client = gateway.client(Version::Http1).await;
+    let gateway = start_with_policy(&kv, policy).await;
+    gateway.gate.release(2);
+    let mut client = gateway.client().await;
     for _ in 0..2 {
         let job = create(&mut client, "{}").await;
         let response = wait_for_response(&mut client, &job, &[]).await;
@@ -318,9 +237,9 @@ async fn rate_limits_count_a_job_once() {
 
 #[tokio::test]
 async fn jobs_have_limits() {
-    let store = store().await;
-    let gateway = JobGateway::start(&store).await;
-    let mut client = gateway.client(Version::Http1).await;
+    let (_store, kv) = start_store().await;
+    let gateway = start(&kv).await;
+    let mut client = gateway.client().await;
     let large = "a".repeat((1 << 20) + 1);
     let refused = client
         .call_with("POST", "/work", &[JSON, ASYNC], &large)
@@ -348,7 +267,7 @@ async fn jobs_have_limits() {
 
 #[tokio::test]
 async fn a_user_cannot_fill_the_queue() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     // This service never responds, so no job completes.
     let service = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", service.local_addr().unwrap());
@@ -378,7 +297,7 @@ async fn a_user_cannot_fill_the_queue() {
 
 #[tokio::test]
 async fn a_request_for_a_configured_route_can_be_a_job() {
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     let describe = async |headers: HeaderMap, body: String| {
         let text = |name: &str| headers[name].to_str().unwrap().to_owned();
         format!("{body} {} {}", text("x-forwarded-host"), text("user-agent"))
@@ -421,7 +340,7 @@ async fn a_request_for_a_configured_route_can_be_a_job() {
 
 #[tokio::test]
 async fn only_its_creator_can_read_a_job() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     gateway.set_policies(json!({"paths": [{"path": "/users", "respond-async": true}]}));
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let alice = gateway.log_in("alice", &[]).await;
@@ -449,10 +368,10 @@ async fn only_its_creator_can_read_a_job() {
 /// Jobs run with saved identities.
 #[tokio::test]
 async fn a_saved_identity_ends_with_its_session_and_its_account() {
-    let gateway = FullGateway::with_authentication().await;
-    let kv = gateway.app().kv();
+    let gateway = TestGateway::with_authentication().await;
+    let kv = gateway.app.kv();
     let accounts = Accounts::new(kv.clone(), "default");
-    let authenticator = gateway.app().authenticator().unwrap();
+    let authenticator = gateway.app.authenticator().unwrap();
     for (name, expected) in [
         ("revoked", &TOKEN_INVALID),
         ("deleted", &TOKEN_INVALID),

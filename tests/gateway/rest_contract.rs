@@ -5,20 +5,19 @@ use catena_app::Service;
 use serde_json::json;
 
 use crate::fixture::{
-    full_gateway::FullGateway,
+    Options, TestGateway, Transport,
     http_client::{Client, Version},
-    testbed::{Testbed, TestbedOptions, Transport},
 };
 
-async fn client(testbed: &Testbed) -> Client {
-    Client::connect(Version::Http1, testbed.address()).await
+async fn client(gateway: &TestGateway) -> Client {
+    Client::connect(Version::Http1, gateway.address()).await
 }
 
 /// Every response, errors included, has the envelope with `code`, `message` and `data`.
 #[tokio::test]
 async fn every_response_has_the_envelope() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let mut client = client(&testbed).await;
+    let gateway = TestGateway::start().await;
+    let mut client = client(&gateway).await;
     let body = json!({"name": "a", "email": "a@b.c"}).to_string();
     for (method, path, body) in [
         ("GET", "/ping", None),
@@ -49,11 +48,11 @@ async fn every_response_has_the_envelope() {
 /// Responses contain no details of internal errors.
 #[tokio::test]
 async fn internal_errors_are_not_revealed() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let mut client = client(&testbed).await;
+    let gateway = TestGateway::start().await;
+    let mut client = client(&gateway).await;
     let url = format!(
         "sqlite:{}",
-        testbed.directory.path().join("users.db").display()
+        gateway.directory.path().join("users.db").display()
     );
     let pool = sqlx::SqlitePool::connect(&url).await.unwrap();
     sqlx::query("DROP TABLE users")
@@ -76,13 +75,13 @@ async fn internal_errors_are_not_revealed() {
 /// An address in use and a database that cannot be opened are returned as errors.
 #[tokio::test]
 async fn startup_failures_are_returned_as_errors() {
-    let gateway = FullGateway::start().await;
+    let gateway = TestGateway::start().await;
     let taken = gateway.address().to_string();
     let service = Service::new("other")
         .http(Router::new())
         .listen(&taken, "--listen")
         .without_registration();
-    let Err(error) = gateway.app().start(service).await else {
+    let Err(error) = gateway.app.start(service).await else {
         panic!("two services listen on {taken}");
     };
     let expected = format!("cannot listen on {taken}");
@@ -100,8 +99,8 @@ async fn startup_failures_are_returned_as_errors() {
 /// An age of 0 is stored as 0, a missing one as null.
 #[tokio::test]
 async fn age_zero_differs_from_missing_age() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let mut client = client(&testbed).await;
+    let gateway = TestGateway::start().await;
+    let mut client = client(&gateway).await;
     for (email, age) in [("a@b.c", json!(0)), ("d@e.f", json!(null))] {
         let body = json!({"name": "a", "email": email, "age": age}).to_string();
         assert_eq!(
@@ -117,13 +116,13 @@ async fn age_zero_differs_from_missing_age() {
 #[tokio::test]
 async fn validation_messages_default_to_chinese() {
     for transport in [Transport::Local, Transport::Channel] {
-        let testbed = Testbed::start(TestbedOptions {
+        let gateway = TestGateway::start_with(Options {
             age_min: 18,
             transport,
-            ..TestbedOptions::default()
+            ..Options::default()
         })
         .await;
-        let mut client = client(&testbed).await;
+        let mut client = client(&gateway).await;
         let minor = json!({"name": "a", "email": "a@b.c", "age": 17}).to_string();
         let response = client.call("POST", "/users", Some(&minor)).await;
         assert_eq!(

@@ -8,13 +8,13 @@ use catena_api::{
     user::{CreateUserRequest, DeleteUserRequest, users_client::UsersClient},
 };
 use catena_middleware::Error;
+use catena_registry::Scheme;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 use crate::fixture::{
-    deployment::Deployment,
+    Options, TestGateway, Transport,
     http_client::{Client, Version},
-    testbed::{Testbed, TestbedOptions, Transport},
 };
 
 /// Number of random ids in each test.
@@ -59,8 +59,8 @@ fn percent_encode(text: &str) -> String {
     })
 }
 
-async fn create_users(testbed: &Testbed) {
-    let mut users = UsersClient::new(testbed.channel());
+async fn create_users(gateway: &TestGateway) {
+    let mut users = UsersClient::new(gateway.user_channel());
     for number in 0..USERS {
         let request = CreateUserRequest {
             name: Some(format!("user {number}")),
@@ -98,14 +98,14 @@ async fn get_over_grpc(
 }
 
 async fn check_agreement(transport: Transport, seed: u64) {
-    let testbed = Testbed::start(TestbedOptions {
+    let gateway = TestGateway::start_with(Options {
         transport,
-        ..TestbedOptions::default()
+        ..Options::default()
     })
     .await;
-    create_users(&testbed).await;
-    let mut rest = Client::connect(Version::Http2, testbed.address()).await;
-    let mut grpc = UserServiceClient::new(testbed.channel());
+    create_users(&gateway).await;
+    let mut rest = Client::connect(Version::Http2, gateway.address()).await;
+    let mut grpc = UserServiceClient::new(gateway.user_channel());
     let mut rng = SmallRng::seed_from_u64(seed);
     for _ in 0..IDS {
         let id = random_id(&mut rng);
@@ -128,12 +128,19 @@ async fn check_agreement(transport: Transport, seed: u64) {
 #[tokio::test]
 async fn local_and_discovered_services_answer_alike() {
     let seed = rand::random();
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    create_users(&testbed).await;
-    let deployment = Deployment::start(1).await;
-    let _registered = deployment.register("user-1", testbed.grpc.address()).await;
-    let mut local = Client::connect(Version::Http2, testbed.address()).await;
-    let mut found = Client::connect(Version::Http2, deployment.address()).await;
+    let gateway = TestGateway::start().await;
+    create_users(&gateway).await;
+    let options = Options {
+        transport: Transport::Discovered,
+        ..Options::default()
+    };
+    let discovering = TestGateway::start_with(options).await;
+    let _registered = discovering
+        .register(Scheme::Grpc, gateway.user_address, ("user", ""))
+        .await;
+    discovering.wait_for("/user/1").await;
+    let mut local = Client::connect(Version::Http2, gateway.address()).await;
+    let mut found = Client::connect(Version::Http2, discovering.address()).await;
     let mut rng = SmallRng::seed_from_u64(seed);
     for _ in 0..IDS {
         let id = random_id(&mut rng);
@@ -151,7 +158,7 @@ async fn local_and_discovered_services_answer_alike() {
         });
         assert_eq!(one, other, "seed {seed}, {id:?}");
     }
-    deployment.stop().await;
+    discovering.stop().await;
 }
 
 #[tokio::test]

@@ -25,8 +25,7 @@ use tokio::{
 };
 
 use crate::fixture::{
-    deployment::STEP_TIMEOUT,
-    full_gateway::FullGateway,
+    STEP_TIMEOUT, TestGateway,
     http_client::{Client, VERSIONS},
 };
 
@@ -155,7 +154,7 @@ async fn start_service(texts: Texts) -> SocketAddr {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_streams_end_with_their_session() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let (sender, texts) = watch::channel("");
     let url = format!("http://{}", start_service(texts).await);
     gateway.set_routes(json!([{"path": "/news/{*rest}", "url": url}]));
@@ -164,7 +163,7 @@ async fn open_streams_end_with_their_session() {
     let mut ann_streams = open_streams(gateway.address(), &ann).await;
     let mut bob_streams = open_streams(gateway.address(), &bob).await;
 
-    let kv = gateway.app().kv();
+    let kv = gateway.app.kv();
     let token = ann.strip_prefix("Bearer ").unwrap();
     revoke(&*kv, "default", token).await.unwrap();
     for stream in &mut ann_streams {

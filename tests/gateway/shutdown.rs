@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use catena_api::example::{UserRequest, user_service_client::UserServiceClient};
-use catena_middleware::{lifecycle, serve::ConnectionLimits};
+use catena_middleware::serve::ConnectionLimits;
 use tokio::net::TcpStream;
 use tokio_stream::StreamExt;
 use tonic_health::pb::{
@@ -21,16 +21,17 @@ use tonic_reflection::pb::{
 };
 
 use crate::fixture::{
+    Options, TestGateway, channel,
     http_client::{Client, VERSIONS},
-    testbed::{Testbed, TestbedOptions},
+    loopback,
 };
 
 /// Requests in flight are answered; new connections are refused.
 #[tokio::test]
 async fn stopped_listener_finishes_requests_in_flight() {
     for version in VERSIONS {
-        let testbed = Testbed::start(TestbedOptions::default()).await;
-        let address = testbed.address();
+        let gateway = TestGateway::start().await;
+        let address = gateway.address();
         let mut client = Client::connect(version, address).await;
         let request = client.request("GET", "/trouble/gate", &[], "");
         let response = tokio::spawn(async move { client.try_send(request).await });
@@ -47,7 +48,7 @@ async fn stopped_listener_finishes_requests_in_flight() {
         )
         .await
         .unwrap();
-        let gate = testbed.gate.clone();
+        let gate = gateway.gate.clone();
         let open_when_closed = async {
             framework::wait_until(
                 "new connections are refused",
@@ -56,19 +57,11 @@ async fn stopped_listener_finishes_requests_in_flight() {
             )
             .await
             .unwrap();
-            gate.notify_one();
+            gate.release(1);
         };
-        let listeners = vec![testbed.rest, testbed.grpc];
-        let leaving = lifecycle::depart(
-            &testbed.health,
-            async {},
-            Duration::ZERO,
-            async {},
-            listeners,
-        );
-        tokio::join!(leaving, open_when_closed);
+        tokio::join!(gateway.app.shut_down(), open_when_closed);
         assert_eq!(response.await.unwrap().unwrap().status, 200, "{version:?}");
-        testbed.user.close().await;
+        gateway.user.close().await;
     }
 }
 
@@ -76,7 +69,7 @@ async fn stopped_listener_finishes_requests_in_flight() {
 /// timeout counts from the last byte that the client accepted.
 #[tokio::test]
 async fn streams_outlive_connection_timeouts() {
-    let mut options = TestbedOptions::default();
+    let mut options = Options::default();
     let idle = Duration::from_secs(1);
     options.connections = ConnectionLimits {
         idle,
@@ -84,10 +77,10 @@ async fn streams_outlive_connection_timeouts() {
         ..ConnectionLimits::GRPC
     };
     let limits = options.connections;
-    let testbed = Testbed::start(options).await;
-    let listener = crate::fixture::testbed::loopback().await;
-    let grpc = catena_middleware::serve::serve(listener, testbed.user.app(), limits).unwrap();
-    let mut client = HealthClient::new(crate::fixture::testbed::channel(grpc.address()));
+    let gateway = TestGateway::start_with(options).await;
+    let listener = loopback().await;
+    let grpc = catena_middleware::serve::serve(listener, gateway.user.app(), limits).unwrap();
+    let mut client = HealthClient::new(channel(grpc.address()));
     let mut watch = client
         .watch(HealthCheckRequest::default())
         .await
@@ -98,8 +91,9 @@ async fn streams_outlive_connection_timeouts() {
         ServingStatus::Serving
     );
     tokio::time::sleep(3 * idle).await;
-    testbed
-        .health
+    gateway
+        .app
+        .health()
         .set("registration", Err("lease lost".to_owned()));
     assert_eq!(
         watch.next().await.unwrap().unwrap().status(),
@@ -110,8 +104,8 @@ async fn streams_outlive_connection_timeouts() {
 /// The service provides health checks and reflection, in both versions of the reflection API.
 #[tokio::test]
 async fn health_and_reflection_are_served() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    let mut health = HealthClient::new(testbed.channel());
+    let gateway = TestGateway::start().await;
+    let mut health = HealthClient::new(gateway.user_channel());
     for service in ["", "example.UserService", "catena.user.v1.Users"] {
         let request = HealthCheckRequest {
             service: service.to_owned(),
@@ -124,7 +118,7 @@ async fn health_and_reflection_are_served() {
         .await
         .unwrap();
     }
-    let mut reflection = ServerReflectionClient::new(testbed.channel());
+    let mut reflection = ServerReflectionClient::new(gateway.user_channel());
     let request = ServerReflectionRequest {
         message_request: Some(MessageRequest::ListServices(String::new())),
         ..ServerReflectionRequest::default()
@@ -158,7 +152,8 @@ async fn health_and_reflection_are_served() {
         )),
         ..v1alpha::ServerReflectionRequest::default()
     };
-    let mut old = v1alpha::server_reflection_client::ServerReflectionClient::new(testbed.channel());
+    let mut old =
+        v1alpha::server_reflection_client::ServerReflectionClient::new(gateway.user_channel());
     let answers = old
         .server_reflection_info(tokio_stream::iter([request]))
         .await
@@ -168,7 +163,7 @@ async fn health_and_reflection_are_served() {
         response.message_response,
         Some(OldResponse::FileDescriptorResponse(_))
     ));
-    let mut client = UserServiceClient::new(testbed.channel());
+    let mut client = UserServiceClient::new(gateway.user_channel());
     let missing = client
         .get_user(UserRequest {
             user_id: String::new(),

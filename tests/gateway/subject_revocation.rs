@@ -17,10 +17,7 @@ use ring::hmac;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::fixture::{
-    deployment::STEP_TIMEOUT,
-    full_gateway::{FullGateway, SECRET},
-};
+use crate::fixture::{SECRET, STEP_TIMEOUT, TestGateway};
 
 /// A token with only the standard claims, as 0.4.0 and other issuers sign it.
 fn plain_token(issuer: &str, subject: &str) -> String {
@@ -38,9 +35,9 @@ fn plain_token(issuer: &str, subject: &str) -> String {
 
 #[tokio::test]
 async fn earlier_tokens_end_in_all_processes() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let settings = gateway.set_access(json!([]));
-    let (kv, running) = (gateway.app().kv(), gateway.app().authenticator().unwrap());
+    let (kv, running) = (gateway.app.kv(), gateway.app.authenticator().unwrap());
     let accounts = Accounts::new(kv.clone(), "default");
     let programs = ProgramTokens::new(kv.clone(), "default");
     for name in ["deleted", "replaced", "revoked"] {
@@ -87,8 +84,8 @@ async fn earlier_tokens_end_in_all_processes() {
 
 #[tokio::test]
 async fn a_process_that_starts_without_the_store_accepts_no_revoked_token() {
-    let gateway = FullGateway::with_authentication().await;
-    let (settings, kv) = (gateway.set_access(json!([])), gateway.app().kv());
+    let gateway = TestGateway::with_authentication().await;
+    let (settings, kv) = (gateway.set_access(json!([])), gateway.app.kv());
     let (revoked, valid) = (plain_token("test", "bob"), plain_token("test", "ann"));
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("cache.revoked");
@@ -146,7 +143,7 @@ async fn a_process_that_starts_without_the_store_accepts_no_revoked_token() {
 
 #[tokio::test]
 async fn a_member_without_a_quorum_supplies_the_revocations() {
-    let gateway = FullGateway::with_authentication().await;
+    let gateway = TestGateway::with_authentication().await;
     let settings = gateway.set_access(json!([]));
     let (revoked, valid) = (plain_token("test", "bob"), plain_token("test", "ann"));
     let mut store = Cluster::start(Setup::new(Target::Catena, 3)).await.unwrap();
@@ -179,8 +176,8 @@ async fn a_member_without_a_quorum_supplies_the_revocations() {
 /// The account was written by 0.4.0, or on a machine whose clock is far ahead.
 #[tokio::test]
 async fn logins_work_and_end_with_any_stored_generation() {
-    let gateway = FullGateway::with_authentication().await;
-    let (kv, authenticator) = (gateway.app().kv(), gateway.app().authenticator().unwrap());
+    let gateway = TestGateway::with_authentication().await;
+    let (kv, authenticator) = (gateway.app.kv(), gateway.app.authenticator().unwrap());
     let key = "/auth/v1/default/accounts/ann";
     gateway.log_in("ann", &[]).await;
     let stored = kv.range(request::get(key)).await.unwrap();

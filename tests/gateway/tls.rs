@@ -17,12 +17,9 @@ use tokio_rustls::{
 };
 
 use crate::fixture::{
+    Options, STEP_TIMEOUT, TestGateway,
     http_client::{Client, Version, exchange},
-    testbed::{Testbed, TestbedOptions},
 };
-
-/// Time limit for any step.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A certificate that is its own authority, and its key.
 type Identity = rcgen::CertifiedKey<KeyPair>;
@@ -50,13 +47,13 @@ fn write_files(dir: &Path, own: &Identity) -> ServerTlsFiles {
 
 /// A gateway with a certificate of its own.
 struct Server {
-    testbed: Testbed,
+    gateway: TestGateway,
     identity: Identity,
     dir: TempDir,
 }
 
 impl Server {
-    async fn start(options: TestbedOptions, client_ca: Option<&Identity>) -> Self {
+    async fn start(options: Options, client_ca: Option<&Identity>) -> Self {
         let (dir, identity) = (tempfile::tempdir().unwrap(), identity());
         let mut files = write_files(dir.path(), &identity);
         if let Some(client_ca) = client_ca {
@@ -64,19 +61,19 @@ impl Server {
             fs::write(&path, client_ca.cert.pem()).unwrap();
             files.client_ca = Some(path);
         }
-        let testbed = Testbed::start(TestbedOptions {
+        let gateway = TestGateway::start_with(Options {
             tls: Some(files),
             ..options
         });
         Self {
-            testbed: testbed.await,
+            gateway: gateway.await,
             identity,
             dir,
         }
     }
 
     fn address(&self) -> SocketAddr {
-        self.testbed.address()
+        self.gateway.address()
     }
 }
 
@@ -109,7 +106,7 @@ async fn connect(address: SocketAddr, config: ClientConfig) -> io::Result<TlsStr
 
 #[tokio::test]
 async fn clients_select_the_version_of_http() {
-    let server = Server::start(TestbedOptions::default(), None).await;
+    let server = Server::start(Options::default(), None).await;
     let connect_with = async |protocols: &[&str]| {
         let mut config = client_config(&[&server.identity], None);
         let protocols = protocols.iter().map(|name| name.as_bytes().to_vec());
@@ -134,7 +131,7 @@ async fn clients_select_the_version_of_http() {
 /// Requests on old and new connections succeed the whole time.
 #[tokio::test]
 async fn new_connections_get_the_replaced_certificate() {
-    let server = Server::start(TestbedOptions::default(), None).await;
+    let server = Server::start(Options::default(), None).await;
     let (address, new) = (server.address(), identity());
     let trusts_old = client_config(&[&server.identity], None);
     let stream = connect(address, trusts_old.clone()).await.unwrap();
@@ -163,7 +160,7 @@ async fn new_connections_get_the_replaced_certificate() {
     replaced.unwrap().unwrap();
     assert!(connect(address, trusts_old).await.is_err());
 
-    server.testbed.gate.notify_one();
+    server.gateway.gate.release(1);
     let (response, mut old_client) = in_flight.await.unwrap();
     assert_eq!(response.unwrap().status, 200);
     assert_eq!(old_client.call("GET", "/ping", None).await.status, 200);
@@ -172,7 +169,7 @@ async fn new_connections_get_the_replaced_certificate() {
 #[tokio::test]
 async fn clients_need_a_certificate_of_the_given_authority() {
     let (known, unknown) = (identity(), identity());
-    let server = Server::start(TestbedOptions::default(), Some(&known)).await;
+    let server = Server::start(Options::default(), Some(&known)).await;
     for (own, is_served) in [(Some(&known), true), (Some(&unknown), false), (None, false)] {
         let config = client_config(&[&server.identity], own);
         // With TLS 1.3, the client learns only after the handshake that it is refused.
@@ -189,7 +186,7 @@ async fn clients_need_a_certificate_of_the_given_authority() {
 
 #[tokio::test]
 async fn plain_http_is_refused_with_an_explanation() {
-    let server = Server::start(TestbedOptions::default(), None).await;
+    let server = Server::start(Options::default(), None).await;
     let mut client = Client::connect(Version::Http1, server.address()).await;
     let response = client.call("GET", "/ping", None).await;
     assert_eq!(
@@ -234,7 +231,7 @@ fn tls_1_1_hello() -> Vec<u8> {
 
 #[tokio::test]
 async fn other_protocols_get_an_alert() {
-    let server = Server::start(TestbedOptions::default(), None).await;
+    let server = Server::start(Options::default(), None).await;
     // A fatal alert is the record 15 03 03 00 02 with the bytes 02 and its number.
     let alert = exchange(server.address(), tls_1_1_hello()).await;
     assert_eq!(alert, "\x15\x03\x03\0\x02\x02\x46", "protocol_version");
@@ -245,12 +242,12 @@ async fn other_protocols_get_an_alert() {
 
 #[tokio::test]
 async fn unfinished_handshake_times_out() {
-    let options = TestbedOptions {
+    let options = Options {
         connections: ConnectionLimits {
             head: Duration::from_millis(200),
             ..ConnectionLimits::HTTP
         },
-        ..TestbedOptions::default()
+        ..Options::default()
     };
     let server = Server::start(options, None).await;
     for bytes in [&[][..], &tls_1_1_hello()[..10]] {

@@ -12,7 +12,7 @@ use catena_gateway::routes;
 use framework::{Cluster, Setup, Target, wait_until};
 
 use crate::fixture::{
-    deployment::STEP_TIMEOUT,
+    STEP_TIMEOUT,
     http_client::{Client, Response, Version},
 };
 

@@ -1,7 +1,7 @@
 //! REST calls of gRPC services that the gateway knows only by reflection, and finds in the
 //! registry.
 
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::collections::BTreeSet;
 
 use axum::{
     Router,
@@ -14,12 +14,9 @@ use catena_api::example::{
     chat_service_server::{ChatService, ChatServiceServer},
     user_service_server::{UserService, UserServiceServer},
 };
-use catena_app::{App, Error, Language, Service, Settings};
-use catena_gateway::{
-    UserClient,
-    transcode::{GrpcMethod, Transcoder},
-};
-use framework::{Cluster, Setup, Target, wait_until};
+use catena_app::{App, Error, Service};
+use catena_gateway::transcode::{GrpcMethod, Transcoder};
+use framework::wait_until;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{
@@ -29,10 +26,10 @@ use tokio::{
 };
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::fixture::http_client::{Client, VERSIONS, Version};
-
-/// Time limit for any step.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::fixture::{
+    Gate, Options, STEP_TIMEOUT, TestGateway,
+    http_client::{Client, VERSIONS, Version},
+};
 
 /// The first call for a user whose id begins with `flaky` fails. These have had that call.
 static FLAKY_USERS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -81,68 +78,52 @@ impl ChatService for Echo {
     }
 }
 
-/// A service and a gateway with routes to it.
-struct Fixture {
-    _store: Cluster,
-    app: App,
-    gateway: SocketAddr,
+/// Starts a service, and a gateway with routes to it.
+async fn start() -> TestGateway {
+    let options = Options {
+        routes: Some(shop_routes),
+        ..Options::default()
+    };
+    let gateway = TestGateway::start_with(options).await;
+
+    let shop = Service::new("shop")
+        .grpc(UserServiceServer::new(Users))
+        .grpc(ChatServiceServer::new(Echo))
+        .listen("127.0.0.1:0", "--listen")
+        .descriptors(catena_api::SERVICES)
+        .without_time_limit("/example.ChatService/");
+    gateway.app.start(shop).await.unwrap();
+    wait_until("the service is registered", STEP_TIMEOUT, async || {
+        gateway.app.health().is_ready().then_some(())
+    })
+    .await
+    .unwrap();
+    gateway
 }
 
-impl Fixture {
-    async fn start() -> Self {
-        let store = Cluster::start(Setup::new(Target::InProcess, 1)).await;
-        let store = store.unwrap();
-        // The language applies to the whole process, and other tests expect this one.
-        let settings = Settings::new("shop")
-            .language(Language::Chinese)
-            .listen("127.0.0.1:0")
-            .drain_delay(Duration::ZERO);
-        let app = App::with_store(store.members[0].embedded().unwrap(), settings).unwrap();
-        let shop = Service::new("shop")
-            .grpc(UserServiceServer::new(Users))
-            .grpc(ChatServiceServer::new(Echo))
-            .descriptors(catena_api::SERVICES)
-            .without_time_limit("/example.ChatService/");
-        app.start(shop).await.unwrap();
-        wait_until("the service is registered", STEP_TIMEOUT, async || {
-            app.health().is_ready().then_some(())
-        })
-        .await
-        .unwrap();
-        let transcoder = Transcoder::new(&app);
-        let routes = Router::new()
-            .route(
-                "/shop/user",
-                route(&transcoder, "example.UserService/GetUser"),
-            )
-            .route(
-                "/shop/health",
-                route(&transcoder, "grpc.health.v1.Health/Watch"),
-            )
-            .route(
-                "/shop/chat",
-                route(&transcoder, "example.ChatService/BidirectionalChat"),
-            );
-        let users = UserClient::remote(app.grpc_client("shop").unwrap());
-        let gateway = catena_gateway::definition(users, routes, None)
-            .listen("127.0.0.1:0", "--gateway-listen")
-            .without_time_limit("/shop/")
-            .without_registration();
-        let gateway = app.start(gateway).await.unwrap().address();
-        Self {
-            _store: store,
-            app,
-            gateway,
-        }
-    }
+fn shop_routes(app: &App, _gate: &Gate) -> Router {
+    let transcoder = Transcoder::new(app);
+    Router::new()
+        .route(
+            "/shop/user",
+            route(&transcoder, "example.UserService/GetUser"),
+        )
+        .route(
+            "/shop/health",
+            route(&transcoder, "grpc.health.v1.Health/Watch"),
+        )
+        .route(
+            "/shop/chat",
+            route(&transcoder, "example.ChatService/BidirectionalChat"),
+        )
+}
 
-    /// Sends a `GET` request, and returns the connection.
-    async fn open(&self, path: &str, headers: &str) -> TcpStream {
-        let mut stream = TcpStream::connect(self.gateway).await.unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.unwrap();
-        stream
-    }
+/// Sends a `GET` request, and returns the connection.
+async fn open(gateway: &TestGateway, path: &str, headers: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(gateway.address()).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    stream
 }
 
 fn route(transcoder: &Transcoder, method: &str) -> MethodRouter {
@@ -182,9 +163,9 @@ fn text_frame(text: &str) -> Vec<u8> {
 
 #[tokio::test]
 async fn method_of_a_registered_service_is_called() {
-    let fixture = Fixture::start().await;
+    let gateway = start().await;
     for version in VERSIONS {
-        let mut client = Client::connect(version, fixture.gateway).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let found = client.call("GET", "/shop/user?userId=7", None).await;
         let data = json!({"name": "Alice", "age": 0, "id": "0"});
         assert_eq!((found.status, &found.json()["data"]), (200, &data));
@@ -194,53 +175,53 @@ async fn method_of_a_registered_service_is_called() {
             (404, "USER_NOT_FOUND")
         );
     }
-    fixture.app.shut_down().await;
+    gateway.app.shut_down().await;
 }
 
 #[tokio::test]
 async fn a_get_of_a_method_without_an_annotation_is_not_retried() {
-    let fixture = Fixture::start().await;
-    let mut client = Client::connect(Version::Http1, fixture.gateway).await;
+    let gateway = start().await;
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
     for status in [503, 200] {
         let response = client.call("GET", "/shop/user?userId=flaky", None).await;
         assert_eq!(response.status, status);
     }
-    fixture.app.shut_down().await;
+    gateway.app.shut_down().await;
 }
 
 /// The gateway has no authentication, so only the service can check the token.
 #[tokio::test]
 async fn service_gets_the_authorization_of_the_client() {
-    let fixture = Fixture::start().await;
-    let mut client = Client::connect(Version::Http1, fixture.gateway).await;
+    let gateway = start().await;
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let headers = [("authorization", "Bearer x")];
     let path = "/shop/user?userId=me";
     let found = client.call_with("GET", path, &headers, "").await;
     assert_eq!(found.json()["data"]["name"], "Bearer x");
     let anonymous = client.call("GET", path, None).await;
     assert_eq!(anonymous.status, 404);
-    fixture.app.shut_down().await;
+    gateway.app.shut_down().await;
 }
 
 #[tokio::test]
 async fn server_stream_becomes_events_until_shutdown() {
-    let fixture = Fixture::start().await;
+    let gateway = start().await;
     let accept = "accept: text/event-stream";
-    let mut events = fixture.open("/shop/health", accept).await;
+    let mut events = open(&gateway, "/shop/health", accept).await;
     read_until(&mut events, r#""status":"SERVING""#).await;
-    let health = fixture.app.health();
+    let health = gateway.app.health();
     health.set("stock", Err("the warehouse is closed".to_owned()));
     read_until(&mut events, r#""status":"NOT_SERVING""#).await;
-    fixture.app.shut_down().await;
+    gateway.app.shut_down().await;
     read_to_end(&mut events).await;
 }
 
 #[tokio::test]
 async fn websocket_becomes_a_bidirectional_stream() {
-    let fixture = Fixture::start().await;
+    let gateway = start().await;
     let upgrade = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                    sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==";
-    let mut socket = fixture.open("/shop/chat?room=hall", upgrade).await;
+    let mut socket = open(&gateway, "/shop/chat?room=hall", upgrade).await;
     read_until(&mut socket, "\r\n\r\n").await;
     for text in ["one", "two"] {
         let frame = text_frame(&format!(r#"{{"text":"{text}"}}"#));
@@ -253,5 +234,5 @@ async fn websocket_becomes_a_bidirectional_stream() {
     let rest = read_to_end(&mut socket).await;
     let close_frame = [0x88, 2, 0x03, 0xe8];
     assert!(rest.ends_with(&close_frame), "{rest:?}");
-    fixture.app.shut_down().await;
+    gateway.app.shut_down().await;
 }

@@ -7,9 +7,8 @@ use framework::{RunningTool, Tool, programs::grpc_gateway, skip};
 use serde_json::json;
 
 use crate::fixture::{
-    deployment::STEP_TIMEOUT,
+    TestGateway,
     http_client::{Client, Response, Version},
-    live_gateway::LiveGateway,
 };
 
 /// A request for both gateways.
@@ -59,7 +58,7 @@ impl Request {
 }
 
 pub(super) struct Gateways {
-    catena: LiveGateway,
+    catena: TestGateway,
     grpc_gateway: SocketAddr,
     _registration: Registration,
     _programs: [RunningTool; 2],
@@ -78,7 +77,7 @@ impl Gateways {
         let (service, address) = listen(&program, &["service", "127.0.0.1:0"]).await;
         let (gateway, grpc_gateway) =
             listen(&program, &["gateway", "127.0.0.1:0", &address.to_string()]).await;
-        let catena = LiveGateway::start(STEP_TIMEOUT).await;
+        let catena = TestGateway::start().await;
         let registration = catena.register(Scheme::Grpc, address, ("echo", "")).await;
         catena.set_routes(json!([{"path": "/v1/{*rest}", "service": "echo", "grpc": "annotated"}]));
         catena.wait_for("/v1/small/1").await;

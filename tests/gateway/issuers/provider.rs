@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio_rustls::rustls::pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::fixture::testbed::loopback;
+use crate::fixture::loopback;
 
 pub(super) const RSA_KEY: &str = include_str!("rsa-2048.pem");
 

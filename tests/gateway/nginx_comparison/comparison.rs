@@ -11,10 +11,9 @@ use super::{
     differences::DIFFERENCES,
 };
 use crate::fixture::{
-    deployment::STEP_TIMEOUT,
+    TestGateway,
     echo_service::{EchoService, Message},
     http_client::Version,
-    live_gateway::LiveGateway,
 };
 
 /// The number of cases. Each has its number as its seed.
@@ -65,7 +64,7 @@ async fn the_gateway_differs_from_nginx_only_as_documented() {
     let service = EchoService::start().await;
     let settings = nginx_settings(&service.url());
     let nginx = Nginx::start(&program, &settings).await.unwrap();
-    let gateway = LiveGateway::start(STEP_TIMEOUT).await;
+    let gateway = TestGateway::start().await;
     gateway.set_routes(gateway_routes(&service.url()));
     let (mut seen, mut failures) = (BTreeSet::new(), Vec::new());
     for seed in 0..CASES {

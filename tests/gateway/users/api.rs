@@ -9,8 +9,8 @@ use std::{
 use serde_json::{Value, json};
 
 use crate::fixture::{
+    Options, TestGateway, Transport,
     http_client::{Client, Response, VERSIONS, Version},
-    testbed::{Testbed, TestbedOptions, Transport},
 };
 
 /// Number of concurrently created users.
@@ -30,9 +30,9 @@ fn id(response: &Response) -> i64 {
 }
 
 /// Checks creation, updates, conflicts and deletion of a user.
-pub(crate) async fn check_user_lifecycle(testbed: &Testbed) {
+pub(crate) async fn check_user_lifecycle(gateway: &TestGateway) {
     for version in VERSIONS {
-        let mut client = Client::connect(version, testbed.address()).await;
+        let mut client = Client::connect(version, gateway.address()).await;
         let email = format!("Alice.{version:?}@example.com");
         let created = create(
             &mut client,
@@ -112,8 +112,8 @@ pub(crate) async fn check_user_lifecycle(testbed: &Testbed) {
 }
 
 /// Checks that ids are not reused, not even that of the last user after its deletion.
-pub(crate) async fn check_ids_are_not_reused(testbed: &Testbed) {
-    let mut client = Client::connect(Version::Http1, testbed.address()).await;
+pub(crate) async fn check_ids_are_not_reused(gateway: &TestGateway) {
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let mut last = 0;
     for _ in 0..3 {
         let created = create(
@@ -153,8 +153,8 @@ async fn create_with_retries(client: &mut Client, name: &str) -> i64 {
 }
 
 /// Checks that concurrently created users get distinct ids and that the list contains each once.
-pub(crate) async fn check_concurrent_creates(testbed: &Testbed) {
-    let address = testbed.address();
+pub(crate) async fn check_concurrent_creates(gateway: &TestGateway) {
+    let address = gateway.address();
     let mut tasks = tokio::task::JoinSet::new();
     let connections = 20;
     for part in 0..connections {
@@ -191,27 +191,27 @@ pub(crate) async fn check_concurrent_creates(testbed: &Testbed) {
 
 #[tokio::test]
 async fn users_in_sqlite_in_process() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    check_user_lifecycle(&testbed).await;
-    check_ids_are_not_reused(&testbed).await;
+    let gateway = TestGateway::start().await;
+    check_user_lifecycle(&gateway).await;
+    check_ids_are_not_reused(&gateway).await;
 }
 
 #[tokio::test]
 async fn users_in_sqlite_over_a_channel() {
-    let testbed = Testbed::start(TestbedOptions {
+    let gateway = TestGateway::start_with(Options {
         transport: Transport::Channel,
-        ..TestbedOptions::default()
+        ..Options::default()
     })
     .await;
-    check_user_lifecycle(&testbed).await;
-    check_ids_are_not_reused(&testbed).await;
+    check_user_lifecycle(&gateway).await;
+    check_ids_are_not_reused(&gateway).await;
 }
 
 /// Users have personal data, which other accounts of the machine must not read.
 #[tokio::test]
 async fn only_the_owner_can_read_an_sqlite_database() {
-    let testbed = Testbed::start(TestbedOptions::default()).await;
-    for file in testbed.directory.path().read_dir().unwrap() {
+    let gateway = TestGateway::start().await;
+    for file in gateway.directory.path().read_dir().unwrap() {
         let file = file.unwrap();
         let mode = file.metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{file:?}");
@@ -220,5 +220,5 @@ async fn only_the_owner_can_read_an_sqlite_database() {
 
 #[tokio::test]
 async fn concurrently_created_users_get_distinct_ids() {
-    check_concurrent_creates(&Testbed::start(TestbedOptions::default()).await).await;
+    check_concurrent_creates(&TestGateway::start().await).await;
 }

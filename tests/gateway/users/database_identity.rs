@@ -15,11 +15,8 @@ use sqlx::{Connection, SqliteConnection};
 use tempfile::{TempDir, tempdir};
 use tonic::Code;
 
-use crate::fixture::{
-    deployment::STEP_TIMEOUT,
-    testbed::{channel, loopback},
-    user_instance::{UserInstance, app, start_store},
-};
+use super::instance::{UserInstance, app};
+use crate::fixture::{STEP_TIMEOUT, channel, loopback, start_store};
 
 const REFUSAL: &str = "use another database";
 

@@ -12,8 +12,8 @@ use sqlx::{Connection, MySqlConnection, PgConnection, Row};
 
 use crate::{
     fixture::{
+        Options, TestGateway, Transport,
         http_client::{Client, Version},
-        testbed::{Testbed, TestbedOptions, Transport},
     },
     users::{api, database_identity},
 };
@@ -31,19 +31,19 @@ async fn start(kind: DatabaseKind) -> Result<Option<(DatabaseServer, String)>> {
     }
 }
 
-async fn testbed(url: &str, transport: Transport) -> Testbed {
+async fn start_gateway(url: &str, transport: Transport) -> TestGateway {
     let database = Some(url.to_owned());
-    Testbed::start(TestbedOptions {
+    TestGateway::start_with(Options {
         transport,
         database,
-        ..TestbedOptions::default()
+        ..Options::default()
     })
     .await
 }
 
 /// Checks that a read that is blocked by a lock ends at its deadline.
-async fn check_read_deadline(testbed: &Testbed) {
-    let mut client = Client::connect(Version::Http1, testbed.address()).await;
+async fn check_read_deadline(gateway: &TestGateway) {
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let late = client
         .call_with("GET", "/user/1", &[("x-request-timeout-ms", "500")], "")
         .await;
@@ -53,8 +53,8 @@ async fn check_read_deadline(testbed: &Testbed) {
     );
 }
 
-async fn check_recovery(testbed: &Testbed) {
-    let mut client = Client::connect(Version::Http1, testbed.address()).await;
+async fn check_recovery(gateway: &TestGateway) {
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let unknown_user = "/user/9223372036854775807";
     wait_until(
         "the database answers in time",
@@ -76,16 +76,16 @@ async fn postgres_stores_users_and_respects_deadlines() -> Result<()> {
         return Ok(());
     };
     database_identity::check_shared_database(&url).await;
-    let testbed = testbed(&url, Transport::Channel).await;
-    api::check_user_lifecycle(&testbed).await;
-    api::check_ids_are_not_reused(&testbed).await;
-    api::check_concurrent_creates(&testbed).await;
+    let gateway = start_gateway(&url, Transport::Channel).await;
+    api::check_user_lifecycle(&gateway).await;
+    api::check_ids_are_not_reused(&gateway).await;
+    api::check_concurrent_creates(&gateway).await;
 
     let mut other = PgConnection::connect(&url).await?;
     sqlx::raw_sql("BEGIN; LOCK TABLE users IN ACCESS EXCLUSIVE MODE")
         .execute(&mut other)
         .await?;
-    check_read_deadline(&testbed).await;
+    check_read_deadline(&gateway).await;
     wait_until(
         "no statement is blocked in the database",
         RECOVERY_TIMEOUT,
@@ -101,7 +101,7 @@ async fn postgres_stores_users_and_respects_deadlines() -> Result<()> {
     )
     .await?;
     sqlx::raw_sql("ROLLBACK").execute(&mut other).await?;
-    check_recovery(&testbed).await;
+    check_recovery(&gateway).await;
     drop(server);
     Ok(())
 }
@@ -121,16 +121,16 @@ async fn check_mysql_family(kind: DatabaseKind) -> Result<()> {
         return Ok(());
     };
     database_identity::check_shared_database(&url).await;
-    let testbed = testbed(&url, Transport::Local).await;
-    api::check_user_lifecycle(&testbed).await;
-    api::check_ids_are_not_reused(&testbed).await;
-    api::check_concurrent_creates(&testbed).await;
+    let gateway = start_gateway(&url, Transport::Local).await;
+    api::check_user_lifecycle(&gateway).await;
+    api::check_ids_are_not_reused(&gateway).await;
+    api::check_concurrent_creates(&gateway).await;
 
     let mut other = MySqlConnection::connect(&url.replace("mariadb:", "mysql:")).await?;
     sqlx::raw_sql("LOCK TABLES users WRITE")
         .execute(&mut other)
         .await?;
-    check_read_deadline(&testbed).await;
+    check_read_deadline(&gateway).await;
     wait_until("no statement is blocked in the database", RECOVERY_TIMEOUT, async || {
         let waiting = "SELECT count(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'";
         let count: i64 = sqlx::query(waiting).fetch_one(&mut other).await.ok()?.get(0);
@@ -138,7 +138,7 @@ async fn check_mysql_family(kind: DatabaseKind) -> Result<()> {
     })
     .await?;
     sqlx::raw_sql("UNLOCK TABLES").execute(&mut other).await?;
-    check_recovery(&testbed).await;
+    check_recovery(&gateway).await;
     drop(server);
     Ok(())
 }

@@ -9,21 +9,22 @@ use framework::{Cluster, Setup, Target};
 use futures_util::future::join_all;
 use tonic::{Code, Request};
 
+use super::instance::{UserInstance, app};
 use crate::{
     fixture::{
+        Options, TestGateway, Transport,
         http_client::{Client, Version},
-        testbed::{Testbed, TestbedOptions, Transport},
-        user_instance::{UserInstance, app, start_store},
+        start_store,
     },
     users::api,
 };
 
-async fn testbed(kv: Arc<dyn Kv>, transport: Transport) -> Testbed {
-    Testbed::start(TestbedOptions {
+async fn start_gateway(kv: Arc<dyn Kv>, transport: Transport) -> TestGateway {
+    TestGateway::start_with(Options {
         transport,
         database: Some("store:".to_owned()),
         store: Some(kv),
-        ..TestbedOptions::default()
+        ..Options::default()
     })
     .await
 }
@@ -31,20 +32,20 @@ async fn testbed(kv: Arc<dyn Kv>, transport: Transport) -> Testbed {
 #[tokio::test]
 async fn the_store_keeps_users_as_other_databases_do() {
     let (_store, kv) = start_store().await;
-    let testbed = testbed(kv, Transport::Channel).await;
-    api::check_user_lifecycle(&testbed).await;
-    api::check_ids_are_not_reused(&testbed).await;
-    api::check_concurrent_creates(&testbed).await;
+    let gateway = start_gateway(kv, Transport::Channel).await;
+    api::check_user_lifecycle(&gateway).await;
+    api::check_ids_are_not_reused(&gateway).await;
+    api::check_concurrent_creates(&gateway).await;
 }
 
 #[tokio::test]
 async fn a_request_to_a_silent_store_ends_at_its_deadline() {
     let store = Cluster::start(Setup::new(Target::Catena, 1)).await.unwrap();
     let kv = Remote::builder(&[store.endpoints()]).connect();
-    let testbed = testbed(Arc::new(kv.unwrap()), Transport::Local).await;
-    api::check_ids_are_not_reused(&testbed).await;
+    let gateway = start_gateway(Arc::new(kv.unwrap()), Transport::Local).await;
+    api::check_ids_are_not_reused(&gateway).await;
     store.members[0].pause().unwrap();
-    let mut client = Client::connect(Version::Http1, testbed.address()).await;
+    let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let limit = [("x-request-timeout-ms", "300")];
     let late = client.call_with("GET", "/user/1", &limit, "").await;
     store.members[0].resume().unwrap();

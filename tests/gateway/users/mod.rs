@@ -5,3 +5,4 @@ mod api;
 mod database_identity;
 mod databases;
 mod in_store;
+mod instance;

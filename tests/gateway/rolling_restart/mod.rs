@@ -1,6 +1,9 @@
 //! Instances of the user service are restarted and killed while clients call them through gateways,
 //! which are restarted too.
 
+mod balanced_client;
+mod deployment;
+
 use std::{
     env,
     sync::{
@@ -13,9 +16,12 @@ use framework::wait_until;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::fixture::{
+use self::{
     balanced_client::BalancedClient,
-    deployment::{Deployment, RunningInstance, STEP_TIMEOUT},
+    deployment::{Deployment, RunningInstance},
+};
+use crate::fixture::{
+    STEP_TIMEOUT,
     http_client::{Client, Response, VERSIONS, Version},
 };
 
