@@ -8,8 +8,6 @@ use catena_app::{
 };
 use catena_collector::health::DeclaredChecks;
 use catena_console::OrderService;
-use catena_ctl::modules::install;
-pub(crate) use catena_ctl::modules::names;
 use catena_services::chain;
 
 /// The part of the example shop that the console shows.
@@ -37,14 +35,23 @@ static MODULES: &[&dyn Module] = &[
     &catena_regions::RegionModule,
 ];
 
+/// [`MODULES`] and the added services. It is static because clap builds commands without arguments.
+static IN_USE: OnceLock<Vec<&'static dyn Module>> = OnceLock::new();
+
 /// Adds services to [`MODULES`], before the command line is parsed.
 pub(crate) fn extend(more: &[&'static dyn Module]) {
-    install(MODULES, more);
+    IN_USE.get_or_init(|| [MODULES, more].concat());
 }
 
 /// All services of this program.
 pub(crate) fn all() -> &'static [&'static dyn Module] {
-    install(MODULES, &[])
+    IN_USE.get_or_init(|| MODULES.to_vec())
+}
+
+/// The names of these services, separated by commas and spaces.
+pub(crate) fn names(modules: &[&dyn Module]) -> String {
+    let names: Vec<&str> = modules.iter().map(|module| module.name()).collect();
+    names.join(", ")
 }
 
 /// The services that `catena up` and `catena dev` start with these settings.

@@ -13,7 +13,6 @@ mod command;
 mod config;
 mod database;
 mod grant;
-pub mod modules;
 mod private_file;
 mod service;
 mod store_options;
