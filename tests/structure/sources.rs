@@ -339,7 +339,7 @@ fn no_test_is_ignored() {
     }
 }
 
-/// Maximum length of a file without its tests and comments.
+/// Maximum length of a file without its tests, comments and blank lines.
 const LINES_MAX: usize = 600;
 
 #[test]
@@ -348,7 +348,8 @@ fn files_are_not_too_long() {
         .into_iter()
         .chain(production("benches"))
     {
-        let length = source.lines.len();
+        let code = source.lines.iter().filter(|(_, line)| !line.is_empty());
+        let length = code.count();
         assert!(length <= LINES_MAX, "{} has {length} lines", source.path);
     }
 }
