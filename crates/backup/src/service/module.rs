@@ -147,6 +147,13 @@ impl Saver {
         };
         let _turn = self.turn.lock().await;
         let databases = self.databases().await?;
+
+        // An incomplete backup must not take the room of complete ones.
+        let is_complete = databases.required.iter().all(|(service, name)| {
+            databases.find(service, &self.configured).is_some() || fetched.contains(name)
+        });
+        let may_delete = may_delete && is_complete;
+
         let sources = Sources {
             store: &self.store,
             databases: &databases,
