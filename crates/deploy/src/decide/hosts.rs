@@ -86,6 +86,8 @@ pub(crate) fn replace(
     let mut hosts = description.hosts.clone();
     if let Some(host) = hosts.iter_mut().find(|host| *host == old) {
         *host = new.clone();
+    } else if !hosts.contains(new) {
+        hosts.push(new.clone());
     }
     Ok(description.with_hosts(&hosts, &[(old, new)])?)
 }

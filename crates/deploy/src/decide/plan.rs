@@ -57,7 +57,7 @@ pub(crate) enum PlanError {
     #[error(
         "the orders are in SQLite files on {0}, and would stay there. To move them to another \
          machine, stop {0}, and copy its *.db and *.db-wal files, apart from traces.db. Then, or \
-         to begin without orders, add --force"
+         to begin without orders, run `catena cluster update --force`"
     )]
     OrdersLeftBehind(Host),
 }

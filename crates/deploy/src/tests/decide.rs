@@ -141,6 +141,7 @@ fn changes_of_machines_yield_the_hosts_and_the_place_of_the_orders() {
         (hosts::remove(before, x, true), "a,b,c", b),
         (hosts::replace(before, b, b, true), "a,b,c", b),
         (hosts::replace(before, b, x, true), "a,x,c", x),
+        (hosts::replace(before, x, x, true), "a,b,c,x", b),
         (hosts::move_to(before, &host_list("y,c,x")), "y,c,x", x),
         (hosts::move_to(before, &host_list("a,c")), "a,c", a),
     ] {
