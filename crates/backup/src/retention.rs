@@ -4,7 +4,7 @@
 //! |---|---|---|---|
 //! | a machine | in each round of the schedule | the newest `--backup-keep`, and the schedule's last | [`expired`] |
 //! | a machine | the next scheduled backup, or its copy, would not leave `--backup-reserve` free | the newest two | [`expendable`] |
-//! | the bucket | after it lists the newest backup | the store's newest `--backup-bucket-keep`, and the uploaded one | [`retained`] |
+//! | the bucket | after an upload, once the bucket lists the new backup | the newest `--backup-bucket-keep` of this cluster (all, if that is 0), and the uploaded one | [`retained`] |
 //!
 //! An incomplete backup lacks a database. It never displaces a complete one: the newest three stay
 //! until a later complete backup exists.
@@ -50,7 +50,9 @@ pub(crate) fn retained<'a>(
     let mut kept = BTreeSet::new();
 
     let (complete, mut incomplete) = split(past);
-    incomplete.retain(|name| Some(name) > complete.last());
+    if let Some(newest_complete) = complete.last() {
+        incomplete.retain(|name| name > newest_complete);
+    }
     kept.extend(complete.into_iter().rev().take(keep));
     kept.extend(incomplete.into_iter().rev().take(INCOMPLETE_KEPT));
 

@@ -50,7 +50,7 @@ pub fn schedule(now: i64, lifetime: i64) -> impl Iterator<Item = Range<i64>> {
 /// When a certificate of the [`schedule`] is due.
 fn due_time(certificate: &Summary) -> i64 {
     let Range { start, end } = certificate.validity;
-    // A ninth of the lifetime is a tenth of the validity, which includes the lead.
+    // `schedule` has added one part of lead to nine parts of lifetime, but at most a day.
     let lead = DAY_SECS.min((end - start) / 10);
     start + lead
 }
