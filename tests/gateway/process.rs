@@ -29,7 +29,7 @@ pub(crate) struct GatewayProcess {
 
 impl GatewayProcess {
     pub(crate) async fn start(access: Value, flags: &[&str]) -> Self {
-        let store = Cluster::start(Setup::new(Target::InGatewayProcess, 1)).await;
+        let store = Cluster::start(Setup::new(Target::InProcess, 1)).await;
         let store = store.unwrap();
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("auth.yaml");

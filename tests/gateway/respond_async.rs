@@ -4,7 +4,7 @@ use std::{net::TcpListener, sync::Arc};
 
 use axum::{Router, http::HeaderMap, routing::post};
 use catena_app::{
-    App, Settings,
+    App,
     auth::{self, Account, Accounts, SCOPE_MISSING, TOKEN_INVALID},
 };
 use catena_client::{Kv, request};

@@ -1,8 +1,6 @@
 //! REST calls of gRPC services that the gateway knows only by reflection, and finds in the
 //! registry.
 
-use std::collections::BTreeSet;
-
 use axum::{
     Router,
     body::Body,
@@ -10,14 +8,13 @@ use axum::{
     routing::{MethodRouter, any},
 };
 use catena_api::example::{
-    Message, UserRequest, UserResponse,
+    Message,
     chat_service_server::{ChatService, ChatServiceServer},
-    user_service_server::{UserService, UserServiceServer},
+    user_service_server::UserServiceServer,
 };
-use catena_app::{App, Error, Service};
+use catena_app::{App, Service};
 use catena_gateway::transcode::{GrpcMethod, Transcoder};
 use framework::wait_until;
-use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -28,40 +25,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::fixture::{
     Gate, Options, STEP_TIMEOUT, TestGateway,
+    fake_users::Users,
     http_client::{Client, VERSIONS, Version},
 };
-
-/// The first call for a user whose id begins with `flaky` fails. These have had that call.
-static FLAKY_USERS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-
-pub(crate) struct Users;
-
-#[tonic::async_trait]
-impl UserService for Users {
-    async fn get_user(
-        &self,
-        request: Request<UserRequest>,
-    ) -> Result<Response<UserResponse>, Status> {
-        let authorization = request.metadata().get("authorization").cloned();
-        let name = match request.into_inner().user_id.as_str() {
-            id if id.starts_with("flaky") => match FLAKY_USERS.lock().insert(id.to_owned()) {
-                true => return Err(Status::unavailable("not now")),
-                false => Some("Bob".to_owned()),
-            },
-            "7" => Some("Alice".to_owned()),
-            // The sender of the request.
-            "me" => authorization.map(|value| value.to_str().unwrap().to_owned()),
-            _ => None,
-        };
-        match name {
-            Some(name) => Ok(Response::new(UserResponse {
-                name,
-                ..UserResponse::default()
-            })),
-            None => Err(Error::new(404, "USER_NOT_FOUND", "no such user").into()),
-        }
-    }
-}
 
 /// Returns each message to its sender.
 struct Echo;

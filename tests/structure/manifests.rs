@@ -12,6 +12,9 @@ use crate::root;
 /// process.
 const FOR_TESTS: [&str; 3] = ["framework", "server", "util"];
 
+/// Further crates that only the tests of one crate may use.
+const FOR_TESTS_OF: [(&str, &str); 1] = [("gateway", "services")];
+
 /// Crates that may depend on every other crate.
 const UNRESTRICTED: [&str; 6] = [
     "catena",
@@ -148,8 +151,8 @@ fn crates_have_only_the_allowed_dependencies() {
         };
         for dependency in dependencies(&manifest) {
             if let Some(to) = dependency.name.strip_prefix("catena-") {
-                let is_for_tests =
-                    dependency.section == "dev-dependencies" && FOR_TESTS.contains(&to);
+                let is_for_tests = dependency.section == "dev-dependencies"
+                    && (FOR_TESTS.contains(&to) || FOR_TESTS_OF.contains(&(&name, to)));
                 assert!(
                     is_for_tests || allowed.contains(to),
                     "{name} may not depend on {to}"

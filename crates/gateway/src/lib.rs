@@ -25,6 +25,10 @@
 //! interface that is generated from its protobuf definition, which both the service and its gRPC
 //! client implement.
 
+// The fixture of the tests is also compiled outside this crate.
+#[cfg(test)]
+extern crate self as catena_gateway;
+
 pub mod chat;
 pub mod config_api;
 mod deprecated;
@@ -43,6 +47,8 @@ mod readiness;
 pub mod routes;
 pub mod routing;
 mod settings;
+#[cfg(test)]
+mod tests;
 pub mod transcode;
 mod user_client;
 pub mod web;

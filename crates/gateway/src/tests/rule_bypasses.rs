@@ -10,7 +10,7 @@ use framework::wait_until;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use crate::fixture::{
+use super::fixture::{
     Options, STEP_TIMEOUT, TestGateway,
     echo_service::start_target_echo,
     http_client::{Client, Response, Version},

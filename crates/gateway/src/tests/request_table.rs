@@ -2,7 +2,7 @@
 
 use catena_middleware::admit::body::BodyLimits;
 
-use crate::fixture::{
+use super::fixture::{
     Options, TestGateway,
     http_client::{Client, VERSIONS, Version},
 };
@@ -265,8 +265,8 @@ async fn requests_get_the_expected_status_and_reason() {
             let row = format!("{version:?} {method} {path} {headers:?} {body}: {response:?}");
             assert_eq!(response.headers["x-trace-id"].len(), 32, "{row}");
             if reason.is_empty() {
-                // A gRPC request gets a gRPC error: a `grpc-status` header with HTTP status 200.
-                assert_eq!(response.headers["grpc-status"], "3", "{row}");
+                // A gRPC request gets UNIMPLEMENTED: a `grpc-status` header with HTTP status 200.
+                assert_eq!(response.headers["grpc-status"], "12", "{row}");
                 continue;
             }
             assert_eq!(

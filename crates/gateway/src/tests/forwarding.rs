@@ -1,4 +1,4 @@
-//! What routes do beyond [the comparison with nginx](crate::nginx_comparison): the servers of a `url`,
+//! What routes do beyond the comparison with nginx: the servers of a `url`,
 //! prefixes, trailers and origins.
 
 use std::fs;
@@ -9,18 +9,18 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::IntoResponse,
 };
-use catena_gateway::LiveFeatureSettings;
 use catena_middleware::serve::{ConnectionLimits, ServerTls, ServerTlsFiles, serve_with_tls};
 use catena_registry::Scheme;
 use framework::{free_port, wait_until};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::fixture::{
+use super::fixture::{
     STEP_TIMEOUT, TestGateway,
     echo_service::{EchoService, Message},
     http_client::Version,
 };
+use crate::LiveFeatureSettings;
 
 async fn get(gateway: &TestGateway, path: &str, headers: &[(&'static str, &str)]) -> Message {
     let request = Message::new(&format!("GET {path}"), headers);

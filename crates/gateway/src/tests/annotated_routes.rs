@@ -5,17 +5,15 @@ use std::fs;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use catena_api::example::user_service_server::UserServiceServer;
 use catena_app::Service;
-use catena_gateway::{LiveFeatureSettings, annotated_routes};
 use framework::wait_until;
 use serde_json::{Value, json};
 
-use crate::{
-    fixture::{
-        STEP_TIMEOUT, TestGateway,
-        http_client::{Client, Version},
-    },
-    transcoding::Users,
+use super::fixture::{
+    STEP_TIMEOUT, TestGateway,
+    fake_users::Users,
+    http_client::{Client, Version},
 };
+use crate::{LiveFeatureSettings, annotated_routes};
 
 const USERS: &[&str] = &["example.UserService"];
 

@@ -9,7 +9,7 @@ use serde_json::json;
 use tonic::service::Routes;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-use crate::fixture::{
+use super::fixture::{
     TestGateway, grpc_server,
     http_client::{Client, VERSIONS, Version},
 };

@@ -7,7 +7,7 @@ use flate2::{Compression, write::GzEncoder};
 use http_body_util::Full;
 use serde_json::json;
 
-use crate::fixture::{
+use super::fixture::{
     TestGateway,
     http_client::{Client, VERSIONS},
 };

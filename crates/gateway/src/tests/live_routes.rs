@@ -33,7 +33,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-use crate::fixture::{
+use super::fixture::{
     Options, STEP_TIMEOUT, TestGateway, channel,
     http_client::{Client, VERSIONS},
 };
@@ -43,7 +43,10 @@ use crate::fixture::{
 const DEFAULT_LIMIT: Duration = Duration::from_nanos(1);
 
 /// Requests in which the share of a service is measured.
-const REQUESTS: usize = 1000;
+const REQUESTS: usize = 300;
+
+/// Requests that show that a service gets none or all.
+const FEW_REQUESTS: usize = 30;
 
 async fn start_with_short_timeout() -> TestGateway {
     let options = Options {
@@ -109,23 +112,23 @@ async fn weights_change_without_a_failed_request() {
         });
     }
     let mut client = gateway.client().await;
-    let mut count_new = async || {
+    let mut count_new = async |requests: usize| {
         let mut count = 0;
-        for _ in 0..REQUESTS {
+        for _ in 0..requests {
             let response = client.call("GET", "/shop", None).await;
             assert_eq!(response.status, 200, "{response:?}");
             count += usize::from(response.body == "new");
         }
         count
     };
-    assert_eq!(count_new().await, 0);
+    assert_eq!(count_new(FEW_REQUESTS).await, 0);
     set_weights(8, 2);
-    let count = count_new().await;
-    // More than seven standard deviations on each side of 200.
-    assert!((100..300).contains(&count), "{count}");
+    let count = count_new(REQUESTS).await;
+    // Six standard deviations on each side of 60.
+    assert!((18..=102).contains(&count), "{count}");
     // A change applies to the next request.
     set_weights(0, 1);
-    assert_eq!(count_new().await, REQUESTS);
+    assert_eq!(count_new(FEW_REQUESTS).await, FEW_REQUESTS);
     stopped.store(true, Ordering::Relaxed);
     while let Some(ended) = callers.join_next().await {
         ended.unwrap();

@@ -1,10 +1,47 @@
-//! Rate limits that gateways share through Redis.
+//! Rate limits that gateways share through the store or Redis.
 
 use catena_redis::{Redis, Script};
 use framework::{programs::RedisServer, wait_until};
 use serde_json::json;
 
 use crate::fixture::{Options, STEP_TIMEOUT, TestGateway, http_client::Client, start_store};
+
+#[tokio::test]
+async fn gateways_share_a_limit() {
+    let (mut store, kv) = start_store().await;
+    let limit = json!({"rate": "60/24h", "burst": 30, "by": "route", "shared": true});
+    let policies = json!({"paths": [{"path": "/hello", "limits": [limit]}]});
+    let mut clients = Vec::new();
+    let mut gateways = Vec::new();
+    for _ in 0..3 {
+        let options = Options {
+            store: Some(kv.clone()),
+            ..Options::default()
+        };
+        let gateway = TestGateway::start_with(options).await;
+        gateway.set_policies(policies.clone());
+        clients.push(gateway.client().await);
+        gateways.push(gateway);
+    }
+    let known = r#"catena_policy_limit_gateways{limit="60/24h by route",policy="/hello"} 3"#;
+    for gateway in &gateways {
+        gateway.wait_for_metric(known).await;
+    }
+    let mut allowed = 0;
+    for _ in 0..20 {
+        for client in &mut clients {
+            let response = client.call("GET", "/hello", None).await;
+            allowed += u32::from(response.status == 200);
+        }
+    }
+    assert!((27..=33).contains(&allowed), "{allowed} requests");
+    // Without the store, the gateways keep their shares.
+    store.members[0].kill().unwrap();
+    for client in &mut clients {
+        assert_eq!(client.call("GET", "/hello", None).await.status, 429);
+        assert_eq!(client.call("GET", "/ping", None).await.status, 200);
+    }
+}
 
 /// The requests whose shared limits were checked without Redis.
 fn redis_fallbacks(gateway: &TestGateway) -> u64 {

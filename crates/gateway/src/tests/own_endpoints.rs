@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use catena_app::auth::AuthSettings;
-use catena_gateway::routes::{Route, TABLE};
 use serde_json::json;
 
-use crate::fixture::{
+use super::fixture::{
     TestGateway,
     http_client::{Client, VERSIONS, Version},
 };
+use crate::routes::{Route, TABLE};
 
 /// The status of the service behind the routes.
 const SITE: u16 = 418;

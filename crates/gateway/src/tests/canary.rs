@@ -6,7 +6,7 @@ use axum::Router;
 use framework::wait_until;
 use serde_json::{Value, json};
 
-use crate::fixture::{STEP_TIMEOUT, TestGateway};
+use super::fixture::{STEP_TIMEOUT, TestGateway};
 
 /// The number of requests that show which instances are in use.
 const REQUESTS: usize = 60;

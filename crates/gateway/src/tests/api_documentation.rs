@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use catena_registry::config::center::schema::{Coercion, Schema};
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     fixture::{
         TestGateway,
         http_client::{Client, Response, VERSIONS, Version},

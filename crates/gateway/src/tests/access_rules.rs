@@ -2,7 +2,7 @@
 
 use tonic::Code;
 
-use crate::fixture::{
+use super::fixture::{
     TestGateway, channel,
     http_client::{Client, VERSIONS, Version},
 };

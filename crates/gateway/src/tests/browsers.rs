@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::fixture::{
+use super::fixture::{
     TestGateway,
     http_client::{Client, Response, VERSIONS, Version},
 };

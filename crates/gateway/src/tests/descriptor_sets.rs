@@ -5,7 +5,7 @@ use catena_registry::Scheme;
 use serde_json::json;
 use tonic::service::Routes;
 
-use crate::fixture::{TestGateway, grpc_server};
+use super::fixture::{TestGateway, grpc_server};
 
 #[tokio::test]
 async fn service_without_reflection_needs_a_descriptor_set() {

@@ -1,0 +1,34 @@
+//! Routing and rules, from the point of view of clients. Tests that need another program, an
+//! optional feature or long waits belong in the suite `gateway` of `tests/run`.
+//!
+//! - [`fixture`]: a gateway in the test's process, services behind it, and HTTP clients;
+//! - [`request_table`]: a table of valid and invalid requests, over HTTP/1.1 and HTTP/2;
+//! - [`access_rules`]: which requests need a token, and with which scopes;
+//! - [`rule_bypasses`]: other spellings of a request, other paths of an operation, proxies;
+//! - [`own_endpoints`]: broad rules and routes, and rules for hosts;
+//! - [`api_documentation`]: `/openapi.json` describes what the routes really do;
+//! - [`browsers`]: what web pages of other sites may do;
+//! - [`compression`]: compressed requests and responses;
+//! - [`policies`]: rate limits and other overload protection;
+//! - [`descriptor_sets`]: REST calls of a gRPC service without reflection;
+//! - [`annotated_routes`]: routes that a built-in service declares in its `.proto` file;
+//! - [`grpc_web`]: gRPC calls of web pages;
+//! - [`forwarding`]: the servers of a `url`, prefixes, trailers and origins;
+//! - [`canary`]: canary releases through the services of a route;
+//! - [`live_routes`]: routes that change while the gateway runs.
+
+mod access_rules;
+mod annotated_routes;
+mod api_documentation;
+mod browsers;
+mod canary;
+mod compression;
+mod descriptor_sets;
+mod fixture;
+mod forwarding;
+mod grpc_web;
+mod live_routes;
+mod own_endpoints;
+mod policies;
+mod request_table;
+mod rule_bypasses;
