@@ -16,7 +16,6 @@ use crate::{fault_record::UnprovenFault, load::execute, testbed::Testbed};
 pub(super) const FAULTS: &[Fault] = &[fault!("lease-ends", None, ends).needs_majority()];
 
 const TTL_SECS: i64 = 4;
-const LEASE: i64 = 0x1ea5e;
 const KEY: &str = "k-of-a-lease";
 /// Time limit until the lease has expired, on a busy machine.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,18 +24,19 @@ async fn ends(testbed: &mut Testbed) -> Result<()> {
     let leader = testbed.leader().await?;
     let args = [("ttl_s", json!(TTL_SECS))];
     let fault = testbed.begin_fault("lease-ends", &[leader], &args);
+    // A run can have this fault twice, and the checker needs unique leases and tokens.
+    let lease = testbed.endpoints.now_ns().cast_signed();
     let grant = LeaseGrant {
         ttl: TTL_SECS,
-        id: LEASE,
+        id: lease,
     };
     run_operation(testbed, Args::LeaseGrant(grant), None).await?;
     let due_ns = testbed.endpoints.now_ns() + TTL_SECS.unsigned_abs() * 1_000_000_000;
-    // A run can have this fault twice, and tokens must be unique.
-    let token = format!("the value of a lease until {due_ns}");
+    let token = format!("the value of the lease {lease:x}");
     let put = Put {
         key: KEY.into(),
         value: Value::Whole(token.clone().into()),
-        lease: LEASE,
+        lease,
         ..Put::default()
     };
     run_operation(testbed, Args::Put(put), Some(token)).await?;
