@@ -123,7 +123,8 @@ impl Acme {
             } else {
                 tracing::warn!(
                     host,
-                    "ACME gives no certificate to a wildcard, an address or a local name: use --gateway-tls-cert"
+                    "ACME gives no certificate to a wildcard, an address or a local name: use \
+                     --gateway-tls-cert"
                 );
             }
         }

@@ -85,7 +85,8 @@ impl View {
 
         let installed = self.install(host, &chain, &key);
         if let Err(error) = &installed {
-            tracing::error!(host, %error, "cannot use a certificate: all gateways need the same --config-keys");
+            tracing::error!(host, %error, "cannot use a certificate: all gateways need the same \
+                --config-keys");
         }
 
         Some(Issued {

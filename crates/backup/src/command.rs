@@ -46,7 +46,8 @@ const SERVICE_WAIT: Duration = Duration::from_secs(6);
 /// The pause between two lines about the progress.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(2);
 
-const NO_STORE: &str = "cannot read the store, which needs a quorum and the credentials of root; the scheduled backups are in --backup-dir on each machine";
+const NO_STORE: &str = "cannot read the store, which needs a quorum and the credentials of root; \
+    the scheduled backups are in --backup-dir on each machine";
 
 /// How a command reaches the store and the backup services.
 #[derive(clap::Args, Debug)]
@@ -378,7 +379,8 @@ fn report(path: &Path, manifest: &Manifest) -> ExitCode {
         return ExitCode::SUCCESS;
     };
     print_to_stderr(format_args!(
-        "catena: INCOMPLETE: {lack}: their machine must run, with a service `backup` whose settings name the files in use"
+        "catena: INCOMPLETE: {lack}: their machine must run, with a service `backup` whose \
+         settings name the files in use"
     ));
     ExitCode::FAILURE
 }

@@ -125,7 +125,8 @@ pub(crate) fn mark_as_restored(path: &Path, namespace: &str, replacing: &[String
         connection.execute_batch("UPDATE catena_identity SET verdict = 'confirmed'")?;
     }
     connection.execute_batch(
-        "DROP TABLE IF EXISTS catena_restored; CREATE TABLE catena_restored (namespace TEXT NOT NULL, service TEXT NOT NULL)",
+        "DROP TABLE IF EXISTS catena_restored; CREATE TABLE catena_restored (namespace TEXT NOT \
+         NULL, service TEXT NOT NULL)",
     )?;
     for service in replacing {
         connection.execute(

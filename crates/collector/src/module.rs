@@ -28,21 +28,58 @@ use crate::{
     topology, traces, with_gaps,
 };
 
-#[rustfmt::skip]
-pub(crate) const DATABASE: TypedKey<String> = Key::new("database", "URL", "SQLite file for spans and metrics").default("sqlite:traces.db").parse(sqlite_url).typed();
-#[rustfmt::skip]
-const RESOLUTION: TypedKey<Duration> = Key::duration("resolution", "10s", "Length of the intervals in which metrics are aggregated. Alert windows are multiples of it, so only tests should change it")
-    .parse(|text| parse::duration_between(text, "100ms", "1m")).typed();
-#[rustfmt::skip]
-const WEBHOOK: TypedKey<Option<String>> = Key::new("webhook", "URL", "URL that gets a POST request when an incident opens, worsens, stays open or is resolved").parse(check_url).redact(without_path).typed();
-#[rustfmt::skip]
-const WEBHOOK_SECRET: TypedKey<Option<String>> = Key::new("webhook-secret", "SECRET", "Key that signs the requests to --collector-webhook: whsec_ and at least 24 bytes in base64. To rotate it, give the new and the old key, separated by a space")
-    .parse(check_secret).redact(parse::hidden).typed();
-#[rustfmt::skip]
-const REPEAT_INTERVAL: TypedKey<Option<String>> = Key::new("repeat-interval", "TIME", "How often --collector-webhook is reminded of an open incident, from 1s to 720h; by default 4h (1440 intervals of --collector-resolution)")
-    .parse(check_interval).typed();
-#[rustfmt::skip]
-const ALERTMANAGER: TypedKey<Option<String>> = Key::new("alertmanager", "URLS", "Alertmanagers that each get all alerts and silences, separated by commas, such as http://127.0.0.1:9093").parse(check_urls).redact(catena_util::secrets::without_passwords).typed();
+pub(crate) const DATABASE: TypedKey<String> =
+    Key::new("database", "URL", "SQLite file for spans and metrics")
+        .default("sqlite:traces.db")
+        .parse(sqlite_url)
+        .typed();
+
+const RESOLUTION: TypedKey<Duration> = Key::duration(
+    "resolution",
+    "10s",
+    "Length of the intervals in which metrics are aggregated. Alert windows are multiples of it, \
+     so only tests should change it",
+)
+.parse(|text| parse::duration_between(text, "100ms", "1m"))
+.typed();
+
+const WEBHOOK: TypedKey<Option<String>> = Key::new(
+    "webhook",
+    "URL",
+    "URL that gets a POST request when an incident opens, worsens, stays open or is resolved",
+)
+.parse(check_url)
+.redact(without_path)
+.typed();
+
+const WEBHOOK_SECRET: TypedKey<Option<String>> = Key::new(
+    "webhook-secret",
+    "SECRET",
+    "Key that signs the requests to --collector-webhook: whsec_ and at least 24 bytes in base64. \
+     To rotate it, give the new and the old key, separated by a space",
+)
+.parse(check_secret)
+.redact(parse::hidden)
+.typed();
+
+const REPEAT_INTERVAL: TypedKey<Option<String>> = Key::new(
+    "repeat-interval",
+    "TIME",
+    "How often --collector-webhook is reminded of an open incident, from 1s to 720h; by default \
+     4h (1440 intervals of --collector-resolution)",
+)
+.parse(check_interval)
+.typed();
+
+const ALERTMANAGER: TypedKey<Option<String>> = Key::new(
+    "alertmanager",
+    "URLS",
+    "Alertmanagers that each get all alerts and silences, separated by commas, such as \
+     http://127.0.0.1:9093",
+)
+.parse(check_urls)
+.redact(catena_util::secrets::without_passwords)
+.typed();
 
 fn check_secret(text: &str) -> Result<String, String> {
     if !text.is_empty() {
@@ -109,9 +146,11 @@ impl Module for CollectorModule {
             (None, Some(_)) => {
                 Err("--collector-webhook-secret needs --collector-webhook".to_owned())
             }
-(None, None) if settings.get(&REPEAT_INTERVAL).is_some() => {
-Err("--collector-repeat-interval needs --collector-webhook; Alertmanager has its own repeat_interval".to_owned())
-}
+            (None, None) if settings.get(&REPEAT_INTERVAL).is_some() => Err(
+                "--collector-repeat-interval needs --collector-webhook; Alertmanager has its own \
+                 repeat_interval"
+                    .to_owned(),
+            ),
             _ => Ok(()),
         }
     }

@@ -20,8 +20,10 @@ pub use catena_nacos::{PREFIX, naming_router, router};
 
 /// The setting of a process that serves clients of Nacos on their usual ports.
 #[doc(hidden)]
-#[rustfmt::skip]
-pub const FLAG: Key = Key::boolean("nacos", "Serve clients of Nacos on ports 8848 and 9848 of the gateway's host");
+pub const FLAG: Key = Key::boolean(
+    "nacos",
+    "Serve clients of Nacos on ports 8848 and 9848 of the gateway's host",
+);
 
 /// The name of the setting with another address for these ports.
 #[doc(hidden)]
@@ -93,7 +95,8 @@ impl Ports<'_> {
     pub(crate) async fn serve_above(&self, gateway: SocketAddr) {
         self.server.start_checks();
         if let Err(error) = self.serve_grpc(gateway, "--gateway-listen").await {
-            tracing::warn!(%error, "clients of Nacos 2 and later cannot connect; --nacos serves them on their usual ports");
+            tracing::warn!(%error, "clients of Nacos 2 and later cannot connect; --nacos serves \
+                them on their usual ports");
         }
     }
 

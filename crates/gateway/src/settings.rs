@@ -24,68 +24,222 @@ const HEADER_BYTES: RangeInclusive<u64> = 1024..=1 << 20;
 /// The range of `headers-max`. hyper reserves room for this many headers for each request.
 const HEADERS: RangeInclusive<u64> = 16..=1000;
 
-#[rustfmt::skip]
-pub(crate) const TLS_CERT: TypedKey<String> = Key::new("tls-cert", "FILES", "Certificates, in PEM format; the gateway then serves only HTTPS. Clients get the one for their host, or else the first. A renewed certificate needs no restart").typed();
-#[rustfmt::skip]
-pub(crate) const TLS_KEY: TypedKey<String> = Key::new("tls-key", "FILES", "Keys of the certificates in --gateway-tls-cert, in the same order and in PEM format").typed();
-#[rustfmt::skip]
-pub(crate) const TLS_CLIENT_CA: TypedKey<String> = Key::new("tls-client-ca", "FILE", "Require clients to present a certificate that is signed by the CA in this file, in PEM format").typed();
-#[rustfmt::skip]
-const BODY_BYTES_MAX: TypedKey<u64> = Key::new("body-bytes-max", "BYTES", "Maximum size of a request body")
-    .default("1048576").parse(|text| parse::bytes(text, BODY_BYTES)).live().typed();
-#[rustfmt::skip]
-const BODY_IDLE: TypedKey<Duration> = Key::duration("body-idle", "60s", "Idle timeout for reading a request body").live().typed();
-#[rustfmt::skip]
-const URL_BYTES_MAX: TypedKey<usize> = Key::new("url-bytes-max", "BYTES", "Maximum size of the path and query of a request")
-    .default("8192").parse(|text| parse::bytes(text, URL_BYTES)).typed();
-#[rustfmt::skip]
-const HEADER_BYTES_MAX: TypedKey<usize> = Key::new("header-bytes-max", "BYTES", "Maximum size of all header names and values of a request together")
-    .default("32768").parse(|text| parse::bytes(text, HEADER_BYTES)).typed();
-#[rustfmt::skip]
-const HEADERS_MAX: TypedKey<usize> = Key::new("headers-max", "NUMBER", "Maximum number of headers of a request")
-    .default("100").parse(|text| parse::number(text, "a number of headers", HEADERS)).typed();
-#[rustfmt::skip]
-const REQUEST_TIMEOUT: TypedKey<Duration> = Key::duration("request-timeout", "3s", "Timeout for a request, except long polling, streams and configured routes").live().typed();
-#[rustfmt::skip]
-pub(crate) const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "2s", "Timeout for each call to the user service").live().typed();
-#[rustfmt::skip]
-pub(crate) const NACOS: TypedKey<bool> = Key::boolean("nacos", "Also serve configuration documents and the registry to Nacos clients on the gateway's port, under /nacos, and over gRPC on that port + 1000").typed();
-#[rustfmt::skip]
-pub(crate) const NACOS_SEPARATE_GROUPS: TypedKey<bool> = Key::boolean("nacos-separate-groups", "Keep the groups of Nacos clients apart from the settings of built-in services with the same name, such as order, also over HTTP").typed();
-#[rustfmt::skip]
-const NACOS_LISTEN: Key = Key::new("nacos-listen", "HOST:PORT", "Like --nacos, but at this address, with gRPC on its port + 1000").parse(nacos::parse_address);
-#[rustfmt::skip]
-pub(crate) const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis server for rate limits and verified tokens that all gateways share: redis://:PASSWORD@HOST:PORT, or rediss://… for TLS")
-    .parse(redis_url).redact(catena_text::without_user).typed();
-#[rustfmt::skip]
-pub(crate) const REGION: TypedKey<Option<String>> = Key::new("region", "NAME", "Region in which this gateway runs; routes with single-writer need it").parse(global_store::region_name).typed();
-#[rustfmt::skip]
-const BUILT_IN: Key = Key::new("built-in", "NAMES", "Built-in services that the gateway has routes to: all, none, or some of user, chat, order, inventory, payment and notification. `up` and `dev` start only these").default("all");
-#[rustfmt::skip]
-pub(crate) const ACME: TypedKey<Option<String>> = Key::new("acme", "CA", "Get certificates for the hosts of routes from this CA, and accept its terms: letsencrypt, letsencrypt-staging, or the URL of an ACME directory. Needs --config-keys")
-    .parse(catena_acme::directory_url).typed();
-#[rustfmt::skip]
-pub(crate) const ACME_CA: TypedKey<Option<String>> = Key::new("acme-ca", "FILE", "CA that verifies the server in --gateway-acme, in PEM format; it replaces the system's CAs").typed();
-#[rustfmt::skip]
-pub(crate) const REDIRECT_LISTEN: TypedKey<Option<String>> = Key::new("redirect-listen", "HOST:PORT", "Address for plain HTTP, which is redirected to HTTPS; with --gateway-acme, port 80 of the gateway's host unless set")
-    .parse(optional_address).typed();
-#[rustfmt::skip]
-const FOLDERS: TypedKey<String> = Key::new("folders", "FOLDERS", "Folders from which routes may serve files, including subfolders").parse(folders).typed();
-#[rustfmt::skip]
-pub(crate) const ACCESS_LOG: TypedKey<Option<String>> = Key::new("access-log", "FILE", "Write a line for every request to this file, or to stdout or stderr, in place of a sample in the log of the process").typed();
-#[rustfmt::skip]
-pub(crate) const ACCESS_LOG_FORMAT: TypedKey<String> = Key::new("access-log-format", "FORMAT", "Format of --gateway-access-log: json, or combined as in nginx")
-    .default("json").parse(|text| parse::one_of(text, &["json", "combined"])).typed();
-#[rustfmt::skip]
-const HEADER_TIMEOUT: TypedKey<Duration> = Key::duration("header-timeout", "60s", "Timeout for the TLS handshake and the headers of a request").typed();
-#[rustfmt::skip]
-const SEND_TIMEOUT: TypedKey<Duration> = Key::duration("send-timeout", "60s", "Timeout for a client that reads nothing of a response").typed();
-#[rustfmt::skip]
-const KEEPALIVE_TIMEOUT: TypedKey<Duration> = Key::duration("keepalive-timeout", "75s", "Timeout for an idle connection between two requests").typed();
-#[rustfmt::skip]
-const RESPONSE_TIMEOUT: TypedKey<Duration> = Key::duration("response-timeout", "60s", "Timeout for an upstream to begin its HTTP response, if the route has no timeout").live().typed();
-#[rustfmt::skip]
-const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration("unregistered-timeout", "20s", "Timeout for a silent HTTP response or WebSocket whose instance is down or has left the registry").live().typed();
+pub(crate) const TLS_CERT: TypedKey<String> = Key::new(
+    "tls-cert",
+    "FILES",
+    "Certificates, in PEM format; the gateway then serves only HTTPS. Clients get the one for \
+     their host, or else the first. A renewed certificate needs no restart",
+)
+.typed();
+
+pub(crate) const TLS_KEY: TypedKey<String> = Key::new(
+    "tls-key",
+    "FILES",
+    "Keys of the certificates in --gateway-tls-cert, in the same order and in PEM format",
+)
+.typed();
+
+pub(crate) const TLS_CLIENT_CA: TypedKey<String> = Key::new(
+    "tls-client-ca",
+    "FILE",
+    "Require clients to present a certificate that is signed by the CA in this file, in PEM \
+     format",
+)
+.typed();
+
+const BODY_BYTES_MAX: TypedKey<u64> =
+    Key::new("body-bytes-max", "BYTES", "Maximum size of a request body")
+        .default("1048576")
+        .parse(|text| parse::bytes(text, BODY_BYTES))
+        .live()
+        .typed();
+
+const BODY_IDLE: TypedKey<Duration> = Key::duration(
+    "body-idle",
+    "60s",
+    "Idle timeout for reading a request body",
+)
+.live()
+.typed();
+
+const URL_BYTES_MAX: TypedKey<usize> = Key::new(
+    "url-bytes-max",
+    "BYTES",
+    "Maximum size of the path and query of a request",
+)
+.default("8192")
+.parse(|text| parse::bytes(text, URL_BYTES))
+.typed();
+
+const HEADER_BYTES_MAX: TypedKey<usize> = Key::new(
+    "header-bytes-max",
+    "BYTES",
+    "Maximum size of all header names and values of a request together",
+)
+.default("32768")
+.parse(|text| parse::bytes(text, HEADER_BYTES))
+.typed();
+
+const HEADERS_MAX: TypedKey<usize> = Key::new(
+    "headers-max",
+    "NUMBER",
+    "Maximum number of headers of a request",
+)
+.default("100")
+.parse(|text| parse::number(text, "a number of headers", HEADERS))
+.typed();
+
+const REQUEST_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "request-timeout",
+    "3s",
+    "Timeout for a request, except long polling, streams and configured routes",
+)
+.live()
+.typed();
+
+pub(crate) const CALL_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "call-timeout",
+    "2s",
+    "Timeout for each call to the user service",
+)
+.live()
+.typed();
+
+pub(crate) const NACOS: TypedKey<bool> = Key::boolean(
+    "nacos",
+    "Also serve configuration documents and the registry to Nacos clients on the gateway's port, \
+     under /nacos, and over gRPC on that port + 1000",
+)
+.typed();
+
+pub(crate) const NACOS_SEPARATE_GROUPS: TypedKey<bool> = Key::boolean(
+    "nacos-separate-groups",
+    "Keep the groups of Nacos clients apart from the settings of built-in services with the same \
+     name, such as order, also over HTTP",
+)
+.typed();
+
+const NACOS_LISTEN: Key = Key::new(
+    "nacos-listen",
+    "HOST:PORT",
+    "Like --nacos, but at this address, with gRPC on its port + 1000",
+)
+.parse(nacos::parse_address);
+
+pub(crate) const REDIS: TypedKey<Option<String>> = Key::new(
+    "redis",
+    "URL",
+    "Redis server for rate limits and verified tokens that all gateways share: \
+     redis://:PASSWORD@HOST:PORT, or rediss://… for TLS",
+)
+.parse(redis_url)
+.redact(catena_text::without_user)
+.typed();
+
+pub(crate) const REGION: TypedKey<Option<String>> = Key::new(
+    "region",
+    "NAME",
+    "Region in which this gateway runs; routes with single-writer need it",
+)
+.parse(global_store::region_name)
+.typed();
+
+const BUILT_IN: Key = Key::new(
+    "built-in",
+    "NAMES",
+    "Built-in services that the gateway has routes to: all, none, or some of user, chat, order, \
+     inventory, payment and notification. `up` and `dev` start only these",
+)
+.default("all");
+
+pub(crate) const ACME: TypedKey<Option<String>> = Key::new(
+    "acme",
+    "CA",
+    "Get certificates for the hosts of routes from this CA, and accept its terms: letsencrypt, \
+     letsencrypt-staging, or the URL of an ACME directory. Needs --config-keys",
+)
+.parse(catena_acme::directory_url)
+.typed();
+
+pub(crate) const ACME_CA: TypedKey<Option<String>> = Key::new(
+    "acme-ca",
+    "FILE",
+    "CA that verifies the server in --gateway-acme, in PEM format; it replaces the system's CAs",
+)
+.typed();
+
+pub(crate) const REDIRECT_LISTEN: TypedKey<Option<String>> = Key::new(
+    "redirect-listen",
+    "HOST:PORT",
+    "Address for plain HTTP, which is redirected to HTTPS; with --gateway-acme, port 80 of the \
+     gateway's host unless set",
+)
+.parse(optional_address)
+.typed();
+
+const FOLDERS: TypedKey<String> = Key::new(
+    "folders",
+    "FOLDERS",
+    "Folders from which routes may serve files, including subfolders",
+)
+.parse(folders)
+.typed();
+
+pub(crate) const ACCESS_LOG: TypedKey<Option<String>> = Key::new(
+    "access-log",
+    "FILE",
+    "Write a line for every request to this file, or to stdout or stderr, in place of a sample in \
+     the log of the process",
+)
+.typed();
+
+pub(crate) const ACCESS_LOG_FORMAT: TypedKey<String> = Key::new(
+    "access-log-format",
+    "FORMAT",
+    "Format of --gateway-access-log: json, or combined as in nginx",
+)
+.default("json")
+.parse(|text| parse::one_of(text, &["json", "combined"]))
+.typed();
+
+const HEADER_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "header-timeout",
+    "60s",
+    "Timeout for the TLS handshake and the headers of a request",
+)
+.typed();
+
+const SEND_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "send-timeout",
+    "60s",
+    "Timeout for a client that reads nothing of a response",
+)
+.typed();
+
+const KEEPALIVE_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "keepalive-timeout",
+    "75s",
+    "Timeout for an idle connection between two requests",
+)
+.typed();
+
+const RESPONSE_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "response-timeout",
+    "60s",
+    "Timeout for an upstream to begin its HTTP response, if the route has no timeout",
+)
+.live()
+.typed();
+
+const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "unregistered-timeout",
+    "20s",
+    "Timeout for a silent HTTP response or WebSocket whose instance is down or has left the \
+     registry",
+)
+.live()
+.typed();
+
 pub(crate) const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
 pub(crate) const SETTINGS: [Key; 28] = [
@@ -141,7 +295,11 @@ fn folders(text: &str) -> Result<String, String> {
             .all(|name| matches!(name, "" | "." | ".."))
     };
     match catena_text::list(text).any(is_too_wide) {
-        true => Err("expected folders that have only public files, such as /srv/www; not the root or the working directory".to_owned()),
+        true => Err(
+            "expected folders that have only public files, such as /srv/www; not the root or the \
+             working directory"
+                .to_owned(),
+        ),
         false => Ok(text.to_owned()),
     }
 }

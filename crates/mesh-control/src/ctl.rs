@@ -16,24 +16,73 @@ use crate::{Overview, ServiceSummary, status::read_rules};
 
 const NO_MESH: &str = "this namespace has no mesh: start `catena run mesh`";
 
-#[rustfmt::skip]
 pub(crate) fn command() -> Command {
-    let service = Arg::new("service").value_name("SERVICE").help("Name in the registry");
-    Command::new("mesh").about("Manage the tokens of the mesh, and see its proxies and rules").subcommand_required(true).arg_required_else_help(true)
-        .subcommand(Command::new("ls").about("List the services and problems of the mesh, or the proxies and rules of one service")
-            .arg(service.clone())
-            .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON")))
-        .subcommand(Command::new("token").about("Print a new token, with which processes get the certificate of a service")
-            .arg(service.clone().required(true)))
-        .subcommand(Command::new("revoke").about("Revoke the tokens of a service. Its certificates stay valid until they expire")
-            .arg(service.clone().required(true))
-            .arg(Arg::new("keep").long("keep").value_name("FILE").help("Keep the token in this file valid")))
-        .subcommand(Command::new("check").about("Say whether the rules admit a call; exits with code 1 if they deny it")
-            .arg(Arg::new("caller").value_name("CALLER").required(true).help("The calling service"))
-            .arg(service.required(true).help("The called service"))
-            .arg(Arg::new("method").value_name("METHOD").required(true).help("HTTP method; POST for gRPC"))
-            .arg(Arg::new("path").value_name("PATH").required(true).help("Such as /orders/7 or /shop.Orders/Get")))
-        .subcommand(Command::new("authority").about("Print the CA certificate, for programs that verify the certificates of services"))
+    let service = Arg::new("service")
+        .value_name("SERVICE")
+        .help("Name in the registry");
+    Command::new("mesh")
+        .about("Manage the tokens of the mesh, and see its proxies and rules")
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .subcommand(
+            Command::new("ls")
+                .about(
+                    "List the services and problems of the mesh, or the proxies and rules of one \
+                     service",
+                )
+                .arg(service.clone())
+                .arg(
+                    Arg::new("json")
+                        .long("json")
+                        .action(ArgAction::SetTrue)
+                        .help("Print JSON"),
+                ),
+        )
+        .subcommand(
+            Command::new("token")
+                .about("Print a new token, with which processes get the certificate of a service")
+                .arg(service.clone().required(true)),
+        )
+        .subcommand(
+            Command::new("revoke")
+                .about(
+                    "Revoke the tokens of a service. Its certificates stay valid until they \
+                     expire",
+                )
+                .arg(service.clone().required(true))
+                .arg(
+                    Arg::new("keep")
+                        .long("keep")
+                        .value_name("FILE")
+                        .help("Keep the token in this file valid"),
+                ),
+        )
+        .subcommand(
+            Command::new("check")
+                .about("Say whether the rules admit a call; exits with code 1 if they deny it")
+                .arg(
+                    Arg::new("caller")
+                        .value_name("CALLER")
+                        .required(true)
+                        .help("The calling service"),
+                )
+                .arg(service.required(true).help("The called service"))
+                .arg(
+                    Arg::new("method")
+                        .value_name("METHOD")
+                        .required(true)
+                        .help("HTTP method; POST for gRPC"),
+                )
+                .arg(
+                    Arg::new("path")
+                        .value_name("PATH")
+                        .required(true)
+                        .help("Such as /orders/7 or /shop.Orders/Get"),
+                ),
+        )
+        .subcommand(Command::new("authority").about(
+            "Print the CA certificate, for programs that verify the certificates of services",
+        ))
 }
 
 pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {
@@ -72,7 +121,8 @@ async fn revoke(app: &App, service: &str, keep: Option<&str>) -> Result<String> 
         app.kv().delete_range(request::delete(key.clone())).await?;
     }
     Ok(format!(
-        "tokens revoked: {}. Certificates stay valid until they expire; a deny rule stops the calls of {service} at once",
+        "tokens revoked: {}. Certificates stay valid until they expire; a deny rule stops the \
+         calls of {service} at once",
         revoked.len()
     ))
 }

@@ -14,11 +14,23 @@ use tokio::sync::OnceCell;
 
 use crate::{ads::Ads, api::Api, ctl, tokens::Tokens, xds};
 
-#[rustfmt::skip]
-const TRUST_DOMAIN: TypedKey<String> = Key::new("trust-domain", "NAME", "First part of all identities: spiffe://NAME/ns/NAMESPACE/svc/SERVICE. It cannot be changed later").default("catena.local").parse(trust_domain).typed();
-#[rustfmt::skip]
-const CERTIFICATE_LIFETIME: TypedKey<Duration> = Key::duration("certificate-lifetime", "24h", "Time for which a certificate is valid. It is renewed after two thirds of this time")
-    .parse(|text| parse::duration_between(text, "10s", "2160h")).typed();
+const TRUST_DOMAIN: TypedKey<String> = Key::new(
+    "trust-domain",
+    "NAME",
+    "First part of all identities: spiffe://NAME/ns/NAMESPACE/svc/SERVICE. It cannot be changed \
+     later",
+)
+.default("catena.local")
+.parse(trust_domain)
+.typed();
+
+const CERTIFICATE_LIFETIME: TypedKey<Duration> = Key::duration(
+    "certificate-lifetime",
+    "24h",
+    "Time for which a certificate is valid. It is renewed after two thirds of this time",
+)
+.parse(|text| parse::duration_between(text, "10s", "2160h"))
+.typed();
 
 const XDS_SERVICES: &str = "/envoy.service.discovery.";
 

@@ -16,18 +16,59 @@ use crate::{Health, Row, Status, joined::Joined, mirror::write, snapshot::Snapsh
 const NO_REGIONS: &str =
     "there are no regions: publish their document, and start `catena run region`";
 
-#[rustfmt::skip]
 pub(crate) fn command() -> Command {
-    let change = |name, about| Command::new(name).about(about)
-        .arg(Arg::new("region").value_name("REGION").required(true).help("Name of the region"))
-        .arg(Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Make the change; without this flag, it is only shown"));
-    Command::new("region").about("List the regions, and move their traffic by hand").subcommand_required(true).arg_required_else_help(true)
-        .subcommand(Command::new("ls").about("List the regions with their health, the writer and the lag of the mirror")
-            .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON")))
-        .subcommand(change("drain", "Move the clients and the writes of a region to others; --endpoints is the global store"))
-        .subcommand(change("restore", "Send clients to a drained region again; --endpoints is the global store"))
-        .subcommand(Command::new("overwrite").about("Let the mirror replace the keys that a region had before it joined; --endpoints is its store")
-            .arg(Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Make the change; without this flag, it is only shown")))
+    let change = |name, about| {
+        Command::new(name)
+            .about(about)
+            .arg(
+                Arg::new("region")
+                    .value_name("REGION")
+                    .required(true)
+                    .help("Name of the region"),
+            )
+            .arg(
+                Arg::new("yes")
+                    .long("yes")
+                    .action(ArgAction::SetTrue)
+                    .help("Make the change; without this flag, it is only shown"),
+            )
+    };
+    Command::new("region")
+        .about("List the regions, and move their traffic by hand")
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .subcommand(
+            Command::new("ls")
+                .about("List the regions with their health, the writer and the lag of the mirror")
+                .arg(
+                    Arg::new("json")
+                        .long("json")
+                        .action(ArgAction::SetTrue)
+                        .help("Print JSON"),
+                ),
+        )
+        .subcommand(change(
+            "drain",
+            "Move the clients and the writes of a region to others; --endpoints is the global \
+             store",
+        ))
+        .subcommand(change(
+            "restore",
+            "Send clients to a drained region again; --endpoints is the global store",
+        ))
+        .subcommand(
+            Command::new("overwrite")
+                .about(
+                    "Let the mirror replace the keys that a region had before it joined; \
+                     --endpoints is its store",
+                )
+                .arg(
+                    Arg::new("yes")
+                        .long("yes")
+                        .action(ArgAction::SetTrue)
+                        .help("Make the change; without this flag, it is only shown"),
+                ),
+        )
 }
 
 pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {
@@ -59,7 +100,8 @@ pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {
             ..
         }) => {
             bail!(
-                "this is the store of the region {region}: to {command} a region, use --endpoints {global_endpoints}"
+                "this is the store of the region {region}: to {command} a region, use --endpoints \
+                 {global_endpoints}"
             )
         }
         None => bail!(NO_REGIONS),
@@ -94,7 +136,8 @@ pub(crate) async fn overwrite(
 ) -> Result<String> {
     let joined = Joined::read(local, namespace).await?;
     let mut joined = joined.filter(|it| !it.waiting.is_empty()).context(
-        "the mirror does not wait in this store: set --endpoints to the store of the region that `catena ctl region ls` names",
+        "the mirror does not wait in this store: set --endpoints to the store of the region that \
+         `catena ctl region ls` names",
     )?;
     let prefixes = Vec::from_iter(joined.waiting.iter().map(String::as_str)).join(", ");
     let text = format!("the writer's keys replace all keys of this store below {prefixes}\n");

@@ -25,11 +25,23 @@ pub const REGION: &str = "catena-region";
 /// The first round of a mirror transfers all values of a prefix in one response.
 const MIRROR_TIMEOUT: Duration = Duration::from_secs(30);
 
-#[rustfmt::skip]
-const NAME: TypedKey<String> = Key::new("name", "NAME", "Region in which this process runs, as in the document of the regions").parse(global_store::region_name).typed();
+const NAME: TypedKey<String> = Key::new(
+    "name",
+    "NAME",
+    "Region in which this process runs, as in the document of the regions",
+)
+.parse(global_store::region_name)
+.typed();
+
 const ENDPOINTS: TypedKey<String> = global_store::ENDPOINTS.typed();
-#[rustfmt::skip]
-const DNS_LISTEN: TypedKey<Option<String>> = Key::new("dns-listen", "IP:PORT", "Address on which to answer DNS queries, over UDP and TCP, such as 192.0.2.1:53").parse(dns_listen).typed();
+
+const DNS_LISTEN: TypedKey<Option<String>> = Key::new(
+    "dns-listen",
+    "IP:PORT",
+    "Address on which to answer DNS queries, over UDP and TCP, such as 192.0.2.1:53",
+)
+.parse(dns_listen)
+.typed();
 
 fn dns_listen(text: &str) -> Result<String, String> {
     let problem = match text.parse::<SocketAddr>() {
@@ -38,7 +50,8 @@ fn dns_listen(text: &str) -> Result<String, String> {
             "this program was built without the DNS server; build it with `--features dns`"
         }
         Ok(address) if address.ip().is_unspecified() => {
-            "name one address of this machine: a response could otherwise come from another address than the one that was asked"
+            "name one address of this machine: a response could otherwise come from another \
+             address than the one that was asked"
         }
         Ok(address) if address.port() != 0 => return Ok(address.to_string()),
         Ok(_) | Err(_) => "expected an IP address and a port above 0, such as 192.0.2.1:53",

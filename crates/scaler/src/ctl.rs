@@ -12,14 +12,23 @@ use chrono::{DateTime, SecondsFormat};
 
 use crate::{Decision, Record};
 
-const NO_RECORDS: &str = "no service is scaled: publish a policy, and start `catena run scaler`. On Kubernetes, \
-                          `kubectl describe hpa` shows the decisions";
+const NO_RECORDS: &str = "no service is scaled: publish a policy, and start `catena run scaler`. \
+    On Kubernetes, `kubectl describe hpa` shows the decisions";
 
-#[rustfmt::skip]
 pub(crate) fn command() -> Command {
-    Command::new("scale").about("List the autoscaled services, or one service's scaling decisions and their inputs")
-        .arg(Arg::new("service").value_name("SERVICE").help("Name in the registry, such as catena-order"))
-        .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON"))
+    Command::new("scale")
+        .about("List the autoscaled services, or one service's scaling decisions and their inputs")
+        .arg(
+            Arg::new("service")
+                .value_name("SERVICE")
+                .help("Name in the registry, such as catena-order"),
+        )
+        .arg(
+            Arg::new("json")
+                .long("json")
+                .action(ArgAction::SetTrue)
+                .help("Print JSON"),
+        )
 }
 
 pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String, StartError> {

@@ -26,21 +26,56 @@ use crate::{
 /// The name in the registry.
 pub const SCALER: &str = "catena-scaler";
 
-#[rustfmt::skip]
-const COMMANDS: TypedKey<Option<String>> = Key::new("commands", "FILE", "YAML file with the commands that start services other than the built-in ones").typed();
-#[rustfmt::skip]
-const HOST: TypedKey<String> = Key::new("host", "IP", "Address of this machine on which the instances listen, each on a free port").default("127.0.0.1").parse(host).typed();
-#[rustfmt::skip]
-const INTERVAL: TypedKey<Duration> = Key::duration("interval", "15s", "Time between two decisions. Rates are averages over twice this time")
-    .parse(|text| parse::duration_between(text, "1s", "10m")).typed();
-#[rustfmt::skip]
-const START_TIMEOUT: TypedKey<Duration> = Key::duration("start-timeout", "2m", "Time after which an instance that is not up is replaced").typed();
-#[rustfmt::skip]
-const STOP_TIMEOUT: TypedKey<Duration> = Key::duration("stop-timeout", "30s", "Time for an instance to finish its work after it is drained").typed();
-#[rustfmt::skip]
-const KUBERNETES: TypedKey<bool> = Key::boolean("kubernetes", "Start no processes, and serve the metrics for Kubernetes' autoscaler instead").typed();
-#[rustfmt::skip]
-const KUBERNETES_NAMESPACE: TypedKey<Option<String>> = Key::new("kubernetes-namespace", "NAME", "Serve metrics only for this Kubernetes namespace; without it, for all namespaces").typed();
+const COMMANDS: TypedKey<Option<String>> = Key::new(
+    "commands",
+    "FILE",
+    "YAML file with the commands that start services other than the built-in ones",
+)
+.typed();
+
+const HOST: TypedKey<String> = Key::new(
+    "host",
+    "IP",
+    "Address of this machine on which the instances listen, each on a free port",
+)
+.default("127.0.0.1")
+.parse(host)
+.typed();
+
+const INTERVAL: TypedKey<Duration> = Key::duration(
+    "interval",
+    "15s",
+    "Time between two decisions. Rates are averages over twice this time",
+)
+.parse(|text| parse::duration_between(text, "1s", "10m"))
+.typed();
+
+const START_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "start-timeout",
+    "2m",
+    "Time after which an instance that is not up is replaced",
+)
+.typed();
+
+const STOP_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "stop-timeout",
+    "30s",
+    "Time for an instance to finish its work after it is drained",
+)
+.typed();
+
+const KUBERNETES: TypedKey<bool> = Key::boolean(
+    "kubernetes",
+    "Start no processes, and serve the metrics for Kubernetes' autoscaler instead",
+)
+.typed();
+
+const KUBERNETES_NAMESPACE: TypedKey<Option<String>> = Key::new(
+    "kubernetes-namespace",
+    "NAME",
+    "Serve metrics only for this Kubernetes namespace; without it, for all namespaces",
+)
+.typed();
 
 /// The settings that concern only local processes.
 const PROCESS_SETTINGS: [Key; 4] = [COMMANDS.key, HOST.key, START_TIMEOUT.key, STOP_TIMEOUT.key];
@@ -180,7 +215,8 @@ fn new_controller(
 ) -> Result<Controller, StartError> {
     let (app, settings, values) = (context.app(), &context.settings, context.values());
     if values.text("registry") == "embedded" {
-        let problem = "the scaler passes --endpoints on to its instances, so it cannot run with --registry embedded";
+        let problem = "the scaler passes --endpoints on to its instances, so it cannot run with \
+            --registry embedded";
         return Err(StartError::Setting(problem.to_owned()));
     }
     let unknown = |error| StartError::Setting(format!("cannot find this program's file: {error}"));

@@ -15,29 +15,77 @@ pub const QUEUE_URL: &str = "queue.url";
 
 const TOPIC: &str = "Queue";
 
-#[rustfmt::skip]
-const URL: TypedKey<String> = Key::new("url", "URL", "Queue between the services: sqlite:FILE on one machine, mysql://…, mariadb://…, postgres://… or kafka://…")
-    .default("sqlite:queue.db").parse(|url| catena_queue::check_url(url).map(|()| url.to_owned())).redact(parse::without_password).typed();
-#[rustfmt::skip]
+const URL: TypedKey<String> = Key::new(
+    "url",
+    "URL",
+    "Queue between the services: sqlite:FILE on one machine, mysql://…, mariadb://…, postgres://… \
+     or kafka://…",
+)
+.default("sqlite:queue.db")
+.parse(|url| catena_queue::check_url(url).map(|()| url.to_owned()))
+.redact(parse::without_password)
+.typed();
+
 const PARTITIONS: TypedKey<u32> = Key::new("partitions", "NUMBER", "Partitions of a new topic")
-    .default("8").parse(|text| parse::number(text, "a number of partitions", 1..=PARTITIONS_MAX as u64)).typed();
-#[rustfmt::skip]
-const RETENTION: TypedKey<Duration> = Key::duration("retention", "1h", "How long an SQL queue keeps messages that all groups have consumed").typed();
-#[rustfmt::skip]
-const MAX_BYTES: TypedKey<u64> = Key::new("max-bytes", "BYTES", "Size of an SQL queue above which publishing fails")
-    .default("1073741824").parse(|text| parse::bytes(text, 1 << 16..=1 << 50)).typed();
-#[rustfmt::skip]
-const OUTBOX_MAX: TypedKey<u64> = Key::new("outbox-max", "NUMBER", "Maximum number of unsent messages before a service refuses new work")
-    .default("100000").parse(|text| parse::number(text, "a number of messages", 1..=100_000_000)).typed();
-#[rustfmt::skip]
-const ATTEMPTS: TypedKey<u32> = Key::new("attempts", "NUMBER", "Number of attempts to handle a message before it becomes a dead letter")
-    .default("5").parse(|text| parse::number(text, "a number of attempts", 2..=1_000_000)).typed();
-#[rustfmt::skip]
-const RETRY_PAUSE: TypedKey<Duration> = Key::duration("retry-pause", "1s", "Pause after the first failed attempt; it doubles each time, up to 5 minutes").typed();
-#[rustfmt::skip]
-const BARRIER_RETENTION: TypedKey<Duration> = Key::duration("barrier-retention", "168h", "How long a service detects duplicates of a consumed message").typed();
-#[rustfmt::skip]
-const LEASE_TIME: TypedKey<Duration> = Key::duration("lease-time", "10s", "Time after which other instances take over the work of an instance that has died").parse(lease_time).typed();
+    .default("8")
+    .parse(|text| parse::number(text, "a number of partitions", 1..=PARTITIONS_MAX as u64))
+    .typed();
+
+const RETENTION: TypedKey<Duration> = Key::duration(
+    "retention",
+    "1h",
+    "How long an SQL queue keeps messages that all groups have consumed",
+)
+.typed();
+
+const MAX_BYTES: TypedKey<u64> = Key::new(
+    "max-bytes",
+    "BYTES",
+    "Size of an SQL queue above which publishing fails",
+)
+.default("1073741824")
+.parse(|text| parse::bytes(text, 1 << 16..=1 << 50))
+.typed();
+
+const OUTBOX_MAX: TypedKey<u64> = Key::new(
+    "outbox-max",
+    "NUMBER",
+    "Maximum number of unsent messages before a service refuses new work",
+)
+.default("100000")
+.parse(|text| parse::number(text, "a number of messages", 1..=100_000_000))
+.typed();
+
+const ATTEMPTS: TypedKey<u32> = Key::new(
+    "attempts",
+    "NUMBER",
+    "Number of attempts to handle a message before it becomes a dead letter",
+)
+.default("5")
+.parse(|text| parse::number(text, "a number of attempts", 2..=1_000_000))
+.typed();
+
+const RETRY_PAUSE: TypedKey<Duration> = Key::duration(
+    "retry-pause",
+    "1s",
+    "Pause after the first failed attempt; it doubles each time, up to 5 minutes",
+)
+.typed();
+
+const BARRIER_RETENTION: TypedKey<Duration> = Key::duration(
+    "barrier-retention",
+    "168h",
+    "How long a service detects duplicates of a consumed message",
+)
+.typed();
+
+const LEASE_TIME: TypedKey<Duration> = Key::duration(
+    "lease-time",
+    "10s",
+    "Time after which other instances take over the work of an instance that has died",
+)
+.parse(lease_time)
+.typed();
 
 const QUEUE: [Key; 9] = [
     URL.key,
@@ -65,14 +113,16 @@ fn lease_time(text: &str) -> Result<String, String> {
 
 /// The setting `database` of a service.
 pub const fn database_key(default: &'static str) -> Key {
-    let help = "Database of the service: sqlite:FILE on one machine, mysql://…, mariadb://… or postgres://…";
+    let help = "Database of the service: sqlite:FILE on one machine, mysql://…, mariadb://… or \
+        postgres://…";
     let key = Key::new("database", "URL", help).default(default);
     key.parse(database_url).redact(parse::without_password)
 }
 
 /// The setting `shards` of a service.
 pub const fn shards_key() -> Key {
-    let help = "Additional databases to which hash buckets of users can be moved, separated by commas; their order must not change";
+    let help = "Additional databases to which hash buckets of users can be moved, separated by \
+        commas; their order must not change";
     Key::new("shards", "URLS", help)
         .parse(|urls| {
             catena_text::list(urls)

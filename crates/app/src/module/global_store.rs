@@ -13,9 +13,13 @@ use super::{Context, Key, parse};
 use crate::StartError;
 
 /// The setting with the address of the global store.
-#[rustfmt::skip]
-pub const ENDPOINTS: Key = Key::new("global-endpoints", "URLS", "Client URLs of the store that all regions share, separated by commas. --cacert, --cert and --key apply to it too")
-    .redact(parse::without_users);
+pub const ENDPOINTS: Key = Key::new(
+    "global-endpoints",
+    "URLS",
+    "Client URLs of the store that all regions share, separated by commas. --cacert, --cert and \
+     --key apply to it too",
+)
+.redact(parse::without_users);
 
 /// The TTL of the writing region's lease.
 pub const WRITER_TTL: Duration = Duration::from_secs(20);

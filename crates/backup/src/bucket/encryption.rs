@@ -39,7 +39,8 @@ fn encryptor(text: &str) -> Result<Encryptor> {
             (Ok(key), _) => Ok(Box::new(key)),
             (_, Ok(key)) => Ok(Box::new(key)),
             _ => Err(anyhow!(
-                "expected public keys of age, which begin with age1 and end with a checksum: look for a typo"
+                "expected public keys of age, which begin with age1 and end with a checksum: look \
+                 for a typo"
             )),
         }
     };

@@ -90,8 +90,12 @@ impl Client {
             UrlStyle::Path
         };
         Ok(Self {
-            credentials: credentials.context("the bucket needs KEY:SECRET@ in its URL, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")?,
-            web: WebClient::with_options(&endpoint.as_str().parse()?, options).map_err(anyhow::Error::msg)?,
+            credentials: credentials.context(
+                "the bucket needs KEY:SECRET@ in its URL, or AWS_ACCESS_KEY_ID and \
+                 AWS_SECRET_ACCESS_KEY",
+            )?,
+            web: WebClient::with_options(&endpoint.as_str().parse()?, options)
+                .map_err(anyhow::Error::msg)?,
             bucket: Bucket::new(endpoint, style, address.bucket.clone(), region)?,
             prefix: address.prefix.clone(),
         })

@@ -174,7 +174,8 @@ pub(super) async fn restore_member(
         .await;
     let old = old.with_context(|| format!("cannot restore the member in {data_dir}"))?;
     print(&format!(
-        "restored the member in {data_dir}; the cluster's id is {id:x}, which must be the same on all machines"
+        "restored the member in {data_dir}; the cluster's id is {id:x}, which must be the same on \
+         all machines"
     ));
     old.iter().for_each(|path| print_old(path));
     Ok(())

@@ -31,26 +31,72 @@ pub(super) const KEY_HEADER: &str = "catena-backup-key";
 
 const OFF: &str = "off";
 
-#[rustfmt::skip]
-const DIR: TypedKey<String> = Key::new("dir", "DIR", "Directory for the scheduled backups; each process needs its own").default("backups")
-    .parse(|text| Some(text.to_owned()).filter(|it| !it.is_empty()).ok_or_else(|| "expected a directory".to_owned())).typed();
-#[rustfmt::skip]
-const INTERVAL: TypedKey<String> = Key::duration("interval", "1h", "Time between two scheduled backups, or off").parse(interval).typed();
-#[rustfmt::skip]
-const KEEP: TypedKey<usize> = Key::new("keep", "NUMBER", "How many complete backups each machine keeps").default("48")
-    .parse(|text| parse::number(text, "a number of backups", 1..=1000)).typed();
-#[rustfmt::skip]
-const RESERVE: TypedKey<u64> = Key::new("reserve", "BYTES", "Space that backups leave free on their disk").default("2147483648")
-    .parse(|text| parse::bytes(text, 0..=1 << 50)).typed();
-#[rustfmt::skip]
-const BUCKET: TypedKey<String> = Key::new("bucket", "URL", "S3 bucket that also gets the scheduled backups: s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL")
-    .parse(bucket_url).redact(Address::redact).typed();
-#[rustfmt::skip]
-const BUCKET_KEEP: TypedKey<usize> = Key::new("bucket-keep", "NUMBER", "How many complete backups stay in the bucket; 0 deletes none").default("168")
-    .parse(|text| parse::number(text, "a number of backups", 0..=100_000)).typed();
-#[rustfmt::skip]
-const ENCRYPT_TO: TypedKey<String> = Key::new("encrypt-to", "KEYS", "Recipients (age public keys) for encrypting the backups in the bucket, separated by commas")
-    .parse(recipients).redact(without_private_key).typed();
+const DIR: TypedKey<String> = Key::new(
+    "dir",
+    "DIR",
+    "Directory for the scheduled backups; each process needs its own",
+)
+.default("backups")
+.parse(|text| {
+    Some(text.to_owned())
+        .filter(|it| !it.is_empty())
+        .ok_or_else(|| "expected a directory".to_owned())
+})
+.typed();
+
+const INTERVAL: TypedKey<String> = Key::duration(
+    "interval",
+    "1h",
+    "Time between two scheduled backups, or off",
+)
+.parse(interval)
+.typed();
+
+const KEEP: TypedKey<usize> = Key::new(
+    "keep",
+    "NUMBER",
+    "How many complete backups each machine keeps",
+)
+.default("48")
+.parse(|text| parse::number(text, "a number of backups", 1..=1000))
+.typed();
+
+const RESERVE: TypedKey<u64> = Key::new(
+    "reserve",
+    "BYTES",
+    "Space that backups leave free on their disk",
+)
+.default("2147483648")
+.parse(|text| parse::bytes(text, 0..=1 << 50))
+.typed();
+
+const BUCKET: TypedKey<String> = Key::new(
+    "bucket",
+    "URL",
+    "S3 bucket that also gets the scheduled backups: \
+     s3://KEY:SECRET@BUCKET/PREFIX?region=NAME&endpoint=URL",
+)
+.parse(bucket_url)
+.redact(Address::redact)
+.typed();
+
+const BUCKET_KEEP: TypedKey<usize> = Key::new(
+    "bucket-keep",
+    "NUMBER",
+    "How many complete backups stay in the bucket; 0 deletes none",
+)
+.default("168")
+.parse(|text| parse::number(text, "a number of backups", 0..=100_000))
+.typed();
+
+const ENCRYPT_TO: TypedKey<String> = Key::new(
+    "encrypt-to",
+    "KEYS",
+    "Recipients (age public keys) for encrypting the backups in the bucket, separated by commas",
+)
+.parse(recipients)
+.redact(without_private_key)
+.typed();
 
 fn bucket_url(text: &str) -> Result<String, String> {
     if !text.is_empty() {
@@ -209,7 +255,11 @@ impl Module for BackupModule {
             );
         }
         if !has_bucket && !settings.get(&ENCRYPT_TO).is_empty() {
-            return Err("--backup-encrypt-to needs --backup-bucket: the backups on the machines are not encrypted".to_owned());
+            return Err(
+                "--backup-encrypt-to needs --backup-bucket: the backups on the machines are not \
+                 encrypted"
+                    .to_owned(),
+            );
         }
         Ok(())
     }

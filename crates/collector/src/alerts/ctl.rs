@@ -17,33 +17,99 @@ use super::{
 };
 use crate::{Client, client::cause, health::roster::Roster};
 
-#[rustfmt::skip]
 pub(crate) fn command() -> Command {
-    let id = |help| Arg::new("id").value_name("ID").value_parser(value_parser!(u64)).help(help);
-    let option = |name: &'static str, value, help| Arg::new(name).long(name).value_name(value).help(help);
-    let switch = |name: &'static str, help| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
-    Command::new("alerts").about("List incidents with their likely causes, and silence alerts")
+    let id = |help| {
+        Arg::new("id")
+            .value_name("ID")
+            .value_parser(value_parser!(u64))
+            .help(help)
+    };
+    let option =
+        |name: &'static str, value, help| Arg::new(name).long(name).value_name(value).help(help);
+    let switch = |name: &'static str, help| {
+        Arg::new(name)
+            .long(name)
+            .action(ArgAction::SetTrue)
+            .help(help)
+    };
+    Command::new("alerts")
+        .about("List incidents with their likely causes, and silence alerts")
         .arg(switch("json", "Print JSON").global(true))
-        .subcommand(Command::new("ls").visible_alias("list").about("List the open and the last resolved incidents; the default"))
-        .subcommand(Command::new("show").about("Print the alerts of an incident, and its causes with evidence").arg(id("The incident").required(true)))
-        .subcommand(Command::new("close").about("Resolve an incident whose service, process or disk was removed on purpose").arg(id("The incident").required(true)))
-        .subcommand(Command::new("forget").about("Stop expecting a service that was removed on purpose, until it runs again")
-            .arg(Arg::new("service").value_name("SERVICE").required(true).help("Its name in `catena status`")))
+        .subcommand(
+            Command::new("ls")
+                .visible_alias("list")
+                .about("List the open and the last resolved incidents; the default"),
+        )
+        .subcommand(
+            Command::new("show")
+                .about("Print the alerts of an incident, and its causes with evidence")
+                .arg(id("The incident").required(true)),
+        )
+        .subcommand(
+            Command::new("close")
+                .about("Resolve an incident whose service, process or disk was removed on purpose")
+                .arg(id("The incident").required(true)),
+        )
+        .subcommand(
+            Command::new("forget")
+                .about("Stop expecting a service that was removed on purpose, until it runs again")
+                .arg(
+                    Arg::new("service")
+                        .value_name("SERVICE")
+                        .required(true)
+                        .help("Its name in `catena status`"),
+                ),
+        )
         .subcommand(Command::new("objectives").about("List the objectives with their burn rates"))
-        .subcommand(Command::new("test").about("Send a test alert from each collector to its receivers; fails unless all accept it"))
+        .subcommand(Command::new("test").about(
+            "Send a test alert from each collector to its receivers; fails unless all accept it",
+        ))
         .subcommand(Command::new("silences").about("List the silences"))
-        .subcommand(Command::new("silence").about("Stop the delivery of matching alerts for some time")
-            .arg(id("Only the alerts of this incident"))
-            .arg(option("service", "NAME", "Only the alerts of this service"))
-            .arg(option("kind", "KIND", "Only the alerts of this kind").value_parser(AlertKind::ALL.map(AlertKind::name)).ignore_case(true))
-            .arg(switch("all", "All alerts").conflicts_with_all(["id", "service", "kind"]))
-            .group(ArgGroup::new("alerts").args(["id", "service", "kind", "all"]).multiple(true).required(true))
-            .arg(option("severity", "SEVERITY", "Only the alerts up to this severity; defaults to the severity of the matching alerts that are firing. With --all, or if no alert is firing, defaults to all severities")
-                .value_parser(Severity::ALL.map(Severity::name)).ignore_case(true))
-            .arg(option("for", "TIME", "Length of the silence, up to 720h").default_value("1h").value_parser(parse::duration))
-            .arg(option("comment", "TEXT", "The reason"))
-            .arg(option("author", "NAME", "Who silences the alerts; by default $USER")))
-        .subcommand(Command::new("unsilence").about("Remove a silence").arg(id("The silence").required(true)))
+        .subcommand(
+            Command::new("silence")
+                .about("Stop the delivery of matching alerts for some time")
+                .arg(id("Only the alerts of this incident"))
+                .arg(option("service", "NAME", "Only the alerts of this service"))
+                .arg(
+                    option("kind", "KIND", "Only the alerts of this kind")
+                        .value_parser(AlertKind::ALL.map(AlertKind::name))
+                        .ignore_case(true),
+                )
+                .arg(switch("all", "All alerts").conflicts_with_all(["id", "service", "kind"]))
+                .group(
+                    ArgGroup::new("alerts")
+                        .args(["id", "service", "kind", "all"])
+                        .multiple(true)
+                        .required(true),
+                )
+                .arg(
+                    option(
+                        "severity",
+                        "SEVERITY",
+                        "Only the alerts up to this severity; defaults to the severity of the \
+                         matching alerts that are firing. With --all, or if no alert is firing, \
+                         defaults to all severities",
+                    )
+                    .value_parser(Severity::ALL.map(Severity::name))
+                    .ignore_case(true),
+                )
+                .arg(
+                    option("for", "TIME", "Length of the silence, up to 720h")
+                        .default_value("1h")
+                        .value_parser(parse::duration),
+                )
+                .arg(option("comment", "TEXT", "The reason"))
+                .arg(option(
+                    "author",
+                    "NAME",
+                    "Who silences the alerts; by default $USER",
+                )),
+        )
+        .subcommand(
+            Command::new("unsilence")
+                .about("Remove a silence")
+                .arg(id("The silence").required(true)),
+        )
 }
 
 pub(crate) async fn run_command(app: &App, client: &Client, flags: &ArgMatches) -> Result<String> {
@@ -100,7 +166,10 @@ async fn test_receivers(client: &Client) -> Result<Vec<String>> {
     for (id, answer) in client.test_receivers().await? {
         match &answer {
             Err(error) => failed.push(format!("collector {id}: {}", cause(error))),
-            Ok(receivers) if receivers.is_empty() => failed.push(format!("collector {id} has no receiver: set --collector-webhook or --collector-alertmanager")),
+            Ok(receivers) if receivers.is_empty() => failed.push(format!(
+                "collector {id} has no receiver: set --collector-webhook or \
+                 --collector-alertmanager"
+            )),
             Ok(_) => {}
         }
         for receiver in answer.unwrap_or_default() {

@@ -52,7 +52,8 @@ pub async fn list(
             );
             checks.extend(reported.into_iter().chain(deliveries));
         } else {
-            let detail = "none runs: there are no alerts, and no checks of lost services or of their disks and queues";
+            let detail = "none runs: there are no alerts, and no checks of lost services or of \
+                their disks and queues";
             let advice = "start `catena run collector` on several machines";
             checks.push(Check::new("collector", "", detail).with(State::Warning, advice));
         }

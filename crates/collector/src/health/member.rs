@@ -8,16 +8,19 @@ use crate::alerts::{AlertKind, STORE, span, time};
 const HEALED_ALERT_MS: i64 = 60_000;
 const HEALED_WARNING_MS: i64 = 86_400_000;
 
-const FIND_CAUSE: &str = "its log has the cause; check its disk. Keep member.damaged in its data directory until you are sure that no \
-    write is missing (docs/store/rollbacks.md)";
-const FIND_ROLLBACK: &str = "find out what has put its disk back; a rollback while another member is down can lose writes \
-    (docs/store/rollbacks.md)";
-const COMPARE_HASHES: &str = "start all members, so that a majority can decide; the log of this member names those that differ";
-const START_MEMBER: &str = "start the member there, or read its log and check the network; if its data is lost, or from another \
-    backup, replace it with `catena cluster replace HOST` or `catena rebuild`";
+const FIND_CAUSE: &str = "its log has the cause; check its disk. Keep member.damaged in its data \
+    directory until you are sure that no write is missing (docs/store/rollbacks.md)";
+const FIND_ROLLBACK: &str = "find out what has put its disk back; a rollback while another member \
+    is down can lose writes (docs/store/rollbacks.md)";
+const COMPARE_HASHES: &str = "start all members, so that a majority can decide; the log of this \
+    member names those that differ";
+const START_MEMBER: &str = "start the member there, or read its log and check the network; if its \
+    data is lost, or from another backup, replace it with `catena cluster replace HOST` or \
+    `catena rebuild`";
 const FIND_MEMBER: &str = "start the member there, or read its log and check the network";
-const CORRECT_ENDPOINT: &str = "start the member there, open its port in the firewall, or correct --endpoints, and for TLS --cacert, \
-    --cert and --key; `catena up` and `catena dev` start a store on this machine";
+const CORRECT_ENDPOINT: &str = "start the member there, open its port in the firewall, or correct \
+    --endpoints, and for TLS --cacert, --cert and --key; `catena up` and `catena dev` start a \
+    store on this machine";
 const MAKE_ROOM: &str =
     "make room on its disk for a copy of the data; `etcdctl defrag` on that member names the cause";
 const ASK_DIRECTLY: &str =

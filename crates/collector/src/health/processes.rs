@@ -61,13 +61,15 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
                 (service, &format!("{ACME}{host}")),
                 detail,
             );
-            let advice = "the gateways' logs have the cause, and so does `catena etcdctl get --prefix /acme/v1/ | grep -A1 /orders/`";
+            let advice = "the gateways' logs have the cause, and so does `catena etcdctl get \
+                --prefix /acme/v1/ | grep -A1 /orders/`";
             Some(check.with(State::Failure, advice))
         }
         "catena_buckets_unavailable" if metric.value > 0.0 => {
             let detail = format!("{} buckets of users have no working shard", metric.value);
             let check = Check::of_alert(AlertKind::Service, (service, "shards"), detail);
-            let advice = "read the log of the service; for orders, `catena ctl order shards` names the shard";
+            let advice = "read the log of the service; for orders, `catena ctl order shards` \
+                names the shard";
             Some(check.with(State::Failure, advice))
         }
         _ => None,

@@ -13,8 +13,9 @@ const ASK_ELSEWHERE: &str = "run `catena status` on the other machines. If the s
 const REPAIR_MEMBERS: &str = "a majority of the members must run, reach each other and write to \
     their disks: repair the members that fail, and check that their network passes large packets \
     (docs/store/recovery.md)";
-const END_SPLIT: &str = "correct --endpoints; if both belong to this store, stop the side that was \
-    forced or put back, keep its files, and add its members to the other side (docs/store/rollbacks.md)";
+const END_SPLIT: &str = "correct --endpoints; if both belong to this store, stop the side that \
+    was forced or put back, keep its files, and add its members to the other side \
+    (docs/store/rollbacks.md)";
 const LOG_IN: &str = "the store requires a valid login: write the endpoints as \
     https://USER:PASSWORD@HOST:PORT in CATENA_ENDPOINTS";
 

@@ -9,7 +9,8 @@ use crate::{
     client::cause,
 };
 
-const REPAIR: &str = "start the receiver, or correct --collector-webhook or --collector-alertmanager; then run `catena ctl alerts test`";
+const REPAIR: &str = "start the receiver, or correct --collector-webhook or \
+    --collector-alertmanager; then run `catena ctl alerts test`";
 const SAME_RECEIVERS: &str = "only one collector notifies, so give all of them the same receivers";
 const READ_LOG: &str = "read its log, and check the network";
 

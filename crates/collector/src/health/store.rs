@@ -11,10 +11,12 @@ use crate::alerts::{AlertKind, REACHED, STORE};
 /// stay below it.
 const QUOTA_WARNING: f64 = 0.7;
 
-const COMPACT: &str = "a full store refuses writes: start the members with --auto-compaction-retention 1h, or run `etcdctl compaction \
-    REVISION`; then run `etcdctl defrag --cluster`. If the live data needs the space, raise --quota-backend-bytes";
-const DISARM: &str = "delete keys, then run `etcdctl compaction REVISION`, `etcdctl defrag --cluster` and `etcdctl alarm disarm`; or \
-    start all members with a higher --quota-backend-bytes, then run `etcdctl alarm disarm`";
+const COMPACT: &str = "a full store refuses writes: start the members with \
+    --auto-compaction-retention 1h, or run `etcdctl compaction REVISION`; then run `etcdctl \
+    defrag --cluster`. If the live data needs the space, raise --quota-backend-bytes";
+const DISARM: &str = "delete keys, then run `etcdctl compaction REVISION`, `etcdctl defrag \
+    --cluster` and `etcdctl alarm disarm`; or start all members with a higher \
+    --quota-backend-bytes, then run `etcdctl alarm disarm`";
 
 /// What the store of this process has last answered. The collector and the console need it to start.
 pub type StoreHealth = watch::Receiver<StoreState>;

@@ -11,14 +11,33 @@ use catena_middleware::{Error, Result};
 use super::{NodeKind, Summary, Topology};
 use crate::Client;
 
-#[rustfmt::skip]
 pub(crate) fn command() -> Command {
-    Command::new("topology").about("Print the call graph, with rate, errors and latency for each edge")
-        .arg(Arg::new("since").long("since").value_name("TIME").default_value("5m").value_parser(parse::duration)
-            .help("Period of the metrics, up to 8h"))
-        .arg(Arg::new("format").long("format").value_name("FORMAT").default_value("table").value_parser(["table", "json", "mermaid"])
-            .ignore_case(true).help("Format of the output"))
-        .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).conflicts_with("format").help("The same as --format json"))
+    Command::new("topology")
+        .about("Print the call graph, with rate, errors and latency for each edge")
+        .arg(
+            Arg::new("since")
+                .long("since")
+                .value_name("TIME")
+                .default_value("5m")
+                .value_parser(parse::duration)
+                .help("Period of the metrics, up to 8h"),
+        )
+        .arg(
+            Arg::new("format")
+                .long("format")
+                .value_name("FORMAT")
+                .default_value("table")
+                .value_parser(["table", "json", "mermaid"])
+                .ignore_case(true)
+                .help("Format of the output"),
+        )
+        .arg(
+            Arg::new("json")
+                .long("json")
+                .action(ArgAction::SetTrue)
+                .conflicts_with("format")
+                .help("The same as --format json"),
+        )
 }
 
 pub(crate) async fn run_command(client: &Client, flags: &ArgMatches) -> Result<String> {

@@ -28,34 +28,105 @@ const INDENT_MAX: u32 = 24;
 /// Longer names are cut, because the longest sets the width of all lines.
 const NAME_CHARS_MAX: usize = 60;
 
-#[rustfmt::skip]
 pub(crate) fn command() -> Command {
-    let flag = |name: &'static str, value: &'static str, help: &'static str| Arg::new(name).long(name).value_name(value).help(help);
-    let time = |name, help| flag(name, "TIME", help).value_parser(|text: &str| catena_text::duration(text).map_err(|it| it.to_string()));
-    let moment = |name, help| flag(name, "TIME", help).value_parser(|text: &str| parse_time(text, 0).map(|_| text.to_owned()));
-    let json = Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON");
+    let flag = |name: &'static str, value: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name(value).help(help)
+    };
+    let time = |name, help| {
+        flag(name, "TIME", help)
+            .value_parser(|text: &str| catena_text::duration(text).map_err(|it| it.to_string()))
+    };
+    let moment = |name, help| {
+        flag(name, "TIME", help)
+            .value_parser(|text: &str| parse_time(text, 0).map(|_| text.to_owned()))
+    };
+    let json = Arg::new("json")
+        .long("json")
+        .action(ArgAction::SetTrue)
+        .help("Print JSON");
     let list = Command::new("ls").about("Search for traces").args([
         flag("service", "NAME", "Only traces with a span of this service"),
-        flag("service-version", "VERSION", "Service version of the matching span"),
-        flag("name", "TEXT", "Text in the name of the matching span, such as 'POST /orders'; text in double quotes matches whole words").visible_alias("route"),
-        flag("status", "STATUS", "error: the matching span failed; ok: no span failed").value_parser(["ok", "error"]).ignore_case(true),
-        time("min-duration", "Minimum duration of the trace, or of the span that --service, --service-version or --name selects"),
-        time("max-duration", "Maximum duration, measured as for --min-duration"),
-        flag("attribute", "KEY=VALUE", "Only traces with this attribute on any span or resource; can be repeated").action(ArgAction::Append)
-            .value_parser(attribute),
-        moment("since", "Only traces that started at this time or later, such as 15m (before now) or 2026-01-31T08:00:00Z"),
+        flag(
+            "service-version",
+            "VERSION",
+            "Service version of the matching span",
+        ),
+        flag(
+            "name",
+            "TEXT",
+            "Text in the name of the matching span, such as 'POST /orders'; text in double quotes \
+             matches whole words",
+        )
+        .visible_alias("route"),
+        flag(
+            "status",
+            "STATUS",
+            "error: the matching span failed; ok: no span failed",
+        )
+        .value_parser(["ok", "error"])
+        .ignore_case(true),
+        time(
+            "min-duration",
+            "Minimum duration of the trace, or of the span that --service, --service-version or \
+             --name selects",
+        ),
+        time(
+            "max-duration",
+            "Maximum duration, measured as for --min-duration",
+        ),
+        flag(
+            "attribute",
+            "KEY=VALUE",
+            "Only traces with this attribute on any span or resource; can be repeated",
+        )
+        .action(ArgAction::Append)
+        .value_parser(attribute),
+        moment(
+            "since",
+            "Only traces that started at this time or later, such as 15m (before now) or \
+             2026-01-31T08:00:00Z",
+        ),
         moment("until", "Only traces that started before this time"),
-        flag("sort", "ORDER", "Which traces come first: newest, oldest, slowest or fastest").default_value("newest").value_parser(["newest", "oldest", "slowest", "fastest"]).ignore_case(true),
-        flag("after", "ID", "Print the next page: the traces that follow this one in the chosen order"),
-        flag("limit", "NUMBER", "Maximum number of traces to print").default_value("20").value_parser(value_parser!(u64).range(1..=RESULTS_MAX as u64)),
+        flag(
+            "sort",
+            "ORDER",
+            "Which traces come first: newest, oldest, slowest or fastest",
+        )
+        .default_value("newest")
+        .value_parser(["newest", "oldest", "slowest", "fastest"])
+        .ignore_case(true),
+        flag(
+            "after",
+            "ID",
+            "Print the next page: the traces that follow this one in the chosen order",
+        ),
+        flag("limit", "NUMBER", "Maximum number of traces to print")
+            .default_value("20")
+            .value_parser(value_parser!(u64).range(1..=RESULTS_MAX as u64)),
         json.clone(),
     ]);
-    Command::new("trace").about("Print a trace as a waterfall, or search for traces").arg_required_else_help(true)
-        .arg(Arg::new("id").value_name("ID").help("Id of the trace, or a traceparent header"))
-        .arg(flag("span", "ID", "Print the attributes, events and links of this span instead").requires("id"))
+    Command::new("trace")
+        .about("Print a trace as a waterfall, or search for traces")
+        .arg_required_else_help(true)
+        .arg(
+            Arg::new("id")
+                .value_name("ID")
+                .help("Id of the trace, or a traceparent header"),
+        )
+        .arg(
+            flag(
+                "span",
+                "ID",
+                "Print the attributes, events and links of this span instead",
+            )
+            .requires("id"),
+        )
         .arg(json.requires("id"))
         .subcommand(list)
-        .subcommand(Command::new("key").about("Print the value of OTEL_EXPORTER_OTLP_HEADERS for a collector with --auth"))
+        .subcommand(
+            Command::new("key")
+                .about("Print the value of OTEL_EXPORTER_OTLP_HEADERS for a collector with --auth"),
+        )
 }
 
 fn attribute(text: &str) -> Result<(String, String), &'static str> {

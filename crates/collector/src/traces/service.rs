@@ -26,11 +26,22 @@ use crate::{
 /// The default timeout of OTLP's exporters.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
-#[rustfmt::skip]
-pub(crate) const SIZE_MIB: TypedKey<i64> = Key::new("size-mib", "NUMBER", "Maximum size of the collector's file with its WAL, in MiB. The oldest traces are deleted first").default("256")
-    .parse(|text| parse::mebibytes(text, 32..=1 << 20)).typed();
-#[rustfmt::skip]
-pub(crate) const RETENTION: TypedKey<Duration> = Key::duration("retention", "72h", "How long traces are kept, if the file has room").typed();
+pub(crate) const SIZE_MIB: TypedKey<i64> = Key::new(
+    "size-mib",
+    "NUMBER",
+    "Maximum size of the collector's file with its WAL, in MiB. The oldest traces are deleted \
+     first",
+)
+.default("256")
+.parse(|text| parse::mebibytes(text, 32..=1 << 20))
+.typed();
+
+pub(crate) const RETENTION: TypedKey<Duration> = Key::duration(
+    "retention",
+    "72h",
+    "How long traces are kept, if the file has room",
+)
+.typed();
 
 pub(crate) const SETTINGS: [Key; 2] = [SIZE_MIB.key, RETENTION.key];
 

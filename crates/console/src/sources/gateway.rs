@@ -18,10 +18,20 @@ use crate::{errors::unavailable, language::t};
 const BODY_BYTES_MAX: usize = 2 << 20;
 const BODY_TIME: Duration = Duration::from_secs(3);
 
-#[rustfmt::skip]
-pub(crate) const GATEWAY: TypedKey<Option<String>> = Key::new("gateway", "URL", "Gateway that the API page sends to; by default the gateway of the same process").parse(check_url).typed();
-#[rustfmt::skip]
-pub(crate) const GATEWAY_CA: TypedKey<Option<String>> = Key::new("gateway-ca", "FILE", "CA certificate of the gateway, in PEM format; without it, the system's CAs are trusted").typed();
+pub(crate) const GATEWAY: TypedKey<Option<String>> = Key::new(
+    "gateway",
+    "URL",
+    "Gateway that the API page sends to; by default the gateway of the same process",
+)
+.parse(check_url)
+.typed();
+
+pub(crate) const GATEWAY_CA: TypedKey<Option<String>> = Key::new(
+    "gateway-ca",
+    "FILE",
+    "CA certificate of the gateway, in PEM format; without it, the system's CAs are trusted",
+)
+.typed();
 
 static OWN_GATEWAY: OnceLock<String> = OnceLock::new();
 

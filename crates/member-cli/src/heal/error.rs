@@ -37,7 +37,8 @@ pub(super) enum CannotHeal {
 
     #[error(
         "this member has no usable data, and knows no other member: if the cluster has others, \
-         list all members in --initial-cluster; otherwise restore a backup or a snapshot{start_anew}"
+         list all members in --initial-cluster; otherwise restore a backup or a \
+         snapshot{start_anew}"
     )]
     NoOtherMember { start_anew: String },
 

@@ -55,36 +55,38 @@ pub async fn advice_for(
         Remedy::SEE_MESSAGE => return None,
         Remedy::Replace => replace(config, tls, wal_dir).await,
         Remedy::FreeSpace => format!(
-            "free space on the file system of the data directory (see `df -h {dir}`), then start the member again: it continues \
-             where it stopped"
+            "free space on the file system of the data directory (see `df -h {dir}`), then start \
+             the member again: it continues where it stopped"
         ),
         Remedy::CheckDisk => format!(
-            "look for disk errors of {dir} in the output of `dmesg`; when the cause is fixed, start the member again: it continues \
-             where it stopped"
+            "look for disk errors of {dir} in the output of `dmesg`; when the cause is fixed, \
+             start the member again: it continues where it stopped"
         ),
         Remedy::ChangeOwner => format!(
-            "the user of this process must own the data directory: create it if it does not exist, run `chown -R {}:{} {dir}` as \
-             root, then start the member again",
+            "the user of this process must own the data directory: create it if it does not \
+             exist, run `chown -R {}:{} {dir}` as root, then start the member again",
             geteuid().as_raw(),
             getegid().as_raw()
         ),
         Remedy::MakeWritable => format!(
-            "this process may only read {dir}: if a systemd unit starts it, add the directory to ReadWritePaths= in the unit; if the \
-             whole file system is read-only, look for disk errors in the output of `dmesg`"
+            "this process may only read {dir}: if a systemd unit starts it, add the directory to \
+             ReadWritePaths= in the unit; if the whole file system is read-only, look for disk \
+             errors in the output of `dmesg`"
         ),
         Remedy::StopOther => stop_other(config, wal_dir),
         Remedy::OtherDirectory if config.data_dir.join(ETCD_DATABASE).exists() => {
             import_from_etcd(config, wal_dir)
         }
         Remedy::OtherDirectory => format!(
-            "give this member its own directory with --data-dir; this directory belongs to another member, which must start from it \
-             under its own name and URLs. If that member was removed or replaced, as when this machine got a new address, run `{}`, \
-             then start this member again",
+            "give this member its own directory with --data-dir; this directory belongs to \
+             another member, which must start from it under its own name and URLs. If that member \
+             was removed or replaced, as when this machine got a new address, run `{}`, then \
+             start this member again",
             rename_command(&config.data_dir.join("member"))
         ),
         Remedy::OtherVersion => format!(
-            "this is {PROGRAM} {}: start the member with the version that wrote the directory, or a newer one; `{PROGRAM} version` \
-             prints the version of a program",
+            "this is {PROGRAM} {}: start the member with the version that wrote the directory, or \
+             a newer one; `{PROGRAM} version` prints the version of a program",
             version::catena_version()
         ),
     })
@@ -95,7 +97,8 @@ async fn replace(config: &ServerConfig, tls: &TlsFlags, wal_dir: Option<&Path>) 
     let others = peers_of_others(config);
     if others.is_empty() {
         return format!(
-            "if the cluster has other members, list them in --initial-cluster and start again to see the commands for that; otherwise {}",
+            "if the cluster has other members, list them in --initial-cluster and start again to \
+             see the commands for that; otherwise {}",
             restore(config, wal_dir)
         );
     }
@@ -109,8 +112,9 @@ async fn replace(config: &ServerConfig, tls: &TlsFlags, wal_dir: Option<&Path>) 
     {
         Ok(cluster) => rejoin(config, wal_dir, &cluster),
         Err(_) => format!(
-            "no member answers at {}: check the network of this machine; if a majority of the members can run, start them, then start this one again to see how to replace \
-             it; if the majority is lost, create a new cluster from a snapshot, on each member: {}",
+            "no member answers at {}: check the network of this machine; if a majority of the \
+             members can run, start them, then start this one again to see how to replace it; if \
+             the majority is lost, create a new cluster from a snapshot, on each member: {}",
             others.join(","),
             restore(config, wal_dir)
         ),
@@ -133,19 +137,21 @@ fn rejoin(config: &ServerConfig, wal_dir: Option<&Path>, cluster: &ClusterInfo) 
         .map(String::as_str)
         .collect();
     if endpoints.is_empty() && cluster.members.iter().any(|member| member.is_learner) {
-        return "only learners have the data: start one of them with --force-new-cluster, and add this \
-                member to it without its data (docs/store/recovery.md)".to_owned();
+        return "only learners have the data: start one of them with --force-new-cluster, and add \
+            this member to it without its data (docs/store/recovery.md)"
+            .to_owned();
     }
     let certificates = match endpoints.iter().any(|url| url.starts_with("https:")) {
         true => {
-            "; in a cluster from catena cluster init, use catena cluster replace instead; for TLS, add --cacert, --cert and --key"
+            "; in a cluster from catena cluster init, use catena cluster replace instead; for \
+             TLS, add --cacert, --cert and --key"
         }
         false => "",
     };
     let peer_urls = own.map_or(&config.advertise_peer, |own| &own.peer_urls);
     format!(
-        "{REJOIN_ADVICE}`{}{} --peer-urls {} --endpoints {}`, then start this member as before{certificates}; with \
-         authentication, {}",
+        "{REJOIN_ADVICE}`{}{} --peer-urls {} --endpoints {}`, then start this member as \
+         before{certificates}; with authentication, {}",
         rebuild::command_line(&config.data_dir),
         wal_dir_flag(wal_dir),
         peer_urls.join(","),
@@ -194,7 +200,8 @@ fn restore(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
         aside = format!("{aside}`{}`, ", rename_command(&config.data_dir));
     }
     format!(
-        "run {aside}`{}`, where SNAPSHOT is the latest file that etcdctl snapshot save has written, then start this member as before",
+        "run {aside}`{}`, where SNAPSHOT is the latest file that etcdctl snapshot save has \
+         written, then start this member as before",
         restore_command(config, "SNAPSHOT", &config.data_dir, wal_dir)
     )
 }
@@ -211,7 +218,8 @@ fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
         false => ", with the same file on all members",
     };
     format!(
-        "to import its data, stop that etcd with SIGTERM and run `{} --skip-hash-check`{same_file}, then start this member with \
+        "to import its data, stop that etcd with SIGTERM and run `{} \
+         --skip-hash-check`{same_file}, then start this member with \
          `--data-dir={}`{wal_flag}{CONFIG_FILE_ADVICE}",
         restore_command(config, &database, &data_dir, wal_dir.as_deref()),
         shell_quoted(&data_dir)
@@ -238,8 +246,8 @@ fn restore_command(
         Engine::Redb | Engine::Memory => "",
     };
     format!(
-        "{PROGRAM} restore {snapshot} --name {} --data-dir {} --initial-cluster {} --initial-cluster-token {} \
-         --initial-advertise-peer-urls {}{engine}{}",
+        "{PROGRAM} restore {snapshot} --name {} --data-dir {} --initial-cluster {} \
+         --initial-cluster-token {} --initial-advertise-peer-urls {}{engine}{}",
         shell_quoted(&config.name),
         shell_quoted(data_dir),
         shell_quoted(cluster.join(",")),

@@ -29,8 +29,12 @@ const TABLES: Tables = Tables::new(
 );
 
 const DATABASE: TypedKey<String> = database_key("sqlite:inventory.db").typed();
-#[rustfmt::skip]
-const EXAMPLES: TypedKey<bool> = Key::boolean("examples", "Create the products tea, coffee and cake, if they are missing").typed();
+
+const EXAMPLES: TypedKey<bool> = Key::boolean(
+    "examples",
+    "Create the products tea, coffee and cake, if they are missing",
+)
+.typed();
 
 /// The inventory service.
 pub struct InventoryModule;

@@ -44,14 +44,33 @@ const TABLES: Tables = Tables::new(
 );
 
 const DATABASE: TypedKey<String> = database_key("sqlite:notifications.db").typed();
-#[rustfmt::skip]
-const WEBHOOKS: TypedKey<String> = Key::new("webhooks", "URLS", "URLs that get the result of every order, separated by commas")
-    .parse(webhooks::check_urls).redact(without_paths).typed();
-#[rustfmt::skip]
-const WEBHOOK_SECRET: TypedKey<String> = Key::new("webhook-secret", "SECRETS", "Key that signs webhooks: whsec_ and at least 24 bytes in base64. Give one for all URLs, or one for each, separated by commas. To rotate a key, give the new and the old one, separated by a space")
-    .parse(webhooks::check_secrets).redact(parse::hidden).typed();
-#[rustfmt::skip]
-const RETENTION: TypedKey<Duration> = Key::duration("retention", "720h", "How long notifications are kept and webhooks are retried").typed();
+
+const WEBHOOKS: TypedKey<String> = Key::new(
+    "webhooks",
+    "URLS",
+    "URLs that get the result of every order, separated by commas",
+)
+.parse(webhooks::check_urls)
+.redact(without_paths)
+.typed();
+
+const WEBHOOK_SECRET: TypedKey<String> = Key::new(
+    "webhook-secret",
+    "SECRETS",
+    "Key that signs webhooks: whsec_ and at least 24 bytes in base64. Give one for all URLs, or \
+     one for each, separated by commas. To rotate a key, give the new and the old one, separated \
+     by a space",
+)
+.parse(webhooks::check_secrets)
+.redact(parse::hidden)
+.typed();
+
+const RETENTION: TypedKey<Duration> = Key::duration(
+    "retention",
+    "720h",
+    "How long notifications are kept and webhooks are retried",
+)
+.typed();
 
 /// The notification service.
 pub struct NotificationModule;

@@ -38,31 +38,115 @@ const STATES: [&str; 8] = [
     "MANUAL",
 ];
 
-#[rustfmt::skip]
 pub(super) fn commands() -> Vec<Command> {
-    let id = || Arg::new("id").value_name("ID").required(true).help("Id of the order");
+    let id = || {
+        Arg::new("id")
+            .value_name("ID")
+            .required(true)
+            .help("Id of the order")
+    };
     let flag = |name, value, help| Arg::new(name).long(name).value_name(value).help(help);
-    let order = Command::new("order").about("List and repair orders, and move them between databases").subcommand_required(true).subcommands([
-        Command::new("ls").about("List the newest orders")
-            .arg(flag("state", "STATE", "Only orders in this state").value_parser(STATES).ignore_case(true))
-            .arg(flag("user", "NAME", "Only orders of this user"))
-            .arg(flag("limit", "NUMBER", "Number of orders").default_value("20").value_parser(value_parser!(u32).range(1..))),
-        Command::new("show").about("Show an order with its items and its history").arg(id()),
-        Command::new("retry").about("Retry the current step of an order now, even if the order is MANUAL").arg(id()),
-        Command::new("resolve").about("End a MANUAL order; confirming takes any outstanding stock and payment, and cancelling returns both").arg(id())
-            .arg(Arg::new("state").value_name("STATE").required(true).help("Final state").value_parser(["CONFIRMED", "CANCELLED"]).ignore_case(true))
-            .arg(Arg::new("settled").long("settled").action(ArgAction::SetTrue).help("With CANCELLED: you have returned the money that the payment provider has refused to refund")),
-        Command::new("shards").about("List the hash buckets of each database"),
-        Command::new("move").about("Move hash buckets of users to another database, while orders continue")
-            .arg(Arg::new("buckets").value_name("BUCKETS").required(true).help("Hash buckets from 0 to 1023, such as 0-511,700").value_parser(buckets))
-            .arg(flag("to", "SHARD", "1 for --order-database, 2 for the first URL in --order-shards, and so on").required(true).value_parser(value_parser!(u32))),
-        Command::new("give-up").about("Give up lost shards for good; their users continue in the first database, without their orders")
-            .arg(Arg::new("shards").value_name("SHARDS").required(true).num_args(1..).value_delimiter(',').help("2 for the first URL in --order-shards, and so on").value_parser(value_parser!(u32).range(1..)))
-            .arg(Arg::new("lose-orders").long("lose-orders").required(true).action(ArgAction::SetTrue).help("Confirm that the orders in these shards are not used again, even if a shard returns")),
-    ]);
+    let order = Command::new("order")
+        .about("List and repair orders, and move them between databases")
+        .subcommand_required(true)
+        .subcommands([
+            Command::new("ls")
+                .about("List the newest orders")
+                .arg(
+                    flag("state", "STATE", "Only orders in this state")
+                        .value_parser(STATES)
+                        .ignore_case(true),
+                )
+                .arg(flag("user", "NAME", "Only orders of this user"))
+                .arg(
+                    flag("limit", "NUMBER", "Number of orders")
+                        .default_value("20")
+                        .value_parser(value_parser!(u32).range(1..)),
+                ),
+            Command::new("show")
+                .about("Show an order with its items and its history")
+                .arg(id()),
+            Command::new("retry")
+                .about("Retry the current step of an order now, even if the order is MANUAL")
+                .arg(id()),
+            Command::new("resolve")
+                .about(
+                    "End a MANUAL order; confirming takes any outstanding stock and payment, and \
+                     cancelling returns both",
+                )
+                .arg(id())
+                .arg(
+                    Arg::new("state")
+                        .value_name("STATE")
+                        .required(true)
+                        .help("Final state")
+                        .value_parser(["CONFIRMED", "CANCELLED"])
+                        .ignore_case(true),
+                )
+                .arg(
+                    Arg::new("settled")
+                        .long("settled")
+                        .action(ArgAction::SetTrue)
+                        .help(
+                            "With CANCELLED: you have returned the money that the payment \
+                             provider has refused to refund",
+                        ),
+                ),
+            Command::new("shards").about("List the hash buckets of each database"),
+            Command::new("move")
+                .about("Move hash buckets of users to another database, while orders continue")
+                .arg(
+                    Arg::new("buckets")
+                        .value_name("BUCKETS")
+                        .required(true)
+                        .help("Hash buckets from 0 to 1023, such as 0-511,700")
+                        .value_parser(buckets),
+                )
+                .arg(
+                    flag(
+                        "to",
+                        "SHARD",
+                        "1 for --order-database, 2 for the first URL in --order-shards, and so on",
+                    )
+                    .required(true)
+                    .value_parser(value_parser!(u32)),
+                ),
+            Command::new("give-up")
+                .about(
+                    "Give up lost shards for good; their users continue in the first database, \
+                     without their orders",
+                )
+                .arg(
+                    Arg::new("shards")
+                        .value_name("SHARDS")
+                        .required(true)
+                        .num_args(1..)
+                        .value_delimiter(',')
+                        .help("2 for the first URL in --order-shards, and so on")
+                        .value_parser(value_parser!(u32).range(1..)),
+                )
+                .arg(
+                    Arg::new("lose-orders")
+                        .long("lose-orders")
+                        .required(true)
+                        .action(ArgAction::SetTrue)
+                        .help(
+                            "Confirm that the orders in these shards are not used again, even if \
+                             a shard returns",
+                        ),
+                ),
+        ]);
     let reconcile = Command::new("reconcile")
-        .about("Compare all orders with their stock and payments, and repair them; exits with 1 if manual repair is needed")
-        .arg(Arg::new("dry-run").long("dry-run").action(ArgAction::SetTrue).help("Only report; change nothing"));
+        .about(
+            "Compare all orders with their stock and payments, and repair them; exits with 1 if \
+             manual repair is needed",
+        )
+        .arg(
+            Arg::new("dry-run")
+                .long("dry-run")
+                .action(ArgAction::SetTrue)
+                .help("Only report; change nothing"),
+        );
     vec![order, reconcile]
 }
 
@@ -97,7 +181,11 @@ pub(super) async fn run(
         .instances
         .is_empty()
     {
-        return Err(StartError::Setting("no order service is running: start one with `catena run order`, or check --endpoints and --namespace".to_owned()));
+        return Err(StartError::Setting(
+            "no order service is running: start one with `catena run order`, or check --endpoints \
+             and --namespace"
+                .to_owned(),
+        ));
     }
     let limit = if ["reconcile", "move", "give-up"].contains(&action) {
         LONG_LIMIT

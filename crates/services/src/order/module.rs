@@ -36,16 +36,38 @@ use super::{
 use crate::chain::{self, Callers, messages::ORDER_REPLIES};
 
 const DATABASE: TypedKey<String> = database_key("sqlite:orders.db").typed();
+
 const SHARDS: TypedKey<String> = shards_key().typed();
-#[rustfmt::skip]
-const REDIS: TypedKey<Option<String>> = Key::new("redis", "URL", "Redis through which the instances share prices and stock")
-    .parse(redis_url).redact(parse::without_password).typed();
-#[rustfmt::skip]
-const STEP_TIMEOUT: TypedKey<Duration> = Key::duration("step-timeout", "30s", "Timeout after which an unanswered step is retried; also the time between reconciliations").typed();
-#[rustfmt::skip]
-const PAYMENT_TIMEOUT: TypedKey<Duration> = Key::duration("payment-timeout", "15m", "Time after which an order that is not paid is cancelled").typed();
-#[rustfmt::skip]
-const MANUAL_AFTER: TypedKey<Duration> = Key::duration("manual-after", "24h", "Time in one state after which an order needs manual repair").typed();
+
+const REDIS: TypedKey<Option<String>> = Key::new(
+    "redis",
+    "URL",
+    "Redis through which the instances share prices and stock",
+)
+.parse(redis_url)
+.redact(parse::without_password)
+.typed();
+
+const STEP_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "step-timeout",
+    "30s",
+    "Timeout after which an unanswered step is retried; also the time between reconciliations",
+)
+.typed();
+
+const PAYMENT_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "payment-timeout",
+    "15m",
+    "Time after which an order that is not paid is cancelled",
+)
+.typed();
+
+const MANUAL_AFTER: TypedKey<Duration> = Key::duration(
+    "manual-after",
+    "24h",
+    "Time in one state after which an order needs manual repair",
+)
+.typed();
 
 fn redis_url(url: &str) -> Result<String, String> {
     if !url.is_empty() {

@@ -25,7 +25,8 @@ const TABLES: Tables = Tables::new(
     "catena-payment",
     &[
         // `deposited` is all money that was ever added, for the audit.
-        "CREATE TABLE balances (user_name {key} NOT NULL PRIMARY KEY, cents BIGINT NOT NULL, deposited BIGINT NOT NULL)",
+        "CREATE TABLE balances (user_name {key} NOT NULL PRIMARY KEY, cents BIGINT NOT NULL, \
+         deposited BIGINT NOT NULL)",
         // `due_ms` is the time of the next call to the provider, or 0.
         "CREATE TABLE charges (order_id {id}, user_name {key} NOT NULL, cents BIGINT NOT NULL, state BIGINT NOT NULL,
             is_external BIGINT NOT NULL, wants_refund BIGINT NOT NULL, failures BIGINT NOT NULL, due_ms BIGINT NOT NULL)",
@@ -37,14 +38,29 @@ const TABLES: Tables = Tables::new(
 );
 
 const DATABASE: TypedKey<String> = database_key("sqlite:payments.db").typed();
-#[rustfmt::skip]
-const PROVIDER: TypedKey<Option<String>> = Key::new("provider", "URL", "HTTP payment provider; without one, orders are paid from balances in the database")
-    .parse(provider::check_url).typed();
-#[rustfmt::skip]
-const PROVIDER_TOKEN: TypedKey<Option<String>> = Key::new("provider-token", "TOKEN", "Bearer token for the payment provider")
-    .parse(provider::check_token).redact(parse::hidden).typed();
-#[rustfmt::skip]
-const EXAMPLES: TypedKey<bool> = Key::boolean("examples", "Give the user guest a balance of 100,000 cents, if it has none").typed();
+
+const PROVIDER: TypedKey<Option<String>> = Key::new(
+    "provider",
+    "URL",
+    "HTTP payment provider; without one, orders are paid from balances in the database",
+)
+.parse(provider::check_url)
+.typed();
+
+const PROVIDER_TOKEN: TypedKey<Option<String>> = Key::new(
+    "provider-token",
+    "TOKEN",
+    "Bearer token for the payment provider",
+)
+.parse(provider::check_token)
+.redact(parse::hidden)
+.typed();
+
+const EXAMPLES: TypedKey<bool> = Key::boolean(
+    "examples",
+    "Give the user guest a balance of 100,000 cents, if it has none",
+)
+.typed();
 
 /// The payment service.
 pub struct PaymentModule;
@@ -90,8 +106,8 @@ impl Module for PaymentModule {
                 |error| StartError::Setting(format!("cannot read the last charge: {error}"));
             if provider::was_used(&database).await.map_err(unknown)? {
                 return Err(StartError::Setting(
-                    "the last order was charged by a provider: set --payment-provider to its URL, or to \
-                     `none` to pay new orders from balances"
+                    "the last order was charged by a provider: set --payment-provider to its URL, \
+                     or to `none` to pay new orders from balances"
                         .to_owned(),
                 ));
             }

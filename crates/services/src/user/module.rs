@@ -14,14 +14,29 @@ use catena_middleware::{Limits, admit::body::BodyLimits};
 
 use super::{NAME, UserService, check_database_url};
 
-#[rustfmt::skip]
-const DATABASE: TypedKey<String> = Key::new("database", "URL", "Database for the users: sqlite:FILE, mysql://…, mariadb://…, postgres://…, or store: for the replicated store")
-    .default("sqlite:users.db").parse(|url| check_database_url(url).map(|()| url.to_owned())).redact(parse::without_password).typed();
-#[rustfmt::skip]
+const DATABASE: TypedKey<String> = Key::new(
+    "database",
+    "URL",
+    "Database for the users: sqlite:FILE, mysql://…, mariadb://…, postgres://…, or store: for the \
+     replicated store",
+)
+.default("sqlite:users.db")
+.parse(|url| check_database_url(url).map(|()| url.to_owned()))
+.redact(parse::without_password)
+.typed();
+
 const AGE_MIN: TypedKey<u8> = Key::new("age-min", "YEARS", "Minimum age of a user")
-    .default("0").parse(|text| parse::number(text, "a number of years", 0..=255)).typed();
-#[rustfmt::skip]
-const CALL_TIMEOUT: TypedKey<Duration> = Key::duration("call-timeout", "30s", "Timeout for a call, even if the caller's deadline is later").live().typed();
+    .default("0")
+    .parse(|text| parse::number(text, "a number of years", 0..=255))
+    .typed();
+
+const CALL_TIMEOUT: TypedKey<Duration> = Key::duration(
+    "call-timeout",
+    "30s",
+    "Timeout for a call, even if the caller's deadline is later",
+)
+.live()
+.typed();
 
 /// The user service.
 pub struct UserModule;
@@ -60,11 +75,13 @@ impl Module for UserModule {
         let (database, age_min) = (settings.get(&DATABASE), settings.get(&AGE_MIN));
         let service = UserService::open_in(context.app(), &database, age_min).await;
         let service = service.map_err(|error| {
-            let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
+            let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| {
+                error.source()
+            });
             let causes: Vec<String> = causes.map(ToString::to_string).collect();
             StartError::Setting(format!(
-                "cannot use the database of the user service (--user-database takes sqlite:FILE in a writable directory, store:, or the \
-                 URL of a running database server): {}",
+                "cannot use the database of the user service (--user-database takes sqlite:FILE \
+                 in a writable directory, store:, or the URL of a running database server): {}",
                 causes.join(": ")
             ))
         })?;

@@ -17,24 +17,42 @@ pub(super) const CONFIG_FILE: &str = "config-file";
 /// etcd's flags that only make sense for `catena server` itself.
 const SERVER_ONLY: [&str; 2] = [CONFIG_FILE, "version"];
 
-#[rustfmt::skip]
-pub(super) const SERVICES: Key = Key::new("services", "NAMES", "Services to run, separated by commas; the same as naming them as arguments");
+pub(super) const SERVICES: Key = Key::new(
+    "services",
+    "NAMES",
+    "Services to run, separated by commas; the same as naming them as arguments",
+);
 
-#[rustfmt::skip]
-pub(super) const REGISTRY: Key = Key::new("registry", "STORE", "Store to register in; etcd: the cluster at --endpoints, which can be Catena or etcd; embedded: a store member in this process, configured by the flags of `catena server`")
-    .default("etcd").parse(|text| parse::one_of(text, &["embedded", "etcd"]));
+pub(super) const REGISTRY: Key = Key::new(
+    "registry",
+    "STORE",
+    "Store to register in; etcd: the cluster at --endpoints, which can be Catena or etcd; \
+     embedded: a store member in this process, configured by the flags of `catena server`",
+)
+.default("etcd")
+.parse(|text| parse::one_of(text, &["embedded", "etcd"]));
 
-#[rustfmt::skip]
-pub(super) const ENABLE_STORE_AUTH: Key = Key::boolean("enable-store-auth", "Enable authentication of the store at each start, with a certificate for the name root as its administrator; for an embedded member with --client-cert-auth, whose own certificate is also valid for clients");
+pub(super) const ENABLE_STORE_AUTH: Key = Key::boolean(
+    "enable-store-auth",
+    "Enable authentication of the store at each start, with a certificate for the name root as \
+     its administrator; for an embedded member with --client-cert-auth, whose own certificate is \
+     also valid for clients",
+);
 
-#[rustfmt::skip]
-pub(super) const STATE_DIR: Key = Key::new("state-dir", "DIR", "Directory for all data of this process. Relative paths of SQLite files, of backups and of --cache-file are resolved against it, and an embedded member keeps its data in the folder `data`");
+pub(super) const STATE_DIR: Key = Key::new(
+    "state-dir",
+    "DIR",
+    "Directory for all data of this process. Relative paths of SQLite files, of backups and of \
+     --cache-file are resolved against it, and an embedded member keeps its data in the folder \
+     `data`",
+);
 
 /// Arguments of `catena run`.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(crate) struct RunOptions {
     #[arg(value_name = "SERVICE|FILE.toml", help = format!(
-        "Services to run: {}, or several of them; or a TOML file with settings, which can list the services under the key `services`",
+        "Services to run: {}, or several of them; or a TOML file with settings, which can list \
+         the services under the key `services`",
         modules::names(modules::all())
     ))]
     pub(crate) services_or_file: Vec<String>,

@@ -1,0 +1,230 @@
+//! The flags for TLS and authentication.
+
+use super::flag::{
+    Support::{self, *},
+    Topic, flag,
+};
+use crate::config::syntax::ValueKind::*;
+
+const NO_OWN_CLIENT: Support = NoEffect("a member does not connect to its own client port");
+
+pub(super) const SECURITY: Topic = Topic {
+    title: "Security",
+    flags: &[
+        flag(
+            "cert-file",
+            Text,
+            "",
+            Full,
+            "Server certificate for client connections.",
+        ),
+        flag(
+            "key-file",
+            Text,
+            "",
+            Full,
+            "Server key for client connections.",
+        ),
+        flag(
+            "client-cert-auth",
+            Bool,
+            "false",
+            Full,
+            "Require client certificates.",
+        ),
+        flag(
+            "client-cert-file",
+            Text,
+            "",
+            NO_OWN_CLIENT,
+            "Client certificate of this member, for its own requests.",
+        ),
+        flag(
+            "client-key-file",
+            Text,
+            "",
+            NO_OWN_CLIENT,
+            "Client key of this member, for its own requests.",
+        ),
+        flag(
+            "client-crl-file",
+            Text,
+            "",
+            Full,
+            "File with revoked client certificates.",
+        ),
+        flag(
+            "client-cert-allowed-hostname",
+            Text,
+            "",
+            Full,
+            "Host names allowed in client certificates.",
+        ),
+        flag(
+            "trusted-ca-file",
+            Text,
+            "",
+            Full,
+            "CA that verifies client certificates.",
+        ),
+        flag(
+            "auto-tls",
+            Bool,
+            "false",
+            Full,
+            "Use a generated certificate for client connections.",
+        ),
+        flag(
+            "peer-cert-file",
+            Text,
+            "",
+            Full,
+            "Server certificate for peer connections.",
+        ),
+        flag(
+            "peer-key-file",
+            Text,
+            "",
+            Full,
+            "Server key for peer connections.",
+        ),
+        flag(
+            "peer-client-cert-auth",
+            Bool,
+            "false",
+            Full,
+            "Require certificates from other members.",
+        ),
+        flag(
+            "peer-client-cert-file",
+            Text,
+            "",
+            Full,
+            "Client certificate for connections to other members.",
+        ),
+        flag(
+            "peer-client-key-file",
+            Text,
+            "",
+            Full,
+            "Client key for connections to other members.",
+        ),
+        flag(
+            "peer-trusted-ca-file",
+            Text,
+            "",
+            Full,
+            "CA that verifies the certificates of members.",
+        ),
+        flag(
+            "peer-cert-allowed-cn",
+            Text,
+            "",
+            Full,
+            "Common names allowed in the certificates of members.",
+        ),
+        flag(
+            "peer-cert-allowed-hostname",
+            Text,
+            "",
+            Full,
+            "Host names allowed in the certificates of members.",
+        ),
+        flag(
+            "peer-auto-tls",
+            Bool,
+            "false",
+            Full,
+            "Use a generated certificate for peer connections.",
+        ),
+        flag(
+            "peer-crl-file",
+            Text,
+            "",
+            Full,
+            "File with revoked certificates of members.",
+        ),
+        flag(
+            "renewals-file",
+            Text,
+            "",
+            Full,
+            "File from `catena cluster` with future certificates and lock-outs; the member \
+                 then renews its certificate.",
+        ),
+        flag(
+            "peer-skip-client-san-verification",
+            Bool,
+            "false",
+            Full,
+            "Do not check that the certificate of a member matches its address.",
+        ),
+        flag(
+            "self-signed-cert-validity",
+            Uint,
+            "1",
+            Full,
+            "Validity of a generated certificate, in years.",
+        ),
+        flag(
+            "cipher-suites",
+            Text,
+            "",
+            Full,
+            "Cipher suites, named as in Go.",
+        ),
+        flag(
+            "tls-min-version",
+            Text,
+            "TLS1.2",
+            Full,
+            "Minimum TLS version.",
+        ),
+        flag("tls-max-version", Text, "", Full, "Maximum TLS version."),
+        flag(
+            "cors",
+            Text,
+            "*",
+            Full,
+            "Origins of the web pages that may use etcd's JSON API, separated by commas. No \
+                 page may unless this flag is given.",
+        ),
+        flag(
+            "host-whitelist",
+            Text,
+            "*",
+            Full,
+            "Host names allowed in the Host header of HTTP requests without TLS, separated by \
+                 commas.",
+        ),
+        flag(
+            "auth-token",
+            Text,
+            "simple",
+            Full,
+            "Type of authentication token: simple, or jwt with its options.",
+        ),
+        flag(
+            "auth-token-ttl",
+            Uint,
+            "300",
+            Full,
+            "Lifetime of a simple token, in seconds.",
+        ),
+        flag(
+            "bcrypt-cost",
+            Uint,
+            "10",
+            Full,
+            "Cost of the bcrypt hash of passwords.",
+        ),
+        flag(
+            "root-password-file",
+            Text,
+            "",
+            Full,
+            "Enable authentication at each start; if the user root does not exist, create it \
+                 with the password in this file.",
+        ),
+    ],
+};
