@@ -4,7 +4,7 @@ const globals = require("globals");
 
 module.exports = [
   configs.recommended,
-  { files: ["crates/console/**", "tests/system/site/dist/**"], languageOptions: { globals: globals.browser } },
+  { files: ["crates/console/**", "tests/operations/system/site/dist/**"], languageOptions: { globals: globals.browser } },
   // Tests run in Node, and pass functions to the browser.
-  { files: ["tests/system/console/**", "tests/peers/**"], languageOptions: { sourceType: "commonjs", globals: { ...globals.node, ...globals.browser } } },
+  { files: ["tests/operations/system/console/**", "tests/peers/**"], languageOptions: { sourceType: "commonjs", globals: { ...globals.node, ...globals.browser } } },
 ];

@@ -113,10 +113,10 @@ pub(crate) fn manifests() -> BTreeMap<String, String> {
         .filter(|path| path.is_dir())
         .collect();
     let others = [
-        "tests/checker",
+        "tests/store/checker",
         "tests/framework",
-        "tests/fuzz",
-        "tests/simulation",
+        "tests/store/fuzz",
+        "tests/store/simulation",
         "benches",
     ];
     folders.extend(others.map(|folder| root().join(folder)));

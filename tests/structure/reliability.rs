@@ -5,7 +5,13 @@ use std::{collections::HashSet, fs};
 use crate::{root, sources::files};
 
 /// Folders of suites and of scripts, whose names are also valid.
-const FOLDERS: [&str; 2] = ["tests", "crates/store/tests/scripts"];
+const FOLDERS: [&str; 5] = [
+    "tests",
+    "tests/operations",
+    "tests/services",
+    "tests/store",
+    "crates/store/tests/scripts",
+];
 
 /// Returns the test names in the document: the words in backquotes in the last column of tables.
 fn names(document: &str) -> Vec<&str> {

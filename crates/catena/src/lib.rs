@@ -21,7 +21,7 @@
 //! The commands `server`, `restore`, `rebuild` and `migrate` are in [`catena_member_cli`]. The
 //! command `cluster` is in [`catena_deploy`], and most of `ctl` in [`catena_ctl`].
 //!
-//! This crate is a library only so that the parsing of settings can be fuzzed (`tests/fuzz`), and
+//! This crate is a library only so that the parsing of settings can be fuzzed (`tests/store/fuzz`), and
 //! so that a test can add a service.
 
 mod backup;

@@ -1,7 +1,7 @@
 //! Internal: `etcdctl`, the command line client of etcd's API v3. Only Catena's programs use it.
 //!
 //! Commands, flags, output and exit codes are those of etcdctl 3.7.1, so that scripts work with
-//! either program. `tests/e2e/etcdctl/same_output.rs` runs both and compares them.
+//! either program. `tests/operations/e2e/etcdctl/same_output.rs` runs both and compares them.
 //!
 //! | module | contents |
 //! |---|---|

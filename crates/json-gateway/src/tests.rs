@@ -1,4 +1,4 @@
-//! The gateway over a backend that records its calls. `tests/conformance` compares it with etcd.
+//! The gateway over a backend that records its calls. `tests/store/conformance` compares it with etcd.
 
 use std::{
     sync::{

@@ -1,4 +1,4 @@
-//! Entry points for the fuzzers in `tests/fuzz`.
+//! Entry points for the fuzzers in `tests/store/fuzz`.
 
 use crate::config::{self, Error};
 

@@ -1,7 +1,7 @@
 //! Disks that lose power, networks, and system calls that are delayed or fail.
 //!
 //! Each resource belongs to a value that removes it when dropped, also after a panic; [`leaked`]
-//! checks that nothing is left. Two scripts in `tests/robustness/tools` create mounts and namespaces. They can also
+//! checks that nothing is left. Two scripts in `tests/store/robustness/tools` create mounts and namespaces. They can also
 //! be run by hand.
 
 mod cleanup;

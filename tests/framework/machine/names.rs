@@ -27,5 +27,7 @@ pub(super) fn next_number() -> u32 {
 
 /// The path of a script.
 pub(super) fn tool(name: &str) -> PathBuf {
-    crate::root().join("tests/robustness/tools").join(name)
+    crate::root()
+        .join("tests/store/robustness/tools")
+        .join(name)
 }

@@ -1,4 +1,4 @@
-// Performs the steps of tests/clients/client_program.rs with clientv3, and prints one line for each.
+// Performs the steps of tests/store/clients/client_program.rs with clientv3, and prints one line for each.
 package main
 
 import (

@@ -1,6 +1,6 @@
 """Uses configuration and naming with Nacos' own SDK: `nacos_config.py ADDRESS NAMESPACE DIRECTORY`.
 
-tests/registry/config/nacos.rs describes the commands that it reads. Lines of the output without `> ` come from the SDK.
+tests/services/registry/config/nacos.rs describes the commands that it reads. Lines of the output without `> ` come from the SDK.
 """
 
 import json

@@ -15,7 +15,7 @@
 //! | [`database`](Module::database), [`port_flag`](Module::port_flag) | `up`, `dev`; the manifests for Kubernetes |
 //! | [`commands`](Module::commands) | `ctl` |
 //!
-//! `tests/module/notes` is a small example.
+//! `tests/services/module/notes` is a small example.
 
 mod author;
 pub mod built_in;

@@ -1,4 +1,4 @@
-//! The objects of the manifests. `tests/system` applies them to a real API server.
+//! The objects of the manifests. `tests/operations/system` applies them to a real API server.
 
 use serde::Deserialize;
 use serde_json::{Value, json};

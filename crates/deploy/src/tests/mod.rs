@@ -1,4 +1,4 @@
-//! Quick tests, with services of their own. `tests/cli` runs the commands, and `tests/system` the clusters.
+//! Quick tests, with services of their own. `tests/operations/cli` runs the commands, and `tests/operations/system` the clusters.
 
 mod decide;
 mod disk;

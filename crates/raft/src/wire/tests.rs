@@ -46,7 +46,10 @@ fn request(first: u64, count: u64) -> AppendEntriesRequest<TokioTypeConfig> {
 /// write it again if this test fails.
 #[test]
 fn messages_have_the_bytes_of_earlier_releases() {
-    let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fuzz/corpus/peer");
+    let corpus = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../tests/store/fuzz/corpus/peer"
+    );
     for (number, (message, bytes)) in fuzzing::examples().into_iter().enumerate() {
         let seed = std::fs::read(format!("{corpus}/seed-{number:02}")).unwrap();
         // The first byte selects the type of the message.

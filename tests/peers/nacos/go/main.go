@@ -1,6 +1,6 @@
 // Uses configuration and naming with Nacos' client for Go: `nacos-go ADDRESS NAMESPACE DIRECTORY`.
 //
-// tests/registry/config/nacos_clients.rs describes the commands that it reads. The client has no functions for conditional and beta
+// tests/services/registry/config/nacos_clients.rs describes the commands that it reads. The client has no functions for conditional and beta
 // publications, so its server connection sends them.
 package main
 

@@ -1,4 +1,4 @@
-// A service with Nacos' client for Go, version 2. tests/nacos/program.rs describes its arguments and commands.
+// A service with Nacos' client for Go, version 2. tests/services/nacos/program.rs describes its arguments and commands.
 package main
 
 import (

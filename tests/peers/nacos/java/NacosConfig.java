@@ -14,7 +14,7 @@ import java.util.concurrent.Executor;
 /**
  * Uses configuration and naming with Nacos' client for Java: {@code NacosConfig ADDRESS NAMESPACE DIRECTORY}.
  *
- * <p>tests/registry/config/nacos_clients.rs describes the commands that it reads. The client has no methods for conditional and beta
+ * <p>tests/services/registry/config/nacos_clients.rs describes the commands that it reads. The client has no methods for conditional and beta
  * publications, so its HTTP agent sends them.
  */
 public class NacosConfig {

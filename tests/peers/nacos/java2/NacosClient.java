@@ -11,7 +11,7 @@ import java.net.Proxy;
 import java.net.URI;
 import java.util.Properties;
 
-/** A service with Nacos' client for Java, version 2 or 3. tests/nacos/program.rs describes its arguments and commands. */
+/** A service with Nacos' client for Java, version 2 or 3. tests/services/nacos/program.rs describes its arguments and commands. */
 public class NacosClient {
   private static ConfigService config;
   private static NamingService naming;

@@ -1,6 +1,6 @@
 // Reads and writes configuration with Nacos' client for Node: `nacos_config.js ADDRESS NAMESPACE DIRECTORY`.
 //
-// tests/registry/config/nacos_clients.rs describes the commands that it reads. The client has no functions for conditional and beta
+// tests/services/registry/config/nacos_clients.rs describes the commands that it reads. The client has no functions for conditional and beta
 // publications, so its HTTP agent sends them.
 
 const readline = require('node:readline');

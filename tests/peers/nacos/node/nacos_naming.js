@@ -1,4 +1,4 @@
-// A service with Nacos' client for Node. tests/nacos/program.rs describes its arguments and its commands for instances.
+// A service with Nacos' client for Node. tests/services/nacos/program.rs describes its arguments and its commands for instances.
 // A command can have several services, whose requests are then sent at the same time.
 
 const http = require('node:http');

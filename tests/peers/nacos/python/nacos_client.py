@@ -1,4 +1,4 @@
-"""A service with Nacos' client for Python, version 3. tests/nacos/program.rs describes its arguments and commands."""
+"""A service with Nacos' client for Python, version 3. tests/services/nacos/program.rs describes its arguments and commands."""
 
 import asyncio
 import http.client

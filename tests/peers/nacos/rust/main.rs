@@ -1,4 +1,4 @@
-//! A service with Nacos' client for Rust. tests/nacos/program.rs describes its arguments and commands.
+//! A service with Nacos' client for Rust. tests/services/nacos/program.rs describes its arguments and commands.
 
 use std::{
     error::Error,

@@ -1,5 +1,5 @@
 //! etcd's gRPC services on a cluster of one member. Facts that also hold for etcd belong in
-//! `tests/conformance`.
+//! `tests/store/conformance`.
 
 mod auth;
 mod cluster;
